@@ -1,7 +1,7 @@
 """Change the code in every small way that mutmut knows, and see what the tests notice: ``general.py [FILE...]``.
 
-``patches.py`` leaves out the rules that we thought of; this asks about the rest. Name a group (``paxos``, the default,
-or ``sessions``), files (``acceptor``, ``node/engine/renewals``) or functions (``quorum.tally``). Every change that no
+``patches.py`` leaves out the rules that we thought of; this asks about the rest. Name one of ``GROUPS`` (by default
+``paxos``), files (``acceptor``, ``node/engine/renewals``) or functions (``quorum.tally``). Every change that no
 test notices is printed: it needs a test, or a reason in ``equivalent/``. Then ``--again`` tries only these changes,
 those of edited functions, and those for which the time ran out.
 """
@@ -43,6 +43,11 @@ GROUPS = {
         *_each("node/engine/", "reads transfers prepared"),
         *_each("node/engine/sessions.", "_on_keepalive _hear _admit _enter admit_again _is_held_by _on_cancel"),
         *_each("node/engine/sessions.", "_on_release _on_revoke _verify _refusal"),
+    ],
+    # The rest of a node's decisions.
+    "node": [
+        *_each("node/engine/", "driver declarations membership learner member_changes preferences"),
+        *_each("node/engine/", "compaction catchup read_repair readiness"),
     ],
 }
 TESTS_OF = {
