@@ -24,6 +24,7 @@ from collections.abc import Sequence
 from typing import Final, NoReturn
 
 from leaderlease.errors import ConfigError
+from leaderlease.run.deadlines import Deadlines
 from leaderlease.run.processes import check_proc, children, kill_below
 
 MESSAGE_BYTES_MAX: Final = 65_536
@@ -178,8 +179,7 @@ class _Guard:
         self._child = 0
         self._report = -1
         self._pending: list[int] = []
-        self._soft_ms = self._hard_ms = math.inf
-        self._is_stopping = False
+        self._deadlines = Deadlines(math.inf, math.inf)
         self._wrapper_group = os.getpgrp()
         self._terminal = self._foreground_terminal()
         # A separate process group: signals to the wrapper's group must not end the process that cleans up.
@@ -243,8 +243,8 @@ class _Guard:
     def _obey(self, message: list[str]) -> None:
         match message:
             case ["start", soft, hard, *variables]:
-                self._soft_ms, self._hard_ms = float(soft), float(hard)
-                if boot_ms() >= self._soft_ms:
+                self._deadlines = Deadlines(float(soft), float(hard))
+                if self._deadlines.is_late(boot_ms()):
                     self._tell("late")
                     self._tell("exited", -signal.SIGTERM)
                     return
@@ -253,10 +253,9 @@ class _Guard:
                 # The wrapper sent this before it learned that CMD has exited.
                 return
             case ["deadline", soft, hard]:
-                self._soft_ms, self._hard_ms = float(soft), float(hard)
+                self._deadlines = self._deadlines.renewed(float(soft), float(hard))
             case ["stop", hard]:
-                self._hard_ms = min(self._hard_ms, float(hard))
-                self._terminate()
+                self._terminate(float(hard))
             case ["signal", number]:
                 self._pass_on(int(number))
 
@@ -267,17 +266,17 @@ class _Guard:
             self._arm(math.inf)
             return
         now_ms = boot_ms()
-        is_late = now_ms >= min(self._soft_ms, self._hard_ms) and not self._is_stopping
+        is_late = self._deadlines.is_late(now_ms)
         if is_late:
             self._tell("late")
-        if now_ms >= self._hard_ms:
+        if self._deadlines.must_kill(now_ms):
             # Send no SIGTERM or SIGCONT first: a stopped CMD must not run again.
             self._end_all()
             self._arm(math.inf)
             return
         if is_late:
-            self._terminate()
-        self._arm(self._hard_ms if self._is_stopping else min(self._soft_ms, self._hard_ms))
+            self._terminate(math.inf)
+        self._arm(self._deadlines.due_ms())
 
     def _arm(self, due_ms: float) -> None:
         """Set the timer to an absolute time, so that it also fires if that time passes during a suspend."""
@@ -288,7 +287,6 @@ class _Guard:
     # --- CMD -------------------------------------------------------------------------------------------------
 
     def _spawn(self, variables: dict[str, str]) -> None:
-        self._is_stopping = False
         self._pending.clear()
         self._report, report = os.pipe2(os.O_CLOEXEC)
         self._poll.register(self._report, select.POLLIN)
@@ -374,8 +372,8 @@ class _Guard:
         else:
             self._signal(number)
 
-    def _terminate(self) -> None:
-        self._is_stopping = True
+    def _terminate(self, hard_ms: float) -> None:
+        self._deadlines = self._deadlines.stopping(hard_ms)
         self._pass_on(signal.SIGTERM)
         self._pass_on(signal.SIGCONT)
 
