@@ -5,9 +5,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from leaderlease.client.campaign import Campaign
 from leaderlease.client.clock import Instant, elapsed_ms, system_clock
 from leaderlease.client.keepalive import KeepAlives, Pace, pace_of
-from leaderlease.paxos.lease import RETRY_PERIOD_MIN_MS, RHO_PPM_DEFAULT, RHO_PPM_WITHOUT_RAW_CLOCK
+from leaderlease.paxos.lease import RETRY_PERIOD_MIN_MS, RHO_PPM_DEFAULT, RHO_PPM_WITHOUT_RAW_CLOCK, Holder
 
 PACE = Pace(100.0, 300.0)
 
@@ -72,3 +73,11 @@ def test_h31_without_a_raw_clock_the_best_other_clocks_are_used_with_a_wider_mar
     monkeypatch.setattr("leaderlease.client.clock.time", platform)
     clock, rho_ppm = system_clock()
     assert (clock(), rho_ppm) == (expected, RHO_PPM_WITHOUT_RAW_CLOCK)
+
+
+def test_a_declared_deadline_makes_a_holder_renew_sooner() -> None:
+    """Otherwise a healthy holder would give up its lease before the first renewal."""
+    campaign = Campaign("shop/billing", Holder("alice", "", "a" * 32), 3_000, True, RHO_PPM_DEFAULT)
+    assert campaign.pace == pace_of(3_000) == Pace(1_000, 1_000)
+    campaign.renew_deadline_ms = 900
+    assert campaign.pace == Pace(300, 400)

@@ -7,16 +7,20 @@ import hashlib
 import importlib
 import inspect
 import os
+import re
 from collections import Counter
 from collections.abc import Callable, Iterator
 from functools import cache, partial
 from operator import attrgetter
 from pathlib import Path
+from types import ModuleType
 from typing import Any, NamedTuple
 
 from mutants.places import tokens
 
 SOURCE = Path(__file__).resolve().parents[2] / "operator" / "leaderlease"
+DECORATORS = re.compile(r"^ *@(property|cached_property|cache|lru_cache)\b.*$", re.MULTILINE)
+"""mutmut skips decorated functions, so it gets the source without these lines."""
 
 
 class Change(NamedTuple):
@@ -35,6 +39,7 @@ class Variant(NamedTuple):
         module: Its path below ``leaderlease``, without ``.py``.
         lines: The changed statement. Only a test that runs it can notice the change.
         changed: Returns the new source of the function.
+        is_logging: The changed statement only writes to the log.
     """
 
     name: str
@@ -43,6 +48,15 @@ class Variant(NamedTuple):
     lines: range
     original: str
     changed: Callable[[], str]
+    is_logging: bool
+
+    @property
+    def _module(self) -> ModuleType:
+        return importlib.import_module(f"leaderlease.{self.module.replace('/', '.')}")
+
+    def target(self) -> Any:
+        """Return the function as its module has it, with its decorators."""
+        return attrgetter(self.place)(self._module)
 
     def change(self) -> Change:
         """Return the lines that differ."""
@@ -53,25 +67,25 @@ class Variant(NamedTuple):
 
     def apply(self) -> None:
         """Replace the code of the function in this process, for everything that refers to it."""
-        module = importlib.import_module(f"leaderlease.{self.module.replace('/', '.')}")
         defined: dict[str, Any] = {}
         # Inside a class, so that a method can call super().
         tree: Any = ast.parse("class Scope: pass")
         tree.body[0].body = ast.parse(self.changed()).body
-        exec(compile(tree, self.name, "exec", __future__.annotations.compiler_flag), vars(module), defined)
+        exec(compile(tree, self.name, "exec", __future__.annotations.compiler_flag), vars(self._module), defined)
         new = inspect.unwrap(vars(defined["Scope"])[self.place.rpartition(".")[2]])
-        old = attrgetter(self.place)(module)
-        old = getattr(old, "__func__", old)
+        old = self.target()
+        for inner in ("__func__", "fget", "func", "__wrapped__"):
+            old = getattr(old, inner, old)
         old.__code__, old.__defaults__, old.__kwdefaults__ = new.__code__, new.__defaults__, new.__kwdefaults__
 
 
 def variants(module: str) -> Iterator[Variant]:
-    """Yield every change of a module. mutmut leaves out constants, properties and cached functions."""
+    """Yield every change of a module. mutmut leaves out constants."""
     # Only `make mutation` installs mutmut.
     from mutmut.mutation.file_mutation import create_mutations
 
     path = SOURCE / f"{module}.py"
-    text = path.read_text()
+    text = DECORATORS.sub("", path.read_text())
     tree, mutations, _, _ = create_mutations(str(path), text)
     source_of = cache(tree.code_for_node)
 
@@ -82,6 +96,7 @@ def variants(module: str) -> Iterator[Variant]:
     counts: Counter[str] = Counter()
     for place, function in _functions(ast.parse(text)):
         statements = [_lines(node) for node in ast.walk(function) if isinstance(node, ast.stmt)]
+        logging = [_lines(node) for node in ast.walk(function) if isinstance(node, ast.Expr) and _is_logging(node)]
         body = function.body[1:] if ast.get_docstring(function) else function.body
         digest = hashlib.sha256("".join(map(ast.dump, (function.args, *body))).encode()).hexdigest()[:8]
         for mutation in mutations:
@@ -90,7 +105,11 @@ def variants(module: str) -> Iterator[Variant]:
                 lines = min((lines for lines in statements if line in lines), key=len)
                 original = source_of(mutation.contained_by_top_level_function)
                 name = f"{module}:{place}:{digest}:{counts[place]}"
-                yield Variant(name, module, place, lines, original, partial(changed, mutation))
+                yield Variant(name, module, place, lines, original, partial(changed, mutation), lines in logging)
+
+
+def _is_logging(node: ast.Expr) -> bool:
+    return ast.unparse(node).startswith(("log.debug(", "log.info(", "log.warning(", "log.error("))
 
 
 def _functions(node: ast.Module | ast.ClassDef, prefix: str = "") -> Iterator[tuple[str, Any]]:

@@ -49,6 +49,15 @@ GROUPS = {
         *_each("node/engine/", "driver declarations membership learner member_changes preferences"),
         *_each("node/engine/", "compaction catchup read_repair readiness"),
     ],
+    # What tells an application that it leads, and when its work must end. Never add a function that sends signals, or
+    # a test that starts a guard: changed code could hit any process.
+    "holders": [
+        *_each("client/", "lease alarms"),
+        *_each("sidecar/", "candidate identity view file successor"),
+        *_each("run/", "deadlines status_file"),
+        *_each("run/wrapper.", "kill_margin_ms _post_s _campaigns _elected _under _start _post _tell _write_deadline"),
+        *_each("run/wrapper.", "_end_what_is_overdue _times _grace_ms _hold _release _exit_code _signalled _heard"),
+    ],
 }
 TESTS_OF = {
     "paxos": ["rules", "paxos", "node"],
@@ -56,7 +65,10 @@ TESTS_OF = {
     "client": [
         "rules/test_r6.py",
         *(f"client/test_{name}.py" for name in _each("", "core core_nonces core_steps vouched ends clocks")),
+        *_each("client/test_", "alarms.py lease.py"),
     ],
+    "sidecar": _each("sidecar/test_", "candidate.py candidate_times.py identity.py told.py parts.py"),
+    "run": _each("sidecar/test_", "deadlines.py wrapper_times.py"),
 }
 LEFT_OUT = [
     *_each("rules/test_", "table one_process"),
@@ -65,7 +77,7 @@ LEFT_OUT = [
 ]
 """Tests that are slow or random, or run in real time and could fail because the machine is busy."""
 PYTEST = [
-    *("-qq", "-s", "-m", "fast and not asyncio", "-o", "timeout=0", "-p", "no:cacheprovider", "-p", "no:cov"),
+    *("-qq", "-s", "-m", "fast", "-o", "timeout=0", "-p", "no:cacheprovider", "-p", "no:cov"),
     *(f"--ignore={TESTS / name}.py" for name in LEFT_OUT),
 ]
 KNOWN = {Change(place, old, new) for _, entries in EQUIVALENT for place, old, *news in entries for new in news}
@@ -102,7 +114,8 @@ def report(changes: list[Variant]) -> bool:
         column = "noticed" if found.get(variant.name) in (FAILED, ENDLESS) else "untried"
         if found.get(variant.name) == SURVIVED:
             survivors.add(change := variant.change())
-            reasons = {"wording": rewords(change), "false": stays_false(change), "listed": change in KNOWN}
+            is_wording = variant.is_logging or rewords(change)
+            reasons = {"wording": is_wording, "false": stays_false(change), "listed": change in KNOWN}
             column = next((reason for reason, applies in reasons.items() if applies), "survived")
             if column == "survived":
                 print(f"SURVIVED {change.place}\n  - {change.old}\n  + {change.new}")
@@ -146,7 +159,7 @@ def _is_settled(variant: Variant, verdict: str | None) -> bool:
     if verdict != SURVIVED:
         return verdict in (FAILED, ENDLESS)
     change = variant.change()
-    return change in KNOWN or rewords(change) or stays_false(change)
+    return change in KNOWN or variant.is_logging or rewords(change) or stays_false(change)
 
 
 if __name__ == "__main__":

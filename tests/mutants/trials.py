@@ -46,6 +46,10 @@ def _fork(work: Callable[[], None]) -> int:
     os._exit(1)
 
 
+def _runs_in_real_time(item: pytest.Item) -> bool:
+    return item.get_closest_marker("asyncio") is not None and "virtual_time" not in getattr(item, "fixturenames", ())
+
+
 class Trials:
     """Calls ``on_verdict`` for each change that it starts before ``until``, a reading of ``time.monotonic``."""
 
@@ -62,6 +66,7 @@ class Trials:
         self._reached: dict[tuple[str, int], list[int]] = defaultdict(list)
         self._running: dict[int, tuple[Variant, mmap.mmap]] = {}
         self._failed_at: dict[int, float] = {}
+        self._caches: set[Any] = set()
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_makereport(self, item: pytest.Item, call: pytest.CallInfo[None]) -> None:
@@ -74,7 +79,8 @@ class Trials:
     def pytest_runtestloop(self, session: pytest.Session) -> bool:
         if session.testsfailed:
             raise session.Failed("some tests could not be collected")
-        self._items = session.items
+        self._items = [item for item in session.items if not _runs_in_real_time(item)]
+        self._caches = {target for variant in self._variants if hasattr(target := variant.target(), "cache_clear")}
         gc.freeze()
         reader, writer = os.pipe()
         pid = _fork(partial(self._trace, writer))
@@ -137,6 +143,9 @@ class Trials:
 
     def _run(self, test: int) -> None:
         item = self._items[test]
+        # A result from an earlier test would hide that this one depends on the function.
+        for cached in self._caches:
+            cached.cache_clear()
         signal.alarm(WALL_MAX_S)
         pytest_runner = item.config.pluginmanager.getplugin("runner")
         pytest_runner.runtestprotocol(item, log=False)

@@ -73,3 +73,8 @@ def test_values_beyond_the_bounds_are_refused(value: Value, what: tuple[str, ...
     """H20: the field, its value and what is allowed."""
     with raises(ConfigError, *what):
         check_value(value)
+
+
+def test_a_vacant_lease_has_no_nonce() -> None:
+    """A held one has that of its holder."""
+    assert (Value(1).nonce, Value(1, ALICE).nonce) == ("", ALICE.nonce)

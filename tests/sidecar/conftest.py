@@ -1,14 +1,16 @@
 """Quorums of real nodes for the tests of the sidecar; sidecars and wrappers that end with their test."""
 
 import signal
-from collections.abc import Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from pathlib import Path
 
 import pytest
 
 from leaderlease.local.quorum import LocalQuorum
+from support.fakenode import FakeQuorum
 from support.recipes import Recipes
 from support.sidecars import Sidecars
+from support.virtual_time import VirtualTime
 from support.wrappers import Runs, signal_nodes
 
 
@@ -58,3 +60,20 @@ def recipes(runs: Runs, tmp_path: Path) -> Iterator[Recipes]:
     made = Recipes(runs, tmp_path)
     yield made
     made.close()
+
+
+@pytest.fixture
+async def virtual_time(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[VirtualTime]:
+    """Run the test in virtual time. An exception in a callback or a background task fails it."""
+    made = VirtualTime(monkeypatch)
+    yield made
+    assert made.errors == []
+
+
+@pytest.fixture
+async def quorum(virtual_time: VirtualTime) -> AsyncIterator[FakeQuorum]:
+    """One scripted node, in virtual time."""
+    made = FakeQuorum()
+    await made.node()
+    yield made
+    await made.close()

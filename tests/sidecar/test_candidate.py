@@ -1,97 +1,23 @@
 """One lease of the sidecar (``sidecar/candidate.py``): what it says and writes down, in which order, what it lets go.
 
-The candidate, its client and its directory are the real ones; the quorum is ``support.fakenode``.
+The candidate, its client and its directory are the real ones; the quorum is ``support.fakenode``, and time is virtual.
 """
 
 import asyncio
-import contextlib
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
-import msgspec
 import pytest
-import pytest_asyncio
 
-import leaderlease
-from leaderlease.client.clock import Instant, system_clock
+from leaderlease.client.clock import Instant
 from leaderlease.paxos.lease import Holder
-from leaderlease.sidecar.candidate import Candidate
-from leaderlease.sidecar.config import GateConfig, SidecarConfig
+from leaderlease.sidecar.config import GateConfig
 from leaderlease.sidecar.health import Gate
-from leaderlease.sidecar.identity import Record, StateDir
-from leaderlease.sidecar.view import View
 from leaderlease.wire import session as wire
 from support import messages as said
+from support.candidates import ME, NAME, living, records
 from support.fakenode import FakeQuorum
-
-NAME, ME = "shop/billing", "pod-a"
-
-
-@pytest_asyncio.fixture
-async def quorum() -> AsyncIterator[FakeQuorum]:
-    made = FakeQuorum()
-    await made.node()
-    yield made
-    await made.close()
-
-
-def records(directory: Path) -> list[Record]:
-    """Return what is written down for the next process."""
-    return [msgspec.json.decode(path.read_bytes(), type=Record) for path in directory.glob("*.nonce")]
-
-
-class Boot:
-    """One candidate, and what it said: kind of the event, whether it led then, whether its nonce could go on."""
-
-    def __init__(
-        self, quorum: FakeQuorum, client: leaderlease.Client, directory: Path, gate: Gate, duration: str, grace_s: float
-    ) -> None:
-        self.quorum = quorum
-        self.directory = directory
-        clock, _ = system_clock()
-        self.view = View(NAME, ME, 10_000, clock)
-        self.said: list[tuple[str, bool, bool]] = []
-        self.changed = asyncio.Event()
-        self.state = StateDir(directory, clock)
-        config = SidecarConfig((NAME,), ME, duration=duration, step_down_grace_s=grace_s)
-        self.candidate = Candidate(
-            *(self.view, client, config, self.state, gate, clock), publish=self.publish, refresh=lambda: None
-        )
-        self.task = asyncio.create_task(self.candidate.run())
-
-    def publish(self, view: View, kind: str) -> None:
-        """Take an event."""
-        self.said.append((kind, view.is_leader(), any(not record.is_released for record in records(self.directory))))
-        self.changed.set()
-
-    async def has_said(self, kind: str, count: int = 1) -> tuple[str, bool, bool]:
-        """Wait until it said that."""
-        while len(found := [one for one in self.said if one[0] == kind]) < count:
-            self.changed.clear()
-            async with asyncio.timeout(20):
-                await self.changed.wait()
-        return found[count - 1]
-
-
-@asynccontextmanager
-async def living(
-    quorum: FakeQuorum, directory: Path, gate: Gate | None = None, *, duration: str = "30s", grace_s: float = 0.05
-) -> AsyncIterator[Boot]:
-    """Run a candidate; at the end its process is gone, without an orderly end."""
-    async with leaderlease.connect([quorum.nodes[0].endpoint]) as client:
-        life = Boot(quorum, client, directory, gate or Gate(None), duration, grace_s)
-        try:
-            yield life
-        finally:
-            life.task.cancel()
-            with contextlib.suppress(asyncio.CancelledError):
-                await life.task
-            if life.view.lease is not None:
-                # A process that is killed takes note of nothing any more.
-                life.view.lease.on_change = None
-            life.state.close()
+from support.virtual_time import clock, settle
 
 
 def _releases(quorum: FakeQuorum) -> int:
@@ -185,11 +111,10 @@ async def test_h18_a_nonce_that_was_inherited_does_not_go_on_after_its_end(quoru
     """R6: the machine slept while the quorum said yes; what an earlier process believed has ended meanwhile."""
     nonce = await _leave_a_nonce(quorum, tmp_path)
     asked = len(quorum.log)
-    awake, _ = system_clock()
 
     def slept() -> Instant:
         has_asked = any(isinstance(message, wire.AcquireRequest) for _, message in quorum.log[asked:])
-        now = awake()
+        now = clock()
         return Instant(now.boot_ms + 31_000 * has_asked, now.raw_ms)
 
     async with living(quorum, tmp_path) as life:
@@ -203,9 +128,7 @@ async def test_an_unhealthy_application_is_no_candidate_and_no_leader(quorum: Fa
     """Its gate has said nothing yet: it does not ask; healthy, it leads; unhealthy, it steps down and lets go."""
     gate = Gate(GateConfig("tcp", "127.0.0.1", 1, failures=1, successes=1))
     async with living(quorum, tmp_path, gate) as life:
-        async with asyncio.timeout(20):
-            while life.view.state == "starting":  # noqa: ASYNC110  (it tells nobody that it waits)
-                await asyncio.sleep(0.01)
+        await settle()
         assert life.view.state == "unhealthy"
         assert not [message for _, message in quorum.log if isinstance(message, wire.AcquireRequest)]
         gate.note("")
@@ -332,6 +255,7 @@ async def test_h18_a_lock_is_not_forgotten_when_no_node_answers_a_restart(
             ending.cancel()
         await asyncio.wait({ending})
         assert [(record.nonce, record.is_released) for record in records(tmp_path)] == [(nonce, True)]
+        assert records(tmp_path)[0].work_s == (0 if has_ended else 0.05)
 
 
 async def test_h23_what_was_given_up_long_before_its_end_is_released_after_the_grace(

@@ -3,6 +3,7 @@
 import errno
 import os
 import shutil
+import time
 from pathlib import Path
 
 import msgspec
@@ -78,6 +79,8 @@ def test_record_is_dead_when_either_clock_says_so(state: StateDir, clock: Clock,
         {"identity": "pod-b"},
         {"lease": "shop/other"},
         {"nonce": "xyz"},
+        {"nonce": "X" * 32},
+        {"boot_id": "another", "place": ""},
         {"nonce": NONCE.upper()},
     ],
     ids=str,
@@ -169,6 +172,7 @@ def test_h18_a_lock_whose_holder_ended_with_an_earlier_boot_is_released(place: P
     place.write()
     place.boot()
     assert place.find() == "releases it"
+    assert msgspec.json.decode(_content(place.directory).read_bytes(), type=Record).work_s == 0
     place.write(remaining_ms=600_000)
     place._boot.write_text("third\n")
     assert place.find() == "nothing"
@@ -287,3 +291,104 @@ def test_h18_where_boots_cannot_be_told_apart_no_nonce_goes_on(tmp_path: Path, m
     state.save("shop/a", "me", "a" * 32, 1, 5_000, clock())
     assert state.load("shop/a", "me") is None
     state.close()
+
+
+def test_h18_a_copy_of_a_directory_releases_no_lock_after_a_reboot(place: Place) -> None:
+    """R6, H33: a cloned machine has the same ID, and the original may still be running."""
+    place.write()
+    place.copy()
+    place.boot()
+    assert place.find() == "nothing"
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "found"),
+    [("one", "one", "releases it"), ("one", "two", "nothing"), ("none", "none", "nothing")],
+)
+def test_h18_outside_kubernetes_only_the_same_machine_id_proves_a_reboot(
+    place: Place, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, before: str, after: str, found: str
+) -> None:
+    """R6, H33: two machines without an ID do not count as the same."""
+    for name in ("one", "two"):
+        (tmp_path / name).write_text(name)
+    monkeypatch.setattr(identity, "SYSTEMD", tmp_path)
+    monkeypatch.setattr(identity, "MACHINE_ID", tmp_path / before)
+    place.write("")
+    place.boot()
+    monkeypatch.setattr(identity, "MACHINE_ID", tmp_path / after)
+    assert place.find("") == found
+
+
+def test_h18_an_erased_record_does_not_come_back(state: StateDir) -> None:
+    """R6: there is nothing left to mark, and a second erasure does no harm."""
+    state.erase(LEASE)
+    state.erase(LEASE)
+    state.mark(LEASE, 0.0)
+    assert state.load(LEASE, "pod-a") is None
+
+
+def test_h19_the_files_have_the_names_that_other_versions_use(tmp_path: Path, clock: Clock) -> None:
+    """Two versions with different lock files could share a nonce. All files are private."""
+    directory = tmp_path / "new" / "state"
+    state = StateDir(directory, clock)
+    state.save(LEASE, "pod-a", NONCE, 7, 3_000.0, clock())
+    state.since()
+    state.close()
+    modes = {path.name: path.stat().st_mode & 0o777 for path in directory.iterdir()}
+    assert modes == dict.fromkeys(("lock", "since", "shop_billing.nonce"), 0o600)
+
+
+def test_closing_again_or_without_a_directory_closes_no_other_file(
+    state: StateDir, clock: Clock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The descriptor may have been reused."""
+    state.close()
+    closed: list[int] = []
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "close", closed.append)
+        state.close()
+        StateDir(None, clock).close()
+    assert closed == []
+
+
+def test_the_first_start_is_remembered_if_it_can_be_written(
+    state: StateDir, tmp_path: Path, clock: Clock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Otherwise the present time counts."""
+    monkeypatch.setattr(time, "time", lambda: 100.5)
+    assert state.since() == 100.5
+    monkeypatch.setattr(time, "time", lambda: 200.0)
+    assert (state.since(), StateDir(None, clock).since()) == (100.5, 200)
+    (tmp_path / "since").unlink()
+    (tmp_path / "since").mkdir()
+    assert state.since() == 200
+
+
+def test_a_partial_write_spoils_neither_the_file_nor_the_next_write(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The disk becomes full in the middle of a write."""
+    file, write = tmp_path / "file", os.write
+    file.write_bytes(b"old")
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "write", lambda handle, content: write(handle, content[:-1]))
+        with raises(OSError, str(errno.ENOSPC), os.strerror(errno.ENOSPC)):
+            identity.write_atomically(file, b"much longer", 0o600)
+    assert file.read_bytes() == b"old"
+    identity.write_atomically(file, b"new", 0o600)
+    assert file.read_bytes() == b"new"
+
+
+def test_an_oversized_record_is_not_used(state: StateDir, tmp_path: Path) -> None:
+    """Only a bounded part of the file is read."""
+    path = _content(tmp_path)
+    path.write_bytes(b" " * identity.RECORD_BYTES_MAX + path.read_bytes())
+    assert state.load(LEASE, "pod-a") is None
+
+
+def test_a_private_file_is_private_from_its_creation(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Another user who opened it before its mode was set could read the nonce later."""
+    modes: list[int] = []
+    monkeypatch.setattr(os, "fchmod", lambda handle, _: modes.append(os.fstat(handle).st_mode & 0o777))
+    identity.write_atomically(tmp_path / "file", b"secret", 0o600)
+    assert modes == [0o600]

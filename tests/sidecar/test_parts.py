@@ -174,6 +174,11 @@ def test_changes_of_the_leader_are_counted_once() -> None:
     for leader, term in (("a", 1), ("a", 1), ("", 1), ("b", 2), ("", 2), ("a", 3)):
         view.observe(leader, term)
     assert view.changes == 3
+    view.observe("b", 4)
+    view.observe("", 5)
+    assert view.changes == 4
+    view.observe("c", 5)
+    assert view.changes == 5
 
 
 # --- the feed --------------------------------------------------------------------------------------------------
@@ -225,6 +230,8 @@ def test_ids_are_read_as_they_are_written() -> None:
         ("lowest-ordinal", "db-0", ("db-10", "db-2", "db-0"), "db-2"),
         ("lowest-ordinal", "db-0", ("alice",), ""),
         ("lowest-ordinal", "db-0", (), ""),
+        ("lowest-ordinal", "my-db-0", ("my-db-2", "my-db-1"), "my-db-1"),
+        ("newest-replicaset", "my-app-old-a", ("my-job-new-b", "my-app-new-c"), "my-app-new-c"),
     ],
 )
 def test_successor_is_one_of_the_candidates(

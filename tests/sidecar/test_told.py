@@ -1,8 +1,11 @@
 """What an application is told (``sidecar/view.py``, ``file.py``): computed from clocks when it asks, never too much."""
 
 import json
+import time
 from pathlib import Path
 from typing import cast
+
+import pytest
 
 from leaderlease.client.campaign import Campaign, Phase
 from leaderlease.client.clock import Instant
@@ -77,6 +80,8 @@ def test_the_token_of_a_leader_is_that_of_its_lease() -> None:
     told.view.observe("pod-b", 8)
     document = told.view.document()
     assert (document.leader, document.term, document.token) == (ME, 7, 7)
+    told.view.is_stepping_down = True
+    assert (told.view.document().leader, told.view.document().term) == ("pod-b", 8)
 
 
 def test_h21_what_nobody_has_confirmed_for_long_is_no_answer() -> None:
@@ -88,6 +93,7 @@ def test_h21_what_nobody_has_confirmed_for_long_is_no_answer() -> None:
     told.now_ms += STALE_MS - 4_000
     document = told.view.document()
     assert (document.leader, document.is_stale, document.age_ms) == ("pod-b", False, int(STALE_MS))
+    assert not told.view.is_stale()
     told.now_ms += 1
     document = told.view.document()
     assert (document.leader, document.is_stale, told.view.is_stale()) == ("", True, True)
@@ -144,3 +150,70 @@ def test_the_file_of_who_does_not_lead_names_no_deadline_and_goes_with_the_sidec
     assert (content["is_leader"], content["valid_until_boottime_ms"]) == (False, None)
     LeaderFile(tmp_path / "leader.json", [told.view], told.clock).remove()
     assert not (tmp_path / "leader.json").exists()
+
+
+def test_a_new_view_knows_no_leader_and_no_term() -> None:
+    """A majority can confirm that nobody has ever held the lease."""
+    told = Told()
+    assert not told.view.confirm("", 0, told.clock())
+    document = told.view.document()
+    assert (document.lease, document.identity, document.state, document.reason) == (NAME, ME, "starting", "")
+    assert (document.leader, document.term, document.is_stale) == ("", 0, False)
+
+
+def test_h21_a_lease_confirms_its_holder_exactly_while_it_is_valid() -> None:
+    """Afterwards the sidecar does not name itself as the leader."""
+    told = Told()
+    told.hold()
+    told.now_ms += validity_ms(3_000) - 0.5
+    assert (told.view.is_leader(), told.view.age_ms()) == (True, pytest.approx(validity_ms(3_000) - 0.5))
+    told.now_ms += 1
+    assert (told.view.is_stale(), told.view.document().leader) == (True, "")
+
+
+def test_a_permanent_lock_has_no_deadline_and_no_age(tmp_path: Path) -> None:
+    """It needs no renewal."""
+    told = Told()
+    told.hold(duration_ms=None)
+    told.now_ms += 2 * STALE_MS
+    content = _file(told, tmp_path / "leader.json")
+    assert [content[key] for key in ("token", "remaining_ms", "valid_until_boottime_ms", "age_ms")] == [
+        7,
+        None,
+        None,
+        0,
+    ]
+
+
+def test_as_of_is_the_time_of_the_confirmation_in_utc(monkeypatch: pytest.MonkeyPatch) -> None:
+    """It has milliseconds."""
+    told = Told()
+    told.view.confirm("pod-b", 9, told.clock())
+    told.now_ms += 5_250
+    monkeypatch.setattr(time, "time", lambda: 86_470.0)
+    assert told.view.document().as_of == "1970-01-02T00:01:04.750Z"
+
+
+def test_the_file_has_the_whole_validity_at_the_top_and_under_the_name_of_the_lease(tmp_path: Path) -> None:
+    """That name has no namespace."""
+    told = Told()
+    told.hold()
+    content = _file(told, tmp_path / "leader.json")
+    assert content.pop("leases") == {"billing": content}
+    assert content["valid_until_boottime_ms"] == told.now_ms + VALIDITY_MS
+
+
+def test_a_file_that_cannot_be_written_is_logged_once_per_outage(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    """Removing a file that does not exist is no failure."""
+    told, folder = Told(), tmp_path / "missing"
+    file = LeaderFile(folder / "leader.json", [told.view], told.clock)
+    for outage in (1, 2):
+        for _ in range(3):
+            file.write()
+        file.remove()
+        assert caplog.text.count("--file") == outage
+        folder.mkdir()
+        file.write()
+        folder.rename(tmp_path / str(outage))

@@ -1,0 +1,102 @@
+"""What a ``Lease`` tells its application (``client/lease.py``), under a clock that the test moves."""
+
+import asyncio
+import math
+import os
+
+import pytest
+
+from leaderlease.client.campaign import Campaign, Phase
+from leaderlease.client.clock import Instant
+from leaderlease.client.lease import Denied, Lease, Verification
+from leaderlease.errors import LeaseLost
+from leaderlease.paxos.lease import Holder, validity_ms
+from support.refusals import names, raises
+
+NAME = "shop/billing"
+VALIDITY_MS = validity_ms(3_000, 500)
+
+
+class Held:
+    """A lease that was granted at time 0, and the releases that it has asked its client for."""
+
+    def __init__(self, duration_ms: int | None = 3_000) -> None:
+        self.now_ms = 0.0
+        self.releases: list[tuple[Lease, str]] = []
+        self.campaign = Campaign(NAME, Holder("alice", "", "a" * 32), duration_ms, True, 500)
+        self.campaign.believe(1, Instant(0, 0))
+        self.campaign.term, self.campaign.phase = 7, Phase.HELD
+        self.lease = Lease(self.campaign, self, lambda: Instant(self.now_ms, self.now_ms))
+
+    async def release(self, lease: Lease, *, successor: str = "", timeout: float | None = None) -> bool:
+        self.releases.append((lease, successor))
+        return True
+
+    async def work(self) -> None:
+        async with self.lease as lease:
+            assert lease is self.lease
+
+
+def test_times_are_in_seconds() -> None:
+    """A permanent lock has no duration and no end."""
+    lease, lock = Held().lease, Held(None).lease
+    assert (lease.duration, lease.give_up, lease.remaining(), lease.reason) == (3, 0.6, VALIDITY_MS / 1000, "")
+    assert (lock.duration, lock.give_up, lock.remaining()) == (None, 0, math.inf)
+
+
+def test_h32_a_check_passes_only_while_the_needed_time_remains() -> None:
+    """R6: it reads the clock, and does not wait for ``lost`` to be set."""
+    held = Held()
+    held.now_ms = VALIDITY_MS - 250
+    held.lease.check()
+    held.lease.check(0.25)
+    with raises(LeaseLost, NAME, "0.250", "0.251"):
+        held.lease.check(0.251)
+    held.now_ms = VALIDITY_MS
+    with raises(LeaseLost, NAME, "term 7", "renewed"):
+        held.lease.check()
+
+
+def test_a_check_says_why_the_lease_has_ended() -> None:
+    """A release is told apart from a loss."""
+    released, taken = Held(), Held()
+    released.campaign.released()
+    taken.campaign.taken("revoked")
+    for held, reason in ((released, "released"), (taken, "revoked")):
+        with raises(LeaseLost, reason):
+            held.lease.check()
+
+
+def test_h23_a_disowned_lease_is_lost_but_not_released() -> None:
+    """R6: its work may still be running."""
+    held = Held()
+    lease = held.lease
+    lease.disown("interrupted")
+    assert (lease.remaining(), lease.reason, held.releases) == (0, "interrupted", [])
+    assert (lease.lost.is_set(), lease.ending.is_set()) == (True, True)
+
+
+def test_only_the_end_of_a_block_passes_on_the_requested_successor() -> None:
+    """An explicit release names its own successor, by default none."""
+    held = Held()
+    held.campaign.successor = "bob"
+    asyncio.run(held.work())
+    assert asyncio.run(held.lease.release())
+    assert held.releases == [(held.lease, "bob"), (held.lease, "")]
+
+
+def test_h19_a_forked_process_neither_holds_nor_releases(monkeypatch: pytest.MonkeyPatch) -> None:
+    """R6: its parent still works under the lease."""
+    held, child = Held(), os.getpid() + 1
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "getpid", lambda: child)
+        asyncio.run(held.work())
+        assert (held.lease.remaining(), held.releases) == (0, [])
+        names(held.lease.reason, str(child))
+
+
+def test_a_denial_and_an_old_token_are_false() -> None:
+    """Applications test these results with ``if``."""
+    assert not Denied(NAME, None, 7, None)
+    assert not Verification(False, 7)
+    assert Verification(True, 7)

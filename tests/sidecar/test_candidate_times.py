@@ -1,0 +1,347 @@
+"""When a sidecar's candidate asks, records, releases and retries (``sidecar/candidate.py``), in virtual time."""
+
+import asyncio
+import random
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from leaderlease.paxos.lease import Holder
+from leaderlease.sidecar.candidate import Released
+from leaderlease.sidecar.config import GateConfig
+from leaderlease.sidecar.health import Gate
+from leaderlease.sidecar.identity import StateDir
+from leaderlease.wire import session as wire
+from support.candidates import ME, NAME, living, records
+from support.fakenode import FakeConnection, FakeQuorum
+from support.refusals import names
+from support.virtual_time import clock, elapsed_ms, settle
+
+NONCE = "a" * 32
+OTHER = Holder("pod-b", "", "b" * 32)
+FOREVER = float("inf")
+
+
+def _times(quorum: FakeQuorum, kind: type[Any], refusals: int = 0) -> list[int]:
+    """Return a list that collects when such requests arrive. The node refuses the first few."""
+    times: list[int] = []
+
+    def answer(connection: FakeConnection, message: Any) -> None:
+        times.append(elapsed_ms())
+        if len(times) <= refusals:
+            connection.push(wire.Failed(message.request, "refused", "not today"))
+        else:
+            connection.answer(message)
+
+    quorum.nodes[0].answers[kind] = answer
+    return times
+
+
+def _inherit(quorum: FakeQuorum, directory: Path, left_ms: float, work_s: float | None = None) -> None:
+    """Leave term 1 as a killed sidecar does; with ``work_s``, it was stepping down."""
+    quorum.take(NAME, Holder(ME, "", NONCE))
+    quorum.lease(NAME).duration_ms = None if left_ms == FOREVER else 30_000
+    state = StateDir(directory, clock)
+    state.save(NAME, ME, NONCE, 1, left_ms, clock())
+    if work_s is not None:
+        state.mark(NAME, work_s)
+    state.close()
+
+
+def _marks(directory: Path) -> list[float]:
+    """Return how long the next process would wait before it releases."""
+    return [record.work_s for record in records(directory) if record.is_released]
+
+
+def _gate(result: str) -> Gate:
+    gate = Gate(GateConfig("tcp", "127.0.0.1", 1, failures=1, successes=1))
+    gate.note(result)
+    return gate
+
+
+# --- holding and releasing -------------------------------------------------------------------------------------
+
+
+async def test_h23_a_step_down_releases_exactly_when_its_grace_period_ends(quorum: FakeQuorum, tmp_path: Path) -> None:
+    """R6: a second request changes neither time nor successor. Others then have a second to take the lease."""
+    asks, releases = _times(quorum, wire.AcquireRequest), _times(quorum, wire.ReleaseRequest)
+    async with living(quorum, tmp_path, grace_s=2.5) as life:
+        view, candidate = life.view, life.candidate
+        await settle()
+        assert candidate.step_down("pod-b", "first")
+        await asyncio.sleep(2)
+        assert candidate.step_down("", "second")
+        assert (view.state, view.reason, _marks(tmp_path), candidate.is_free) == (
+            "stepping_down",
+            "first",
+            [2.5],
+            False,
+        )
+        await asyncio.sleep(1)
+        assert (view.state, view.reason, view.leader, records(tmp_path)) == ("pausing", "first", "", [])
+        assert (candidate.is_free, candidate.step_down("", "third"), await candidate.release()) == (True, False, None)
+        await life.has_said("elected", 2)
+        assert (view.state, view.reason, view.leader, view.elected, view.lost) == ("leading", "", ME, 2, 0)
+        assert (asks, releases) == ([0, 3_500], [2_500])
+        assert await candidate.release() == Released(2, 30, "")
+        assert [(await quorum.received(wire.ReleaseRequest, n)).successor for n in (1, 2)] == ["pod-b", ""]
+
+
+async def test_an_early_release_keeps_the_requested_successor(quorum: FakeQuorum, tmp_path: Path) -> None:
+    """The application acknowledges a request to step down."""
+    async with living(quorum, tmp_path, grace_s=5) as life:
+        await settle()
+        quorum.nodes[0].push(wire.StepDownRequested(NAME, records(tmp_path)[0].nonce, "pod-b"))
+        await settle()
+        names(life.view.reason, "pod-b")
+        await life.candidate.release()
+        assert (await quorum.received(wire.ReleaseRequest)).successor == "pod-b"
+
+
+@pytest.mark.parametrize("duration_s", [0.3, 3])
+async def test_h18_the_record_follows_each_renewal(quorum: FakeQuorum, tmp_path: Path, duration_s: float) -> None:
+    """R6: it ends with the validity, and is written once per renewal."""
+    async with living(quorum, tmp_path, duration=f"{duration_s}s") as life:
+        await asyncio.sleep(duration_s / 10)
+        for renewals in range(5):
+            assert records(tmp_path)[0].remaining_ms(clock()) == pytest.approx(life.view.remaining_ms())
+            assert life.refreshed == ["waiting", *["leading"] * renewals]
+            await asyncio.sleep(duration_s / 3)
+
+
+@pytest.mark.parametrize(("grace_s", "expected"), [(2, [2_000]), (6, [])])
+async def test_h23_a_lost_lease_is_released_only_after_the_grace_period(
+    quorum: FakeQuorum, tmp_path: Path, grace_s: float, expected: list[int]
+) -> None:
+    """R6: if the grace period takes all the time that a loss leaves, the lease expires instead."""
+    asks, releases = _times(quorum, wire.AcquireRequest), _times(quorum, wire.ReleaseRequest, refusals=1)
+    async with living(quorum, tmp_path, grace_s=grace_s) as life:
+        await settle()
+        life.view.lost = 4
+        quorum.nodes[0].connections[0].end(records(tmp_path)[0].nonce, "revoked", NAME)
+        await settle()
+        assert (life.view.reason, life.view.lost, records(tmp_path)) == ("revoked", 5, [])
+        await asyncio.sleep(7)
+        assert (asks, releases) == ([0, 50], expected)
+
+
+@pytest.mark.parametrize("duration", ["30s", "never"])
+async def test_an_unanswered_release_is_left_to_the_next_process(
+    quorum: FakeQuorum, tmp_path: Path, duration: str
+) -> None:
+    """The caller learns of the problem."""
+    quorum.nodes[0].silent.add(wire.ReleaseRequest)
+    async with living(quorum, tmp_path, duration=duration) as life:
+        await settle()
+        released = await life.candidate.release()
+        assert released is not None
+        names(released.problem, "no ")
+        assert _marks(tmp_path) == [0]
+
+
+async def test_h18_a_late_answer_to_a_release_leaves_the_next_record(quorum: FakeQuorum, tmp_path: Path) -> None:
+    """R6: the candidate was elected again meanwhile."""
+
+    def answer_late(connection: FakeConnection, message: wire.ReleaseRequest) -> None:
+        quorum.lease(NAME).holder = None
+        connection.end(message.nonce, "released", NAME)
+        quorum.grant_next(NAME)
+        asyncio.get_running_loop().call_later(1.5, connection.push, wire.Done(message.request, 1))
+
+    quorum.nodes[0].answers[wire.ReleaseRequest] = answer_late
+    _inherit(quorum, tmp_path, 5_000, work_s=0)
+    async with living(quorum, tmp_path) as life:
+        await asyncio.sleep(2)
+        assert [record.term for record in records(tmp_path)] == [2]
+        await life.candidate.release()
+        assert [record.term for record in records(tmp_path)] == [3]
+
+
+async def test_h21_a_release_is_not_confirmed_by_an_error_or_by_silence(quorum: FakeQuorum, tmp_path: Path) -> None:
+    """The wait for a majority is bounded."""
+    _times(quorum, wire.VerifyRequest, refusals=1)
+    async with living(quorum, tmp_path) as life:
+        names(await life.candidate.confirm_release(Released(1, 30, "")), "not today")
+        quorum.nodes[0].silent.add(wire.VerifyRequest)
+        assert await life.candidate.confirm_release(Released(1, 30, ""))
+        assert elapsed_ms() == 2_000
+
+
+@pytest.mark.parametrize(("duration", "marks"), [("30s", []), ("never", [2])])
+async def test_h23_only_a_permanent_lock_is_left_for_the_next_process_to_release(
+    quorum: FakeQuorum, tmp_path: Path, duration: str, marks: list[float]
+) -> None:
+    """R6: the application has outlived the sidecar, so its grace period is still to come."""
+    async with living(quorum, tmp_path, duration=duration, grace_s=2) as life:
+        await settle()
+        await life.candidate.retire(False)
+        assert (life.view.state, _marks(tmp_path)) == ("stopped", marks)
+        await life.task
+        assert (life.view.state, life.view.reason, elapsed_ms()) == ("stopped", "", 0)
+
+
+@pytest.mark.parametrize("is_shutdown", [True, False])
+@pytest.mark.parametrize(
+    ("own", "declared", "successor", "at_ms"),
+    [
+        ("lowest-ordinal", "None", "db-2", 0),
+        ("lowest-ordinal", "Priority", "", 0),
+        ("lowest-ordinal", "unknown lease", "", 0),
+        ("lowest-ordinal", "no answer", "", 300),
+        ("newest-replicaset", "None", "", 0),
+        ("none", "no answer", "", 0),
+    ],
+)
+async def test_a_sidecar_names_a_ready_successor_unless_the_lease_has_a_preference(
+    quorum: FakeQuorum, tmp_path: Path, own: str, declared: str, successor: str, at_ms: int, is_shutdown: bool
+) -> None:
+    """A node that does not list the candidates delays the release only briefly."""
+    info = wire.LeaseInfo(NAME, "held", None, 1, None, None, 0, ("db-3", "db-1", "db-2"), declared, ("db-1",))
+    node, found = quorum.nodes[0], () if declared == "unknown lease" else (info,)
+    node.answers[wire.GetRequest] = lambda connection, message: connection.push(wire.Leases(message.request, found))
+    if declared == "no answer":
+        node.silent.add(wire.GetRequest)
+    async with living(quorum, tmp_path, grace_s=0, preference=own) as life:
+        await settle()
+        if is_shutdown:
+            await life.candidate.retire(True)
+        else:
+            life.candidate.step_down("", "asked")
+        assert ((await quorum.received(wire.ReleaseRequest)).successor, elapsed_ms()) == (successor, at_ms)
+
+
+# --- campaigning -----------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(("jitter", "first_ms"), [(min, 125), (max, 250)])
+async def test_pauses_after_refusals_double_up_to_a_limit(
+    quorum: FakeQuorum, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, jitter: Any, first_ms: int
+) -> None:
+    """After an election they start again with the shortest."""
+    monkeypatch.setattr(random, "uniform", jitter)
+    asks = _times(quorum, wire.AcquireRequest, refusals=6)
+    async with living(quorum, tmp_path) as life:
+        await settle()
+        assert (life.view.state, life.view.reason) == ("waiting", "not today")
+        await life.has_said("elected")
+        assert asks == [first_ms * n for n in (0, 1, 3, 7, 15, 31, 51)]
+        asks = _times(quorum, wire.AcquireRequest, refusals=1)
+        await life.candidate.release()
+        await life.has_said("elected", 2)
+        assert asks[1] - asks[0] == first_ms
+
+
+async def test_good_health_changes_nothing_for_a_candidate_or_a_leader(quorum: FakeQuorum, tmp_path: Path) -> None:
+    """The candidate keeps its place in the queue."""
+    quorum.take(NAME, OTHER)
+    asks = _times(quorum, wire.AcquireRequest)
+    async with living(quorum, tmp_path, _gate("")) as life:
+        await settle()
+        life.candidate.gate_changed()
+        await settle()
+        assert (life.view.state, life.view.reason, life.candidate.is_free) == ("waiting", "", True)
+        quorum.lease(NAME).holder = None
+        quorum.grant_next(NAME)
+        await settle()
+        life.candidate.gate_changed()
+        assert (life.view.is_leader(), asks) == (True, [0])
+
+
+@pytest.mark.parametrize("event", ["shutdown", "unhealthy", "lost"])
+async def test_a_grant_that_coincides_with_bad_news_is_never_announced(
+    quorum: FakeQuorum, tmp_path: Path, event: str
+) -> None:
+    """It is released, unless it is lost already."""
+    gate = _gate("")
+
+    def grant(connection: FakeConnection, message: wire.AcquireRequest) -> None:
+        quorum.nodes[0].answers.clear()
+        connection.grant(message)
+        if event == "shutdown":
+            life.candidate.stop_campaigning()
+        elif event == "unhealthy":
+            gate.note("status 503")
+        else:
+            connection.end(message.holder.nonce, "revoked", NAME)
+
+    quorum.nodes[0].answers[wire.AcquireRequest] = grant
+    async with living(quorum, tmp_path, gate) as life:
+        await settle()
+        assert life.said == []
+        if event != "lost":
+            assert (await quorum.received(wire.ReleaseRequest)).successor == ""
+
+
+# --- after a restart -------------------------------------------------------------------------------------------
+
+
+async def test_h18_an_inherited_term_continues_until_its_last_moment(quorum: FakeQuorum, tmp_path: Path) -> None:
+    """R6: the request has the configured duration, and later terms follow as usual."""
+    _inherit(quorum, tmp_path, 0.5)
+    async with living(quorum, tmp_path) as life:
+        await settle()
+        assert (life.view.document().token, (await quorum.received(wire.AcquireRequest)).duration_ms) == (1, 30_000)
+        await life.candidate.release()
+        assert life.candidate.is_free
+        await life.has_said("elected", 2)
+        assert elapsed_ms() == 1_000
+
+
+async def test_an_inherited_term_of_an_unhealthy_application_is_never_announced(
+    quorum: FakeQuorum, tmp_path: Path
+) -> None:
+    """The sidecar steps down and stays out of the queue."""
+    _inherit(quorum, tmp_path, 5_000)
+    async with living(quorum, tmp_path, _gate("status 503")) as life:
+        await asyncio.sleep(2)
+        assert life.said == [("stopping", False, False), ("released", False, False)]
+        assert (life.view.state, life.view.reason) == ("unhealthy", "status 503")
+        assert (await quorum.received(wire.ReleaseRequest)).successor == ""
+
+
+async def test_h18_an_unconfirmed_nonce_is_given_up_when_its_validity_ends(quorum: FakeQuorum, tmp_path: Path) -> None:
+    """R6: the next request has a new nonce."""
+    _inherit(quorum, tmp_path, 5_000)
+    quorum.take(NAME, OTHER)
+    async with living(quorum, tmp_path) as life:
+        request = await quorum.received(wire.AcquireRequest, 2)
+        assert request.holder.nonce != NONCE
+        assert (elapsed_ms(), records(tmp_path), life.refreshed) == (5_000, [], ["waiting"])
+
+
+async def test_h23_a_lock_that_cannot_continue_is_released_after_the_grace_period(
+    quorum: FakeQuorum, tmp_path: Path
+) -> None:
+    """R6: the application has only just learned that it does not lead."""
+    _inherit(quorum, tmp_path, FOREVER)
+    _times(quorum, wire.AcquireRequest, refusals=1)
+    async with living(quorum, tmp_path, duration="never", grace_s=2):
+        await settle()
+        assert _marks(tmp_path) == [2]
+        assert ((await quorum.received(wire.ReleaseRequest)).nonce, elapsed_ms()) == (NONCE, 2_000)
+
+
+async def test_h23_a_marked_nonce_is_released_after_its_work_until_a_majority_answers(
+    quorum: FakeQuorum, tmp_path: Path
+) -> None:
+    """R6: the answer that the term has already ended also counts."""
+    _inherit(quorum, tmp_path, FOREVER, work_s=2)
+    quorum.take(NAME, OTHER)
+    releases = _times(quorum, wire.ReleaseRequest, refusals=6)
+    async with living(quorum, tmp_path):
+        await asyncio.sleep(14)
+        assert _marks(tmp_path) == [2]
+        await asyncio.sleep(7)
+        assert (releases, records(tmp_path)) == ([2_000, 2_250, 2_750, 3_750, 5_750, 9_750, 14_750], [])
+
+
+async def test_a_shutdown_releases_an_unconfirmed_term_whose_work_has_ended(quorum: FakeQuorum, tmp_path: Path) -> None:
+    """If no node answers, the next process need not wait."""
+    _inherit(quorum, tmp_path, FOREVER)
+    quorum.nodes[0].silent |= {wire.AcquireRequest, wire.ReleaseRequest}
+    async with living(quorum, tmp_path, duration="never") as life:
+        await settle()
+        await life.candidate.retire(True)
+        release = await quorum.received(wire.ReleaseRequest)
+        assert (release.nonce, release.successor, _marks(tmp_path)) == (NONCE, "", [0])

@@ -1,0 +1,321 @@
+"""What the wrapper of ``leaderlease run`` tells its guard, and when it releases, in virtual time.
+
+The test answers in place of the guard, so no process starts and no signal is sent.
+"""
+
+import asyncio
+import errno
+import json
+import math
+import signal
+import socket
+from collections.abc import AsyncIterator, Callable
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+import leaderlease
+from leaderlease.errors import LeaseLost, OutcomeUnknown
+from leaderlease.paxos.lease import Holder, validity_ms
+from leaderlease.run import wrapper
+from leaderlease.run.guard import GuardLink
+from leaderlease.run.wrapper import CommandNotFound, GuardGone, RunConfig, Wrapper
+from leaderlease.wire import session as wire
+from support.fakenode import FakeQuorum
+from support.refusals import names, raises
+from support.virtual_time import START_S, VirtualTime, clock, elapsed_ms, settle
+
+NAME = "shop/billing"
+END_MS = START_S * 1000 + validity_ms(3_000)
+"""The end of a 3 s lease that is never renewed."""
+near = partial(pytest.approx, abs=0.1)
+
+
+class Run(GuardLink):
+    """A wrapper, seen from its guard.
+
+    Attributes:
+        orders: The messages to the guard.
+        kills: When the wrapper killed CMD or the guard itself.
+    """
+
+    def __init__(self, quorum: FakeQuorum) -> None:
+        ours, self.guard = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        ours.setblocking(False)
+        super().__init__(ours, 0)
+        self.quorum, self.node = quorum, quorum.nodes[0]
+        self.orders: list[tuple[Any, ...]] = []
+        self.kills: dict[str, list[float]] = {"command": [], "guard": []}
+        self.messages: list[str] = []
+        self.handlers: dict[int, Callable[[], None]] = {}
+
+    def send(self, *fields: object) -> None:
+        self.orders.append(fields)
+
+    def kill_command(self) -> None:
+        self.kills["command"].append(clock().boot_ms)
+
+    def kill(self) -> None:
+        self.kills["guard"].append(clock().boot_ms)
+        self.guard.close()
+
+    def reap_others(self) -> None:
+        """Leave the children of the test process alone."""
+
+    def add_handler(self, number: int, *call: Any) -> None:
+        self.handlers[number] = partial(*call)
+
+    async def start(self, duration: str = "3s", **settings: Any) -> None:
+        config = RunConfig(("true",), NAME, "alice", duration, **settings)
+        self.task = asyncio.create_task(Wrapper(partial(leaderlease.connect, self.node.endpoint), self, config).run())
+        await settle()
+
+    async def report(self, *messages: str) -> None:
+        for message in messages:
+            self.guard.send(message.replace(" ", "\0").encode())
+        await settle()
+
+    async def push(self, kind: type[wire.Lost | wire.StepDownRequested], text: str) -> None:
+        holder = self.quorum.lease(NAME).holder
+        assert holder is not None
+        self.node.push(kind(NAME, holder.nonce, text))
+        await settle()
+
+    def stop_renewing(self) -> None:
+        self.node.silent |= {wire.KeepAlive, wire.AcquireRequest}
+
+    def releases(self) -> list[str]:
+        """Return the successor of each release."""
+        return [message.successor for _, message in self.quorum.log if isinstance(message, wire.ReleaseRequest)]
+
+
+@pytest.fixture
+async def run(quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Run]:
+    """A wrapper for the test to start."""
+    made = Run(quorum)
+    monkeypatch.setattr(wrapper, "_complain", made.messages.append)
+    monkeypatch.setattr(wrapper, "boot_ms", lambda: clock().boot_ms)
+    monkeypatch.setattr(asyncio.get_running_loop(), "add_signal_handler", made.add_handler)
+    monkeypatch.setattr(wrapper.signal, "getsignal", lambda _: signal.SIG_DFL)
+    yield made
+    made.task.cancel()
+    await asyncio.wait({made.task})
+    made.guard.close()
+
+
+@pytest.mark.parametrize(
+    ("duration_ms", "soft_ms", "hard_ms"),
+    [(30_000, 3_750, 1_500), (3_000, 375, 150), (300, 42.5, 25), (100, 14.8, 9.9)],
+)
+async def test_h32_a_command_starts_with_deadlines_before_the_end_of_its_lease(
+    run: Run, duration_ms: int, soft_ms: float, hard_ms: float
+) -> None:
+    """R6: SIGTERM and SIGKILL are due this long before the validity ends."""
+    await run.start(f"{duration_ms}ms")
+    end_ms = START_S * 1000 + validity_ms(duration_ms)
+    variables = (f"LEASE_NAME={NAME}", "LEASE_TERM=1", f"LEASE_DEADLINE={int(end_ms)}")
+    assert run.orders == [("start", near(end_ms - soft_ms), near(end_ms - hard_ms), *variables)]
+
+
+async def test_each_renewal_reaches_the_guard_and_the_status_file_once(run: Run, tmp_path: Path) -> None:
+    """The file is removed when the command has exited."""
+    file = tmp_path / "status"
+    await run.start(status_file=file)
+    assert run.orders[0][-1] == f"LEASE_STATUS_FILE={file}"
+    await asyncio.sleep(2.6)
+    assert run.orders[1:] == [("deadline", near(END_MS + at - 375), near(END_MS + at - 150)) for at in (1_000, 2_000)]
+    content = {"name": NAME, "term": 1, "identity": "alice", "deadline_ms": int(END_MS + 2_000)}
+    assert json.loads(file.read_text()) == content
+    await run.report("exited 0")
+    assert not file.exists()
+
+
+async def test_the_status_file_is_not_written_between_renewals(run: Run, tmp_path: Path) -> None:
+    """A command that watches it wakes only for a new deadline."""
+    file = tmp_path / "status"
+    await run.start(status_file=file)
+    file.unlink()
+    await asyncio.sleep(0.9)
+    assert not file.exists()
+
+
+async def test_a_late_renewal_reaches_the_guard_before_its_sigterm(run: Run) -> None:
+    """The wrapper polls more often in the second half of the lease."""
+    await run.start()
+    run.node.silent.add(wire.KeepAlive)
+    loop = asyncio.get_running_loop()
+    run.node.answers[wire.AcquireRequest] = lambda link, message: loop.call_at(START_S + 2.3, link.answer, message)
+    await asyncio.sleep(2.46)
+    assert [order[0] for order in run.orders] == ["start", "deadline"]
+
+
+async def test_a_status_file_that_cannot_be_written_is_reported_once_per_outage(run: Run, tmp_path: Path) -> None:
+    """The command keeps running."""
+    folder = tmp_path / "missing"
+    await run.start(status_file=folder / "status", is_quiet=True)
+    await asyncio.sleep(2)
+    folder.mkdir()
+    await asyncio.sleep(2)
+    folder.rename(tmp_path / "moved")
+    await asyncio.sleep(2)
+    await run.report("exited 0")
+    assert await run.task == 0
+    assert [str(folder) in message for message in run.messages] == [True, True]
+
+
+@pytest.mark.parametrize(("reported", "code"), [(0, 0), (3, 3), (-9, 137)])
+async def test_h23_the_release_follows_the_exit_of_the_command(run: Run, reported: int, code: int) -> None:
+    """R6: the wrapper then exits with the command's code."""
+    await run.start()
+    assert run.releases() == []
+    await run.report(f"exited {reported}")
+    assert (await run.task, run.releases(), elapsed_ms()) == (code, [""], 0)
+
+
+@pytest.mark.parametrize(
+    ("duration", "grace_ms", "overdue_ms"), [("3s", 450, 50), ("1s", 150, 25), ("never", 1_000, 50)]
+)
+async def test_h32_a_lost_lease_stops_the_command_at_once(
+    run: Run, duration: str, grace_ms: int, overdue_ms: int
+) -> None:
+    """R6: if the guard does not kill after the grace period, the wrapper does."""
+    await run.start(duration, is_once=True)
+    kill_ms = clock().boot_ms + grace_ms
+    await run.push(wire.Lost, "revoked")
+    await asyncio.sleep(1.1)
+    assert run.orders[1:] == [("stop", near(kill_ms))]
+    assert run.kills["command"][:2] == [near(kill_ms + overdue_ms), near(kill_ms + overdue_ms + 10)]
+    await run.report("exited -9")
+    with raises(LeaseLost, NAME, "revoked"):
+        await run.task
+
+
+async def test_a_permanent_lock_has_no_deadline(run: Run, tmp_path: Path) -> None:
+    """The guard gets no further message."""
+    await run.start("never", status_file=tmp_path / "status")
+    await asyncio.sleep(10)
+    assert run.orders[0][:3] == ("start", math.inf, math.inf)
+    assert "LEASE_DEADLINE=never" in run.orders[-1]
+    assert json.loads((tmp_path / "status").read_text())["deadline_ms"] is None
+
+
+async def test_h32_a_pause_does_not_add_to_the_grace_period(run: Run, virtual_time: VirtualTime) -> None:
+    """R6: the wrapper sees the loss late, and keeps the deadline that the guard already has."""
+    await run.start()
+    run.stop_renewing()
+    virtual_time.now_s += 2.7
+    await settle()
+    assert run.orders[1:] == [("stop", near(END_MS - 150))]
+
+
+async def test_h23_a_guard_that_hangs_is_killed_and_the_lease_expires(run: Run) -> None:
+    """R6: the command is killed within the validity, but nothing proves that it has ended."""
+    await run.start()
+    run.stop_renewing()
+    with pytest.raises(GuardGone):
+        await run.task
+    assert run.kills["command"][0] == near(END_MS - 100)
+    assert run.kills["guard"][0] == pytest.approx(END_MS - 100 + wrapper.GUARD_TIMEOUT_MS, abs=11)
+    assert run.releases() == []
+
+
+@pytest.mark.parametrize("is_elected", [True, False])
+async def test_h23_a_wrapper_without_its_guard_exits_and_releases_nothing(run: Run, is_elected: bool) -> None:
+    """R6: it kills what the command has left behind."""
+    if not is_elected:
+        run.quorum.take(NAME, Holder("bob", "", "b" * 32))
+    await run.start()
+    run.guard.close()
+    with pytest.raises(GuardGone):
+        await run.task
+    assert (run.releases(), bool(run.kills["guard"]), elapsed_ms()) == ([], is_elected, 0)
+
+
+async def test_a_term_that_the_guard_has_ended_is_followed_by_a_new_one(run: Run) -> None:
+    """The new term inherits neither the lateness nor ``--hold-at-least``."""
+    await run.start(hold_s=10)
+    await run.report("late", "exited -15")
+    await asyncio.sleep(0.5)
+    assert [(order[0], order[4]) for order in run.orders] == [("start", "LEASE_TERM=1"), ("start", "LEASE_TERM=2")]
+    await run.report("late")
+    await asyncio.sleep(2)
+    assert [order[0] for order in run.orders[2:]] == ["stop"]
+
+
+@pytest.mark.parametrize("successor", ["bob", ""])
+async def test_h23_a_command_that_steps_down_keeps_the_lease_until_it_exits(run: Run, successor: str) -> None:
+    """R6: it gets one SIGTERM, and renewals continue."""
+    await run.start(is_once=True)
+    await run.push(wire.StepDownRequested, successor)
+    assert run.orders[1:] == [("stop", math.inf)]
+    await asyncio.sleep(5)
+    assert ({order[0] for order in run.orders[2:]}, run.releases(), run.kills["command"]) == ({"deadline"}, [], [])
+    await run.report("exited 0")
+    with raises(LeaseLost, successor):
+        await run.task
+    assert run.releases() == [successor]
+
+
+@pytest.mark.parametrize(
+    ("event", "ends_ms"), [(None, 2_500), (wire.Lost, 1_000), (wire.StepDownRequested, 1_000), (signal.SIGINT, 1_000)]
+)
+async def test_hold_at_least_counts_from_the_grant(run: Run, event: Any, ends_ms: int) -> None:
+    """A loss, a request to step down or a signal ends the wait."""
+    await run.start(hold_s=2.5)
+    await asyncio.sleep(1)
+    await run.report("exited 0")
+    assert run.releases() == []
+    if event is signal.SIGINT:
+        run.handlers[event]()
+    elif event is not None:
+        await run.push(event, "")
+    assert (await run.task, elapsed_ms()) == (0, ends_ms)
+
+
+async def test_a_command_that_cannot_start_releases_at_once(run: Run) -> None:
+    """``--hold-at-least`` does not apply, because no work was done."""
+    await run.start(hold_s=10)
+    await run.report(f"failed {errno.ENOENT}")
+    with pytest.raises(CommandNotFound):
+        await run.task
+    assert (run.releases(), elapsed_ms()) == ([""], 0)
+
+
+async def test_a_lock_that_cannot_be_released_is_an_error(run: Run) -> None:
+    """The message has the nonce, with which an administrator can release it."""
+    await run.start("never")
+    run.node.silent.add(wire.ReleaseRequest)
+    await run.report("exited 0")
+    assert await run.task == OutcomeUnknown.exit_code
+    names(run.messages[-1], (await run.quorum.received(wire.ReleaseRequest)).nonce)
+
+
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
+async def test_signals_go_to_the_command_and_only_sigterm_prevents_another_term(run: Run, number: int) -> None:
+    """SIGHUP may only ask the command to reload its settings."""
+    await run.start()
+    run.handlers[number]()
+    assert run.orders[1:] == [("signal", number)]
+    await run.report("late", "exited 0")
+    assert run.task.done() == (number == signal.SIGTERM)
+
+
+@pytest.mark.parametrize("turns", [None, *range(4)])
+async def test_a_signal_ends_a_campaign_and_leaves_no_lease_behind(run: Run, turns: int | None) -> None:
+    """The grant never comes, or it was sent a few turns of the loop before the signal."""
+    run.quorum.take(NAME, Holder("bob", "", "b" * 32))
+    await run.start()
+    run.handlers[signal.SIGUSR1]()
+    await settle()
+    run.quorum.lease(NAME).holder = None
+    if turns is not None:
+        run.quorum.grant_next(NAME)
+        for _ in range(turns):
+            await asyncio.sleep(0)
+    run.handlers[signal.SIGINT]()
+    assert (await run.task, run.orders) == (130, [])
+    await settle()
+    is_cancelled = any(isinstance(message, wire.CancelRequest) for _, message in run.quorum.log)
+    assert is_cancelled or run.releases() == [""]

@@ -1,0 +1,75 @@
+"""Virtual time for a test's event loop and its clients: when every task waits, the clock jumps to the next timer.
+
+Connections are socket pairs, because these deliver at once. Over TCP, the clock could jump while data is on its way.
+"""
+
+import asyncio
+import socket
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from leaderlease.client import sdk
+from leaderlease.client.clock import Instant
+from leaderlease.paxos.lease import RHO_PPM_DEFAULT
+
+START_S = 1_000.0
+TEST_MAX_S = 600.0
+TURN_S = 1e-7
+"""Each turn of the loop takes this long, so that rounding cannot keep a deadline from passing."""
+
+
+def clock() -> Instant:
+    """Read the loop's time as a holder's clocks."""
+    now_ms = asyncio.get_running_loop().time() * 1000
+    return Instant(now_ms, now_ms)
+
+
+def elapsed_ms() -> int:
+    """Return the time since the start of the test."""
+    return round(clock().boot_ms - START_S * 1000)
+
+
+async def settle() -> None:
+    """Let everything happen that does not wait for a timer."""
+    await asyncio.sleep(500 * TURN_S)
+
+
+class VirtualTime:
+    """Takes over the running loop until it is closed.
+
+    Attributes:
+        now_s: The time. Add to it to imitate a pause of the process.
+        errors: Exceptions of callbacks and tasks that nothing has handled.
+    """
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.now_s = START_S
+        self.errors: list[dict[str, Any]] = []
+        self._servers: dict[int, Callable[[], asyncio.Protocol]] = {}
+        loop: Any = asyncio.get_running_loop()
+        self._select, loop._selector.select = loop._selector.select, self._jump
+        self._create_server, loop.create_server = loop.create_server, self._listen
+        self._create_connection, loop.create_connection = loop.create_connection, self._connect
+        loop.time = lambda: self.now_s
+        loop.set_exception_handler(lambda _, context: self.errors.append(context))
+        monkeypatch.setattr(sdk, "system_clock", lambda: (clock, RHO_PPM_DEFAULT))
+
+    def _jump(self, timeout_s: float | None) -> Any:
+        self.now_s += TURN_S
+        if not (ready := self._select(0)) and timeout_s != 0:
+            assert timeout_s is not None, "every task waits, and no timer is set"
+            assert self.now_s < START_S + TEST_MAX_S, "the test does not end"
+            self.now_s += timeout_s
+        return ready
+
+    async def _listen(self, protocol: Callable[[], asyncio.Protocol], host: str, port: int, **options: Any) -> Any:
+        server = await self._create_server(protocol, host, port, **options)
+        self._servers[server.sockets[0].getsockname()[1]] = protocol
+        return server
+
+    async def _connect(self, protocol: Callable[[], asyncio.Protocol], host: str, port: int, **options: Any) -> Any:
+        ours, theirs = socket.socketpair()
+        await self._create_connection(self._servers[port], sock=theirs)
+        return await self._create_connection(protocol, sock=ours, **options)
