@@ -8,12 +8,14 @@ from jwt.algorithms import ECAlgorithm
 
 from leaderlease.node.engine.auth import KEYS_KEY, encode_keys
 from leaderlease.node.engine.read_repair import READ_AFTER_MS, READS_MAX
+from leaderlease.node.engine.reads import READ_MAX_MS
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.messages import Accept, Peek
 from leaderlease.wire.session import Failed, Granted, Spec
+from node.traffic import Traffic
 from support.core import ALICE, BOB
-from support.nodes import KEY, NAME, Cluster, declare
+from support.nodes import KEY, NAME, Cluster, declare, of_kind
 
 PUBLIC = json.loads(ECAlgorithm.to_jwk(ec.generate_private_key(ec.SECP256R1()).public_key()))
 JWKS = json.dumps({"keys": [{**PUBLIC, "kid": "k1"}]}).encode()
@@ -116,3 +118,37 @@ def test_what_was_refused_and_never_chosen_is_looked_for_some_times_only() -> No
         cluster[3].driver.on_message("1", Accept(1, key, Ballot(7, "1", 1), value))
     cluster.run(READ_AFTER_MS << (READS_MAX + 2))
     assert asked == ["s/" + NAME] * READS_MAX
+
+
+def test_a_read_without_a_majority_is_repeated_even_if_it_saw_the_value() -> None:
+    """Of five members only one other answers at first. The node must not keep admitting by the old declaration."""
+    cluster = Cluster(5)
+    declare(cluster, OLD)
+    cluster.crash(5)
+    declare(cluster, NEW)
+    cluster.restart(5)
+    cluster.loses = lambda source, target, message: isinstance(message, Peek) and target != "1"
+    cluster.run(READ_AFTER_MS + READ_MAX_MS)
+    sent = Traffic(cluster, of_kind(Peek, target="1"))
+    cluster.run(8 * READ_AFTER_MS)
+    assert cluster[5].sessions.declarations.declared == {NAME: NEW}
+    assert sent.times_ms == [2 * READ_AFTER_MS]
+
+
+def test_reads_continue_until_they_find_the_newest_refused_value() -> None:
+    """It is chosen only after the first read. A late copy of the older value does not end the reads."""
+    cluster = Cluster()
+    declare(cluster, OLD)
+    old = cluster[1].register("s/" + NAME)
+    assert old.value is not None
+    late = Accept(1, "s/" + NAME, old.accepted, old.value)
+    cluster.restart(3)
+    cluster.holds = of_kind(Accept, target="2")
+    cluster[1].sessions.declarations.declare(NAME, NEW, lambda *end: None, after=1)
+    cluster.run()
+    cluster[3].driver.on_message("1", late)
+    cluster.run(READ_AFTER_MS)
+    assert cluster[3].sessions.declarations.declared == {NAME: OLD}
+    cluster.let_through()
+    cluster.run(2 * READ_AFTER_MS)
+    assert cluster[3].sessions.declarations.declared == {NAME: NEW}

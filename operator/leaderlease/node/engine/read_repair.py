@@ -44,10 +44,11 @@ class ReadRepair:
         self._driver.ports.call_later(delay_ms, look)
 
     def _found(self, key: str, reading: Reading, delay_ms: int, more: int) -> None:
-        if reading.state is not ReadState.UNAVAILABLE and reading.value is not None:
+        has_majority = reading.state is not ReadState.UNAVAILABLE
+        if has_majority and reading.value is not None:
             for call in self._driver.on_learned:
                 call(key, reading.ballot, reading.value)
-        if reading.ballot >= self._refused[key] or more == 1:
+        if (has_majority and reading.ballot >= self._refused[key]) or more == 1:
             del self._refused[key]
         else:
             self._look_in(key, 2 * delay_ms, more - 1)
