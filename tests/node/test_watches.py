@@ -1,0 +1,144 @@
+"""What the learner sends to watches that begin, resume and end, and what it remembers of former holders."""
+
+import pytest
+
+from leaderlease.node.engine.learner import HISTORY_MAX, Learner, Watch, released_term
+from leaderlease.node.engine.stats import Stats
+from leaderlease.paxos.ballot import Ballot
+from leaderlease.paxos.lease import Holder, Value
+from leaderlease.wire.session import Transition
+from support.core import ALICE, BOB
+from support.nodes import NAME
+
+REQUEST, WALL_MS = 7, 1_234
+
+
+class Known:
+    """A learner under a clock that the test moves. Each chosen value has a higher ballot."""
+
+    def __init__(self) -> None:
+        self.stats, self.now_ms, self._counter = Stats(), 100, 0
+        self.learner = Learner(self.stats, lambda: WALL_MS, lambda: self.now_ms)
+
+    def choose(self, term: int, holder: Holder | None, reason: str = "", name: str = NAME) -> None:
+        self._counter += 1
+        self.learner.chosen(name, Ballot(self._counter, "1", 1), Value(term, holder, 1_000), reason)
+
+    def watch(self, since: int = 0, prefix: str = NAME, *, is_exact: bool = True) -> list[Transition]:
+        seen: list[Transition] = []
+        self.learner.subscribe(Watch(REQUEST, prefix, is_exact, seen.append), since)
+        return seen
+
+
+def _told(kind: str, term: int, holder: Holder | None = None, name: str = NAME) -> Transition:
+    return Transition(REQUEST, name, kind, term, holder, WALL_MS)
+
+
+def test_a_watch_gets_the_state_and_then_the_changes_of_its_leases() -> None:
+    """An exact name does not match longer ones."""
+    known, longer = Known(), NAME + "-2"
+    for name in (longer, "web/lock", NAME):
+        known.choose(1, ALICE, name=name)
+    known.choose(1, None)
+    exact, prefixed = known.watch(), known.watch(prefix="shop/", is_exact=False)
+    for name in (longer, "web/lock"):
+        known.choose(1, None, "revoked", name)
+    assert exact == [_told("state", 1)]
+    assert prefixed == [*exact, _told("state", 1, ALICE, longer), _told("revoked", 1, None, longer)]
+
+
+def test_a_watch_that_has_ended_gets_nothing() -> None:
+    """Ending it twice is harmless."""
+    known = Known()
+    seen: list[Transition] = []
+    watch = Watch(REQUEST, NAME, True, seen.append)
+    known.learner.subscribe(watch, 0)
+    assert (known.learner.is_watched(NAME), known.learner.is_watched("web/lock")) == (True, False)
+    known.learner.unsubscribe(watch)
+    known.learner.unsubscribe(watch)
+    known.choose(1, ALICE)
+    assert not seen
+
+
+@pytest.mark.parametrize(
+    ("since", "expected"),
+    [
+        (1, [_told("resync", 6, ALICE)]),
+        (2, [_told("resync", 6, ALICE)]),
+        (4, [_told("transferred", 5, BOB), _told("released", 5), _told("acquired", 6, ALICE)]),
+        (5, [_told("released", 5), _told("acquired", 6, ALICE)]),
+        (6, [_told("state", 6, ALICE)]),
+        (7, [_told("state", 6, ALICE)]),
+    ],
+)
+def test_a_resumed_watch_gets_all_that_it_missed_or_a_resync(since: int, expected: list[Transition]) -> None:
+    """The first that this node heard of the lease was the end of term 3."""
+    known = Known()
+    known.choose(3, None)
+    known.choose(4, ALICE)
+    known.choose(5, BOB, "transferred")
+    known.choose(5, None)
+    known.choose(6, ALICE)
+    assert known.watch(since) == expected
+    assert known.stats.leader_changes == {"acquired": 2, "transferred": 1}
+
+
+def test_a_full_history_drops_its_oldest_transition() -> None:
+    """The others are still replayed."""
+    known, terms = Known(), list(range(1, HISTORY_MAX + 2))
+    for term in terms:
+        known.choose(term, ALICE)
+    assert [one.term for one in known.watch(1)] == terms[1:]
+
+
+def test_a_dropped_lease_ends_for_present_and_returning_watchers() -> None:
+    """K9: a term above the floor is not dropped."""
+    known = Known()
+    assert known.watch(1) == []
+    known.choose(2, ALICE)
+    present = known.watch()
+    for floor, expected in ((1, []), (2, [_told("expired", 2)]), (2, [_told("expired", 2)])):
+        known.learner.floor = floor
+        known.learner.forget(NAME)
+        assert present[1:] == expected
+    assert [known.watch(since) for since in range(4)] == [[], [_told("resync", 1)], [_told("resync", 2)], []]
+    assert known.watch(1, is_exact=False) == []
+
+
+@pytest.mark.parametrize(("is_released", "holder", "leaderless_ms"), [(False, ALICE, 0), (True, None, 50)])
+def test_a_restored_lease_is_held_unless_it_was_released(
+    is_released: bool, holder: Holder | None, leaderless_ms: int
+) -> None:
+    """Its time without a holder counts from the start of the node."""
+    known = Known()
+    known.learner.restore(NAME, Ballot(1, "0", 1), Value(4, ALICE, 1_000), is_released)
+    assert known.watch() == [_told("state", 4, holder)]
+    known.now_ms += 50
+    known.choose(5, BOB)
+    assert known.stats.leaderless_ms == leaderless_ms
+
+
+def test_a_failover_counts_from_the_last_renewal() -> None:
+    """The holder has probably been gone since then."""
+    known = Known()
+    known.choose(1, ALICE)
+    for term in (1, 2):
+        known.now_ms += 5_000
+        known.learner.ended(NAME, term, "expired", known.now_ms - 1_500)
+        known.choose(term + 1, BOB)
+    assert (known.stats.expired, known.stats.leaderless_ms, known.stats.failover_seconds.sum_s) == (2, 3_000, 3.0)
+
+
+@pytest.mark.parametrize(
+    ("term", "holder", "reason", "has_released"),
+    [(4, None, "released", True), (5, BOB, "transferred", True), (4, None, "revoked", False), (5, BOB, "", False)],
+)
+def test_only_a_release_or_a_transfer_shows_that_the_holder_has_stopped(
+    term: int, holder: Holder | None, reason: str, has_released: bool
+) -> None:
+    """H18: after any other end of term 4, Alice may still ask for the lease."""
+    known = Known()
+    known.choose(4, ALICE)
+    known.choose(term, holder, reason)
+    assert [known.learner.has_released(NAME, who) for who in (ALICE, BOB)] == [has_released, False]
+    assert released_term(Value(term, holder, 1_000), reason) == (4 if has_released else None)
