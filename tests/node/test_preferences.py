@@ -3,14 +3,17 @@
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from leaderlease.node.engine.lease.preference import better_than, ranking
 from leaderlease.node.engine.lease.queue import DEFER_MS
 from leaderlease.node.engine.preferences import ASK_AGAIN_MS, FAILBACK_CHECK_MS
 from leaderlease.paxos.lease import Holder
-from leaderlease.paxos.messages import CandidateInfo
+from leaderlease.paxos.messages import CandidateInfo, Peek, Peeked
 from leaderlease.wire import session as wire
-from support.nodes import KEY, NAME, Client, Cluster
+from node.traffic import Traffic, deliver_held
+from support.core import ALICE
+from support.nodes import KEY, NAME, Client, Cluster, of_kind
 
 DURATION_MS = 1_000
 NONCES = {name: digit * 32 for name, digit in zip(("pod-0", "pod-1", "pod-2", "pod-3"), "0123", strict=True)}
@@ -263,3 +266,51 @@ def test_names_are_read_from_their_end() -> None:
 def test_an_unready_holder_is_not_replaced_by_an_equal_candidate() -> None:
     """The operator decides how long a holder may be unready."""
     assert better_than("Priority", CandidateInfo("a", 1, is_unready=True), [CandidateInfo("b", 1)]) is None
+
+
+def test_a_node_reports_only_its_best_candidates(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    """This bounds the answer to a peek."""
+    monkeypatch.setattr("leaderlease.node.engine.preferences.WAITING_MAX", 2)
+    declare(cluster, preference="Ordinal")
+    for name in ("pod-0", "pod-3", "pod-2", "pod-1"):
+        ask(cluster[1].client(), name)
+        cluster.run(10)
+    assert [info.name for info in cluster[1].driver.waiting(KEY)] == ["pod-1", "pod-2"]
+
+
+def test_leases_are_checked_in_turn_while_they_are_held(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each check reads a bounded number of them."""
+    monkeypatch.setattr("leaderlease.node.engine.preferences.FAILBACK_LEASES_MAX", 1)
+    client, names = cluster[1].client(), ("shop/a", "shop/b")
+    for name in names:
+        cluster[1].sessions.declarations.declare(name, wire.Spec(60_000, preference="Ordinal"), lambda *end: None)
+        cluster.run()
+        client.acquire(ALICE, name=name, duration_ms=0)
+        cluster.run()
+    sent = Traffic(cluster, of_kind(Peek, target="2"))
+    cluster.run(3 * FAILBACK_CHECK_MS)
+    for name in names:
+        client.release(ALICE, name=name)
+    cluster.run(3 * FAILBACK_CHECK_MS)
+    assert [peek.key for peek in sent.messages] == ["l/shop/a", "l/shop/b", "l/shop/a"]
+
+
+@pytest.mark.parametrize("event", ["none", "release", "disconnect", "expiry"])
+def test_a_holder_that_has_gone_during_the_check_is_not_asked_to_step_down(cluster: Cluster, event: str) -> None:
+    """The answers that name the better candidate arrive late."""
+    declare(cluster, preference="Ordinal")
+    client = cluster[1].client()
+    holder = ask(client, "pod-1")
+    cluster.run()
+    ask(cluster[2].client(), "pod-0")
+    cluster.run()
+    cluster.holds = of_kind(Peeked, target="1")
+    keep(cluster, client, FAILBACK_CHECK_MS)
+    if event == "release":
+        client.release(holder)
+    elif event == "disconnect":
+        client.cut()
+    elif event == "expiry":
+        cluster.held = [(source, target, replace(answer, remaining_ms=0)) for source, target, answer in cluster.held]
+    deliver_held(cluster)
+    assert bool(client.got(wire.StepDownRequested)) is (event == "none")

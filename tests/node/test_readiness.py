@@ -181,3 +181,11 @@ def test_a_new_declaration_keeps_a_candidate_unready(cluster: Cluster) -> None:
     ask(cluster, 1, at=1)
     declare(cluster)
     assert [who.info.is_unready for who in cluster[1].leases.states[KEY].queue] == [True]
+
+
+def test_the_largest_report_reaches_every_node(cluster: Cluster) -> None:
+    """The limits are inclusive."""
+    pods = ("x" * 64, *map(str, range(wire.UNREADY_MAX - 1)))
+    cluster[1].client("operator").tell(wire.StatusRequest(1, pods))
+    cluster.run()
+    assert cluster[2].sessions.readiness.unready == set(pods)

@@ -1,0 +1,226 @@
+"""How nodes write, find and list declarations, also when messages are lost or writers compete."""
+
+import msgspec
+import pytest
+
+from leaderlease.node.engine import declarations
+from leaderlease.node.engine.client_session import SPEC
+from leaderlease.node.engine.declarations import ASKED_MAX, AUTOMATIC, UNDECLARED_TTL_MS, WRITE_MAX_MS
+from leaderlease.node.engine.driver import ATTEMPT_MAX_MS, ATTEMPT_TIMEOUT_MS
+from leaderlease.node.engine.reads import READ_MAX_MS
+from leaderlease.paxos.ballot import Ballot
+from leaderlease.paxos.messages import Accept, Peek, Peeked, Prepare
+from leaderlease.wire.session import Spec
+from node.traffic import Traffic, deliver_held
+from support.nodes import NAME, Cluster, Filter, holding, nowhere, of_kind
+from support.refusals import names
+
+OLD, NEW = Spec(1_000), Spec(2_000)
+End = tuple[int, str, str]
+
+
+def _declare(cluster: Cluster, spec: Spec | None, after: int | None = None, at: int = 1, name: str = NAME) -> list[End]:
+    ends: list[End] = []
+    cluster[at].sessions.declarations.declare(name, spec, lambda *end: ends.append(end), after)
+    cluster.run()
+    return ends
+
+
+def _look_up(cluster: Cluster, name: str = NAME, **options: bool) -> list[tuple[Spec | None, str]]:
+    found: list[tuple[Spec | None, str]] = []
+    cluster[3].sessions.declarations.look_up(name, lambda *answer: found.append(answer), **options)
+    cluster.run()
+    return found
+
+
+def _failed(ends: list[End], code: str, *what: str) -> None:
+    assert [end[:2] for end in ends] == [(0, code)]
+    names(ends[0][2], *what)
+
+
+def test_the_generation_rises_through_a_withdrawal_and_a_restart() -> None:
+    """R7: a withdrawn declaration leaves a tombstone."""
+    cluster = Cluster()
+    assert cluster[1].sessions.declarations.generation(NAME) == 0
+    assert _declare(cluster, OLD) + _declare(cluster, None) == [(1, "", ""), (2, "", "")]
+    holding(cluster)
+    cluster.restart(1)
+    known = cluster[1].sessions.declarations
+    assert (known.declared, known.generation(NAME)) == ({}, 2)
+    assert _declare(cluster, NEW, after=2) == [(3, "", "")]
+
+
+@pytest.mark.parametrize(("spec", "after"), [(NEW, 0), (NEW, 5), (OLD, 5)])
+def test_a_write_that_names_another_generation_is_refused(spec: Spec, after: int) -> None:
+    """The error names both generations, and the declaration stays."""
+    cluster = Cluster()
+    _failed(_declare(cluster, spec, 5), "refused", NAME, "generation 0", "replaces 5")
+    _declare(cluster, OLD)
+    _failed(_declare(cluster, spec, after), "refused", NAME, "generation 1", f"replaces {after}")
+    assert _look_up(cluster) == [(OLD, "")]
+
+
+def test_a_write_that_is_repeated_at_another_node_succeeds_once() -> None:
+    """It finds its own bytes in place."""
+    cluster = Cluster()
+    assert _declare(cluster, OLD, 0) == _declare(cluster, OLD, 0, at=2) == [(1, "", "")]
+
+
+def test_a_delayed_write_does_not_replace_a_later_declaration() -> None:
+    """It replaces only the generation that it has read."""
+    cluster = Cluster()
+    cluster.loses = of_kind(Prepare, source="1")
+    delayed = _declare(cluster, OLD)
+    _declare(cluster, NEW, at=2)
+    cluster.loses = nowhere
+    cluster.run(2 * ATTEMPT_TIMEOUT_MS)
+    _failed(delayed, "unknown", "generation 1")
+    assert _look_up(cluster) == [(NEW, "")]
+
+
+def test_a_bounded_number_of_equal_requests_share_one_write() -> None:
+    """Other requests are told to try again."""
+    cluster = Cluster()
+    cluster.holds = of_kind(Prepare)
+    equal = [_declare(cluster, OLD, 0)]
+    _failed(_declare(cluster, NEW, 0), "unknown", NAME)
+    _failed(_declare(cluster, OLD, 1), "unknown", NAME)
+    equal += [_declare(cluster, OLD, 0) for _ in range(ASKED_MAX - 1)]
+    _failed(_declare(cluster, OLD, 0), "unknown", NAME)
+    deliver_held(cluster)
+    assert equal == [[(1, "", "")]] * ASKED_MAX
+
+
+def test_a_write_without_a_majority_fails_before_it_proposes() -> None:
+    """First the other members are silent, then they are disconnected."""
+    cluster = Cluster()
+    sent = Traffic(cluster, of_kind(Prepare), lost=of_kind(Peek))
+    ends = _declare(cluster, OLD)
+    cluster.run(READ_MAX_MS)
+    _failed(ends, "quorum", "1 of 3")
+    cluster.crash(2)
+    cluster.crash(3)
+    _failed(_declare(cluster, OLD, 0), "quorum", "1 of 3")
+    assert not sent.messages
+
+
+@pytest.mark.parametrize("lost", [of_kind(Prepare), of_kind(Accept)], ids=["prepare", "accept"])
+def test_a_write_is_retried_for_a_bounded_time(lost: Filter) -> None:
+    """Then its outcome is unknown."""
+    cluster = Cluster()
+    cluster.loses = lost
+    ends = _declare(cluster, OLD)
+    cluster.run(WRITE_MAX_MS - 1)
+    assert not ends
+    cluster.run(ATTEMPT_MAX_MS)
+    _failed(ends, "unknown", NAME, "1 of 3")
+
+
+def test_a_write_pauses_between_its_ballots() -> None:
+    """The pause is random, so that two writers stop preempting each other."""
+    cluster = Cluster()
+    sent = Traffic(cluster, of_kind(Prepare, target="2"), lost=of_kind(Prepare))
+    _declare(cluster, OLD)
+    cluster.run(2 * ATTEMPT_TIMEOUT_MS)
+    assert sent.times_ms == [0, ATTEMPT_TIMEOUT_MS + 1 + declarations.WRITE_BACKOFF_MS // 2]
+
+
+def test_a_node_knows_its_own_write_even_if_its_acceptor_refused_it() -> None:
+    """The other two members are the majority."""
+    cluster = Cluster()
+    cluster.holds = of_kind(Prepare)
+    ends = _declare(cluster, OLD)
+    cluster[1].driver.on_message("2", Prepare(1, SPEC + NAME, Ballot(900, "2", 1), ""))
+    deliver_held(cluster)
+    assert (ends, cluster[1].sessions.declarations.declared) == ([(1, "", "")], {NAME: OLD})
+
+
+@pytest.mark.parametrize("undeclared", [None, AUTOMATIC])
+def test_a_node_that_missed_a_declaration_finds_it_when_its_cache_expires(undeclared: Spec | None) -> None:
+    """From then on it uses its copy, unless the caller asks for a majority."""
+    cluster = Cluster()
+    cluster[3].sessions.declarations.is_automatic = undeclared is not None
+    cluster.loses = of_kind(Accept, target="3")
+    assert _look_up(cluster) == [(undeclared, "")]
+    _declare(cluster, OLD)
+    cluster.run(UNDECLARED_TTL_MS - 1)
+    assert _look_up(cluster) == [(undeclared, "")]
+    cluster.run(1)
+    assert _look_up(cluster) == [(OLD, "")]
+    _declare(cluster, NEW)
+    assert _look_up(cluster) + _look_up(cluster, is_sure=True) == [(OLD, ""), (NEW, "")]
+
+
+def test_a_declaration_clears_the_cached_answer() -> None:
+    """After its withdrawal, the node asks a majority again."""
+    cluster = Cluster()
+    _look_up(cluster)
+    _declare(cluster, OLD)
+    _declare(cluster, None)
+    cluster.loses = of_kind(Accept, target="3")
+    _declare(cluster, NEW)
+    assert _look_up(cluster) == [(NEW, "")]
+
+
+def test_the_cache_of_undeclared_names_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
+    """One more name clears it."""
+    monkeypatch.setattr(declarations, "UNDECLARED_MAX", 2)
+    cluster = Cluster()
+    sent = Traffic(cluster, of_kind(Peek, target="1"))
+    for name in "abaca":
+        _look_up(cluster, name)
+    assert [peek.key for peek in sent.messages] == [SPEC + name for name in "abca"]
+
+
+def test_a_failed_read_does_not_mean_undeclared() -> None:
+    """The automatic declaration would admit candidates that the real one excludes."""
+    cluster = Cluster()
+    cluster.loses = of_kind(Peek)
+    found = _look_up(cluster)
+    cluster.run(READ_MAX_MS)
+    assert [spec for spec, _ in found] == [None]
+    names(found[0][1], "1 of 3")
+
+
+def test_a_slow_read_does_not_bring_an_old_declaration_back() -> None:
+    """H21: the newer one arrives while the answers are in transit."""
+    cluster = Cluster()
+    _declare(cluster, OLD)
+    cluster.holds = of_kind(Peeked, target="3")
+    found = _look_up(cluster, is_sure=True)
+    _declare(cluster, NEW)
+    deliver_held(cluster)
+    assert found == [(NEW, "")]
+
+
+def test_only_a_different_declaration_is_announced() -> None:
+    """Each announcement checks all candidates of the lease again."""
+    cluster = Cluster()
+    known = cluster[2].sessions.declarations
+    announced: list[Spec | None] = []
+    known.on_change = lambda name: announced.append(known.declared.get(name))
+    for spec in (None, OLD, OLD, NEW, None):
+        _declare(cluster, spec)
+    assert announced == [OLD, NEW, None]
+
+
+@pytest.mark.parametrize(("room", "pages"), [(0, "a b c d"), (2, "ab cd"), (3, "abc d"), (4, "abcd")])
+def test_pages_list_each_declaration_once(monkeypatch: pytest.MonkeyPatch, room: int, pages: str) -> None:
+    """They are in name order, and each has at least one entry."""
+    monkeypatch.setattr(declarations, "PAGE_BYTES_MAX", room * len(b"shop/a" + msgspec.msgpack.encode(OLD)))
+    cluster = Cluster(1)
+    for name in ("shop/d", "shop/b", "web/a", "shop/a", "shop/c"):
+        _declare(cluster, OLD, name=name)
+    after = ""
+    for letters in pages.split():
+        page, after = cluster[1].sessions.declarations.page("shop/", after)
+        assert page == tuple((f"shop/{letter}", OLD) for letter in letters)
+    assert after == ""
+
+
+def test_an_unreadable_declaration_is_logged(caplog: pytest.LogCaptureFixture) -> None:
+    """The line names the lease and the decoder's reason."""
+    cluster = Cluster(1)
+    cluster[1].sessions.declarations.write(SPEC + NAME, msgspec.msgpack.encode(7), lambda *end: None)
+    cluster.run()
+    names(caplog.text, NAME, "`int`")

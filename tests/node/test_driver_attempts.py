@@ -1,0 +1,187 @@
+"""How the driver runs ballots: their timeouts, repeats, callbacks and statistics."""
+
+import pytest
+
+from leaderlease.node.engine.driver import ATTEMPT_MAX_MS, ATTEMPT_TIMEOUT_MS, MOVE_MAX_MS, ROUND_TRIPS_MAX
+from leaderlease.paxos.ballot import Ballot
+from leaderlease.paxos.messages import Accept, Accepted, Pong, Prepare, Promise
+from leaderlease.paxos.proposer import Acquire, Attempt, Intent, Outcome, Write
+from node.traffic import Traffic, deliver_held
+from support.core import BOB
+from support.nodes import KEY, Cluster, holding, nowhere, of_kind, seal
+
+FIRST, SECOND, THIRD = "t/first", "t/second", "t/third"
+WRITE = Write(b"body")
+
+
+class Started:
+    """A ballot of node 1, with the times at which it reached phase 2 and ended."""
+
+    def __init__(self, cluster: Cluster, key: str = FIRST, intent: Intent | None = WRITE) -> None:
+        self._cluster, self._began_ms = cluster, cluster.now_ms
+        self.ends: list[tuple[int, Outcome | None]] = []
+        self.accepts_ms: list[int] = []
+        self.attempt = cluster[1].driver.start(key, "", intent, self._on_end, self._on_accept)
+        cluster.run()
+
+    def resume(self) -> None:
+        """Continue after phase 1."""
+        self.ends.clear()
+        self._cluster[1].driver.resume(self.attempt, WRITE, self._on_end, self._on_accept)
+        self._cluster.run()
+
+    def _on_end(self, attempt: Attempt) -> None:
+        self.ends.append((self._cluster.now_ms - self._began_ms, attempt.outcome))
+
+    def _on_accept(self) -> None:
+        self.accepts_ms.append(self._cluster.now_ms - self._began_ms)
+
+
+def _timeout_ms(cluster: Cluster, key: str = FIRST) -> int:
+    """Return how long a ballot waits for promises that never arrive."""
+    cluster.loses = of_kind(Prepare)
+    started = Started(cluster, key)
+    cluster.run(ATTEMPT_MAX_MS)
+    cluster.loses = nowhere
+    ((took_ms, outcome),) = started.ends
+    assert outcome is None
+    return took_ms
+
+
+def _promise_more(cluster: Cluster, member: int, key: str = FIRST) -> None:
+    cluster[member].driver.on_message("3", Prepare(1, key, Ballot(900, "3", 1), ""))
+    cluster.run()
+
+
+@pytest.mark.parametrize("intent", [WRITE, None])
+def test_the_timeout_of_a_register_doubles_until_a_ballot_is_answered(intent: Intent | None) -> None:
+    """Otherwise members with slow disks could never answer in time."""
+    cluster = Cluster()
+    assert [_timeout_ms(cluster) for _ in range(6)] == [500, 1_000, 2_000, 4_000, ATTEMPT_MAX_MS, ATTEMPT_MAX_MS]
+    assert _timeout_ms(cluster, SECOND) == ATTEMPT_TIMEOUT_MS
+    Started(cluster, intent=intent)
+    assert _timeout_ms(cluster) == ATTEMPT_TIMEOUT_MS
+
+
+def test_timeouts_are_remembered_for_a_bounded_number_of_registers(monkeypatch: pytest.MonkeyPatch) -> None:
+    """One more register resets them."""
+    monkeypatch.setattr("leaderlease.node.engine.driver.FAILURES_MAX", 2)
+    cluster = Cluster()
+    assert {_timeout_ms(cluster, key) for key in (FIRST, SECOND, THIRD, FIRST)} == {ATTEMPT_TIMEOUT_MS}
+
+
+def test_the_timeout_follows_the_slowest_round_trip() -> None:
+    """Distant members get time to answer the first ballot."""
+    cluster = Cluster()
+    cluster.holds = of_kind(Pong, source="3")
+    cluster[1].changes.ping()
+    deliver_held(cluster, 300)
+    assert cluster[1].driver.round_trip_ms == {"2": 0, "3": 300}
+    assert cluster[1].driver.stats.peer("3").round_trip_seconds.sum_s == 0.3
+    assert _timeout_ms(cluster) == ROUND_TRIPS_MAX * 300
+
+
+def test_each_ballot_times_out_at_its_own_time() -> None:
+    """They share one timer."""
+    cluster = Cluster()
+    cluster.loses = of_kind(Prepare)
+    ballots = []
+    for key in (FIRST, SECOND, THIRD):
+        ballots.append(Started(cluster, key))
+        cluster.run(100)
+    cluster.run(ATTEMPT_TIMEOUT_MS)
+    assert [started.ends for started in ballots] == [[(ATTEMPT_TIMEOUT_MS, None)]] * 3
+
+
+def test_a_ballot_that_is_abandoned_as_another_times_out_reports_no_end() -> None:
+    """Both are due at the same time."""
+    cluster = Cluster()
+    cluster.loses = of_kind(Prepare)
+    driver = cluster[1].driver
+    abandoned: list[Attempt | None] = []
+    driver.start(FIRST, "", WRITE, lambda _: abandoned.extend(map(driver.abandon, (SECOND, THIRD))))
+    second = Started(cluster, SECOND)
+    cluster.run(ATTEMPT_TIMEOUT_MS)
+    assert (abandoned, second.ends) == ([second.attempt, None], [])
+
+
+@pytest.mark.parametrize("is_prepared", [False, True])
+def test_the_same_accept_is_repeated_for_a_bounded_time(is_prepared: bool) -> None:
+    """R3: a slow disk is not a refusal. In the end, the outcome is unknown."""
+    cluster = Cluster()
+    sent = Traffic(cluster, of_kind(Accept, target="2"), lost=of_kind(Accepted))
+    started = Started(cluster, intent=None if is_prepared else WRITE)
+    if is_prepared:
+        started.resume()
+    cluster.run(2 * ATTEMPT_MAX_MS)
+    assert sent.times_ms == list(range(0, ATTEMPT_MAX_MS, ATTEMPT_TIMEOUT_MS))
+    assert len(set(sent.messages)) == 1
+    assert (started.accepts_ms, started.ends) == ([0], [(ATTEMPT_MAX_MS, None)])
+
+
+def test_an_accept_is_not_repeated_without_a_connected_majority() -> None:
+    """The clients can try another node sooner."""
+    cluster = Cluster()
+    cluster.loses = of_kind(Accepted)
+    ballots = [Started(cluster, key) for key in (FIRST, SECOND)]
+    cluster.crash(2)
+    cluster.crash(3)
+    cluster.run(ATTEMPT_MAX_MS)
+    assert [started.ends for started in ballots] == [[(ATTEMPT_TIMEOUT_MS, None)]] * 2
+    assert (cluster[1].driver.stats.proposals_committed, cluster[1].driver.stats.proposals_failed) == (0, 2)
+
+
+@pytest.mark.parametrize("is_prepared", [False, True])
+def test_a_refused_ballot_does_not_wait_for_a_member_that_is_down(is_prepared: bool) -> None:
+    """It ends at once, in either phase, and the next ballot is high enough."""
+    cluster = Cluster()
+    if is_prepared:
+        started = Started(cluster, intent=None)
+    _promise_more(cluster, 2)
+    cluster.crash(3)
+    if is_prepared:
+        started.resume()
+    else:
+        started = Started(cluster)
+    assert started.ends == [(0, Outcome.PREEMPTED)]
+    assert Started(cluster).ends == [(0, Outcome.CHOSEN)]
+
+
+def test_a_ballot_waits_a_bounded_time_for_the_next_epoch() -> None:
+    """Nobody can answer between two epochs. If the next one does not open, the node reports no quorum."""
+    cluster = Cluster()
+    cluster.loses = of_kind(Prepare)
+    started = Started(cluster)
+    seal(cluster)
+    cluster.run(MOVE_MAX_MS - 1)
+    assert cluster[1].driver.is_quorum_connected()
+    cluster.run(1)
+    assert not cluster[1].driver.is_quorum_connected()
+    assert started.ends == [(MOVE_MAX_MS, None)]
+
+
+def test_each_phase_is_measured_once() -> None:
+    """Promises take 20 ms here, and acceptances 30 ms."""
+    cluster = Cluster()
+    cluster.holds = of_kind(Promise, Accepted)
+    ballots = [Started(cluster, key) for key in (FIRST, SECOND)]
+    deliver_held(cluster, 20)
+    deliver_held(cluster, 30)
+    assert [(started.accepts_ms, started.ends) for started in ballots] == [([20], [(50, Outcome.CHOSEN)])] * 2
+    stats = cluster[1].driver.stats
+    assert {name: phase.sum_s for name, phase in stats.phase_seconds.items()} == {"prepare": 0.04, "accept": 0.06}
+    assert (stats.ballots_started, stats.proposals_committed, stats.proposals_failed) == (2, 2, 0)
+
+
+def test_refusals_are_counted_by_reason() -> None:
+    """Two members refuse each of these ballots."""
+    cluster = Cluster()
+    holding(cluster, 2)
+    Started(cluster, KEY, Acquire(BOB, 1_000))
+    for member in (2, 3):
+        _promise_more(cluster, member)
+    Started(cluster)
+    for member in (2, 3):
+        seal(cluster, member)
+    Started(cluster, SECOND)
+    assert cluster[1].driver.stats.ballots_rejected == {"live": 2, "promised": 2, "epoch": 2}

@@ -1,0 +1,263 @@
+"""How a node learns of the next epoch, copies its registers, and opens it (``node/engine/membership.py``)."""
+
+from typing import Any
+
+import pytest
+
+from leaderlease.node.engine import compaction, membership
+from leaderlease.node.engine.driver import ATTEMPT_MAX_MS, MOVE_MAX_MS
+from leaderlease.node.engine.membership import CHECK_MS, CLOSE_MS, FOLLOW_MS, LEARNER_REST_FACTOR, LOOK_MS
+from leaderlease.paxos.ballot import ZERO
+from leaderlease.paxos.membership import Configuration, encode_configuration
+from leaderlease.paxos.messages import (
+    Accept,
+    Accepted,
+    CopyPage,
+    CopyRequest,
+    Following,
+    FollowRequest,
+    Moved,
+    Peek,
+    Peeked,
+    Pong,
+    Prepare,
+    Renew,
+    WrongEpoch,
+)
+from node.traffic import Traffic, deliver_held
+from support.core import ALICE
+from support.nodes import KEY, NAME, Cluster, holding, nowhere, of_kind
+
+
+def _next(cluster: Cluster) -> Configuration:
+    return cluster.configuration.next(cluster.configuration.members)
+
+
+def _propose(cluster: Cluster) -> list[Configuration | None]:
+    ends: list[Configuration | None] = []
+    cluster[1].membership.propose(encode_configuration(_next(cluster)), ends.append)
+    cluster.run()
+    return ends
+
+
+def _with_leases(count: int) -> Cluster:
+    cluster = Cluster()
+    for number in range(count):
+        cluster[1].client().acquire(ALICE, duration_ms=60_000, name=f"shop/lease-{number}")
+    cluster.run()
+    return cluster
+
+
+def test_a_proposal_without_a_majority_seals_nobody() -> None:
+    """K1: the other members may still choose a different configuration for that epoch."""
+    cluster = Cluster()
+    cluster.loses = of_kind(Accept)
+    ends = _propose(cluster)
+    cluster.run(ATTEMPT_MAX_MS)
+    assert ends == [None]
+    assert [node.driver.acceptor.next for node in cluster.nodes.values()] == [None] * 3
+
+
+def test_a_node_makes_one_proposal_at_a_time_and_none_once_it_is_sealed() -> None:
+    """The caller of the first one still gets its answer."""
+    cluster = Cluster()
+    cluster.holds, cluster.loses = of_kind(Prepare), of_kind(CopyPage)
+    first, second = _propose(cluster), _propose(cluster)
+    deliver_held(cluster)
+    assert (first, second, _propose(cluster)) == ([_next(cluster)], [None], [None])
+
+
+@pytest.mark.parametrize("accepted_by", ["2", "23"])
+def test_the_members_complete_a_change_whose_proposer_has_died(accepted_by: str) -> None:
+    """K2: it was chosen, but nobody knows that."""
+    cluster = Cluster()
+    told: list[Configuration] = []
+    cluster[3].membership.on_known.append(told.append)
+    cluster[3].membership.on_opened.append(told.append)
+    cluster.run(CHECK_MS)
+    cluster.loses = lambda _, to, message: isinstance(message, Accepted if to in "1" + accepted_by else Accept)
+    _propose(cluster)
+    cluster.crash(1)
+    cluster.loses = nowhere
+    cluster.run(CHECK_MS)
+    assert (cluster[2].driver.epoch, told) == (2, [_next(cluster)] * 2)
+
+
+def test_copied_registers_survive_a_restart() -> None:
+    """K4: a new member that forgot a holder could help to elect a second one."""
+    cluster = Cluster()
+    holding(cluster)
+    cluster.add_learner(4)
+    cluster.change(1, add="4", run_ms=200)
+    cluster.restart(4)
+    assert (cluster[4].driver.epoch, cluster[4].holder(), cluster[4].is_live()) == (2, "alice", True)
+
+
+@pytest.mark.parametrize("is_restarted", [False, True])
+def test_a_page_for_an_earlier_request_is_ignored(is_restarted: bool) -> None:
+    """K3: pages count only in the order in which this process asked for them."""
+    cluster = Cluster(1)
+    cluster.holds = of_kind(CopyPage)
+    cluster.add_learner(2)
+    late = cluster.held.copy()
+    if is_restarted:
+        cluster.restart(2)
+    else:
+        cluster[2].driver.peer_changed("1", True)
+    cluster.run()
+    current, cluster.held = cluster.held[len(late) :], late
+    deliver_held(cluster)
+    assert cluster[2].membership.progress() == (0, 0)
+    cluster.held = current
+    deliver_held(cluster)
+    assert cluster[2].membership.progress() == (1, 1)
+
+
+@pytest.mark.parametrize(("epoch", "expected"), [(0, []), (1, [Moved]), (2, []), (3, [CopyRequest])])
+def test_a_node_tells_peers_that_are_behind_and_asks_those_that_are_ahead(epoch: int, expected: list[type]) -> None:
+    """Versions that cannot change members report epoch 0, and understand neither message."""
+    cluster = Cluster()
+    _propose(cluster)
+    sent = Traffic(cluster, of_kind(Moved, CopyRequest, source="1", target="3"))
+    cluster[1].driver.on_message("3", Pong(0, 0, 0, epoch))
+    cluster.run(CHECK_MS)
+    assert [type(message) for message in sent.messages] == expected
+
+
+@pytest.mark.parametrize(
+    "outdated", [Peek(1, KEY, 1), Renew(1, 1, "3", 1, ()), CopyRequest(1, 0), FollowRequest(1, is_report_only=True)]
+)
+def test_a_sealed_member_names_the_next_epoch_once_per_connection(outdated: Any) -> None:
+    """K8: the sender may have missed every announcement."""
+    cluster = Cluster()
+    cluster.loses = lost = of_kind(Moved, CopyRequest)
+    _propose(cluster)
+    sent = Traffic(cluster, of_kind(Moved, target="3"), lost)
+    for connections in (1, 2):
+        for _ in range(2):
+            cluster[1].driver.on_message("3", outdated)
+        assert sent.messages == [Moved(_next(cluster))] * connections
+        cluster[1].driver.peer_changed("3", True)
+
+
+def test_a_member_copies_in_advance_for_a_bounded_time() -> None:
+    """A request for a report starts no copy, and a repeated request does not interrupt one."""
+    cluster = Cluster(2)
+    node = cluster[1].membership
+    sent = Traffic(cluster, of_kind(Following, CopyRequest))
+    node.on_follow("2", FollowRequest(7, is_report_only=True))
+    node.on_moved("2", Moved(cluster.configuration))
+    assert sent.messages == [Following(7, 1, False, 0, 0, 0)]
+    sent = Traffic(cluster, of_kind(CopyRequest))
+    for request in (8, 9):
+        node.on_follow("2", FollowRequest(request))
+    cluster.run(FOLLOW_MS + LOOK_MS)
+    assert sent.times_ms == list(range(0, FOLLOW_MS, LOOK_MS))
+    assert node.progress() == (0, 0), "the copy is freed"
+
+
+def test_a_learner_is_caught_up_only_while_pages_arrive() -> None:
+    """An old copy would make the pause of a change long."""
+    cluster = Cluster()
+    learner = cluster.add_learner(4).membership
+    cluster.loses = of_kind(CopyPage)
+    cluster.run(CLOSE_MS)
+    assert learner.is_close()
+    cluster.run(1)
+    assert not learner.is_close()
+
+
+def test_a_stopped_learner_asks_for_nothing() -> None:
+    """R9: its timers may still fire."""
+    cluster = Cluster()
+    cluster.add_learner(4).driver.stop()
+    sent = Traffic(cluster, of_kind(CopyRequest))
+    cluster.run(2 * LOOK_MS)
+    assert not sent.messages
+
+
+@pytest.mark.parametrize(("reader", "rest_ms"), [("4", LEARNER_REST_FACTOR), ("1", 0)])
+def test_a_learner_rests_between_pages_but_a_sealed_member_does_not(
+    monkeypatch: pytest.MonkeyPatch, reader: str, rest_ms: int
+) -> None:
+    """Nobody can renew until the sealed members have their copies. The first page takes 1 ms here."""
+    monkeypatch.setattr("leaderlease.paxos.reconfiguration.COPY_PAGE_MAX", 1)
+    cluster = _with_leases(2)
+    cluster.holds = of_kind(CopyPage)
+    cluster.add_learner(4)
+    _propose(cluster)
+    sent = Traffic(cluster, of_kind(CopyRequest, source=reader, target="2"))
+    deliver_held(cluster, 1)
+    cluster.run(LOOK_MS)
+    assert sent.times_ms == [1 + rest_ms]
+
+
+def test_a_copy_is_compared_over_several_turns(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Keepalives are answered in between."""
+    monkeypatch.setattr(membership, "COMPARED_PER_TURN", 2)
+    cluster = _with_leases(2)
+    cluster.holds = of_kind(CopyPage)
+    cluster[1].membership.on_follow("2", FollowRequest(1))
+    for is_close in (False, True):
+        deliver_held(cluster)
+        assert cluster[1].membership.is_close() is is_close
+
+
+def test_a_bounded_number_of_early_requests_wait_for_the_epoch(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each is answered once. Invalid ones are counted, and do not affect the others."""
+    monkeypatch.setattr(membership, "POSTPONED_MAX", 3)
+    cluster = Cluster()
+    cluster.holds = of_kind(CopyPage, target="2")
+    _propose(cluster)
+    sent = Traffic(cluster, of_kind(Peeked, WrongEpoch))
+    for message in (Prepare(2, KEY, ZERO, ""), Prepare(2, KEY, ZERO, ""), Peek(2, KEY, 1), Peek(2, KEY, 2)):
+        cluster[2].driver.on_message("1", message)
+    deliver_held(cluster)
+    assert [type(message) for message in sent.messages] == [WrongEpoch, Peeked]
+    assert cluster[2].driver.stats.protocol_errors == {"peer": 2, "client": 0}
+
+
+def test_a_member_that_restarts_sealed_makes_no_client_wait() -> None:
+    """It may have been down for long, so its clients should try other nodes."""
+    cluster = Cluster()
+    cluster.loses = of_kind(CopyPage)
+    _propose(cluster)
+    cluster.run(MOVE_MAX_MS // 2)
+    cluster.restart(1)
+    assert [cluster[member].driver.is_quorum_connected() for member in (1, 2)] == [False, True]
+
+
+def test_a_member_that_missed_a_compaction_forgets_only_the_dropped_leases() -> None:
+    """K9: it has also missed the holder of another lease."""
+    cluster = Cluster()
+    cluster[1].client().acquire(ALICE, name="shop/expired")
+    cluster.run(2_000)
+    cluster.crash(3)
+    holding(cluster)
+    cluster.compact()
+    cluster.restart(3)
+    cluster[1].changes.ping()
+    cluster.run(CHECK_MS)
+    assert list(cluster[3].driver.learner.views) == [NAME]
+
+
+def test_a_stopped_node_drops_nothing() -> None:
+    """R9: it has stopped after a compaction opened its epoch."""
+    cluster = Cluster(1)
+    holding(cluster, duration_ms=1_000)
+    cluster.run(2_000)
+    assert cluster.compact(run_ms=300).step == "dropping"
+    cluster[1].driver.stop()
+    cluster.run(compaction.DROP_AFTER_MS)
+    assert KEY in cluster[1].disk.records
+
+
+def test_a_large_copy_is_freed_over_several_turns(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The last few entries are freed with their container."""
+    monkeypatch.setattr(compaction, "FREES_PER_TURN", 2)
+    cluster, copy = Cluster(1), dict.fromkeys("abcdef")
+    cluster[1].membership.compaction.free([copy])
+    cluster.run(compaction.DROP_AFTER_MS)
+    for left in (4, 2, 2):
+        assert len(copy) == left
+        cluster.run(compaction.REST_MIN_MS)

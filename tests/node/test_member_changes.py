@@ -1,0 +1,234 @@
+"""Requests to list or change the members: what they mean, how their progress is reported, and how they fail."""
+
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from leaderlease.errors import ConfigError
+from leaderlease.node.engine import member_changes
+from leaderlease.node.engine.member_changes import LEARNERS_MAX, STEP_MS, WATCH_MS, Wanted, next_members
+from leaderlease.paxos.membership import Member, first_configuration
+from leaderlease.paxos.messages import CopyPage, Following, FollowRequest, Prepare
+from leaderlease.wire.members import MemberInfo, Members, MembersRequest
+from node.traffic import Traffic, deliver_held
+from support.core import ALICE
+from support.nodes import CLUSTER, Cluster, holding, of_kind
+from support.refusals import names, raises, refused
+
+REQUEST = 7
+FORMER_UUID = "00000000-0000-4000-8000-000000000000"
+KNOWN = first_configuration(CLUSTER, {"1": ("a", "a:7401"), "2": ("b", "b:7401")})
+LEARNERS = {"3": Member("3", "b", "b:7401"), "4": Member("4", "c", "c:7401")}
+
+
+def _ask(cluster: Cluster, at: int = 1, **fields: Any) -> Any:
+    client = cluster[at].client()
+    client.tell(MembersRequest(REQUEST, **fields))
+    (answer,) = client.inbox
+    assert answer.request == REQUEST
+    return answer
+
+
+def _progress(cluster: Cluster, at: int = 1, **fields: Any) -> tuple[str, int, int]:
+    answer = _ask(cluster, at, **fields)
+    return answer.step, answer.copied, answer.registers
+
+
+@pytest.mark.parametrize(
+    ("wanted", "uuids"),
+    [(Wanted(("a", "c")), "124"), (Wanted(("1", "4"), (FORMER_UUID,)), "124"), (Wanted(("b",), ("b",)), "13")],
+)
+def test_a_change_names_nodes_by_name_or_uuid(wanted: Wanted, uuids: str) -> None:
+    """The parts that are done already are skipped."""
+    target = next_members(KNOWN, LEARNERS, wanted)
+    assert target is not None
+    assert [member.uuid for member in target.members] == list(uuids)
+
+
+@pytest.mark.parametrize("name", ["a-name-with-four-dashes", "x" * len(FORMER_UUID)])
+def test_a_mistyped_name_is_not_taken_for_a_removed_member(name: str) -> None:
+    """Otherwise its removal would be reported as done."""
+    with raises(ConfigError, name):
+        next_members(KNOWN, LEARNERS, Wanted(remove=(name,)))
+
+
+def test_a_learner_with_the_name_of_a_member_can_only_replace_it() -> None:
+    """The error says so."""
+    with raises(ConfigError, "b is", "replace"):
+        next_members(KNOWN, LEARNERS, Wanted(("b",)))
+
+
+def test_the_list_shows_each_node_once_with_its_role_and_progress() -> None:
+    """Node 2 has just become a member, and node 4 has not reported yet."""
+    cluster = Cluster(1)
+    holding(cluster)
+    for learner in (2, 3):
+        cluster.add_learner(learner)
+    cluster.run(WATCH_MS)
+    cluster.change(1, add="2", run_ms=200)
+    cluster.add_learner(4)
+    cluster.crash(2)
+    nodes = (
+        MemberInfo("1", "1", "1:7401", "Member", True),
+        MemberInfo("2", "2", "2:7401", "Member", False),
+        MemberInfo("3", "3", "3:7401", "Learner", True, 2, 2),
+        MemberInfo("4", "4", "4:7401", "Learner", True),
+    )
+    assert _ask(cluster) == Members(REQUEST, CLUSTER, 2, nodes, floor=0)
+
+
+def test_the_number_of_learners_is_bounded() -> None:
+    """A known one can still change its address."""
+    cluster = Cluster(1)
+    for address in ("old:7401", "new:7401"):
+        for number in range(LEARNERS_MAX + 1):
+            cluster[1].changes.introduce(Member(f"uuid-{number}", f"node-{number}", address))
+    assert [node.address for node in _ask(cluster).nodes[1:]] == ["new:7401"] * LEARNERS_MAX
+
+
+def test_a_dry_run_accepts_a_learner_that_has_caught_up() -> None:
+    """It changes nothing."""
+    cluster = Cluster(1)
+    cluster.add_learner(2)
+    cluster.run(WATCH_MS)
+    assert _ask(cluster, add=("2",), is_dry_run=True).step == ""
+    cluster.run(WATCH_MS)
+    assert _ask(cluster).epoch == 1
+
+
+def test_a_compaction_reports_each_step(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Other changes are refused meanwhile. A node that was not asked checks the members before it says "done"."""
+    monkeypatch.setattr("leaderlease.node.engine.compaction.DROPS_PER_TURN", 1)
+    monkeypatch.setattr("leaderlease.node.engine.compaction.REST_MIN_MS", 2 * STEP_MS)
+    cluster = Cluster()
+    cluster[1].client().acquire(ALICE)
+    cluster.run(2_000)
+    steps = [_progress(cluster, compact=1)]
+    refused(_ask(cluster, remove=("3",)), "refused", "compaction")
+    for _ in range(30):
+        cluster.run(STEP_MS)
+        if (step := _progress(cluster, compact=1)) != steps[-1]:
+            steps.append(step)
+    assert steps[:3] == [("copying", 0, 0), ("changing", 0, 0), ("opening", 0, 0)]
+    assert steps[3:] == [("dropping", 0, 2), ("dropping", 1, 2), ("", 0, 0)]
+    assert _progress(cluster, 2, remove=(FORMER_UUID,)) == ("opening", 0, 0)
+
+
+@pytest.mark.parametrize(
+    ("winner", "what"), [({"compact": 1}, "compacted"), ({"remove": ("3",)}, "changed the members")]
+)
+def test_an_overtaken_change_says_what_has_happened_instead(winner: dict[str, Any], what: str) -> None:
+    """K1: it is not proposed for a later epoch."""
+    cluster = Cluster()
+    sent = Traffic(cluster, of_kind(Prepare, source="1", target="2"), lost=of_kind(Prepare, source="1"))
+    _ask(cluster, remove=("2",))
+    cluster.run(10 * STEP_MS)
+    _ask(cluster, 2, **winner)
+    cluster.run(WATCH_MS)
+    refused(_ask(cluster, remove=("2",)), "refused", what)
+    assert {prepare.epoch for prepare in sent.messages} == {1}
+
+
+def test_a_member_that_cannot_compact_prevents_a_compaction() -> None:
+    """It would ignore the floor, and grant the terms of dropped leases again."""
+    cluster = Cluster()
+    cluster.holds = of_kind(Following, source="3")
+    _ask(cluster, compact=1)
+    cluster.run(4 * STEP_MS)
+    cluster.held = [(source, target, replace(report, to_check=None)) for source, target, report in cluster.held]
+    deliver_held(cluster)
+    cluster.run(STEP_MS)
+    refused(_ask(cluster, compact=1), "refused", ("3 runs", "compact"))
+    assert _ask(cluster).epoch == 1
+
+
+def test_a_change_waits_a_bounded_time_for_the_slowest_learner(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    """It reports the progress of that learner, and then its name."""
+    monkeypatch.setattr(member_changes, "PREPARE_MAX_MS", 4 * STEP_MS)
+    monkeypatch.setattr("leaderlease.paxos.reconfiguration.COPY_PAGE_MAX", 1)
+    cluster = Cluster(1)
+    holding(cluster)
+    cluster.holds = of_kind(CopyPage)
+    cluster.add_learner(2)
+    deliver_held(cluster)
+    cluster.change(1, add="2", run_ms=4 * STEP_MS)
+    assert _progress(cluster, add=("2",)) == ("copying", 1, 2)
+    cluster.run(STEP_MS)
+    failed = _ask(cluster, add=("2",))
+    refused(failed, "quorum", "2: ")
+    assert failed.text in caplog.text
+
+
+def test_a_proposal_is_repeated_for_a_bounded_time(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Its ballots time out after 500 and 1,000 ms, with a random pause in between. Then its outcome is unknown."""
+    monkeypatch.setattr(member_changes, "CHOOSE_MAX_MS", 1_000)
+    cluster = Cluster()
+    sent = Traffic(cluster, of_kind(Prepare, target="2"), lost=of_kind(Prepare))
+    assert cluster.change(1, remove="3", run_ms=1_600).step == "changing"
+    cluster.run(200)
+    refused(_ask(cluster, remove=("3",)), "unknown", "majority")
+    first_ms, second_ms = sent.times_ms
+    assert second_ms - first_ms == 500 + 1.5 * STEP_MS
+
+
+def test_a_proposal_that_is_chosen_late_is_a_success(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The bound only ends the repeats."""
+    monkeypatch.setattr(member_changes, "CHOOSE_MAX_MS", 0)
+    assert Cluster().change(1, remove="3", run_ms=300).step == ""
+
+
+def test_a_change_whose_members_do_not_open_is_never_reported_as_done(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The caller must keep the disks of the removed members. These ask for reports only, which start no copy."""
+    monkeypatch.setattr(member_changes, "OPEN_MAX_MS", WATCH_MS)
+    cluster = Cluster()
+    sent = Traffic(cluster, of_kind(FollowRequest, source="3"), lambda _, to, page: getattr(page, "is_sealed", False))
+    assert cluster.change(1, remove="3", run_ms=WATCH_MS).step == "opening"
+    cluster.run(WATCH_MS)
+    refused(_ask(cluster, remove=("3",)), "quorum", "0 of 2")
+    assert {request.is_report_only for request in sent.messages} == {True}
+
+
+def test_a_stopped_node_does_not_continue_its_change() -> None:
+    """R9: its timers may still fire."""
+    cluster = Cluster()
+    _ask(cluster, remove=("3",))
+    cluster[1].driver.stop()
+    sent = Traffic(cluster, of_kind(FollowRequest))
+    cluster.run(STEP_MS)
+    assert not sent.messages
+
+
+def _with_lost_member(learner_name: str, replacing: str) -> Cluster:
+    """Return five members, of which the last is down, and a learner."""
+    cluster = Cluster(5)
+    cluster.crash(5)
+    cluster.add_learner(6)
+    for node in "1234":
+        cluster[node].changes.introduce(Member("6", learner_name, "6:7401"))
+    for node in replacing:
+        cluster[node].changes.replace_after_ms = WATCH_MS
+    return cluster
+
+
+@pytest.mark.parametrize(
+    ("name", "replacing", "members"), [("5", "1", "12346"), ("5", "234", "12345"), ("6", "1", "12345")]
+)
+def test_only_the_first_member_replaces_a_lost_one_and_only_by_name(name: str, replacing: str, members: str) -> None:
+    """Replacement is off by default. Member 4 has only just failed, and stays."""
+    cluster = _with_lost_member(name, replacing)
+    cluster.run(WATCH_MS)
+    cluster.crash(4)
+    cluster.run(WATCH_MS + 4 * STEP_MS)
+    assert cluster[1].driver.quorum.members == frozenset(members)
+
+
+def test_a_refused_replacement_is_logged(caplog: pytest.LogCaptureFixture) -> None:
+    """No client waits for its answer."""
+    cluster = _with_lost_member("5", "1")
+    cluster[1].driver.epochs["2"] = 0
+    cluster.run(2 * WATCH_MS)
+    (line,) = caplog.messages
+    names(line, "5 is", "2 runs")
