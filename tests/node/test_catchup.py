@@ -8,8 +8,9 @@ from leaderlease.node.engine import catchup
 from leaderlease.node.engine.catchup import DIGEST_PERIOD_MS, PAGE_TIMEOUT_MS
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Value
-from leaderlease.paxos.messages import Accept, DigestRequest, SyncEntry, SyncPage, SyncRequest
+from leaderlease.paxos.messages import Accept, DigestReply, DigestRequest, SyncEntry, SyncPage, SyncRequest
 from leaderlease.wire.session import Granted
+from node.traffic import Traffic
 from support.core import ALICE, BOB
 from support.nodes import KEY, Cluster, holding, of_kind
 
@@ -171,3 +172,38 @@ def test_a_member_of_an_earlier_version_is_read_in_key_order(monkeypatch: pytest
     cluster.restart(3)
     cluster.run(10)
     assert (_known(cluster), cluster[3].catchup.is_caught_up()) == (5, True)
+
+
+def test_the_pauses_between_full_reads_double_while_the_digests_differ() -> None:
+    """Under load they never agree. Each read starts with the first register."""
+    cluster = Cluster()
+    sent = Traffic(cluster, of_kind(SyncRequest))
+    for _ in range(14):
+        cluster.run(1)
+        cluster[3].driver.on_message("1", DigestReply(1, 0, 0))
+    assert sent.times_ms == [2, 2 + 4, 2 + 4 + 8]
+    assert {(request.after, request.cursor) for request in sent.messages} == {("", 0)}
+
+
+def test_a_missed_holder_is_copied_with_its_release() -> None:
+    """S7: this member has seen the release of the previous holder only. Each copy is counted."""
+    cluster = Cluster()
+    cluster.loses = lambda source, target, message: target == "3" and not isinstance(message, SyncPage)
+    for copied, who in enumerate((ALICE, BOB), 1):
+        holding(cluster, who=who).release(who)
+        cluster.run()
+        cluster[3].driver.peer_changed("1", True)
+        cluster.run()
+        assert (cluster[3].holder(), cluster[3].is_live(), cluster[3].catchup.copied) == (who.name, False, copied)
+
+
+def test_a_member_is_caught_up_with_a_peer_that_keeps_changing() -> None:
+    """The goal is the peer's latest change at its first page. Each peer numbers its own changes."""
+    cluster = Cluster()
+    sent = Traffic(cluster, of_kind(SyncRequest, source="3"), lost=of_kind(SyncRequest))
+    cluster.restart(3)
+    for peer, cursor, last in (("1", 1, 5), ("2", 10, 20), ("2", 20, 30)):
+        assert not cluster[3].catchup.is_caught_up()
+        request = dict(zip(sent.targets, sent.messages, strict=True))[peer]
+        cluster[3].driver.on_message(peer, SyncPage(request.request, (), "", cursor, last))
+    assert cluster[3].catchup.is_caught_up()

@@ -5,8 +5,8 @@ import pytest
 
 from leaderlease.errors import ConfigError
 from leaderlease.node.engine.client_session import SPEC
-from leaderlease.node.engine.declarations import check_spec
-from leaderlease.paxos.lease import Holder
+from leaderlease.node.engine.declarations import IDENTITIES_MAX, check_spec
+from leaderlease.paxos.lease import LOCK_DELAY_MAX_MS, NO_FAILBACK_MAX_MS, Holder
 from leaderlease.wire import session as wire
 from support.nodes import NAME, Cluster
 from support.refusals import refused
@@ -72,12 +72,12 @@ def test_older_messages_are_read() -> None:
         (wire.Spec(3_000, renew_deadline_ms=49), ("renew_deadline", "49", "50")),
         (wire.Spec(3_000, renew_deadline_ms=-1), ("renew_deadline", "-1")),
         (wire.Spec(3_000, retry_period_ms=9), ("retry_period", "9", "10")),
-        (wire.Spec(3_000, retry_period_ms=2_500), ("retry_period", "2.5s", "3s")),
+        (wire.Spec(3_000, retry_period_ms=2_500), ("retry_period", "2.5s", "the duration", "3s")),
         (
             wire.Spec(3_000, 0, renew_deadline_ms=600, retry_period_ms=500),
-            ("retry_period", "500", "renew_deadline", "600"),
+            ("retry_period", "500", "the renew_deadline", "600"),
         ),
-        (wire.Spec(3_000, identities=("a\x1b]0;b\x07",)), "identities"),
+        (wire.Spec(3_000, identities=("a\x1b]0;b\x07",)), "identities:"),
         (wire.Spec(None, renew_deadline_ms=600), ("renew_deadline", "600")),
         (wire.Spec(3_000, preference="Random"), ("preference", "'Random'", "None, Priority, Ordinal, Newest")),
         (wire.Spec(3_000, no_failback_ms=1), ("no_failback", "1")),
@@ -97,7 +97,11 @@ def test_nonsense_is_refused_by_name(spec: wire.Spec, what: str | tuple[str, ...
         wire.Spec(3_000, renew_deadline_ms=2_000, retry_period_ms=500),
         wire.Spec(100, renew_deadline_ms=66, retry_period_ms=16),
         wire.Spec(3_000, retry_period_ms=10),
+        wire.Spec(3_000, retry_period_ms=2_499),
+        wire.Spec(3_000, renew_deadline_ms=50),
+        wire.Spec(3_000, LOCK_DELAY_MAX_MS, tuple(f"pod-{number}" for number in range(IDENTITIES_MAX))),
         wire.Spec(None, preference="Priority"),
+        wire.Spec(3_000, preference="Priority", no_failback_ms=NO_FAILBACK_MAX_MS),
     ],
 )
 def test_sense_is_taken(spec: wire.Spec) -> None:

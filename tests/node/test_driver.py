@@ -2,16 +2,35 @@
 
 from typing import Any
 
+import msgspec
 import pytest
 
 from leaderlease.errors import RemoteProtocolError
+from leaderlease.node.engine.catchup import DIGEST_PERIOD_MS
 from leaderlease.node.engine.driver import ATTEMPT_MAX_MS
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Value
-from leaderlease.paxos.messages import Accept, Accepted, Nack, Prepare, Promise
+from leaderlease.paxos.messages import (
+    Accept,
+    Accepted,
+    DigestReply,
+    DigestRequest,
+    FollowRequest,
+    Message,
+    Moved,
+    Nack,
+    Peek,
+    Ping,
+    Pong,
+    Prepare,
+    Promise,
+    Renew,
+    Renewed,
+)
 from leaderlease.wire.session import Denied, Granted, KeepAlive
+from node.traffic import Traffic
 from support.core import ALICE, BOB
-from support.nodes import KEY, NAME, Cluster
+from support.nodes import KEY, NAME, Cluster, of_kind
 
 OTHER = "l/shop/other"
 VALUE = Value(1, ALICE, 1_000)
@@ -70,7 +89,7 @@ def test_what_follows_the_proof_of_a_bug_is_not_answered_r9() -> None:
     driver.on_message("1", Accept(1, KEY, ballot, Value(1, BOB, 1_000)))
     driver.on_message("3", Prepare(1, KEY, Ballot(1, "3", 1), BOB.nonce))
     cluster.run()
-    assert cluster[2].ports.halted
+    assert cluster[2].ports.halted.startswith(KEY)
     assert [type(reply) for reply in sent] == [Accepted]
 
 
@@ -123,3 +142,57 @@ def test_h16_answers_that_come_after_an_attempt_has_run_out_of_time_decide_nothi
     cluster.let_through()
     cluster.run(1)
     assert not bob.got(Granted)
+
+
+def test_a_message_to_itself_waits_until_the_present_handler_has_returned() -> None:
+    """Also if that handler passes on another message, as catch-up does."""
+    cluster = Cluster(1)
+    driver = cluster[1].driver
+    handled: list[int] = []
+
+    def on_pong(origin: str, message: Pong) -> None:
+        if message.request == 1:
+            driver.on_message("1", Ping(2, 0))
+        handled.append(message.request)
+
+    driver.handlers[Pong] = on_pong
+    driver.on_message("1", Ping(1, 0))
+    assert handled == [1, 2]
+
+
+def test_messages_to_itself_share_one_turn_of_the_event_loop() -> None:
+    """A turn for each would cost throughput."""
+    cluster = Cluster(1)
+    for request in range(3):
+        cluster[1].driver.send("1", Ping(request, 0))
+    assert len(cluster.soon) == 1
+
+
+def test_members_get_answers_and_other_nodes_get_the_list_of_members() -> None:
+    """K8: node 9 is not a member."""
+    cluster = Cluster()
+    driver, sent = cluster[1].driver, _replies(cluster, "1")
+    driver.on_message("2", Renew(1, 7, "2", 1, ()))
+    driver.on_message("2", DigestRequest(1, 8))
+    driver.on_message("9", Peek(1, KEY, 1))
+    assert sent == [Renewed(7), DigestReply(8, 1, driver.acceptor.digest), Moved(cluster.configuration)]
+
+
+def test_only_reachable_members_count_as_connected_in_a_new_epoch() -> None:
+    """Ballots and reads wait for all that are connected."""
+    cluster = Cluster()
+    cluster.crash(3)
+    cluster.add_learner(4)
+    assert cluster.compact(run_ms=200).epoch == 2
+    assert (cluster[1].driver.connected, cluster[1].driver.stats.peer("3").disconnects) == ({"1", "2"}, 1)
+
+
+def test_a_peer_can_decode_the_background_messages() -> None:
+    """A wrong type ends the connection, even in a field that nobody reads."""
+    cluster = Cluster(2)
+    sent = Traffic(cluster, of_kind(object))
+    cluster[1].sessions.readiness.report(("uid-1",))
+    cluster.run(DIGEST_PERIOD_MS)
+    cluster.change(1, remove="1", run_ms=200)
+    assert {Ping, DigestRequest, FollowRequest} <= set(map(type, sent.messages))
+    assert msgspec.msgpack.decode(msgspec.msgpack.encode(sent.messages), type=list[Message]) == sent.messages

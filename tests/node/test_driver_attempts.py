@@ -152,12 +152,14 @@ def test_a_ballot_waits_a_bounded_time_for_the_next_epoch() -> None:
     cluster = Cluster()
     cluster.loses = of_kind(Prepare)
     started = Started(cluster)
+    cluster.run(1)
     seal(cluster)
     cluster.run(MOVE_MAX_MS - 1)
     assert cluster[1].driver.is_quorum_connected()
     cluster.run(1)
     assert not cluster[1].driver.is_quorum_connected()
-    assert started.ends == [(MOVE_MAX_MS, None)]
+    cluster.run(ATTEMPT_TIMEOUT_MS)
+    assert started.ends == [(MOVE_MAX_MS + ATTEMPT_TIMEOUT_MS, None)]
 
 
 def test_each_phase_is_measured_once() -> None:

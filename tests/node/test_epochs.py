@@ -3,12 +3,15 @@
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from leaderlease.node.engine import compaction, membership
 from leaderlease.node.engine.driver import ATTEMPT_MAX_MS, MOVE_MAX_MS
 from leaderlease.node.engine.membership import CHECK_MS, CLOSE_MS, FOLLOW_MS, LEARNER_REST_FACTOR, LOOK_MS
-from leaderlease.paxos.ballot import ZERO
-from leaderlease.paxos.membership import Configuration, encode_configuration
+from leaderlease.node.engine.reads import READ_MAX_MS
+from leaderlease.paxos.ballot import ZERO, Ballot
+from leaderlease.paxos.lease import Value
+from leaderlease.paxos.membership import MEMBER_KEY, Configuration, encode_configuration
 from leaderlease.paxos.messages import (
     Accept,
     Accepted,
@@ -81,6 +84,37 @@ def test_the_members_complete_a_change_whose_proposer_has_died(accepted_by: str)
     cluster.loses = nowhere
     cluster.run(CHECK_MS)
     assert (cluster[2].driver.epoch, told) == (2, [_next(cluster)] * 2)
+
+
+def _reading_own_proposal() -> Cluster:
+    """Only node 1 has accepted a proposal, and now reads it. Node 2 is silent; the answer of node 3 is held."""
+    cluster = Cluster()
+    value = Value(2, None, None, body=encode_configuration(_next(cluster)))
+    cluster[1].driver.on_message("2", Accept(1, MEMBER_KEY, Ballot(5, "2", 1), value))
+    cluster.holds, cluster.loses = of_kind(Peeked), of_kind(Peeked, source="2")
+    cluster.run(CHECK_MS)
+    return cluster
+
+
+def test_a_half_finished_proposal_is_completed_by_a_majority_that_has_not_seen_it() -> None:
+    """Node 1 cannot store its promise, so the promises of the others report only the old configuration."""
+    cluster = _reading_own_proposal()
+    cluster[1].storage.fail()
+    deliver_held(cluster)
+    cluster.run(READ_MAX_MS)
+    assert cluster[2].driver.configuration == _next(cluster)
+
+
+def test_a_late_read_does_not_propose_the_present_configuration_for_the_next_epoch() -> None:
+    """K1: members can open an epoch with different ballots for its configuration, which then looks half finished."""
+    cluster = _reading_own_proposal()
+    assert _propose(cluster) == [_next(cluster)]
+    source, target, answer = cluster.held[-1]
+    cluster.held = [(source, target, replace(answer, accepted=Ballot(5, "2", 1)))]
+    sent = Traffic(cluster, of_kind(Prepare))
+    deliver_held(cluster)
+    cluster.run(READ_MAX_MS)
+    assert not sent.messages
 
 
 def test_copied_registers_survive_a_restart() -> None:

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from leaderlease.errors import ConfigError
 from leaderlease.node.engine import member_changes
+from leaderlease.node.engine.driver import ATTEMPT_TIMEOUT_MS
 from leaderlease.node.engine.member_changes import LEARNERS_MAX, STEP_MS, WATCH_MS, Wanted, next_members
 from leaderlease.paxos.membership import Member, first_configuration
 from leaderlease.paxos.messages import CopyPage, Following, FollowRequest, Prepare
@@ -119,11 +120,11 @@ def test_a_compaction_reports_each_step(monkeypatch: pytest.MonkeyPatch) -> None
     ("winner", "what"), [({"compact": 1}, "compacted"), ({"remove": ("3",)}, "changed the members")]
 )
 def test_an_overtaken_change_says_what_has_happened_instead(winner: dict[str, Any], what: str) -> None:
-    """K1: it is not proposed for a later epoch."""
+    """K1: the other one wins between two of its ballots. It is not proposed for the later epoch."""
     cluster = Cluster()
     sent = Traffic(cluster, of_kind(Prepare, source="1", target="2"), lost=of_kind(Prepare, source="1"))
     _ask(cluster, remove=("2",))
-    cluster.run(10 * STEP_MS)
+    cluster.run(ATTEMPT_TIMEOUT_MS + STEP_MS + 10)
     _ask(cluster, 2, **winner)
     cluster.run(WATCH_MS)
     refused(_ask(cluster, remove=("2",)), "refused", what)

@@ -8,7 +8,8 @@ from msgspec.structs import replace
 from leaderlease.node.engine.lease.preference import better_than, ranking
 from leaderlease.node.engine.lease.queue import DEFER_MS
 from leaderlease.node.engine.preferences import ASK_AGAIN_MS, FAILBACK_CHECK_MS
-from leaderlease.paxos.lease import Holder
+from leaderlease.paxos.ballot import ZERO, Ballot
+from leaderlease.paxos.lease import Holder, Value
 from leaderlease.paxos.messages import CandidateInfo, Peek, Peeked
 from leaderlease.wire import session as wire
 from node.traffic import Traffic, deliver_held
@@ -295,7 +296,7 @@ def test_leases_are_checked_in_turn_while_they_are_held(cluster: Cluster, monkey
     assert [peek.key for peek in sent.messages] == ["l/shop/a", "l/shop/b", "l/shop/a"]
 
 
-@pytest.mark.parametrize("event", ["none", "release", "disconnect", "expiry"])
+@pytest.mark.parametrize("event", ["none", "release", "disconnect", "expiry", "successor", "dropped"])
 def test_a_holder_that_has_gone_during_the_check_is_not_asked_to_step_down(cluster: Cluster, event: str) -> None:
     """The answers that name the better candidate arrive late."""
     declare(cluster, preference="Ordinal")
@@ -310,7 +311,11 @@ def test_a_holder_that_has_gone_during_the_check_is_not_asked_to_step_down(clust
         client.release(holder)
     elif event == "disconnect":
         client.cut()
-    elif event == "expiry":
-        cluster.held = [(source, target, replace(answer, remaining_ms=0)) for source, target, answer in cluster.held]
+    fields = {
+        "expiry": {"remaining_ms": 0},
+        "successor": {"accepted": Ballot(900, "3", 1), "value": Value(2, ALICE, DURATION_MS)},
+        "dropped": {"accepted": ZERO, "value": None, "remaining_ms": 0},
+    }.get(event, {})
+    cluster.held = [(source, target, replace(answer, **fields)) for source, target, answer in cluster.held]
     deliver_held(cluster)
     assert bool(client.got(wire.StepDownRequested)) is (event == "none")

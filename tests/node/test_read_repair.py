@@ -147,6 +147,7 @@ def test_reads_continue_until_they_find_the_newest_refused_value() -> None:
     cluster[1].sessions.declarations.declare(NAME, NEW, lambda *end: None, after=1)
     cluster.run()
     cluster[3].driver.on_message("1", late)
+    cluster.loses = of_kind(Accept, target="3")
     cluster.run(READ_AFTER_MS)
     assert cluster[3].sessions.declarations.declared == {NAME: OLD}
     cluster.let_through()

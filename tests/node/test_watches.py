@@ -142,3 +142,12 @@ def test_only_a_release_or_a_transfer_shows_that_the_holder_has_stopped(
     known.choose(term, holder, reason)
     assert [known.learner.has_released(NAME, who) for who in (ALICE, BOB)] == [has_released, False]
     assert released_term(Value(term, holder, 1_000), reason) == (4 if has_released else None)
+
+
+def test_a_resumed_prefix_watch_continues_with_every_lease() -> None:
+    """Each has its own history."""
+    known, leases = Known(), ("shop/a", "shop/b")
+    for name in leases:
+        known.choose(1, ALICE, name=name)
+        known.choose(1, None, name=name)
+    assert known.watch(1, "shop/", is_exact=False) == [_told("released", 1, name=name) for name in leases]
