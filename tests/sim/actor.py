@@ -1,6 +1,6 @@
 """One client of a simulated quorum: production's session core on a simulated machine, and what it does with its leases.
 
-The dialling is that of ``client/session.py``, on the engine instead of on asyncio.
+The dialling is that of ``client/session.py``, on the engine instead of on asyncio, and without overlapping attempts.
 """
 
 from collections import Counter

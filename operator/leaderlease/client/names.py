@@ -39,6 +39,10 @@ class Names:
             OSError: The name is not known, or no name server answers.
             UnicodeError: It is not a valid name.
         """
+        with contextlib.suppress(socket.gaierror):  # It is a name, not an address.
+            return socket.getaddrinfo(
+                endpoint.host, endpoint.port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST
+            )
         loop = asyncio.get_running_loop()
         asked = self._asked.get(endpoint)
         if (

@@ -1,7 +1,7 @@
 """The asyncio side of a session: one connection at a time, failover and timers. The core makes all decisions.
 
 The session tries endpoints in list order, so the nearest node should come first; ``spread`` starts at a random one. It
-stays with a node until the connection fails, and then tries the next.
+stays with a node until the connection fails, and then tries the others (``dialing``).
 """
 
 import asyncio
@@ -15,6 +15,7 @@ from leaderlease.client import arguments
 from leaderlease.client.campaign import Campaign
 from leaderlease.client.clock import Clock, Instant, elapsed_ms
 from leaderlease.client.core import SessionCore
+from leaderlease.client.dialing import first_to_answer, timed_out
 from leaderlease.client.endpoints import Endpoint
 from leaderlease.client.events import Ended, Event, Failure, Ready, Replied
 from leaderlease.client.names import Names
@@ -135,7 +136,7 @@ class Session:
         self._on_event = on_event
         self._tls = tls
         self._token = token
-        self._at = random.randrange(len(self.endpoints)) if spread else 0
+        self._current = random.choice(self.endpoints) if spread else self.endpoints[0]
         self._link: _Link | None = None
         self._ending: set[asyncio.Future[None]] = set()
         self._task: asyncio.Task[None] | None = None
@@ -158,7 +159,7 @@ class Session:
     @property
     def endpoint(self) -> Endpoint | None:
         """The endpoint of the current connection; None while disconnected."""
-        return self.endpoints[self._at] if self.core.is_ready else None
+        return self._current if self.core.is_ready else None
 
     async def start(self, wait_s: float = 0.0) -> None:
         """Connect to the first endpoint that accepts this client, and reconnect whenever the connection is lost.
@@ -364,22 +365,34 @@ class Session:
 
     async def _run(self) -> None:
         loop = asyncio.get_running_loop()
-        failures = 0
-        while True:
-            began = loop.time()
-            endpoint = self.endpoints[self._at]
-            reason = await self._connect(endpoint)
+        order = self._starting_with(self._current)
+        untried, turn = order.copy(), 0
+
+        def on_failure(endpoint: Endpoint, reason: str) -> None:
+            untried.remove(endpoint)
             if self._reasons.get(endpoint) != reason:
                 logger.log(self.log_level, "%s: %s", endpoint, reason)
             self._reasons[endpoint] = reason
-            self._at = (self._at + 1) % len(self.endpoints)
-            failures = 1 if (loop.time() - began) * 1000 > STABLE_MS + CONNECT_TIMEOUT_MS else failures + 1
-            if failures % len(self.endpoints) == 0:
+
+        while True:
+            limit_s = min(CONNECT_TIMEOUT_MS, max(CONNECT_MIN_MS, self.core.pace.answer_ms)) / 1000
+            if reached := await first_to_answer(untried, self._names, limit_s, on_failure):
+                began, (self._current, connected) = loop.time(), reached
+                reason = await self._use(connected, limit_s)
+                if (loop.time() - began) * 1000 > STABLE_MS + CONNECT_TIMEOUT_MS:
+                    order = self._starting_with(self._current)
+                    untried, turn = order.copy(), 0
+                on_failure(self._current, reason)
+            if not untried:
                 self._tell_first(False)
                 self._say_why(loop.time())
-                turn = failures // len(self.endpoints)
-                limit_ms = min(BACKOFF_MAX_MS, BACKOFF_FIRST_MS << min(turn, 10))
-                await asyncio.sleep(random.uniform(limit_ms / 2, limit_ms) / 1000)
+                untried, turn = order.copy(), turn + 1
+                pause_ms = min(BACKOFF_MAX_MS, BACKOFF_FIRST_MS << min(turn, 10))
+                await asyncio.sleep(random.uniform(pause_ms / 2, pause_ms) / 1000)
+
+    def _starting_with(self, first: Endpoint) -> list[Endpoint]:
+        at = self.endpoints.index(first)
+        return [*self.endpoints[at:], *self.endpoints[:at]]
 
     def _say_why(self, now_s: float) -> None:
         """Log once why the client has been disconnected for a long time. Otherwise the user would see only a wait."""
@@ -387,23 +400,21 @@ class Session:
             self._left_at = None
             logger.warning("%s (the client keeps trying)", self.unreachable())
 
-    async def _connect(self, endpoint: Endpoint) -> str:
-        """Use one endpoint until its connection ends, and return the reason."""
+    async def _use(self, connected: socket.socket, limit_s: float) -> str:
+        """Use a connection to the current endpoint until it ends, and return the reason."""
         loop = asyncio.get_running_loop()
         link = _Link(self)
-        limit_ms = min(CONNECT_TIMEOUT_MS, max(CONNECT_MIN_MS, self.core.pace.answer_ms))
         options: dict[str, Any] = {}
         if (tls := self._tls()) is not None:
             from leaderlease.wire.tls import server_name
 
-            options = {"ssl": tls, "server_hostname": server_name(endpoint.host)}
+            options = {"ssl": tls, "server_hostname": server_name(self._current.host)}
         try:
-            async with asyncio.timeout(limit_ms / 1000):
-                where = await _reach(endpoint, self._names, limit_ms / 1000)
-                await loop.create_connection(lambda: link, **where, **options)
+            async with asyncio.timeout(limit_s):
+                await loop.create_connection(lambda: link, sock=connected, **options)
         except TimeoutError:
             link.drop("")
-            return f"could not connect within {limit_ms:.0f} ms"
+            return timed_out(limit_s)
         except (OSError, UnicodeError) as error:
             return reason_of(error)
         # Do not await the future directly: cancelling this task would cancel it, and ``close`` waits for it.
@@ -412,22 +423,3 @@ class Session:
             hint = "may require TLS" if tls is None else "may require a client certificate, or not accept this one"
             return f"{CLOSED} before its hello: it {hint}"
         return link.reason
-
-
-async def _reach(endpoint: Endpoint, names: Names, limit_s: float) -> dict[str, Any]:
-    """Return arguments for ``create_connection``. If a name has several addresses, use the first that answers."""
-    if _is_address(endpoint.host):
-        return {"host": endpoint.host, "port": endpoint.port}
-    found = await names.addresses(endpoint)
-    from aiohappyeyeballs import start_connection
-
-    # Stagger the addresses so that each one is tried, with time to answer, within the timeout.
-    return {"sock": await start_connection(found, happy_eyeballs_delay=limit_s / (len(found) + 1), interleave=1)}
-
-
-def _is_address(host: str) -> bool:
-    try:
-        socket.getaddrinfo(host, None, flags=socket.AI_NUMERICHOST)
-    except socket.gaierror:
-        return False
-    return True
