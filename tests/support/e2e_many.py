@@ -216,6 +216,8 @@ def pods(namespace: str, folder: Path, count: int = LEASES) -> Iterator[dict[str
                 "image": f"{e2e.IMAGES['agent']}:{e2e.TAG}",
                 "imagePullPolicy": "Never",
                 "command": ["python3", "-u", "/app/crowd.py"],
+                # Without a request, a pod gets the smallest share of a busy host, and stands still for seconds.
+                "resources": {"requests": {"cpu": "200m"}},
                 "env": [
                     *({"name": key, "value": value} for key, value in values.items()),
                     *({"name": key, "valueFrom": {"fieldRef": {"fieldPath": path}}} for key, path in fields.items()),
