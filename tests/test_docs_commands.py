@@ -16,7 +16,7 @@ from leaderlease import blocking
 from leaderlease.cli.dev import REPLACES
 from leaderlease.local.quorum import LocalQuorum
 from support.commands import Candidate
-from support.documented import commands, type_in
+from support.documented import printed, type_in
 from support.levels import require
 from support.manual import DOCS, block
 from support.program import Program, free_ports
@@ -33,12 +33,6 @@ def quorum(tmp_path: Path, request: pytest.FixtureRequest, monkeypatch: pytest.M
     with LocalQuorum(tmp_path / "d", options=getattr(request, "param", ("--join",))) as found:
         monkeypatch.setenv("LEADERLEASE_ENDPOINTS", ",".join(found.endpoints))
         yield found
-
-
-def printed(page: str, words: str) -> str:
-    """Return the one command of a page that contains some words."""
-    (command,) = [line for line in commands([DOCS / page]) if words in line and not line.startswith("kubectl")]
-    return command
 
 
 def output(command: str, folder: Path = DOCS) -> list[str]:

@@ -14,6 +14,7 @@ import pytest
 
 from support import e2e
 from support.e2e_findings import findings
+from support.e2e_members import spread_members
 from support.e2e_report import Report
 from support.e2e_scheduler import keep
 from support.e2e_turns import Turn, once
@@ -121,6 +122,8 @@ def spaces(images: None) -> Iterator[list[str]]:
 @pytest.fixture
 def space(request: pytest.FixtureRequest, installed: None, spaces: list[str]) -> Iterator[str]:
     """Return a namespace for this scenario; afterwards everything is as before."""
+    if _is_alone(request.node):
+        spread_members()  # It may break a host, which must cost only one member.
     name = request.node.name.removeprefix("test_").replace("_", "-").split("[")[0][:40].strip("-")
     spaces.append(f"e2e-{name}-{int(time.time()) % 100_000}")
     with e2e.namespace(spaces[-1]) as made:

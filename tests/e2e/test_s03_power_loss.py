@@ -4,7 +4,6 @@ import pytest
 
 from support import e2e
 from support.e2e import Deploy
-from support.e2e_members import spread_members
 from support.e2e_report import Report
 
 pytestmark = [pytest.mark.e2e, pytest.mark.alone]
@@ -14,7 +13,6 @@ SLACK_S = 0.5
 
 def test_power_loss_of_the_leader_s_node(deploy: Deploy, report: Report) -> None:
     """Somebody else leads while Kubernetes still calls the dead node ready."""
-    spread_members()
     app = deploy(3.0)
     leader = app.leader()
     members = {pod["spec"]["nodeName"] for pod in e2e.get("pods", "-n", e2e.NAMESPACE, "-l", e2e.QUORUM_LABELS)}

@@ -5,7 +5,6 @@ import pytest
 from support import e2e
 from support.e2e import Deploy
 from support.e2e_journal import boottime_ms
-from support.e2e_members import spread_members
 from support.e2e_report import Report
 
 pytestmark = [pytest.mark.e2e, pytest.mark.alone]
@@ -17,7 +16,6 @@ REJOIN_S = 10.0
 
 def test_partition_of_the_leader_s_node(deploy: Deploy, report: Report) -> None:
     """The old leader stops believing before anybody else begins, and comes back as a standby of the new one."""
-    spread_members()
     app = deploy(3.0)
     leader = app.leader()
     with e2e.broken(("node", "partition", leader.node), ("node", "heal", leader.node)) as began:

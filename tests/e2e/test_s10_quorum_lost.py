@@ -1,7 +1,5 @@
 """Two of three nodes of the quorum are gone, and come back."""
 
-import contextlib
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -9,6 +7,7 @@ import pytest
 from support import dashboard, e2e, e2e_monitors
 from support.e2e import Deploy
 from support.e2e_journal import boottime_ms
+from support.e2e_members import cordoned
 from support.e2e_report import Report
 
 pytestmark = [pytest.mark.e2e, pytest.mark.alone]
@@ -28,7 +27,7 @@ def test_two_of_three_nodes_gone(deploy: Deploy, report: Report, tmp_path: Path)
     leader = app.leader()
     members = sorted(e2e.get("pods", "-n", e2e.NAMESPACE, "-l", e2e.QUORUM_LABELS), key=lambda p: p["metadata"]["name"])
     lost = members[1:]
-    with e2e_monitors.prometheus(tmp_path, ALERT_AFTER) as prometheus, cordoned():
+    with e2e_monitors.prometheus(tmp_path, ALERT_AFTER) as prometheus, cordoned(e2e.nodes()):
         prometheus.until("all nodes are scraped", lambda: prometheus.query(AVAILABLE), patience_s=60)
         began = boottime_ms()
         names = [pod["metadata"]["name"] for pod in lost]
@@ -58,13 +57,3 @@ def test_two_of_three_nodes_gone(deploy: Deploy, report: Report, tmp_path: Path)
     )
     e2e.settle()
     app.wait_ready()
-
-
-@contextlib.contextmanager
-def cordoned() -> Iterator[None]:
-    """No pod comes back meanwhile."""
-    e2e.kubectl("cordon", *e2e.nodes())
-    try:
-        yield
-    finally:
-        e2e.kubectl("uncordon", *e2e.nodes())

@@ -5,6 +5,7 @@ import re
 import subprocess
 import sys
 from collections.abc import Iterable, Iterator
+from functools import partial
 from pathlib import Path
 
 from support.manual import DOCS, ROOT
@@ -37,10 +38,14 @@ def commands(pages: Iterable[Path]) -> list[str]:
     return list(dict.fromkeys(line for line in text.splitlines() if line))
 
 
-def kubernetes_command(page: str, words: str) -> str:
-    """Return the one ``kubectl`` or ``helm`` command of a page that contains some words."""
-    (command,) = [line for line in commands([DOCS / page]) if words in line and line.startswith(("kubectl", "helm"))]
+def printed(page: str, words: str, *, for_kubernetes: bool = False) -> str:
+    """Return the one command of a page that contains some words, among those of kubectl and helm or the others."""
+    found = [line for line in commands([DOCS / page]) if words in line]
+    (command,) = [line for line in found if line.startswith(("kubectl", "helm")) == for_kubernetes]
     return command
+
+
+kubernetes_command = partial(printed, for_kubernetes=True)
 
 
 def _lines(text: str) -> Iterator[str]:

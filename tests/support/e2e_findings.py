@@ -1,7 +1,5 @@
 """What Kubernetes says when a scenario has failed: for whoever reads the output and has no cluster any more."""
 
-from typing import Any
-
 from support import e2e
 
 EVENTS_MAX = 12
@@ -13,15 +11,9 @@ def findings() -> str:
     """Return all machines, all pods, and of each pod that is not ready its Events and the end of its logs."""
     parts = [e2e.kubectl("get", "nodes,pods", "-A", "-o", "wide", is_checked=False)]
     for pod in e2e.get("pods", "-A") or ():
-        if not is_ready(pod):
+        if not e2e.says_ready(pod["status"]):
             parts += of_pod(pod["metadata"]["namespace"], pod["metadata"]["name"])
     return "\n".join(parts)
-
-
-def is_ready(pod: Any) -> bool:
-    """Tell whether Kubernetes calls a pod ready."""
-    conditions = (pod.get("status") or {}).get("conditions") or ()
-    return any(c["type"] == "Ready" and c["status"] == "True" for c in conditions)
 
 
 def of_pod(namespace: str, name: str) -> list[str]:

@@ -1,6 +1,8 @@
 """The members of the quorum in the test cluster: how to read, break and wait for them."""
 
+import contextlib
 import time
+from collections.abc import Iterator
 from typing import Any
 
 from support import e2e
@@ -51,18 +53,24 @@ def until_members(count: int) -> float:
     return round(time.monotonic() - began, 1)
 
 
+@contextlib.contextmanager
+def cordoned(hosts: list[str]) -> Iterator[None]:
+    """Keep new pods away from these hosts."""
+    e2e.kubectl("cordon", *hosts)
+    try:
+        yield
+    finally:
+        e2e.kubectl("uncordon", *hosts)
+
+
 def spread_members() -> None:
     """Give each member its own host. Pods that were pending may all have gone to the first host that came back."""
     pods = e2e.get("pods", "-n", e2e.NAMESPACE, "-l", e2e.QUORUM_LABELS)
     staying = {pod["spec"]["nodeName"]: pod for pod in pods}
     free = [host for host in e2e.nodes() if host not in staying]
     for pod, target in zip([pod for pod in pods if pod not in staying.values()], free, strict=False):
-        others = [host for host in e2e.nodes() if host != target]
-        e2e.kubectl("cordon", *others)
-        try:
+        with cordoned([host for host in e2e.nodes() if host != target]):
             e2e.kubectl("delete", "pod", pod["metadata"]["name"], "-n", e2e.NAMESPACE)
             there = ("-l", e2e.QUORUM_LABELS, f"--field-selector=spec.nodeName={target}")
             e2e.until("the member has moved", lambda there=there: e2e.get("pods", "-n", e2e.NAMESPACE, *there))
-        finally:
-            e2e.kubectl("uncordon", *others)
         e2e.settle()
