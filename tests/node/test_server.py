@@ -1,10 +1,12 @@
-"""The client port over real sockets (``node/server.py``): who has gone without a word is released."""
+"""The client port (``node/server.py``): silent clients, and how a node sends its clients away."""
 
 import asyncio
 
-from leaderlease.node.server import SILENCE_CHECK_S, SILENCE_MAX_S, Server
+import pytest
+
+from leaderlease.node.server import DRAIN_MAX_S, DRAIN_PAUSE_S, SILENCE_CHECK_S, SILENCE_MAX_S, Server
 from leaderlease.wire.codec import CLIENT
-from leaderlease.wire.session import PROTOCOL_MAX, PROTOCOL_MIN, Hello
+from leaderlease.wire.session import PROTOCOL_MAX, PROTOCOL_MIN, GoAway, Hello
 from support.caller import Caller, call
 from support.nodes import Cluster
 from support.waiting import until_async
@@ -45,3 +47,41 @@ async def test_a_client_that_is_silent_is_dropped_and_its_session_ends() -> None
         listening.close()
         server.close()
         await until_async(lambda: not server._connections)
+
+
+def _crowded(cluster: Cluster, clients: int) -> Server:
+    """Return a server whose connections have no socket, so that they keep their messages."""
+    server = Server(cluster[1].sessions, lambda: Hello("node", PROTOCOL_MIN, PROTOCOL_MAX), cluster[1].authenticator)
+    for _ in range(clients):
+        server.on_made(server.accept())
+    return server
+
+
+def _told(server: Server) -> int:
+    return sum(connection._out == [GoAway("this node is shutting down")] for connection in server._connections)
+
+
+@pytest.mark.parametrize(("clients", "group"), [(7, 3), (1_001, 51)])
+async def test_clients_leave_in_groups(clients: int, group: int) -> None:
+    """Each is told once, and a large number takes no longer."""
+    cluster = Cluster()
+    server, at_the_end = _crowded(cluster, clients), []
+    assert server.leave(lambda: at_the_end.append(_told(server)))
+    assert _told(server) == group
+    cluster.run(1_000 * DRAIN_PAUSE_S)
+    assert _told(server) == 2 * group
+    cluster.run(1_000 * (DRAIN_MAX_S - DRAIN_PAUSE_S))
+    assert at_the_end == [clients]
+
+
+@pytest.mark.parametrize("is_member", [False, True])
+async def test_all_clients_leave_when_the_node_cannot_renew(is_member: bool) -> None:
+    """It was removed, or loses its majority meanwhile."""
+    cluster = Cluster()
+    server, driver = _crowded(cluster, 20), cluster[1].driver
+    server.leave(is_member=is_member)
+    if is_member:
+        for peer in sorted(driver.reachable):
+            driver.peer_changed(peer, False)
+        cluster.run(1_000 * DRAIN_PAUSE_S)
+    assert _told(server) == 20

@@ -280,7 +280,7 @@ class Node:
         self.peers.follow(configuration)
         if configuration.member(self.member) is None and not self.is_learner:
             self.counts["a node heard that it is no member any more"] += 1
-            self.server.leave()
+            self.server.leave(is_member=False)
 
     def _exit(self) -> None:
         """End as a removed node does; nobody starts it again."""
@@ -359,9 +359,7 @@ class Node:
         self.counts["a node left in order"] += 1
         self.engine.say(self.name, "leaves: clients are told")
         self.server.on_empty = lambda: self.process.later(LINGER_S * 1000, self._left)
-        if self.server.leave():
-            self.process.later(LEAVE_TIMEOUT_S * 1000, self._left)
-        else:
+        if not self.server.leave(lambda: self.process.later(LEAVE_TIMEOUT_S * 1000, self._left)):
             self._left()
 
     def _left(self) -> None:
