@@ -371,3 +371,8 @@ def test_a_lease_is_forgotten_only_when_nothing_is_left_of_it() -> None:
 )
 def test_a_lease_is_woken_at_the_earliest_time_at_which_it_can_act(before: Lease, wake_ms: int) -> None:
     assert stepped(before, LOOK)[0].wake_ms == wake_ms
+
+
+def test_a_release_by_somebody_else_keeps_a_final_cancel() -> None:
+    before = lease(attempt=Acquiring(ALICE, "final"))
+    assert on(before, replace(RELEASE, is_holder=False)) == gives(duties=(replace(DUTY, is_holder=False),))

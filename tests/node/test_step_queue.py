@@ -6,7 +6,16 @@ import pytest
 from msgspec.structs import replace
 
 from leaderlease.node.engine.lease.effects import Ask, Confirm, Deny, Drop, Fail, Read, StandBy, Start
-from leaderlease.node.engine.lease.events import Asked, Dropped, Ended, Heard, Redeclared, Spoke, TimersStopped
+from leaderlease.node.engine.lease.events import (
+    Asked,
+    Cancelled,
+    Dropped,
+    Ended,
+    Heard,
+    Redeclared,
+    Spoke,
+    TimersStopped,
+)
 from leaderlease.node.engine.lease.holding import SETTLE_MS, STANDBY_GRACE_STEPS
 from leaderlease.node.engine.lease.queue import ANSWER_MAX_MS, DEFER_MS
 from leaderlease.node.engine.lease.standby import STAND_BY_AGAIN_MS
@@ -285,3 +294,10 @@ def test_places_count_from_the_node_after_the_holders() -> None:
 def test_a_lost_majority_does_not_discard_the_other_effects_of_a_step() -> None:
     effects, _ = on(lease(POLLER, tenure=tenure()), Dropped(ALICE.session, ALICE.nonce), is_connected=False)
     assert effects == [Drop(tenure(), TEXT), Fail(POLLER, "quorum", "")]
+
+
+def test_a_final_cancel_stays_final() -> None:
+    """What the ballot wins is still released at once."""
+    before = lease(attempt=Acquiring(ALICE, "final"))
+    assert on(before, Redeclared((), ((ALICE, "no more"),))) == gives(Fail(ALICE, "refused", "no more"))
+    assert on(before, Cancelled(ALICE.session, ALICE.request, False)) == gives()

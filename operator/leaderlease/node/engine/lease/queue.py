@@ -152,7 +152,7 @@ class Queue(Holding):
         lease.queue = tuple(who for who in lease.queue if key_of(who) != mine)
         attempt = lease.attempt
         if isinstance(attempt, ForCandidate) and key_of(attempt.candidate) == mine:
-            lease.attempt = replace(attempt, cancel="final" if event.is_final else "old")
+            lease.attempt = replace(attempt, cancel="final" if event.is_final else attempt.cancel or "old")
         elif event.is_final:
             self._end_half_finished(gone)
         if event.is_final and tenure is not None and (tenure.session, tenure.request) == mine:
@@ -182,7 +182,7 @@ class Queue(Holding):
         self._sort(tuple(changed.get(key_of(who), who) for who in lease.queue if key_of(who) not in refused))
         attempt = lease.attempt
         if isinstance(attempt, ForCandidate) and key_of(attempt.candidate) in refused:
-            lease.attempt = replace(attempt, cancel="old")
+            lease.attempt = replace(attempt, cancel=attempt.cancel or "old")
         self.effects += [Fail(who, "refused", text) for who, text in event.refused]
 
     def spoke(self, event: Spoke) -> None:
