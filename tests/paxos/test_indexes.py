@@ -6,7 +6,7 @@ from leaderlease.paxos.acceptor import RELEASED_EARLY_MAX, Respond
 from leaderlease.paxos.ballot import Ballot, first_counter
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.membership import MEMBER_KEY
-from leaderlease.paxos.messages import SyncPage, SyncRequest
+from leaderlease.paxos.messages import Accept, SyncPage, SyncRequest
 from leaderlease.paxos.register import STALE_MAX, Changes
 from support.acceptors import BALLOT, EXPIRY_MS, VALUE, accept, changed_since, holding, release, renews
 from support.core import KEY
@@ -86,3 +86,16 @@ def test_superseded_changes_are_pruned_only_above_their_bound(superseded: int, k
         changes.note(key)
     entries, registers = changes.restart([])
     assert len(entries) - len(registers) == kept
+
+
+def test_a_disk_that_stays_behind_does_not_collect_releases() -> None:
+    """Each term is released before it is durable here, and the queue of the register never empties."""
+    acceptor = holding(KEY)
+    register = acceptor.registers[KEY]
+    for number in range(2, 10):
+        acceptor.handle("3", Accept(1, KEY, Ballot(number, "3", 1), VALUE), 0)
+        release(acceptor, KEY, Ballot(number, "3", 1))
+        if number > 3:
+            acceptor.persisted(register.pending[2], 0)
+            assert register.is_released
+            assert register.released_early == {Ballot(left, "3", 1) for left in range(number - 2, number + 1)}
