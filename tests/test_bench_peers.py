@@ -8,10 +8,11 @@ RUNS = {"LeaderLease": [1.0, 2.0, 90.0], "etcd": [4.0], "ZooKeeper": [8.0]}
 
 
 @pytest.mark.parametrize(
-    ("unit", "redis", "expected"), [("ms", 0.1, ("etcd", 0.5)), ("per s", 99, ("ZooKeeper", 0.25))]
+    ("unit", "redis", "expected"),
+    [("ms", 0.1, ("etcd", 0.5)), ("MiB", 0.1, ("etcd", 0.5)), ("per s", 99, ("ZooKeeper", 0.25))],
 )
 def test_the_ratio_is_to_the_best_system_with_a_quorum(unit: str, redis: float, expected: tuple[str, float]) -> None:
-    """Redis is faster in both cases, and does not count."""
+    """Redis is the best in each case, and does not count."""
     row = compare("Work", unit, {**RUNS, "Redis": [redis]})
     assert (row.best_peer, row.ratio) == expected
 

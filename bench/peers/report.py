@@ -19,9 +19,9 @@ class Comparison(NamedTuple):
 
 
 def compare(text: str, unit: str, runs: Mapping[str, Sequence[float]]) -> Comparison:
-    """Compare the systems. The lowest time is the best, and the highest rate."""
+    """Compare the systems. The highest rate is the best, and the lowest of anything else."""
     medians = {name: statistics.median(values) for name, values in runs.items()}
-    peers = sorted(medians.keys() & set(QUORUM_PEERS), key=medians.__getitem__, reverse=unit != "ms")
+    peers = sorted(medians.keys() & set(QUORUM_PEERS), key=medians.__getitem__, reverse=unit == "per s")
     if not peers or LeaderLease.name not in medians:
         return Comparison(text, unit, runs, medians, None, None)
     return Comparison(text, unit, runs, medians, peers[0], medians[LeaderLease.name] / medians[peers[0]])

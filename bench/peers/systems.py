@@ -41,6 +41,14 @@ class System:
         """Kill the server whose loss costs the most: the leader, if there is one."""
         self._servers[self._wait(self._leaders)[0]].kill()
 
+    def peak_mib(self) -> float:
+        """Return the most memory that any one server has used so far."""
+        lines = (line for pid in self._pids() for line in Path(f"/proc/{pid}/status").read_text().splitlines())
+        return max(int(line.split()[1]) for line in lines if line.startswith("VmHWM:")) / 1024
+
+    def _pids(self) -> list[int]:
+        return [server.process.pid for server in self._servers if server.process]
+
     def _leaders(self) -> list[int]:
         raise NotImplementedError
 
@@ -72,6 +80,9 @@ class LeaderLease(System):
 
     def kill_one(self) -> None:
         self._quorum.kill(self._quorum.nodes[0])
+
+    def _pids(self) -> list[int]:
+        return [node.process.pid for node in self._quorum.nodes if node.process]
 
 
 class Etcd(System):
@@ -109,6 +120,7 @@ class Kubernetes(Etcd):
         server = ApiServer(self._home)
         self._stack.callback(server.stop)
         server.start_api(etcd=self._urls, is_audited=False)
+        self._servers += server.processes.values()
         self.endpoints = [str(server.kubeconfig)]
         self.version = server.request("GET", "/version")["gitVersion"].removeprefix("v")
 

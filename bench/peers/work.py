@@ -80,5 +80,6 @@ ROWS: Final = (
         lambda bench, _: _renewals(bench, bench.sizes.renew_leases),
         without=ZooKeeper.name,
     ),
+    Row("Peak memory of the largest server", "MiB", lambda _, system: system.peak_mib()),
     Row("Server killed, longest pause", "ms", _pause, without=Redis.name),  # Last: the server stays down.
 )

@@ -54,7 +54,7 @@ class ApiServer:
         self.audit_log = home / "audit.log"
         self.kubeconfig = home / "kubeconfig"
         self._etcd_port, self._etcd_peer_port, self._port = free_ports(3)
-        self._processes: dict[str, Program] = {}
+        self.processes: dict[str, Program] = {}
         self._authority = trustme.CA()
         self._write_files()
         self._tls = ssl.create_default_context(cafile=str(home / "ca.crt"))
@@ -68,7 +68,7 @@ class ApiServer:
     @property
     def is_running(self) -> bool:
         """The API server lives."""
-        process = self._processes.get("kube-apiserver")
+        process = self.processes.get("kube-apiserver")
         return process is not None and process.is_running
 
     def start(self) -> None:
@@ -114,12 +114,12 @@ class ApiServer:
 
     def stop(self) -> None:
         """End everything."""
-        for name in list(self._processes):
+        for name in list(self.processes):
             self._end(name)
 
     def log_tail(self, name: str, lines: int = 20) -> str:
         """Return the end of a process's log."""
-        return self._processes[name].tail(lines)
+        return self.processes[name].tail(lines)
 
     # --- requests --------------------------------------------------------------------------------------------
 
@@ -183,11 +183,11 @@ class ApiServer:
     def _run(self, name: str, *arguments: str) -> None:
         path = binary(name)
         assert path is not None, f"{name} is neither in ${ASSETS_VARIABLE} nor on PATH"
-        self._processes[name] = Program(name, self.home / f"{name}.log")
-        self._processes[name].launch([path, *arguments])
+        self.processes[name] = Program(name, self.home / f"{name}.log")
+        self.processes[name].launch([path, *arguments])
 
     def _end(self, name: str) -> None:
-        process = self._processes.pop(name, None)
+        process = self.processes.pop(name, None)
         if process is not None:
             process.kill()
 
