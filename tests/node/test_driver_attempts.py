@@ -187,3 +187,24 @@ def test_refusals_are_counted_by_reason() -> None:
         seal(cluster, member)
     Started(cluster, SECOND)
     assert cluster[1].driver.stats.ballots_rejected == {"live": 2, "promised": 2, "epoch": 2}
+
+
+def test_the_long_timeout_of_one_register_does_not_delay_another() -> None:
+    """The shared timer is already set when the second ballot starts."""
+    cluster = Cluster()
+    for _ in range(4):
+        _timeout_ms(cluster)
+    cluster.loses = of_kind(Prepare)
+    Started(cluster)
+    cluster.run(ATTEMPT_TIMEOUT_MS + 100)
+    assert _timeout_ms(cluster, SECOND) == ATTEMPT_TIMEOUT_MS
+
+
+def test_the_round_trip_of_a_member_that_is_down_does_not_count() -> None:
+    """Its last answer was slow, and no later one will correct that."""
+    cluster = Cluster()
+    cluster.holds = of_kind(Pong, source="3")
+    cluster[1].changes.ping()
+    deliver_held(cluster, 1_000)
+    cluster.crash(3)
+    assert _timeout_ms(cluster) == ATTEMPT_TIMEOUT_MS
