@@ -324,3 +324,31 @@ def test_a_request_is_sent_once_a_connection_and_answered_once(world: World) -> 
     assert len(world.told(Replied)) == 1
     world.cut()
     assert of(world.connect(), wire.StatusRequest) == []
+
+
+@pytest.mark.parametrize("grant", ["never", "before", "after"])
+def test_h23_an_inherited_nonce_is_dropped_instead_of_released(world: World, grant: str) -> None:
+    """S7: its work may still run. Nodes of earlier versions get a release, but only after the validity."""
+    campaign, _ = world.ask()
+    campaign.is_inherited = True
+    world.cut()
+    (asked,) = of(world.connect(), wire.AcquireRequest)
+    if grant == "before":
+        world.hear(granted(asked))
+    world.core.abandon(campaign, world.now)
+    sent = world.sent() + (world.hear(granted(asked)) if grant == "after" else []) + world.after(0)
+    assert of(sent, wire.CancelRequest) == ([] if grant == "before" else [wire.CancelRequest(asked.request, False)])
+    assert [keepalive.dropped for keepalive in of(sent, wire.KeepAlive)] == [(ALICE.nonce,)]
+    assert campaign.remaining_ms(world.now) == 0
+    assert not of(sent + world.after(validity_ms(3_000) - 1), wire.ReleaseRequest)
+    assert len(of(world.after(1), wire.ReleaseRequest)) == (grant != "never")
+
+
+def test_h23_an_inherited_nonce_is_not_released_after_a_refusal(world: World) -> None:
+    """S7: a new nonce would be, because the first node may have granted it."""
+    campaign, _ = world.ask()
+    campaign.is_inherited = True
+    world.cut()
+    (asked,) = of(world.connect(), wire.AcquireRequest)
+    assert world.hear(wire.Failed(asked.request, "refused", "not admitted")) == []
+    assert campaign.phase is Phase.ENDED

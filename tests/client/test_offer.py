@@ -16,7 +16,7 @@ NAME = "shop/billing"
 ELSEWHERE = {"blocking"}
 MORE = {"on_lost"}
 """Arguments that only blocking calls need: a task is cancelled instead."""
-INSIDE = {"announce", "disown", "release_for"}
+INSIDE = {"announce", "disown", "release_for", "resume_for"}
 """What the client and the sidecar call."""
 
 

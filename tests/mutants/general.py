@@ -47,7 +47,7 @@ GROUPS = {
     # The rest of a node's decisions.
     "node": [
         *_each("node/engine/", "driver declarations membership learner member_changes preferences"),
-        *_each("node/engine/", "compaction catchup read_repair readiness"),
+        *_each("node/engine/", "compaction catchup read_repair readiness views"),
     ],
     # What tells an application that it leads, and when its work must end. Never add a function that sends signals, or
     # a test that starts a guard: changed code could hit any process.

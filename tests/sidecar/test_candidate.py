@@ -119,9 +119,12 @@ async def test_h18_a_nonce_that_was_inherited_does_not_go_on_after_its_end(quoru
 
     async with living(quorum, tmp_path) as life:
         life.candidate._clock = slept
-        await life.has_said("elected")
-        assert life.view.lease is not None
-        assert life.view.lease.nonce != nonce
+        await settle()
+        sent = [message for _, message in quorum.log[asked:]]
+        assert [one.holder.nonce == nonce for one in sent if isinstance(one, wire.AcquireRequest)] == [True, False]
+        assert any(isinstance(one, wire.KeepAlive) and nonce in one.dropped for one in sent)
+        assert not any(isinstance(one, wire.ReleaseRequest) for one in sent)
+        assert life.view.lease is None
 
 
 async def test_an_unhealthy_application_is_no_candidate_and_no_leader(quorum: FakeQuorum, tmp_path: Path) -> None:

@@ -54,6 +54,12 @@ def _marks(directory: Path) -> list[float]:
     return [record.work_s for record in records(directory) if record.is_released]
 
 
+def _releases(quorum: FakeQuorum) -> list[object]:
+    """Return the messages that would stop the timers of a lease."""
+    sent = [message for _, message in quorum.log]
+    return [one for one in sent if isinstance(one, wire.ReleaseRequest) or getattr(one, "is_final", False)]
+
+
 def _gate(result: str) -> Gate:
     gate = Gate(GateConfig("tcp", "127.0.0.1", 1, failures=1, successes=1))
     gate.note(result)
@@ -308,6 +314,7 @@ async def test_h18_an_unconfirmed_nonce_is_given_up_when_its_validity_ends(quoru
         request = await quorum.received(wire.AcquireRequest, 2)
         assert request.holder.nonce != NONCE
         assert (elapsed_ms(), records(tmp_path), life.refreshed) == (5_000, [], ["waiting"])
+        assert not _releases(quorum), "the last renewal may be missing in the record"
 
 
 async def test_h23_a_lock_that_cannot_continue_is_released_after_the_grace_period(
@@ -345,3 +352,24 @@ async def test_a_shutdown_releases_an_unconfirmed_term_whose_work_has_ended(quor
         await life.candidate.retire(True)
         release = await quorum.received(wire.ReleaseRequest)
         assert (release.nonce, release.successor, _marks(tmp_path)) == (NONCE, "", [0])
+
+
+@pytest.mark.parametrize("is_granted", [True, False])
+async def test_h23_a_shutdown_does_not_release_an_unconfirmed_term_whose_work_continues(
+    quorum: FakeQuorum, tmp_path: Path, is_granted: bool
+) -> None:
+    """R6: the previous process promised the application 20 s. A final cancellation would release the lease, too."""
+    _inherit(quorum, tmp_path, 20_000)
+    node = quorum.nodes[0]
+    node.silent.add(wire.AcquireRequest)
+    async with living(quorum, tmp_path, grace_s=2) as life:
+        await settle()
+        node.cut()
+        request = await quorum.received(wire.AcquireRequest, 2)
+        await life.candidate.retire(False)
+        if is_granted:
+            node.connections[0].grant(request)
+        await settle()
+        assert (life.said, _marks(tmp_path)) == ([], [2])
+    await settle()
+    assert not _releases(quorum)

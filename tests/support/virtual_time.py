@@ -10,8 +10,9 @@ from typing import Any
 
 import pytest
 
-from leaderlease.client import sdk
+from leaderlease.client import dialing, sdk
 from leaderlease.client.clock import Instant
+from leaderlease.client.names import Addresses
 from leaderlease.paxos.lease import RHO_PPM_DEFAULT
 
 START_S = 1_000.0
@@ -51,7 +52,7 @@ class VirtualTime:
         loop: Any = asyncio.get_running_loop()
         self._select, loop._selector.select = loop._selector.select, self._jump
         self._create_server, loop.create_server = loop.create_server, self._listen
-        self._create_connection, loop.create_connection = loop.create_connection, self._connect
+        monkeypatch.setattr(dialing, "start_connection", self._connect)
         loop.time = lambda: self.now_s
         loop.set_exception_handler(lambda _, context: self.errors.append(context))
         monkeypatch.setattr(sdk, "system_clock", lambda: (clock, RHO_PPM_DEFAULT))
@@ -69,7 +70,8 @@ class VirtualTime:
         self._servers[server.sockets[0].getsockname()[1]] = protocol
         return server
 
-    async def _connect(self, protocol: Callable[[], asyncio.Protocol], host: str, port: int, **options: Any) -> Any:
+    async def _connect(self, addresses: Addresses, **options: Any) -> socket.socket:
         ours, theirs = socket.socketpair()
-        await self._create_connection(self._servers[port], sock=theirs)
-        return await self._create_connection(protocol, sock=ours, **options)
+        _, port = addresses[0][-1]
+        await asyncio.get_running_loop().create_connection(self._servers[port], sock=theirs)
+        return ours

@@ -5,6 +5,7 @@ Rule 2: a nonce that has lost its lease never holds it again, whatever message a
 Rule 3: a lease ends in one of three ways. Released: the holder has finished its work. Dropped: nobody releases it, and
         its timers run out. Cancelled: the client never held it, and whatever a node grants to its nonce is released
         (H23).
+Rule 4: a nonce that is inherited from another process is dropped instead of cancelled: work may still run under it.
 
 A step is a method of ``Campaign``: it changes the state, and returns what the session has to do for it.
 """
@@ -88,6 +89,7 @@ class Campaign:
         duration_ms: The requested duration, then the granted one. 0 requests the declared one; None is permanent.
         request: Number of the pending AcquireRequest on this connection, or 0.
         may_be_granted: A node may have granted the lease, or may still do so, without this client's knowledge.
+        is_inherited: Another process held the lease under this nonce.
         is_released: The holder has released the lease.
         renew_deadline_ms: As declared at the time of the grant, like ``retry_period_ms``; 0 if not set.
         retry: Start and length of the delay before the next request; None if no retry is scheduled.
@@ -95,8 +97,9 @@ class Campaign:
     """
 
     __slots__ = (
-        "belief", "duration_ms", "failures", "holder", "is_released", "is_waiting", "may_be_granted", "name", "owner",
-        "phase", "reason", "renew_deadline_ms", "request", "retry", "retry_period_ms", "rho_ppm", "successor", "term",
+        "belief", "duration_ms", "failures", "holder", "is_inherited", "is_released", "is_waiting", "may_be_granted",
+        "name", "owner", "phase", "reason", "renew_deadline_ms", "request", "retry", "retry_period_ms", "rho_ppm",
+        "successor", "term",
     )  # fmt: skip
 
     def __init__(self, name: str, holder: Holder, duration_ms: int | None, is_waiting: bool, rho_ppm: int) -> None:
@@ -112,7 +115,7 @@ class Campaign:
         self.reason = ""
         self.successor = ""
         self.failures = 0
-        self.may_be_granted = self.is_released = False
+        self.may_be_granted = self.is_released = self.is_inherited = False
         self.renew_deadline_ms = self.retry_period_ms = 0
         self.retry: tuple[Instant, float] | None = None
         self.owner: Any = None
@@ -169,6 +172,9 @@ class Campaign:
     def granted(self, grant: Granted, basis: Instant | None, now: Instant) -> tuple[Do, ...]:
         """Handle a grant. ``basis`` is the clock reading from before the message that it names, if known."""
         if self.phase is Phase.ENDING:
+            if self.belief is None:
+                # Rule 4: the other process counted from an earlier time, so its work ends before this validity.
+                self.belief = Belief(grant.seq, now, _validity_ms(grant.duration_ms, self.rho_ppm))
             return (Do.DROP,)
         if self.phase is Phase.HELD:
             if grant.term != self.term or grant.duration_ms != self.duration_ms:
@@ -217,7 +223,10 @@ class Campaign:
     # --- steps: calls from the application, and timers -------------------------------------------------------
 
     def cancelled(self) -> tuple[Do, ...]:
-        """Cancel a request that is still waiting."""
+        """Cancel a request that is still waiting, or drop an inherited lease that the caller will not use."""
+        if self.is_inherited and self.phase in (Phase.WANTED, Phase.HELD):
+            self.phase, self.retry = Phase.ENDING, None
+            return (Do.DROP,)
         return (Do.CANCEL, *self._end()) if self.phase is Phase.WANTED else ()
 
     def released(self) -> tuple[Do, ...]:
@@ -268,7 +277,7 @@ class Campaign:
     def _end(self) -> tuple[Do, ...]:
         """Cancel a request that was never granted here. If a node has granted it, the lease is released."""
         self.phase, self.retry = Phase.ENDED, None
-        return (Do.RELEASE,) if self.may_be_granted else ()
+        return (Do.RELEASE,) if self.may_be_granted and not self.is_inherited else ()
 
     def _again(self, now: Instant) -> tuple[Do, ...]:
         self.retry = (now, pause_ms(self.failures, RETRY_MAX_MS))

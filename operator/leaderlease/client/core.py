@@ -241,7 +241,7 @@ class SessionCore:
         return campaign
 
     def abandon(self, campaign: Campaign, now: Instant) -> None:
-        """Stop requesting a lease; if it is still granted, it is released at once."""
+        """Stop requesting a lease; if it is still granted, it is released at once, unless its nonce is inherited."""
         if steps := campaign.cancelled():
             self._cancelled[campaign.holder.nonce] = None
             if len(self._cancelled) > CANCELLED_MAX:

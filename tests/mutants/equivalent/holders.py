@@ -59,7 +59,9 @@ HOLDERS = (
     (
         "The end of a permanent lock is far from this bound, or infinite.",
         (
-            ("Candidate._resume", "is_endless = left_s > ENDLESS_S", "is_endless = left_s >= ENDLESS_S"),
+            ("Candidate._resume",
+             "is_endless = record.remaining_ms(self._clock()) / 1000 > ENDLESS_S",
+             "is_endless = record.remaining_ms(self._clock()) / 1000 >= ENDLESS_S"),
             ("StateDir.load",
              "if record.until_boot_ms >= FOREVER_MS and self._has_died(record):",
              "if record.until_boot_ms > FOREVER_MS and self._has_died(record):"),
@@ -74,8 +76,8 @@ HOLDERS = (
         "Not equivalent, but harmless: the timeout for a permanent lock becomes 30,000 years.",
         (
             ("Candidate._resume",
-             'limits = {"duration": self._config.duration, "timeout": None if is_endless else left_s}',
-             'limits = {"duration": self._config.duration, "timeout": None if (is_endless) and False else left_s}'),
+             "return math.inf if is_endless else record.remaining_ms(self._clock()) / 1000",
+             "return math.inf if (is_endless) and False else record.remaining_ms(self._clock()) / 1000"),
         ),
     ),
     (
@@ -112,9 +114,6 @@ HOLDERS = (
     (
         "Not equivalent, but harmless: it matters only if a clock reads exactly the bound.",
         (
-            ("Candidate._resume",
-             "if record.remaining_ms(self._clock()) > 0 and lease.term == record.term:",
-             "if record.remaining_ms(self._clock()) >= 0 and lease.term == record.term:"),
             ("Candidate._hold", "if loop.time() >= self._step_down_at:", "if loop.time() > self._step_down_at:"),
             ("Candidate._pause",
              "while not self._is_stopping and (left_s := give_up_at - asyncio.get_running_loop().time()) > 0:",
@@ -185,9 +184,6 @@ HOLDERS = (
              "if boot_ms() < until_ms or not self._ended_by:",
              "if boot_ms() <= until_ms and not self._ended_by:",
              "if boot_ms() < until_ms and self._ended_by:"),
-            ("Compaction.to_check",
-             "return 0 if acceptor.spared is None else max(1, len(self._keys))",
-             "return 0 if acceptor.spared is None else max(2, len(self._keys))"),
         ),
     ),
     (
