@@ -258,6 +258,9 @@ class MemberJudge:
         if promised < message.ballot and node.disk.ceiling < message.ballot.counter:
             self.violated(f"durability: {node.name} promises {message.ballot} of {message.key}, which no disk has (R5)")
         accepted = record.accepted if record is not None else ZERO
+        if node.storage.is_dropping(message.key):
+            # K9: a crash brings the value back, as if this member had kept it. That is allowed, too.
+            accepted = ZERO
         if message.accepted != accepted:
             self.violated(
                 f"promise: {node.name} reports {message.accepted} as accepted for {message.key}, its disk {accepted}"

@@ -42,4 +42,5 @@ FOUND = {
     828115313773: "nothing wrong; the search for an order gave up on 23 reads that had waited together "
     "(sim/test_linearizability.py::test_reads_that_wait_for_long_are_no_burden)",
     9: "nothing wrong; a member whose disk went back in time was refused by all, and the judge missed its guard",
+    224: "nothing wrong; a member promised for a register that a compaction had dropped, but not yet from its disk",
 }

@@ -133,6 +133,10 @@ class MemoryStorage:
             self.append(removal(key), lambda: None)
         self.append(removal(keys[-1]), on_durable)
 
+    def is_dropping(self, key: str) -> bool:
+        """Return whether the removal of a record is queued."""
+        return any(body == removal(key) for _, body, _, _ in self._queue)
+
     def configure(self, configuration: Configuration, on_durable: Durable, dropped: Sequence[str] = ()) -> None:
         """Make the configuration, and with it the cluster, durable; the same transaction removes ``dropped``."""
         mine = self.identity
