@@ -74,7 +74,7 @@ def test_the_timeout_follows_the_slowest_round_trip() -> None:
     """Distant members get time to answer the first ballot."""
     cluster = Cluster()
     cluster.holds = of_kind(Pong, source="3")
-    cluster[1].changes.ping()
+    cluster[1].ping()
     deliver_held(cluster, 300)
     assert cluster[1].driver.round_trip_ms == {"2": 0, "3": 300}
     assert cluster[1].driver.stats.peer("3").round_trip_seconds.sum_s == 0.3
@@ -204,7 +204,7 @@ def test_the_round_trip_of_a_member_that_is_down_does_not_count() -> None:
     """Its last answer was slow, and no later one will correct that."""
     cluster = Cluster()
     cluster.holds = of_kind(Pong, source="3")
-    cluster[1].changes.ping()
+    cluster[1].ping()
     deliver_held(cluster, 1_000)
     cluster.crash(3)
     assert _timeout_ms(cluster) == ATTEMPT_TIMEOUT_MS

@@ -270,7 +270,7 @@ def test_a_member_that_missed_a_compaction_forgets_only_the_dropped_leases() -> 
     holding(cluster)
     cluster.compact()
     cluster.restart(3)
-    cluster[1].changes.ping()
+    cluster[1].ping()
     cluster.run(CHECK_MS)
     assert list(cluster[3].driver.learner.views) == [NAME]
 

@@ -73,7 +73,7 @@ def test_a_member_that_knows_none_of_the_others_any_more_learns_the_epoch(pings:
     for removed in "12":
         cluster.crash(removed)
     cluster.restart(3)
-    cluster[pings].changes.ping()
+    cluster[pings].ping()
     cluster.run(3_000)
     assert cluster[3].driver.epoch == 2
 

@@ -45,7 +45,7 @@ def test_a_change_is_refused_while_a_member_cannot_take_part() -> None:
     """H36: earlier versions say no epoch in their answers; the message names the one that does not."""
     cluster = Cluster()
     cluster.add_learner(4)
-    cluster[1].changes.ping()
+    cluster[1].ping()
     cluster.run()
     cluster[1].driver.epochs["2"] = 0
     with raises(LeaseRefused, "2 runs a version that cannot change members"):

@@ -153,7 +153,7 @@ def test_a_standby_ballot_ends_with_its_epoch(is_released_before: bool) -> None:
     net = Network()
     alice, bob = net.ask(ALICE, 1), net.ask(BOB, 2)
     net.add_learner(4)
-    net[1].changes.ping()
+    net[1].ping()
     net.run(SETTLED_MS)
     if is_released_before:
         # Bob is silent, so the ballot stays unused.

@@ -75,7 +75,7 @@ def test_k1_of_two_changes_at_a_time_one_wins_and_the_other_is_told_which() -> N
     cluster.add_learner(5)
     one, two = MembersRequest(1, ("4",), ("3",)), MembersRequest(1, ("5",), ("3",))
     for node in "12":
-        cluster[node].changes.ping()
+        cluster[node].ping()
     cluster.run()
     cluster[1].changes.answer(one)
     cluster[2].changes.answer(two)

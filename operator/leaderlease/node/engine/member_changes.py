@@ -18,7 +18,7 @@ from leaderlease.node.engine.client_session import Session
 from leaderlease.node.engine.driver import PER_BOOT_BITS, Driver
 from leaderlease.node.engine.membership import Membership
 from leaderlease.paxos.membership import Configuration, Member, encode_configuration
-from leaderlease.paxos.messages import Following, FollowRequest, Ping
+from leaderlease.paxos.messages import Following, FollowRequest
 from leaderlease.wire.members import MemberInfo, Members, MembersRequest
 from leaderlease.wire.session import Failed
 
@@ -441,11 +441,6 @@ class MemberChanges:
         return Members(
             message.request, known.cluster, known.epoch, tuple(nodes), *told, driver.acceptor.vacant, known.floor
         )
-
-    def ping(self) -> None:
-        """Ask every member for its epoch. One that reports none does not support member changes."""
-        for member in sorted(self._driver.reachable):
-            self._driver.send(member, Ping(0, self._driver.ports.now_us()))
 
 
 def _plain(member: Member) -> tuple[str, str, str]:
