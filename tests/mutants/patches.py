@@ -394,7 +394,7 @@ MUTANTS = (
            ("storage/test_sqlite.py::test_row_that_went_back_to_an_older_version_is_seen",)),
     Mutant("a damaged log is believed up to the damage", "R9b H25", "_continues_behind_a_commit",
            "        if is_behind_commit:\n            return True\n", "",
-           ("storage/test_sqlite.py::test_flipped_bit_in_the_log_loses_at_most_the_last_transaction",)),
+           ("storage/test_damage.py::test_flipped_bit_in_the_log_loses_at_most_the_last_transaction",)),
     Mutant("pages of an unfinished transaction are read", "R9b H25", "read_wal",
            "        unfinished[number] = page\n", "        unfinished[number] = pages[number] = page\n",
            ("storage/test_edges.py::test_r9_pages_of_a_transaction_without_an_end_are_none_of_the_database",)),

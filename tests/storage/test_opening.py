@@ -19,11 +19,6 @@ from support.disks import Owner, record
 
 
 @pytest.fixture
-def owner() -> Owner:
-    return Owner()
-
-
-@pytest.fixture
 def place(tmp_path: Path) -> Path:
     return tmp_path / "data"
 

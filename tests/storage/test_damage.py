@@ -1,0 +1,178 @@
+"""Flipped bits and torn writes in the database and its log: damage is seen, and a crash is not damage."""
+
+import random
+import shutil
+from pathlib import Path
+
+import pytest
+
+from leaderlease.errors import (
+    CorruptRecord,
+    StorageError,
+)
+from leaderlease.storage.directory import DATABASE, LOG_BYTES, read_image, wal_of
+from leaderlease.storage.inspect import inspect
+from leaderlease.storage.sqlite import SqliteStorage
+from leaderlease.storage.wal import FRAME_HEADER_BYTES, HEADER_BYTES
+from support import messages as said
+from support.disks import Owner, record
+
+FRAME_BYTES = FRAME_HEADER_BYTES + 4096
+"""Of the log: one page."""
+FLIPS = 60
+"""Places that each damage test tries."""
+
+
+def _flip(path: Path, position: int, bit: int) -> None:
+    with path.open("r+b") as file:
+        file.seek(position)
+        (byte,) = file.read(1)
+        file.seek(position)
+        file.write(bytes([byte ^ 1 << bit]))
+
+
+def test_flipped_bit_in_the_database_is_seen_or_harmless(filled: Path) -> None:
+    """Rule 4: wherever one bit flips, what can be read is exactly what was written."""
+    whole = read_image(filled)
+    path = filled / DATABASE
+    randomness = random.Random(1)
+    seen = 0
+    for _ in range(FLIPS):
+        position, bit = randomness.randrange(path.stat().st_size), randomness.randrange(8)
+        _flip(path, position, bit)
+        try:
+            found = read_image(filled)
+        except StorageError:
+            seen += 1
+        else:
+            seen += bool(found.problems)
+            assert found.problems or found.loaded() == whole.loaded(), f"byte {position} bit {bit}"
+        _flip(path, position, bit)
+    assert seen > 0
+    assert read_image(filled).loaded() == whole.loaded()
+
+
+def _crashed_copy(storage: SqliteStorage, directory: Path, target: Path) -> Path:
+    """Return what a crash would leave: the log not yet in the database."""
+    target.mkdir()
+    for name in (DATABASE, wal_of(directory / DATABASE).name):
+        shutil.copy(directory / name, target / name)
+    return target
+
+
+def _written(log: Path) -> int:
+    """Return how many bytes of a log are header and frames, and not its blank rest."""
+    used = len(log.read_bytes().rstrip(b"\0"))
+    return HEADER_BYTES + -(-max(0, used - HEADER_BYTES) // FRAME_BYTES) * FRAME_BYTES
+
+
+def test_flipped_bit_in_the_log_loses_at_most_the_last_transaction(
+    storage: SqliteStorage, owner: Owner, directory: Path, tmp_path: Path
+) -> None:
+    """H25: SQLite alone would silently go back to the frame before the damage."""
+    samples = [record("l/0", number) for number in range(1, 16)]
+    owner.store(storage, *samples)
+    crashed = _crashed_copy(storage, directory, tmp_path / "crashed")
+    log = wal_of(crashed / DATABASE)
+    randomness = random.Random(2)
+    for _ in range(FLIPS):
+        position, bit = randomness.randrange(_written(log)), randomness.randrange(8)
+        _flip(log, position, bit)
+        try:
+            found = read_image(crashed)
+        except StorageError:
+            pass
+        else:
+            assert found.problems or found.records[0] in samples[-3:], f"byte {position} bit {bit}"
+        _flip(log, position, bit)
+    assert read_image(crashed).records == [samples[-1]]
+
+
+def test_damaged_log_stays_as_it_is(storage: SqliteStorage, owner: Owner, directory: Path, tmp_path: Path) -> None:
+    """A refusal is no repair: the next start must be refused as well."""
+    owner.store(storage, *(record("l/0", number) for number in range(1, 6)))
+    crashed = _crashed_copy(storage, directory, tmp_path / "crashed")
+    log = wal_of(crashed / DATABASE)
+    _flip(log, 32 + 24 + 100, 0)
+    before = log.read_bytes()
+    for _ in range(2):
+        with pytest.raises(CorruptRecord, match=said.LOG_DAMAGED):
+            owner.open(crashed)
+    assert log.read_bytes() == before
+
+
+def test_torn_last_write_is_no_damage(storage: SqliteStorage, owner: Owner, directory: Path, tmp_path: Path) -> None:
+    """A crash in the middle of a write: all that was acknowledged before it is there."""
+    owner.store(storage, record("l/0", 1))
+    size = _written(wal_of(directory / DATABASE))
+    owner.store(storage, record("l/0", 2))
+    crashed = _crashed_copy(storage, directory, tmp_path / "crashed")
+    with wal_of(crashed / DATABASE).open("r+b") as log:
+        log.seek(size + 1000)
+        log.write(bytes(FRAME_BYTES - 1000))
+    opened = owner.open(crashed)
+    opened.close()
+    assert opened.load().records == (record("l/0", 1),)
+
+
+def test_log_keeps_its_size(storage: SqliteStorage, owner: Owner, directory: Path) -> None:
+    """Commits overwrite: a log that grows makes each fdatasync take twice as long."""
+    log = wal_of(directory / DATABASE)
+    assert log.stat().st_size == LOG_BYTES
+    written = _written(log)
+    owner.store(storage, record("l/0", 1))
+    assert log.stat().st_size == LOG_BYTES
+    assert _written(log) > written
+
+
+def test_blank_log_holds_nothing(owner: Owner, filled: Path) -> None:
+    """What a crash in the middle of a start leaves: all that was durable before it is there."""
+    before = read_image(filled).loaded()
+    for size in (1 << 20, LOG_BYTES):
+        wal_of(filled / DATABASE).write_bytes(bytes(size))
+        opened = owner.open(filled)
+        opened.close()
+        assert opened.load() == before
+
+
+def test_header_that_was_lost_is_damage(storage: SqliteStorage, owner: Owner, directory: Path, tmp_path: Path) -> None:
+    """H25: without its header SQLite takes the log for an empty one, and would forget what stands behind it."""
+    owner.store(storage, record("l/0", 1))
+    crashed = _crashed_copy(storage, directory, tmp_path / "crashed")
+    with wal_of(crashed / DATABASE).open("r+b") as log:
+        log.write(bytes(HEADER_BYTES))
+    with pytest.raises(CorruptRecord, match=said.LOG_HEADER):
+        owner.open(crashed)
+
+
+def test_crashed_copy_opens_with_all_of_it(
+    storage: SqliteStorage, owner: Owner, directory: Path, tmp_path: Path
+) -> None:
+    """The log is put into the database at the next start, whatever its length, over several restarts of the log."""
+    samples = [record(f"l/{number % 900}", number + 1) for number in range(9000)]
+    done: list[int] = []
+    for sample in samples:
+        storage.append(sample, lambda: done.append(1))
+    owner.until(lambda: len(done) == len(samples))
+    owner.store(storage, record("l/last", 1))
+    crashed = _crashed_copy(storage, directory, tmp_path / "crashed")
+    expected = {sample.key: sample for sample in [*samples, record("l/last", 1)]}
+    opened = owner.open(crashed)
+    loaded = opened.load()
+    opened.close()
+    assert {one.key: one for one in loaded.records} == expected
+    assert inspect(crashed).problems == ()
+
+
+def test_start_makes_durable_what_it_starts_from(
+    storage: SqliteStorage, owner: Owner, directory: Path, tmp_path: Path
+) -> None:
+    """H26: a failed fsync may leave a log that only the page cache knows; opening writes it all to the database."""
+    owner.store(storage, record("l/0", 1))
+    crashed = _crashed_copy(storage, directory, tmp_path / "crashed")
+    opened = owner.open(crashed)
+    database_alone = tmp_path / "alone"
+    database_alone.mkdir()
+    shutil.copy(crashed / DATABASE, database_alone)
+    opened.close()
+    assert inspect(database_alone).registers == (record("l/0", 1),)
