@@ -60,8 +60,8 @@ HOLDERS = (
         "The end of a permanent lock is far from this bound, or infinite.",
         (
             ("Candidate._resume",
-             "is_endless = record.remaining_ms(self._clock()) / 1000 > ENDLESS_S",
-             "is_endless = record.remaining_ms(self._clock()) / 1000 >= ENDLESS_S"),
+             "is_endless = record.remaining_ms(self._clock()) > ENDLESS_MS",
+             "is_endless = record.remaining_ms(self._clock()) >= ENDLESS_MS"),
             ("StateDir.load",
              "if record.until_boot_ms >= FOREVER_MS and self._has_died(record):",
              "if record.until_boot_ms > FOREVER_MS and self._has_died(record):"),

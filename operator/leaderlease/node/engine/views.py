@@ -46,7 +46,10 @@ class Views:
 
     def on_accepted(self, record: Record) -> None:
         """Expect the announcement of a value."""
-        self._recent[record.key] = None
+        self._expect(record.key)
+
+    def _expect(self, key: str) -> None:
+        self._recent[key] = None
         if not self._is_planned:
             self._plan()
 
@@ -84,7 +87,7 @@ class Views:
             driver.learner.chosen(key[len(LEASE) :], reading.ballot, value, "" if value.holder else "resync")
             self._end_if_over(key, value.term)
         elif reading.state is ReadState.UNAVAILABLE or register.is_live(driver.ports.now_ms()):
-            self.on_accepted(Record(key, register.promised, register.accepted, register.value))
+            self._expect(key)
 
     def _end_if_over(self, key: str, term: int) -> None:
         acceptor = self._driver.acceptor
