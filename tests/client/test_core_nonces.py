@@ -329,6 +329,7 @@ def test_a_request_is_sent_once_a_connection_and_answered_once(world: World) -> 
 @pytest.mark.parametrize("grant", ["never", "before", "after"])
 def test_h23_an_inherited_nonce_is_dropped_instead_of_released(world: World, grant: str) -> None:
     """S7: its work may still run. Nodes of earlier versions get a release, but only after the validity."""
+    world.core.rho_ppm = rho_ppm = RHO_PPM_WITHOUT_RAW_CLOCK
     campaign, _ = world.ask()
     campaign.is_inherited = True
     world.cut()
@@ -340,7 +341,7 @@ def test_h23_an_inherited_nonce_is_dropped_instead_of_released(world: World, gra
     assert of(sent, wire.CancelRequest) == ([] if grant == "before" else [wire.CancelRequest(asked.request, False)])
     assert [keepalive.dropped for keepalive in of(sent, wire.KeepAlive)] == [(ALICE.nonce,)]
     assert campaign.remaining_ms(world.now) == 0
-    assert not of(sent + world.after(validity_ms(3_000) - 1), wire.ReleaseRequest)
+    assert not of(sent + world.after(validity_ms(3_000, rho_ppm) - 1), wire.ReleaseRequest)
     assert len(of(world.after(1), wire.ReleaseRequest)) == (grant != "never")
 
 

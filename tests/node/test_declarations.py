@@ -7,8 +7,9 @@ from leaderlease.errors import ConfigError
 from leaderlease.node.engine.client_session import SPEC
 from leaderlease.node.engine.declarations import IDENTITIES_MAX, check_spec
 from leaderlease.paxos.lease import LOCK_DELAY_MAX_MS, NO_FAILBACK_MAX_MS, Holder
+from leaderlease.paxos.messages import Prepare
 from leaderlease.wire import session as wire
-from support.nodes import NAME, Cluster
+from support.nodes import NAME, Cluster, declare, holding, of_kind
 from support.refusals import refused
 
 ALICE = Holder("alice", "", "a" * 32)
@@ -134,3 +135,17 @@ def test_an_identity_that_a_terminal_would_obey_is_refused() -> None:
     client.acquire(Holder("a\nb", "", "d" * 32), held_term=1)
     cluster.run(100)
     assert [error.code for error in client.got(wire.Failed)][2:] != ["invalid"]
+
+
+def test_s4_a_pause_does_not_refuse_a_holder_that_resumes_by_its_nonce() -> None:
+    """A restarted sidecar names no term."""
+    cluster = Cluster()
+    holding(cluster, who=ALICE).cut()
+    cluster.holds = of_kind(Prepare, source="2")
+    resuming = cluster[2].client()
+    resuming.acquire(ALICE)
+    cluster.run()
+    declare(cluster, wire.Spec(60_000, mode="Paused"))
+    cluster.let_through()
+    cluster.run()
+    assert [grant.term for grant in resuming.got(wire.Granted)] == [1]

@@ -3,9 +3,9 @@
 import pytest
 
 from leaderlease.node.engine import views
-from leaderlease.paxos.messages import Accept, Chosen, Peek
+from leaderlease.paxos.messages import Accept, Chosen, Peek, SyncPage
 from leaderlease.wire.session import Transition, WatchRequest
-from support.core import ALICE
+from support.core import ALICE, BOB
 from support.nodes import NAME, Client, Cluster, holding, nowhere, of_kind
 
 LATE_MS = 2 * views.CHECK_MS + 100
@@ -98,3 +98,53 @@ def test_many_missed_announcements_are_read_in_parts(monkeypatch: pytest.MonkeyP
     assert len(seen(watcher)) == 2
     cluster.run(views.CHECK_MS)
     assert len(seen(watcher)) == 3
+
+
+def test_a_lease_that_keeps_changing_delays_no_other() -> None:
+    cluster = Cluster()
+    cluster.loses = of_kind(Chosen)
+    watcher, holder = watching(cluster), holding(cluster)
+    for _ in range(2):
+        holder.acquire(BOB, name=f"{NAME}-busy")
+        cluster.run(views.CHECK_MS + 10)
+    assert [transition.name for transition in watcher.got(Transition)] == [NAME]
+
+
+@pytest.mark.parametrize("releases", [False, True])
+@pytest.mark.parametrize("source", ["disk", "copy"])
+def test_a_new_watch_begins_with_what_was_stored_or_copied(source: str, releases: bool) -> None:
+    cluster = Cluster()
+    if source == "copy":
+        cluster.loses = of_kind(Accept, Chosen, target="3")
+    holder = holding(cluster)
+    if releases:
+        holder.release(ALICE)
+    cluster.run(LATE_MS)
+    if source == "copy":
+        cluster.change(1, remove="2", run_ms=100)
+    else:
+        cluster.crash(3)
+        cluster.loses = of_kind(SyncPage)
+        cluster.restart(3)
+    (state,) = watching(cluster).got(Transition)
+    assert (state.term, state.holder) == (1, None if releases else ALICE)
+    assert not cluster[3].driver.stats.leader_changes.total()
+
+
+def test_watchers_learn_at_once_of_a_term_that_was_copied() -> None:
+    cluster = Cluster()
+    cluster.loses = of_kind(Accept, Chosen, target="3")
+    watcher = watching(cluster)
+    holding(cluster).release(ALICE)
+    cluster.change(1, remove="2", run_ms=100)
+    assert seen(watcher) == ["acquired", "released"]
+
+
+def test_a_compaction_does_not_end_a_copied_term_for_watchers() -> None:
+    cluster = Cluster()
+    cluster.loses = of_kind(Accept, Chosen, target="3")
+    watcher = watching(cluster)
+    holding(cluster)
+    cluster[1].ping()
+    cluster.compact()
+    assert seen(watcher) == ["acquired"]

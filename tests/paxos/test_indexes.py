@@ -8,7 +8,7 @@ from leaderlease.paxos.lease import Value
 from leaderlease.paxos.membership import MEMBER_KEY
 from leaderlease.paxos.messages import Accept, SyncPage, SyncRequest
 from leaderlease.paxos.register import STALE_MAX, Changes
-from support.acceptors import BALLOT, EXPIRY_MS, VALUE, accept, changed_since, holding, release, renews
+from support.acceptors import BALLOT, EXPIRY_MS, HIGHER, VALUE, accept, changed_since, holding, release, renews
 from support.core import KEY
 
 
@@ -99,3 +99,11 @@ def test_a_disk_that_stays_behind_does_not_collect_releases() -> None:
             acceptor.persisted(register.pending[2], 0)
             assert register.is_released
             assert register.released_early == {Ballot(left, "3", 1) for left in range(number - 2, number + 1)}
+
+
+def test_s7_a_release_does_not_apply_to_another_ballot_that_is_being_written() -> None:
+    acceptor = holding(KEY)
+    acceptor.handle("3", Accept(1, KEY, HIGHER, VALUE), 0)
+    release(acceptor, KEY)
+    assert acceptor.registers[KEY].is_released
+    assert acceptor.registers[KEY].released_early is None

@@ -370,6 +370,6 @@ async def test_h23_a_shutdown_does_not_release_an_unconfirmed_term_whose_work_co
         if is_granted:
             node.connections[0].grant(request)
         await settle()
-        assert (life.said, _marks(tmp_path)) == ([], [2])
+        assert (life.said, _marks(tmp_path), life.view.state) == ([], [2], "stopped")
     await settle()
     assert not _releases(quorum)

@@ -12,6 +12,9 @@ CLIENT = (
     (
         "Nothing reads this value.",
         (
+            ("Campaign.granted",
+             "self.belief = Belief(grant.seq, now, _validity_ms(grant.duration_ms, self.rho_ppm))",
+             "self.belief = Belief(None, now, _validity_ms(grant.duration_ms, self.rho_ppm))"),
             ("KeepAlives.drop", "self._dropped[nonce] = None", 'self._dropped[nonce] = ""'),
             ("SessionCore.abandon",
              "self._cancelled[campaign.holder.nonce] = None",
@@ -45,7 +48,6 @@ CLIENT = (
             ("SessionCore.tick",
              'self.close(f"a keepalive was not answered within {pace.answer_ms:.0f} ms", now)',
              'self.close(f"a keepalive was not answered within {pace.answer_ms:.0f} ms", None)'),
-            ("SessionCore.abandon", "self._carry_out(campaign, steps, now)", "self._carry_out(campaign, steps, None)"),
             ("SessionCore.release",
              "self._carry_out(campaign, [do for do in steps if do is not Do.RELEASE], now)",
              "self._carry_out(campaign, [do for do in steps if do is not Do.RELEASE], None)"),
@@ -87,6 +89,9 @@ CLIENT = (
     (
         "The other condition or branch gives the same result.",
         (
+            ("elapsed_ms",
+             "return boot_ms if boot_ms > raw_ms else raw_ms",
+             "return boot_ms if boot_ms >= raw_ms else raw_ms"),
             ("Campaign.message",
              "return AcquireRequest(*who, self.is_waiting or is_held, self.term if is_held else 0, priority, since_ms)",
              "return AcquireRequest(*who, self.is_waiting or is_held, self.term if (is_held) or True else 0, priority, since_ms)"),

@@ -5,6 +5,9 @@ ENGINE = (
     (
         "Nothing reads this value, or it is replaced first.",
         (
+            ("Views._expect",
+             "self._recent[key] = None",
+             'self._recent[key] = ""'),
             ("check_spec",
              "check_value(Value(1, None, spec.duration_ms))",
              "check_value(Value(2, None, spec.duration_ms))"),
@@ -159,6 +162,9 @@ ENGINE = (
         "Not equivalent: a time limit or a timer moves by a few milliseconds at most.",
         (
             ("Driver._expire_old",
+             "due_us = min(due_us, now_us + ATTEMPT_TIMEOUT_MS * 1_000)",
+             "due_us = min(due_us, now_us + ATTEMPT_TIMEOUT_MS * 1001)"),
+            ("Driver._expire_old",
              "self._sweep = self.ports.call_later(max(0, due_us - now_us) / 1_000, self._expire_old)",
              "self._sweep = self.ports.call_later(max(1, due_us - now_us) / 1_000, self._expire_old)",
              "self._sweep = self.ports.call_later(max(0, due_us - now_us) / 1001, self._expire_old)"),
@@ -178,6 +184,17 @@ ENGINE = (
             ("Preferences._look_at",
              "if spec is None or now_ms - tenure.since_ms < spec.no_failback_ms or tenure.nonce in self._asked_until_ms:",
              "if spec is None or now_ms - tenure.since_ms <= spec.no_failback_ms or tenure.nonce in self._asked_until_ms:"),
+        ),
+    ),
+    (
+        "Not equivalent: a timer fires more often, and finds nothing to do.",
+        (
+            ("Driver._expire_old",
+             "due_us = min(due_us, now_us + ATTEMPT_TIMEOUT_MS * 1_000)",
+             "due_us = min(due_us, now_us + ATTEMPT_TIMEOUT_MS / 1_000)"),
+            ("Views._check",
+             "if self._due and not driver.is_stopped:",
+             "if self._due or not driver.is_stopped:"),
         ),
     ),
     (
