@@ -1,0 +1,45 @@
+"""The order in which real nodes write to their sockets (``node/server.py``, rule 5)."""
+
+import asyncio
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+import leaderlease
+from leaderlease.node.config import NodeConfig
+from leaderlease.node.node import Node
+from leaderlease.paxos.messages import Release
+from leaderlease.wire.codec import Codec
+from leaderlease.wire.session import Done
+from support.nodes import CLUSTER, NAME
+from support.program import free_ports
+from support.waiting import until_async
+
+
+async def test_s9_a_release_is_written_to_the_peers_before_it_is_confirmed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The client does not repeat a confirmed release, so a kill between the writes must not lose it."""
+    written: list[type] = []
+    encode = Codec.encode_many
+
+    def record(codec: Any, messages: Any) -> bytes:
+        written.extend(type(message) for message in messages if isinstance(message, Release | Done))
+        return encode(codec, messages)
+
+    monkeypatch.setattr(Codec, "encode_many", record)
+    peers = tuple((f"n{number}", f"127.0.0.1:{port}") for number, port in enumerate(free_ports(3)))
+    shared: Any = {"peers": peers, "cluster": CLUSTER, "bootstrap": True, "auto_declare": True}
+    shared |= {"listen_client": "127.0.0.1:0", "listen_http": ""}
+    nodes = [Node(NodeConfig(name=name, data=tmp_path / name, listen_peer=at, **shared)) for name, at in peers]
+    try:
+        await asyncio.gather(*(node.start() for node in nodes))
+        await until_async(lambda: all(node.peers.is_joined() and node.catchup.is_caught_up() for node in nodes))
+        _, port = nodes[0]._listening[1].sockets[0].getsockname()
+        async with leaderlease.connect(f"127.0.0.1:{port}") as client:
+            lease = await client.acquire(NAME, "alice", duration="1m")
+            await lease.release()
+        assert written == [Release, Release, Done]
+    finally:
+        await asyncio.gather(*(node.stop() for node in nodes))
