@@ -7,14 +7,26 @@ from typing import Any
 import pytest
 
 import leaderlease
+from leaderlease.node.bootstrap import store_configuration
 from leaderlease.node.config import NodeConfig
 from leaderlease.node.node import Node
+from leaderlease.paxos.membership import first_configuration
 from leaderlease.paxos.messages import Release
+from leaderlease.storage.sqlite import open_storage
 from leaderlease.wire.codec import Codec
 from leaderlease.wire.session import Done
 from support.nodes import CLUSTER, NAME
 from support.program import free_ports
 from support.waiting import until_async
+
+
+async def _format_disks(folder: Path, addresses: dict[str, str]) -> None:
+    notify = asyncio.get_running_loop().call_soon_threadsafe
+    disks = {name: open_storage(folder / name, notify, lambda error: None) for name in addresses}
+    members = {disk.identity.member: (name, addresses[name]) for name, disk in disks.items()}
+    for disk in disks.values():
+        await store_configuration(disk, first_configuration(CLUSTER, members))
+        await asyncio.to_thread(disk.close)
 
 
 async def test_s9_a_release_is_written_to_the_peers_before_it_is_confirmed(
@@ -30,7 +42,8 @@ async def test_s9_a_release_is_written_to_the_peers_before_it_is_confirmed(
 
     monkeypatch.setattr(Codec, "encode_many", record)
     peers = tuple((f"n{number}", f"127.0.0.1:{port}") for number, port in enumerate(free_ports(3)))
-    shared: Any = {"peers": peers, "cluster": CLUSTER, "bootstrap": True, "auto_declare": True}
+    await _format_disks(tmp_path, dict(peers))
+    shared: Any = {"peers": peers, "cluster": CLUSTER, "auto_declare": True}
     shared |= {"listen_client": "127.0.0.1:0", "listen_http": ""}
     nodes = [Node(NodeConfig(name=name, data=tmp_path / name, listen_peer=at, **shared)) for name, at in peers]
     try:
@@ -42,4 +55,6 @@ async def test_s9_a_release_is_written_to_the_peers_before_it_is_confirmed(
             await lease.release()
         assert written == [Release, Release, Done]
     finally:
+        # Nobody may connect while a port closes: asyncio would leave that socket open.
+        await asyncio.gather(*(node.peers.stop() for node in nodes if node.peers))
         await asyncio.gather(*(node.stop() for node in nodes))
