@@ -19,54 +19,49 @@ from support.disks import Owner, record
 
 
 @pytest.fixture
-def place(tmp_path: Path) -> Path:
-    return tmp_path / "data"
-
-
-@pytest.fixture
-def storage(owner: Owner, place: Path) -> Iterator[SqliteStorage]:
-    opened = owner.open(place)
+def storage(owner: Owner, directory: Path) -> Iterator[SqliteStorage]:
+    opened = owner.open(directory)
     owner.store(opened, record("l/a", 1), record("l/a", 2))
     yield opened
     opened.close()
 
 
-def _crashed(place: Path, name: str = "crashed") -> Path:
+def _crashed(directory: Path, name: str = "crashed") -> Path:
     """Return the directory as a power loss would leave it now."""
-    return Path(shutil.copytree(place, place.with_name(name)))
+    return Path(shutil.copytree(directory, directory.with_name(name)))
 
 
 # --- a log that went missing ---------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("is_first_life", [True, False])
-def test_a_log_that_was_deleted_is_missed(owner: Owner, place: Path, is_first_life: bool) -> None:
+def test_a_log_that_was_deleted_is_missed(owner: Owner, directory: Path, is_first_life: bool) -> None:
     """Rule 1, R9: the database alone has forgotten what was promised since its last checkpoint."""
     if not is_first_life:
-        owner.open(place).close()
-    storage = owner.open(place)
+        owner.open(directory).close()
+    storage = owner.open(directory)
     owner.store(storage, record("l/a", 1))
-    crashed = _crashed(place)
+    crashed = _crashed(directory)
     storage.close()
     wal_of(crashed / DATABASE).unlink()
     with pytest.raises(CorruptRecord) as caught:
         owner.open(crashed)
     assert f"{DATABASE}-wal" in str(caught.value)
     assert inspect(crashed).problems
-    assert [one.accepted.counter for one in owner.open(place).load().records] == [1], "an orderly end leaves no log"
+    assert [one.accepted.counter for one in owner.open(directory).load().records] == [1], "an orderly end leaves no log"
 
 
-def test_a_crash_before_the_first_record_is_no_damage(owner: Owner, storage: SqliteStorage, place: Path) -> None:
+def test_a_crash_before_the_first_record_is_no_damage(owner: Owner, storage: SqliteStorage, directory: Path) -> None:
     """An empty log is a log: a node may be killed, and its opening fail, at any time."""
-    crashed = _crashed(place)
+    crashed = _crashed(directory)
     wal_of(crashed / DATABASE).write_bytes(b"")
     assert owner.open(crashed).identity.member == storage.identity.member
 
 
-def test_a_version_before_this_file_leaves_no_trace(owner: Owner, place: Path) -> None:
+def test_a_version_before_this_file_leaves_no_trace(owner: Owner, directory: Path) -> None:
     """It ignores the file of a boot that crashed, and removes its own log at its end: a later boot, and no damage."""
-    storage = owner.open(place)
-    crashed = _crashed(place)
+    storage = owner.open(directory)
+    crashed = _crashed(directory)
     storage.close()
     mark = (crashed / opening.NAME).read_bytes()
     owner.open(crashed).close()
@@ -76,10 +71,10 @@ def test_a_version_before_this_file_leaves_no_trace(owner: Owner, place: Path) -
 
 
 def test_a_look_with_another_program_after_a_crash_is_no_damage(
-    owner: Owner, storage: SqliteStorage, place: Path
+    owner: Owner, storage: SqliteStorage, directory: Path
 ) -> None:
     """It copies the whole log into the database and removes it, as SQLite does when the last one closes."""
-    crashed = _crashed(place)
+    crashed = _crashed(directory)
     connection = sqlite3.connect(crashed / DATABASE)
     assert connection.execute("SELECT count(*) FROM entry").fetchone()
     connection.close()
@@ -88,13 +83,13 @@ def test_a_look_with_another_program_after_a_crash_is_no_damage(
 
 
 def test_a_log_that_was_deleted_after_a_checkpoint_is_missed(
-    owner: Owner, place: Path, monkeypatch: pytest.MonkeyPatch
+    owner: Owner, directory: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """R9: the database is whole, of this boot, and older than what was acknowledged."""
     monkeypatch.setattr(writer, "CHECKPOINT_ROWS", 3)
-    storage = owner.open(place)
+    storage = owner.open(directory)
     owner.store(storage, *(record("l/a", counter) for counter in range(1, 12)))
-    crashed = _crashed(place)
+    crashed = _crashed(directory)
     storage.close()
     wal_of(crashed / DATABASE).unlink()
     with pytest.raises(CorruptRecord):
@@ -102,10 +97,10 @@ def test_a_log_that_was_deleted_after_a_checkpoint_is_missed(
 
 
 def test_an_opening_that_fails_half_way_can_be_repeated(
-    owner: Owner, storage: SqliteStorage, place: Path, monkeypatch: pytest.MonkeyPatch
+    owner: Owner, storage: SqliteStorage, directory: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """SQLite removes a log that it has copied, also when the node never came up."""
-    crashed = _crashed(place)
+    crashed = _crashed(directory)
 
     def no_space(directory: Path, boot: object) -> None:
         raise OSError(28, "No space left on device")
@@ -117,16 +112,16 @@ def test_an_opening_that_fails_half_way_can_be_repeated(
     assert [one.accepted.counter for one in owner.open(crashed).load().records] == [2]
 
 
-def test_names_are_durable_before_anything_is_acknowledged(place: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_names_are_durable_before_anything_is_acknowledged(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Not every SQLite syncs the directory in which it made its log: a power loss would take the log away."""
     synced: list[tuple[int, bool]] = []
 
     def sync(path: Path) -> None:
-        log = wal_of(place / DATABASE)
-        synced.append((log.stat().st_size if log.exists() else 0, (place / opening.NAME).exists()))
+        log = wal_of(directory / DATABASE)
+        synced.append((log.stat().st_size if log.exists() else 0, (directory / opening.NAME).exists()))
 
     monkeypatch.setattr(opening, "sync_directory", sync)
-    Owner().open(place).close()
+    Owner().open(directory).close()
     assert (LOG_BYTES, True) in synced
 
 
@@ -134,10 +129,10 @@ def test_names_are_durable_before_anything_is_acknowledged(place: Path, monkeypa
 
 
 def test_only_a_volume_that_moved_after_a_crash_is_waited_for(
-    owner: Owner, storage: SqliteStorage, place: Path, monkeypatch: pytest.MonkeyPatch
+    owner: Owner, storage: SqliteStorage, directory: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """R9: an orderly end and the same kernel prove that nobody else answers as this member."""
-    here, moved = _crashed(place, "here"), _crashed(place, "moved")
+    here, moved = _crashed(directory, "here"), _crashed(directory, "moved")
     assert owner.open(here).wait_s == 0
     monkeypatch.setattr(opening, "kernel", lambda: "of another machine")
     heir = owner.open(moved)
@@ -198,43 +193,43 @@ def test_a_machine_that_slept_has_proved_nothing() -> None:
 # --- a disk that is lost while it is in use --------------------------------------------------------------------
 
 
-def test_an_idle_disk_is_written_to(place: Path, owner: Owner, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_idle_disk_is_written_to(directory: Path, owner: Owner, monkeypatch: pytest.MonkeyPatch) -> None:
     """R9: each second, by a row that every version knows; nobody is told of it."""
     monkeypatch.setattr(writer, "HEARTBEAT_S", 0.01)
-    storage = owner.open(place)
+    storage = owner.open(directory)
     while len(storage._writer._fsyncs) < 3:
         assert owner.closures.empty()
         assert not owner.failures
     storage.close()
-    found = inspect(place)
+    found = inspect(directory)
     assert found.problems == ()
     assert found.checked == 2, "the identity and the sum"
 
 
 @pytest.mark.parametrize("what", [".", LOCK, DATABASE, f"{DATABASE}-wal"])
 def test_a_directory_that_is_removed_ends_the_node(
-    place: Path, owner: Owner, monkeypatch: pytest.MonkeyPatch, what: str
+    directory: Path, owner: Owner, monkeypatch: pytest.MonkeyPatch, what: str
 ) -> None:
     """It went on, and counted as a member that can be lost; its next start would have been blank."""
     monkeypatch.setattr(writer, "HEARTBEAT_S", 0.01)
-    storage = owner.open(place)
+    storage = owner.open(directory)
     if what == ".":
-        place.rename(place.with_name("elsewhere"))
+        directory.rename(directory.with_name("elsewhere"))
     else:
-        (place / what).unlink()
+        (directory / what).unlink()
     owner.until(lambda: owner.failures)
     storage.close()
     (failure,) = owner.failures
     assert isinstance(failure, DiskFailed)
-    assert str(place) in str(failure)
+    assert str(directory) in str(failure)
 
 
-def test_a_lock_that_was_replaced_is_noticed(place: Path, owner: Owner, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_lock_that_was_replaced_is_noticed(directory: Path, owner: Owner, monkeypatch: pytest.MonkeyPatch) -> None:
     """Whoever makes the file anew would be let in beside this process."""
     monkeypatch.setattr(writer, "HEARTBEAT_S", 0.01)
-    storage = owner.open(place)
-    (place / LOCK).rename(place / "old")
-    (place / LOCK).touch()
+    storage = owner.open(directory)
+    (directory / LOCK).rename(directory / "old")
+    (directory / LOCK).touch()
     owner.until(lambda: owner.failures)
     storage.close()
     assert LOCK in str(owner.failures[0])
@@ -243,10 +238,10 @@ def test_a_lock_that_was_replaced_is_noticed(place: Path, owner: Owner, monkeypa
 # --- what a disk needs -----------------------------------------------------------------------------------------
 
 
-def test_an_old_sqlite_is_named(place: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_old_sqlite_is_named(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Enterprise distributions have one without what the storage needs."""
     monkeypatch.setattr(storage_directory.sqlite3, "sqlite_version_info", (3, 34, 1))
     monkeypatch.setattr(storage_directory.sqlite3, "sqlite_version", "3.34.1")
     with pytest.raises(StorageError, match=r"3\.34\.1 .* 3\.36"):
-        Owner().open(place)
-    assert not place.exists()
+        Owner().open(directory)
+    assert not directory.exists()
