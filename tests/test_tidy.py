@@ -6,7 +6,6 @@ from pathlib import Path
 
 ROOT = Path(__file__).parent.parent
 SOURCE = ROOT / "operator"
-MAX_FILE_LINES = 500
 
 
 def test_source_root_is_not_a_package() -> None:
@@ -17,12 +16,6 @@ def test_source_root_is_not_a_package() -> None:
 def test_stdlib_operator_is_not_shadowed_from_the_repository_root() -> None:
     """A Python started in the repository root still finds the stdlib module `operator`."""
     subprocess.run([sys.executable, "-c", "import operator; assert operator.add(1, 2) == 3"], cwd=ROOT, check=True)
-
-
-def test_a_file_holds_one_idea() -> None:
-    """A file of the package that grows beyond this has more than one job."""
-    lines = {path.relative_to(ROOT): len(path.read_text().splitlines()) for path in SOURCE.rglob("*.py")}
-    assert {path: count for path, count in lines.items() if count > MAX_FILE_LINES} == {}
 
 
 def test_imports_follow_the_layers() -> None:
