@@ -1,3 +1,6 @@
-"""The version of this package. Its public name is ``leaderlease.__version__``."""
+"""The version of this package. Its public name is ``leaderlease.__version__``.
 
-__version__ = "0.1.0"
+``make manifests`` copies it to the chart, the images and the manual.
+"""
+
+__version__ = "0.2.0"

@@ -17,6 +17,7 @@ from typing import Any, TypeVar
 
 import yaml
 
+from leaderlease import __version__
 from support import waiting
 from support.e2e_journal import Journal, Line, boottime_ms
 
@@ -33,9 +34,9 @@ MINE = f"app.kubernetes.io/instance={RELEASE}"
 """The label of all that the chart makes."""
 DEFINITIONS = ("leaderleases.leaderlease.dev", "leaderquorums.leaderlease.dev")
 IMAGES = {target: f"docker.io/leaderlease/{target}" for target in ("agent", "operator")}
-TAG = "0.1.0"
-PREVIOUS_TAG = "previous"
+TAG = __version__
 """As examples and the chart name them."""
+PREVIOUS_TAG = "previous"
 WHOLE = ("Node", "Deployment", "StatefulSet", "LeaderQuorum")
 """What is as it should be between two scenarios."""
 INSTALL_TIMEOUT_S = 300.0
