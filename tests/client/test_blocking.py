@@ -10,6 +10,7 @@ import pytest
 import leaderlease
 from leaderlease.client import blocking
 from leaderlease.client.call import Call
+from leaderlease.client.quorum import Quorum
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire
 from support.fakenode import FakeNode, FakeQuorum
@@ -130,3 +131,14 @@ def test_nobody_answers_and_the_thread_ends() -> None:
     with pytest.raises(leaderlease.ConnectionFailed, match=r"127\.0\.0\.1:1"):
         blocking.connect("127.0.0.1:1").__enter__()
     assert threading.active_count() == before
+
+
+@pytest.mark.parametrize(
+    ("asynchronous", "twin"),
+    [(leaderlease.Client, blocking.Client), (leaderlease.Lease, blocking.Lease), (Quorum, blocking.Quorum)],
+    ids=["client", "lease", "quorum"],
+)
+def test_blocking_classes_have_every_public_name_of_the_async_ones(asynchronous: type, twin: type) -> None:
+    called_by_the_client = {"announce", "disown"}
+    public = {name for name in dir(asynchronous) if not name.startswith("_")} - called_by_the_client
+    assert public - set(dir(twin)) == set()

@@ -10,6 +10,7 @@ import os
 import threading
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from contextlib import suppress
+from functools import partial
 from types import TracebackType
 from typing import Any, Final, Self, TypeVar
 
@@ -18,6 +19,7 @@ from leaderlease.client.blocking_lease import Lead, Lease
 from leaderlease.client.blocking_quorum import Quorum
 from leaderlease.client.call import Call
 from leaderlease.client.lease import Denied, Verification
+from leaderlease.client.lease import Lease as AsyncLease
 from leaderlease.client.origin import elsewhere
 from leaderlease.client.queries import Declaration, Duration
 from leaderlease.client.ticket import Ticket
@@ -101,7 +103,8 @@ class Client:
         """
 
         def acquire(ticket: Ticket) -> Lease:
-            lease = self._granted(ticket, True, name, identity, duration=duration, timeout=timeout, on_lost=on_lost)
+            ask = partial(self._inner.acquire, name, identity, duration=duration, timeout=timeout)
+            lease = self._granted(ticket, ask, on_lost)
             assert isinstance(lease, Lease)
             return lease
 
@@ -120,8 +123,8 @@ class Client:
         """The same as ``leaderlease.Client.acquire``."""
         ticket = Ticket()
         try:
-            options = {"duration": duration, "timeout": timeout, "nonce": nonce}
-            lease = self._granted(ticket, True, name, identity, on_lost=on_lost, **options)
+            ask = partial(self._inner.acquire, name, identity, duration=duration, timeout=timeout, nonce=nonce)
+            lease = self._granted(ticket, ask, on_lost)
             assert isinstance(lease, Lease)
             return lease
         except BaseException:
@@ -141,8 +144,8 @@ class Client:
         """The same as ``leaderlease.Client.try_acquire``."""
         ticket = Ticket()
         try:
-            options = {"duration": duration, "timeout": timeout, "nonce": nonce}
-            return self._granted(ticket, False, name, identity, on_lost=on_lost, **options)
+            ask = partial(self._inner.try_acquire, name, identity, duration=duration, timeout=timeout, nonce=nonce)
+            return self._granted(ticket, ask, on_lost)
         except BaseException:
             ticket.void()
             raise
@@ -161,6 +164,40 @@ class Client:
             if isinstance(lease, Lease) and lease._ticket is not None:
                 lease._ticket.void()
             raise
+
+    def resume_for(
+        self,
+        name: str,
+        identity: str,
+        nonce: str,
+        remaining: Callable[[], float],
+        *,
+        duration: Duration = None,
+        on_lost: Callable[[], None] | None = None,
+    ) -> Lease:
+        """The same as ``leaderlease.Client.resume_for``. ``remaining`` is called in the client's thread."""
+        ticket = Ticket()
+        try:
+            ask = partial(self._inner.resume_for, name, identity, nonce, remaining, duration=duration)
+            lease = self._granted(ticket, ask, on_lost)
+            assert isinstance(lease, Lease)
+            return lease
+        except BaseException:
+            ticket.void()
+            raise
+
+    def release_for(
+        self,
+        name: str,
+        nonce: str,
+        successor: str = "",
+        *,
+        has_ended: bool = True,
+        timeout: float = sdk.RELEASE_TIMEOUT_S,
+    ) -> int:
+        """The same as ``leaderlease.Client.release_for``."""
+        work = self._inner.release_for(name, nonce, successor, has_ended=has_ended, timeout=timeout)
+        return self._call(work, is_kept=True)
 
     # --- the rest --------------------------------------------------------------------------------------------
 
@@ -266,18 +303,13 @@ class Client:
     def _granted(
         self,
         ticket: Ticket,
-        is_waiting: bool,
-        name: str,
-        identity: str,
-        *,
+        request: Callable[[], Coroutine[Any, Any, AsyncLease | Denied]],
         on_lost: Callable[[], None] | None,
-        **options: Any,
     ) -> Lease | Denied:
         arguments.functions(on_lost=on_lost)
 
         async def ask() -> Lease | Denied:
-            call = self._inner.acquire if is_waiting else self._inner.try_acquire
-            answer = await ticket.redeem(call(name, identity, **options), self._inner._release_unconfirmed)
+            answer = await ticket.redeem(request(), self._inner._release_unconfirmed)
             if isinstance(answer, Denied):
                 return answer
             lease = Lease(answer, self, on_lost, ticket)

@@ -72,6 +72,18 @@ def format_duration(duration_ms: int | None) -> str:
     return f"{seconds}.{rest:03}".rstrip("0").rstrip(".") + "s"
 
 
+def format_rounded(time_ms: int) -> str:
+    """Format milliseconds for people, rounded down to at most two units: ``7s``, ``3m12s``, ``5h20m``, ``4d``."""
+    seconds = time_ms // 1_000
+    if seconds < 60:
+        return f"{seconds}s"
+    if seconds < 3600:
+        return f"{seconds // 60}m{seconds % 60}s"
+    if seconds < 86_400:
+        return f"{seconds // 3600}h{seconds % 3600 // 60}m"
+    return f"{seconds // 86_400}d"
+
+
 def _bounds(least_ms: int, most_ms: int) -> str:
     return f"from {format_duration(least_ms)} to {format_duration(most_ms)}"
 

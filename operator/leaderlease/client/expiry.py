@@ -1,0 +1,47 @@
+"""Finds out whether a lease that was released for another process is free, or still has to expire (S7)."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import NamedTuple
+
+from leaderlease.errors import LeaderLeaseError
+from leaderlease.parsing.times import format_rounded
+from leaderlease.wire.session import LeaseInfo
+
+
+class Expiry(NamedTuple):
+    """A lease that is no longer renewed, and stays held until it expires.
+
+    Attributes:
+        remaining_ms: None if no majority has answered the read.
+    """
+
+    name: str
+    term: int
+    remaining_ms: int | None
+
+    def __str__(self) -> str:
+        ended = f"{self.name}: term {self.term} is no longer renewed"
+        if self.remaining_ms is None:
+            return f"{ended}, and can stay held until it expires"
+        return f"{ended}, but stays held until it expires in {format_rounded(self.remaining_ms + 999)}"
+
+
+async def read_expiry(
+    read: Callable[[str], Awaitable[LeaseInfo | None]], name: str, term: int, timeout_s: float
+) -> Expiry | None:
+    """Return the expiry of a term whose release a node has confirmed; None if the term has already ended.
+
+    A failed read raises nothing, because the release has taken effect.
+
+    Args:
+        read: Reads a lease from a majority.
+    """
+    try:
+        async with asyncio.timeout(timeout_s):
+            info = await read(name)
+    except (LeaderLeaseError, TimeoutError):
+        return Expiry(name, term, None)
+    if info is None or info.holder is None or info.term != term or info.duration_ms is None:
+        return None
+    return Expiry(name, term, info.remaining_ms)
