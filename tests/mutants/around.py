@@ -71,9 +71,9 @@ AROUND: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      "            session.push(_shown(session, transition))", "            session.push(transition)",
      (f"{T_SESSIONS}::test_nobody_is_shown_the_nonce_of_another_h19",)),
     # --- besides the rules ------------------------------------------------------------------------------------------
-    ("anybody reads what is declared", BESIDES, "_OPERATORS_ONLY",
-     "    wire.SpecsRequest,\n", "",
-     ("node/test_auth.py::test_a_pod_may_do_what_concerns_its_own_namespace_and_itself",)),
+    ("anybody reads what is declared", BESIDES, "Sessions.__init__",
+     "Route(self._on_specs, permissions.administrators)", "Route(self._on_specs, permissions.own_prefix)",
+     ("node/test_permissions.py::test_pod_may_send_only_requests_about_its_own_namespace_and_itself",)),
     ("a silent client stays", BESIDES, "Server._drop_silent",
      '                connection.drop(f"silent for {SILENCE_MAX_S:g} s")\n', "",
      (f"{T_SERVER}::test_a_client_that_is_silent_is_dropped_and_its_session_ends",)),

@@ -18,9 +18,8 @@ from jwt.algorithms import ECAlgorithm, RSAAlgorithm
 import leaderlease
 from leaderlease.errors import ConfigError
 from leaderlease.local.quorum import LocalQuorum
-from leaderlease.node.engine.auth import ADMIN, Authenticator, Keys, Principal, admission_refusal, encode_keys, refusal
+from leaderlease.node.engine.auth import ADMIN, Authenticator, Keys, Principal, admission_refusal, encode_keys
 from leaderlease.paxos.ballot import Ballot
-from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire
 from leaderlease.wire.codec import PEER
 from support import messages as said
@@ -33,7 +32,6 @@ KEY = rsa.generate_private_key(public_exponent=65537, key_size=2048)
 OTHER = rsa.generate_private_key(public_exponent=65537, key_size=2048)
 CURVE = ec.generate_private_key(ec.SECP256R1())
 POD = Principal(False, "shop", "billing", "billing-1", "uid-1")
-ALICE = Holder("billing-1", "uid-1", "a" * 32)
 
 
 def jwks(**keys: Any) -> bytes:
@@ -190,40 +188,6 @@ def test_what_is_written_can_be_read() -> None:
 
     keys = msgspec.json.decode(encode_keys(ISSUER, "leaderlease", jwks(k1=KEY)), type=Keys)
     assert (keys.issuer, keys.audience, [key["kid"] for key in keys.jwks["keys"]]) == (ISSUER, "leaderlease", ["k1"])
-
-
-@pytest.mark.parametrize(
-    ("message", "why"),
-    [
-        (wire.AcquireRequest(1, 1, "shop/lock", ALICE, 0, True), ""),
-        (wire.AcquireRequest(1, 1, "bank/lock", ALICE, 0, True), OWN_NAMESPACE),
-        (wire.AcquireRequest(1, 1, "shopping/lock", ALICE, 0, True), OWN_NAMESPACE),
-        (wire.AcquireRequest(1, 1, "shop/lock", Holder("x", "uid-2", "a" * 32), 0, True), "'uid-2'"),
-        (wire.ReleaseRequest(1, "shop/lock", "a" * 32), ""),
-        (wire.ReleaseRequest(1, "bank/lock", "a" * 32), OWN_NAMESPACE),
-        (wire.GetRequest(1, "shop/lock"), ""),
-        (wire.GetRequest(1, "bank/lock"), OWN_NAMESPACE),
-        (wire.VerifyRequest(1, "bank/lock", 1), OWN_NAMESPACE),
-        (wire.StepDownRequest(1, "bank/lock"), OWN_NAMESPACE),
-        (wire.ListRequest(1, "shop/"), ""),
-        (wire.ListRequest(1, ""), "shop/billing-1"),
-        (wire.ListRequest(1, "shop"), OWN_NAMESPACE),
-        (wire.WatchRequest(1, "shop/", False), ""),
-        (wire.WatchRequest(1, "", False), OWN_NAMESPACE),
-        (wire.DeclareRequest(1, "shop/lock", None), ADMINISTRATOR),
-        (wire.RevokeRequest(1, "shop/lock", 1), ADMINISTRATOR),
-        (wire.KeysRequest(1, ISSUER, "leaderlease", b""), ADMINISTRATOR),
-        (wire.SpecsRequest(1, "shop/"), ADMINISTRATOR),
-        (wire.KeepAlive(1), ""),
-        (wire.StatusRequest(1), ""),
-    ],
-)
-def test_a_pod_may_do_what_concerns_its_own_namespace_and_itself(message: Any, why: str) -> None:
-    """An administrator may do all of it."""
-    answer = refusal(POD, message)
-    assert why in answer
-    assert bool(answer) == bool(why)
-    assert refusal(ADMIN, message) == ""
 
 
 def test_a_lease_admits_the_service_accounts_and_pods_that_were_declared() -> None:

@@ -4,7 +4,6 @@ from typing import Any
 
 import pytest
 
-from leaderlease.node.engine.auth import ADMIN, Principal, refusal
 from leaderlease.node.engine.preferences import FAILBACK_CHECK_MS
 from leaderlease.node.engine.readiness import VALID_MS
 from leaderlease.paxos.lease import Holder
@@ -154,14 +153,6 @@ def test_earlier_versions_take_part(cluster: Cluster) -> None:
     unready = ask(cluster, 1, at=1)
     assert unready.got(wire.Granted)
     assert wire.NodeStatus(1, "n", "m", "c", 1, 1, "0.1.0", 1, 0.0, 0, 0, 3, 3, 1, True, ()).unready is None
-
-
-def test_only_administrators_report() -> None:
-    """Every client may ask how a node is; which pods are ready is no business of a pod."""
-    someone = Principal(False, "shop", "billing", "billing-0", "uid-0")
-    assert refusal(someone, wire.StatusRequest(1)) == ""
-    assert refusal(ADMIN, wire.StatusRequest(1, ("uid-1",))) == ""
-    assert "administrator" in refusal(someone, wire.StatusRequest(1, ()))
 
 
 @pytest.mark.parametrize("pods", [("",), ("x" * 65,), ("u",) * (wire.UNREADY_MAX + 1)], ids=["empty", "long", "many"])

@@ -412,15 +412,15 @@ class Node:
 
     def _count_cancels(self) -> None:
         """Say at which stage of its election a client took its request back."""
-        handlers = self.sessions.handlers
-        handle = handlers[CancelRequest]
+        routes = self.sessions.routes
+        handle = routes[CancelRequest].handler
 
         def counted(session: Session, message: CancelRequest) -> None:
             if message.is_final:
                 self.counts[f"cancelled {self._stage(session, message.request)}"] += 1
             handle(session, message)
 
-        handlers[CancelRequest] = counted
+        routes[CancelRequest] = routes[CancelRequest]._replace(handler=counted)
 
     def _stage(self, session: Session, request: int) -> str:
         key = session.waits.get(request, "")

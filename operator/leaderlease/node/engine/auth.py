@@ -3,8 +3,8 @@
 Rule 1: every client with a certificate of the members' CA is an administrator, for example the operator.
 Rule 2: all others need a token for our audience. Nodes verify it with the cluster's keys, which the operator writes to
         a register. So they need no API server, and a node that was unavailable learns new keys like everything else.
-Rule 3: a pod can only use leases of its own namespace, under its own name. The declaration of a lease says which
-        service accounts and pods it admits.
+Rule 3: a pod can only use leases of its own namespace, under its own name (``permissions``). The declaration of a
+        lease says which service accounts and pods it admits.
 Rule 4: every refusal has a reason in one sentence, and is counted.
 Rule 5: nobody sees the nonce of another client, because the nonce is the only proof of a holder (H19).
 """
@@ -20,7 +20,6 @@ from leaderlease.paxos.acceptor import Record
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Value
 from leaderlease.wire import session as wire
-from leaderlease.wire.members import MembersRequest
 
 KEYS_KEY: Final = "a/keys"
 """The register that holds the keys."""
@@ -34,14 +33,6 @@ ALGORITHMS: Final = {
     "OKP": ("EdDSA",),
 }
 """Allowed algorithms by key type. All are asymmetric: with a shared secret, every verifier could forge tokens."""
-_FREE: Final = (wire.KeepAlive, wire.CancelRequest, wire.UnwatchRequest, wire.StatusRequest)
-_OPERATORS_ONLY: Final = (
-    wire.DeclareRequest,
-    wire.RevokeRequest,
-    wire.KeysRequest,
-    wire.SpecsRequest,
-    MembersRequest,
-)
 
 
 class Principal(msgspec.Struct, frozen=True):
@@ -194,24 +185,6 @@ def encode_keys(issuer: str, audience: str, jwks: bytes) -> bytes:
     if not all(key.key_id for key in keys):
         raise ConfigError("keys: each key needs a kid")
     return _encode(Keys(issuer, audience, found))
-
-
-def refusal(principal: Principal, message: Any) -> str:
-    """Return why this client may not send that request; empty if it may. See ``admission_refusal``, too."""
-    is_report = isinstance(message, wire.StatusRequest) and message.unready is not None
-    if principal.is_admin or (isinstance(message, _FREE) and not is_report):
-        return ""
-    if isinstance(message, _OPERATORS_ONLY) or is_report:
-        return f"only an administrator may do this, and {principal} is not one"
-    if isinstance(message, wire.ListRequest | wire.WatchRequest):
-        wanted = message.prefix
-    else:
-        wanted = message.name
-    if not wanted.startswith(f"{principal.namespace}/"):
-        return f"{wanted or 'all leases'}: {principal} may use only leases of its own namespace"
-    if isinstance(message, wire.AcquireRequest) and message.holder.pod_uid != principal.pod_uid:
-        return f"{message.name}: pod uid {message.holder.pod_uid!r} does not belong to {principal}"
-    return ""
 
 
 def admission_refusal(principal: Principal, name: str, spec: wire.Spec) -> str:

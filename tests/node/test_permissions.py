@@ -1,0 +1,93 @@
+"""Which client may send which request (``node/engine/permissions.py`` and the table in ``sessions.py``)."""
+
+from typing import Any, get_args
+
+import msgspec
+import pytest
+
+from leaderlease.errors import RemoteProtocolError
+from leaderlease.node.engine.auth import ADMIN, Principal
+from leaderlease.paxos.lease import Holder
+from leaderlease.wire import session as wire
+from leaderlease.wire.members import MembersRequest
+from support.messages import ADMINISTRATOR, OWN_NAMESPACE
+from support.nodes import Cluster
+
+ISSUER = "https://kubernetes.default.svc.cluster.local"
+POD = Principal(False, "shop", "billing", "billing-1", "uid-1")
+ALICE = Holder("billing-1", "uid-1", "a" * 32)
+REQUESTS = set(get_args(wire.ClientMessage)) - {wire.Hello, wire.Refused}
+CASES = [
+    (wire.AcquireRequest(1, 1, "shop/lock", ALICE, 0, True), ""),
+    (wire.AcquireRequest(1, 1, "bank/lock", ALICE, 0, True), OWN_NAMESPACE),
+    (wire.AcquireRequest(1, 1, "shopping/lock", ALICE, 0, True), OWN_NAMESPACE),
+    (wire.AcquireRequest(1, 1, "shop/lock", Holder("x", "uid-2", "a" * 32), 0, True), "'uid-2'"),
+    (wire.ReleaseRequest(1, "shop/lock", "a" * 32), ""),
+    (wire.ReleaseRequest(1, "bank/lock", "a" * 32), OWN_NAMESPACE),
+    (wire.GetRequest(1, "shop/lock"), ""),
+    (wire.GetRequest(1, "bank/lock"), OWN_NAMESPACE),
+    (wire.VerifyRequest(1, "bank/lock", 1), OWN_NAMESPACE),
+    (wire.StepDownRequest(1, "bank/lock"), OWN_NAMESPACE),
+    (wire.ListRequest(1, "shop/"), ""),
+    (wire.ListRequest(1, ""), "shop/billing-1"),
+    (wire.ListRequest(1, "shop"), OWN_NAMESPACE),
+    (wire.WatchRequest(1, "shop/", False), ""),
+    (wire.WatchRequest(1, "", False), OWN_NAMESPACE),
+    (wire.DeclareRequest(1, "shop/lock", None), ADMINISTRATOR),
+    (wire.RevokeRequest(1, "shop/lock", 1), ADMINISTRATOR),
+    (wire.KeysRequest(1, ISSUER, "leaderlease", b""), ADMINISTRATOR),
+    (wire.SpecsRequest(1, "shop/"), ADMINISTRATOR),
+    (wire.KeepAlive(1), ""),
+    (wire.StatusRequest(1), ""),
+    (wire.StatusRequest(1, ()), ADMINISTRATOR),
+    (wire.VerifyRequest(1, "shop/lock", 1), ""),
+    (wire.StepDownRequest(1, "shop/lock"), ""),
+    (wire.CancelRequest(1), ""),
+    (wire.UnwatchRequest(1), ""),
+    (MembersRequest(1), ADMINISTRATOR),
+]
+"""A request of the pod, and the reason why it is refused; empty if it is allowed."""
+
+
+class FutureRequest(msgspec.Struct):
+    """A kind of request that somebody forgot to add to the table."""
+
+    request: int
+    name: str
+
+
+def send(principal: Principal, message: Any) -> tuple[bool, list[wire.Failed]]:
+    """Return whether the request reaches its handler, and the node's own answers."""
+    node = Cluster()[1]
+    client, handled = node.client(), []
+    route = node.sessions.routes[type(message)]
+    node.sessions.routes[type(message)] = route._replace(handler=lambda _, request: handled.append(request))
+    node.sessions.receive(node.sessions.open(client, "client", principal), message)
+    return handled == [message], client.inbox
+
+
+def test_table_lists_every_request_that_a_client_can_send() -> None:
+    assert set(Cluster()[1].sessions.routes) == REQUESTS
+
+
+def test_cases_cover_every_kind_of_request() -> None:
+    assert {type(message) for message, _ in CASES} == REQUESTS
+
+
+@pytest.mark.parametrize("principal", [POD, ADMIN], ids=["pod", "administrator"])
+def test_request_that_the_table_does_not_list_is_denied(principal: Principal) -> None:
+    node = Cluster()[1]
+    with pytest.raises(RemoteProtocolError, match="FutureRequest"):
+        node.sessions.receive(node.sessions.open(node.client(), "client", principal), FutureRequest(1, "shop/lock"))
+
+
+@pytest.mark.parametrize(("message", "why"), CASES)
+def test_pod_may_send_only_requests_about_its_own_namespace_and_itself(message: Any, why: str) -> None:
+    is_handled, answers = send(POD, message)
+    assert is_handled == (not why)
+    assert [(answer.code, why in answer.text) for answer in answers] == ([("refused", True)] if why else [])
+
+
+@pytest.mark.parametrize("message", [message for message, _ in CASES])
+def test_administrator_may_send_every_request(message: Any) -> None:
+    assert send(ADMIN, message) == (True, [])
