@@ -25,7 +25,7 @@ from leaderlease.paxos.membership import Configuration, Member, encode_configura
 from leaderlease.paxos.messages import Accept, Peek, Prepare
 from leaderlease.paxos.proposer import Phase
 from leaderlease.wire.codec import NODE, PEER
-from leaderlease.wire.session import PROTOCOL_MAX, PROTOCOL_MIN, CancelRequest, Hello, Refused
+from leaderlease.wire.session import LEVEL, PROTOCOL_MAX, PROTOCOL_MIN, CancelRequest, Hello, Refused
 from sim.disk import Disk, Rows
 from sim.engine import Loop, Process, Timer
 from sim.network import End
@@ -308,7 +308,7 @@ class Node:
             LEARNER if is_learner else "peer", PROTOCOL_MIN, PROTOCOL_MAX, configuration.cluster, identity.member,
             identity.boot.incarnation, identity.boot.boot_nonce, 0 if is_learner else configuration.epoch, self.name,
             f"{self.name}/peer", "sim", "",
-            b"" if is_learner else encode_configuration(configuration), identity.boot.earlier,
+            b"" if is_learner else encode_configuration(configuration), identity.boot.earlier, level=LEVEL,
         )  # fmt: skip
 
     def _hello_to_clients(self) -> Hello:

@@ -73,9 +73,8 @@ class SessionCore:
         self.is_open = False
         self.is_ready = False
         self.hello: wire.Hello | None = None
-        self._hello = wire.Hello(
-            "client", wire.PROTOCOL_MIN, wire.PROTOCOL_MAX, name=name, token=token, software=software
-        )
+        """The hello of the connected node, with its level; valid while ``is_ready``."""
+        self._hello = wire.own_hello("client", name=name, token=token, software=software)
         self._known: wire.Hello | None = None
         """The last hello from this session's cluster. A later era of the cluster has a different uuid."""
         self._opened: Instant | None = None

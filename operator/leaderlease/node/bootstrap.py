@@ -37,7 +37,7 @@ from leaderlease.paxos.membership import (
 from leaderlease.storage.base import Storage
 from leaderlease.wire.codec import PEER
 from leaderlease.wire.reasons import DISKS_LOST, reason_of
-from leaderlease.wire.session import PROTOCOL_MAX, PROTOCOL_MIN, Hello, Refused
+from leaderlease.wire.session import Hello, Refused, own_hello
 
 PROBE_PERIOD_S: Final = 0.1
 PROBE_TIMEOUT_S: Final = 1.0
@@ -110,7 +110,7 @@ async def probe(address: str, hello: Hello, tls: ssl.SSLContext | None) -> Hello
 
 async def ask_nodes(config: NodeConfig, addresses: Iterable[str], tls: ssl.SSLContext | None) -> list[Hello]:
     """Return the hellos of the nodes that answer. It asks as a blank node, so nobody records a start."""
-    own = Hello("peer", PROTOCOL_MIN, PROTOCOL_MAX, member=str(uuid4()), name=config.name, address=config.address)
+    own = own_hello("peer", member=str(uuid4()), name=config.name, address=config.address)
 
     async def ask(address: str) -> Hello | None:
         try:

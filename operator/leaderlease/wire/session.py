@@ -6,6 +6,7 @@ Array encoding: fields are known by position, so new ones go to the end.
 """
 
 from hashlib import blake2b
+from typing import Any
 
 import msgspec
 
@@ -14,6 +15,8 @@ from leaderlease.wire.members import Members, MembersRequest
 
 PROTOCOL_MIN = PROTOCOL_MAX = 1
 """Versions of the session and peer protocols that this code speaks."""
+LEVEL = 1
+"""The level of the protocol that this code speaks. Every change of a message raises it; see ``docs/protocol.md``."""
 CANDIDATES_SHOWN = 16
 """Maximum number of candidates in an answer about a lease."""
 UNREADY_MAX = 4_096
@@ -44,6 +47,7 @@ class Hello(_Message, frozen=True, tag="hello"):
         initial_cluster: uuid of the cluster that the sender would start.
         origin: uuid of the first cluster with these leases.
         era: How often that cluster was replaced by a new one, which clients follow.
+        level: The sender's ``LEVEL``; 0 from releases before 0.2.0. Send it nothing that a higher level introduced.
     """
 
     role: str
@@ -64,6 +68,12 @@ class Hello(_Message, frozen=True, tag="hello"):
     initial_cluster: str = ""
     origin: str = ""
     era: int = 0
+    level: int = 0
+
+
+def own_hello(role: str, **fields: Any) -> Hello:
+    """Return a hello with the protocol versions and the level of this code, and these other fields."""
+    return Hello(role, PROTOCOL_MIN, PROTOCOL_MAX, level=LEVEL, **fields)
 
 
 class Refused(_Message, frozen=True, tag="refused"):

@@ -31,6 +31,7 @@ class Session:
     Attributes:
         number: Identifies the session at this node, starting at 1.
         boot: Member and incarnation of this node: the ballots that one Renew can name.
+        level: The protocol level of the client. Send it nothing that a higher level introduced.
         last_seq: The client's last numbered message, and ``heard_ms`` when it came.
         tenures: The leases renewed for this session, by register. Only ``hold``, ``keep`` and ``drop`` change it.
         items: Renewal entries of the leases that every keepalive renews. Excludes permanent locks, and leases that are
@@ -43,18 +44,27 @@ class Session:
         waits: Its requests that are neither granted nor refused yet, and their registers.
     """
 
-    __slots__ = ("asked", "boot", "can_be_asked", "heard_ms", "is_closed", "items", "last_seq", "mark", "name",
-                 "never_ms", "number", "opened_ms", "ordinal", "outbox", "principal", "shortest_ms", "tenures", "waits",
-                 "watches")  # fmt: skip
+    __slots__ = ("asked", "boot", "can_be_asked", "heard_ms", "is_closed", "items", "last_seq", "level", "mark",
+                 "name", "never_ms", "number", "opened_ms", "ordinal", "outbox", "principal", "shortest_ms", "tenures",
+                 "waits", "watches")  # fmt: skip
 
     def __init__(
-        self, number: int, boot: tuple[str, int], outbox: Outbox, name: str, principal: Any, opened_ms: int
+        self,
+        number: int,
+        boot: tuple[str, int],
+        outbox: Outbox,
+        name: str,
+        principal: Any,
+        opened_ms: int,
+        *,
+        level: int = 0,
     ) -> None:
         self.number = number
         self.boot = boot
         self.outbox = outbox
         self.name = name
         self.principal = principal
+        self.level = level
         self.opened_ms = self.heard_ms = self.never_ms = opened_ms
         self.last_seq = 0
         self.ordinal = 0

@@ -1,0 +1,94 @@
+"""The level of the protocol: every change raises it, and each side learns the other's from its hello.
+
+``levels/N.txt`` lists the messages of level N. Never change the file of a released level: raise ``LEVEL``, and add the
+output of ``python -P tests/support/wire_schema.py`` as the next file.
+"""
+
+import asyncio
+import socket
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import pytest
+
+import leaderlease
+from leaderlease.local.quorum import LocalQuorum
+from leaderlease.node.peer_directory import Directory
+from leaderlease.node.server import Server
+from leaderlease.wire.codec import CLIENT, PEER, Codec
+from leaderlease.wire.session import LEVEL, Hello, own_hello
+from support.caller import call
+from support.nodes import Cluster
+from support.waiting import PATIENCE_S, until_async
+from support.wire_schema import describe
+
+
+def recorded(level: int) -> list[str]:
+    return (Path(__file__).parent / "levels" / f"{level}.txt").read_text().splitlines()
+
+
+def test_messages_do_not_change_without_a_new_level() -> None:
+    assert describe() == recorded(LEVEL)
+
+
+@pytest.mark.parametrize("level", range(LEVEL))
+def test_messages_and_fields_of_lower_levels_keep_their_tags_and_positions(level: int) -> None:
+    assert set(recorded(level)) - set(describe()) == set()
+
+
+def test_hello_of_an_earlier_release_has_level_0() -> None:
+    *earlier, level = msgspec.msgpack.decode(msgspec.msgpack.encode(own_hello("client")))
+    assert level == LEVEL
+    assert msgspec.msgpack.decode(msgspec.msgpack.encode(earlier), type=Hello).level == 0
+
+
+@pytest.fixture(scope="module")
+def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
+    with LocalQuorum(tmp_path_factory.mktemp("quorum"), 1) as running:
+        yield running
+
+
+def answer_to(hello: Hello, port: int, codec: Codec[Any, Any]) -> Hello:
+    with socket.create_connection(("127.0.0.1", port), PATIENCE_S) as connection:
+        connection.sendall(codec.encode([hello]))
+        decoder = codec.decoder()
+        while data := connection.recv(65_536):
+            if messages := decoder.feed(data):
+                return messages[0]
+    raise AssertionError("the node closed the connection without an answer")
+
+
+@pytest.mark.parametrize("level", [0, LEVEL, LEVEL + 1])
+def test_node_states_its_level_to_clients_and_peers_of_any_level(quorum: LocalQuorum, level: int) -> None:
+    (node,) = quorum.nodes
+    assert answer_to(Hello("client", 1, 1, level=level), node.client_port, CLIENT).level == LEVEL
+    assert answer_to(Hello("peer", 1, 1, level=level), node.peer_port, PEER).level == LEVEL
+
+
+async def test_node_and_client_know_each_others_level() -> None:
+    node = Cluster()[1]
+    server = Server(node.sessions, lambda: Hello("node", 1, 1, level=LEVEL + 1), node.authenticator)
+    async with await asyncio.get_running_loop().create_server(server.accept, "127.0.0.1", 0) as listening:
+        earlier = await call(listening, CLIENT)
+        earlier.connection.push(Hello("client", 1, 1, name="earlier"))
+        await earlier.next()
+        async with leaderlease.connect(f"127.0.0.1:{listening.sockets[0].getsockname()[1]}", name="sdk") as client:
+            levels = {session.name: session.level for session in node.sessions.open_sessions}
+            assert levels == {"earlier": 0, "sdk": LEVEL}
+            assert client._core.hello.level == LEVEL + 1
+        earlier.connection.drop("the test has ended")
+        await until_async(lambda: not node.sessions.open_sessions)
+        server.close()
+
+
+def test_level_of_a_peer_follows_its_upgrade_and_its_rollback(caplog: pytest.LogCaptureFixture) -> None:
+    cluster = Cluster()
+    directory = Directory(cluster.configuration, cluster[1].storage, lambda: own_hello("peer"))
+    assert directory.level("2") == 0
+    with caplog.at_level("INFO", "leaderlease.peers"):
+        for start, level in enumerate((LEVEL, 0, 0, LEVEL), 1):
+            directory.remember(Hello("peer", 1, 1, member="2", name="node-2", incarnation=start, level=level))
+            assert (directory.level("2"), directory.level("3")) == (level, 0)
+    assert caplog.messages == [f"node-2 has protocol level 0, and this node {LEVEL}"]
