@@ -11,6 +11,7 @@ import trustme
 from leaderlease.errors import ConfigError
 from leaderlease.wire import tls
 from leaderlease.wire.reload import ClientTls, Reloader
+from leaderlease.wire.tls_dial import dial_options
 from support.refusals import names, raises
 
 
@@ -36,7 +37,7 @@ async def dial(authority: trustme.CA, home: Path, context: ssl.SSLContext, *, re
     async with await asyncio.start_server(greet, "127.0.0.1", 0, ssl=server) as listening:
         port = listening.sockets[0].getsockname()[1]
         try:
-            reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=context, server_hostname="")
+            reader, writer = await asyncio.open_connection("127.0.0.1", port, **dial_options(context, "127.0.0.1"))
             said = await reader.readline()
             writer.close()
             await writer.wait_closed()
@@ -100,7 +101,7 @@ def _issue(authority: trustme.CA, directory: Path) -> tuple[Path, Path, Path]:
 
 
 async def _serial(port: int, context: ssl.SSLContext) -> str:
-    _, writer = await asyncio.open_connection("127.0.0.1", port, ssl=context, server_hostname="")
+    _, writer = await asyncio.open_connection("127.0.0.1", port, **dial_options(context, "127.0.0.1"))
     shown = writer.get_extra_info("ssl_object").getpeercert()["serialNumber"]
     writer.close()
     await writer.wait_closed()
@@ -122,7 +123,7 @@ async def test_new_connections_see_the_renewed_certificate_and_old_ones_go_on(tm
 
     async with await asyncio.start_server(echo, "127.0.0.1", 0, ssl=server) as listening:
         port = listening.sockets[0].getsockname()[1]
-        reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=dial, server_hostname="")
+        reader, writer = await asyncio.open_connection("127.0.0.1", port, **dial_options(dial, "127.0.0.1"))
         before = await _serial(port, dial)
         assert not files_in_use.poll(), "nothing has changed"
         _issue(authority, tmp_path)

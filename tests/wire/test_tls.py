@@ -19,6 +19,7 @@ from leaderlease.errors import ConfigError, RemoteProtocolError
 from leaderlease.paxos.messages import Ping
 from leaderlease.wire import tls
 from leaderlease.wire.codec import PEER
+from leaderlease.wire.tls_dial import dial_options
 from support.refusals import raises
 
 SERVER, CLIENT = ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH
@@ -115,8 +116,7 @@ async def listening(context: ssl.SSLContext) -> AsyncIterator[tuple[int, asyncio
 
 async def received(port: int, context: ssl.SSLContext | None, host: str = LOOPBACK) -> list[object]:
     """Connect as if to ``host`` and return the messages until the end of the stream."""
-    name = None if context is None else tls.server_name(host)
-    reader, writer = await asyncio.open_connection(LOOPBACK, port, ssl=context, server_hostname=name)
+    reader, writer = await asyncio.open_connection(LOOPBACK, port, **dial_options(context, host))
     decoder, messages = PEER.decoder(), []
     try:
         if context is None:
@@ -351,4 +351,4 @@ def test_required_clients_need_a_ca(server: Pair) -> None:
 )
 def test_server_name_is_empty_for_addresses(host: str, name: str) -> None:
     """Only DNS names are compared with certificates."""
-    assert tls.server_name(host) == name
+    assert dial_options(ssl.create_default_context(), host)["server_hostname"] == name

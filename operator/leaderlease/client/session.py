@@ -406,9 +406,9 @@ class Session:
         link = _Link(self)
         options: dict[str, Any] = {}
         if (tls := self._tls()) is not None:
-            from leaderlease.wire.tls import server_name
+            from leaderlease.wire.tls_dial import dial_options
 
-            options = {"ssl": tls, "server_hostname": server_name(self._current.host)}
+            options |= dial_options(tls, self._current.host)
         try:
             async with asyncio.timeout(limit_s):
                 await loop.create_connection(lambda: link, sock=connected, **options)

@@ -38,6 +38,7 @@ from leaderlease.storage.base import Storage
 from leaderlease.wire.codec import PEER
 from leaderlease.wire.reasons import DISKS_LOST, reason_of
 from leaderlease.wire.session import Hello, Refused, own_hello
+from leaderlease.wire.tls_dial import dial_options
 
 PROBE_PERIOD_S: Final = 0.1
 PROBE_TIMEOUT_S: Final = 1.0
@@ -97,7 +98,7 @@ async def probe(address: str, hello: Hello, tls: ssl.SSLContext | None) -> Hello
     connection = Connection(loop, PEER, asking)
     host, port = parse_address(address, "address")
     async with asyncio.timeout(PROBE_TIMEOUT_S):
-        await loop.create_connection(lambda: connection, host, port, ssl=tls)
+        await loop.create_connection(lambda: connection, host, port, **dial_options(tls, host))
         connection.push(hello)
         try:
             answer = await asking.answer

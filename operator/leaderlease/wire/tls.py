@@ -2,15 +2,14 @@
 
 Policy 1: every certificate that the CA has signed is trusted. A node with a CA verifies each certificate presented to
 it. With ``require_client``, it refuses connections without one.
-Policy 2: the connecting side also compares the DNS name that it dialled with the SAN: pass ``server_name(host)`` as
-``server_hostname``. IP addresses are not compared, because pods change theirs. A process that dials an address thus
-trusts every *server* certificate of the CA, so client certificates carry only the extended key usage clientAuth.
+Policy 2: the connecting side also compares the DNS name that it dialled with the SAN (``tls_dial``). IP addresses are
+not compared, because pods change theirs. A process that dials an address thus trusts every *server* certificate of the
+CA, so client certificates carry only the extended key usage clientAuth.
 Policy 3: keys are files without a password. ``reload`` rotates them, and affects only new connections.
 
 ``ssl`` is imported when it is used: a client without TLS does not pay for it.
 """
 
-import ipaddress
 import re
 from collections.abc import Iterable
 from pathlib import Path
@@ -59,7 +58,7 @@ def server_context(cert: Path, key: Path, ca: Path | None, *, require_client: bo
 def client_context(cert: Path | None, key: Path | None, ca: Path) -> "ssl.SSLContext":
     """Return the context of a connection that this process opens.
 
-    Pass ``server_name(host)`` as ``server_hostname`` to the loop: the context compares names (policy 2).
+    Connect with ``tls_dial.dial_options``: the context compares names (policy 2).
 
     Args:
         cert: PEM; None presents no certificate, which only a server without ``require_client`` accepts.
@@ -142,15 +141,6 @@ def stamp(files: Iterable[Path | None]) -> Stamp:
             found = None
         stamps.append((found.st_ino, found.st_size, found.st_mtime_ns) if found is not None else (0, 0, 0))
     return tuple(stamps)
-
-
-def server_name(host: str) -> str:
-    """Return what to pass as ``server_hostname``: the DNS name to compare, "" for an address (policy 2)."""
-    try:
-        ipaddress.ip_address(host.strip("[]").partition("%")[0])
-    except ValueError:
-        return host
-    return ""
 
 
 def _harden(context: "ssl.SSLContext") -> None:

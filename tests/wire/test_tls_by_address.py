@@ -1,0 +1,95 @@
+"""Real nodes and clients that reach each other by IP address, with certificates that name no address.
+
+Recent Python releases refuse a context that compares names when no name is given, so CI runs this under each of them.
+"""
+
+import asyncio
+import ssl
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import pytest
+import trustme
+import uvloop
+
+import leaderlease
+from leaderlease import blocking
+from leaderlease.local.quorum import LocalQuorum
+
+
+class Secured(NamedTuple):
+    """Three nodes that require client certificates, and the files for a client."""
+
+    endpoints: list[str]
+    cert: Path
+    key: Path
+    ca: Path
+
+    def own_context(self) -> ssl.SSLContext:
+        """Return a context as an application makes it. It compares names."""
+        context = ssl.create_default_context(cafile=self.ca)
+        context.load_cert_chain(self.cert, self.key)
+        return context
+
+
+@pytest.fixture(scope="module")
+def secured(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Secured]:
+    home, authority = tmp_path_factory.mktemp("secured"), trustme.CA()
+    cert, key, ca = home / "cert.pem", home / "key.pem", home / "ca.pem"
+    issued = authority.issue_cert("nodes.example")
+    issued.cert_chain_pems[0].write_to_path(cert)
+    issued.private_key_pem.write_to_path(key)
+    authority.cert_pem.write_to_path(ca)
+    options = ("--tls-cert", str(cert), "--tls-key", str(key), "--tls-ca", str(ca), "--tls-client-auth")
+    with LocalQuorum(home / "nodes", 3, options=options) as quorum:
+        yield Secured(quorum.endpoints, cert, key, ca)
+
+
+@pytest.mark.parametrize("loop_factory", [asyncio.new_event_loop, uvloop.new_event_loop], ids=["asyncio", "uvloop"])
+@pytest.mark.parametrize("kind", ["files", "context"])
+def test_client_gets_a_lease_from_nodes_that_it_knows_by_address(
+    secured: Secured, kind: str, loop_factory: Any
+) -> None:
+    tls = secured.own_context() if kind == "context" else (secured.cert, secured.key, secured.ca)
+
+    async def lead() -> bool:
+        async with leaderlease.connect(secured.endpoints, tls=tls) as client, client.lead("shop/tls", "alice") as lease:
+            return bool(await client.verify("shop/tls", lease.term))
+
+    with asyncio.Runner(loop_factory=loop_factory) as runner:
+        assert runner.run(lead())
+
+
+def test_context_of_an_application_still_compares_names_after_use_with_an_address(secured: Secured) -> None:
+    context = secured.own_context()
+    with blocking.connect(secured.endpoints, tls=context) as client:
+        assert client.status().is_quorum_available
+    assert context.check_hostname
+    by_name = secured.endpoints[0].replace("127.0.0.1", "localhost")
+    with pytest.raises(leaderlease.ConnectionFailed, match="localhost"), blocking.connect(by_name, tls=context):
+        pass
+
+
+def test_node_with_a_certificate_of_another_ca_is_refused(secured: Secured) -> None:
+    context = ssl.create_default_context(cadata=trustme.CA().cert_pem.bytes().decode())
+    context.load_cert_chain(secured.cert, secured.key)
+    with (
+        pytest.raises(leaderlease.ConnectionFailed, match="certificate"),
+        blocking.connect(secured.endpoints, tls=context),
+    ):
+        pass
+
+
+def test_stricter_checks_of_an_applications_context_apply(secured: Secured) -> None:
+    context = secured.own_context()
+    context.verify_flags |= ssl.VERIFY_CRL_CHECK_LEAF
+    with pytest.raises(leaderlease.ConnectionFailed, match="CRL"), blocking.connect(secured.endpoints, tls=context):
+        pass
+
+
+def test_version_limit_of_an_applications_context_applies(secured: Secured) -> None:
+    context = secured.own_context()
+    context.maximum_version = ssl.TLSVersion.TLSv1_2
+    with pytest.raises(leaderlease.ConnectionFailed), blocking.connect(secured.endpoints, tls=context):
+        pass
