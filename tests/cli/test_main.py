@@ -130,3 +130,9 @@ main()
 """
     ran = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=PATIENCE_S)
     assert (ran.returncode, ran.stdout, ran.stderr) == (-signal.SIGINT, "", "")
+
+
+def test_help_describes_every_command_in_a_whole_sentence(cli: Cli) -> None:
+    commands = cli("--help").out.partition("Try it:\n")[2]
+    assert "sidecar" in commands
+    assert "..." not in commands
