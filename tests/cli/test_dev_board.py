@@ -22,3 +22,11 @@ def test_long_names_push_no_column_out(width: int) -> None:
     assert head.split() == ["LEASE", "LEADER", "TERM", "REMAINING", "CANDIDATES"]
     assert " 123456 " in row
     assert " 2.0 s " in row
+
+
+def test_shortened_pod_name_keeps_its_end_and_candidates_are_not_read_as_markup() -> None:
+    holder = Holder("billing-worker-7d9f8c6b5d-x2k40", "", "0" * 32)
+    console = Console(width=80, file=io.StringIO())
+    console.print(table_of([LeaseInfo("shop/billing", "held", holder, 1, 3_000, 2_000, 0, ("[/b]",))], 5, 80))
+    assert "x2k40 " in console.file.getvalue()
+    assert "[/b]" in console.file.getvalue()

@@ -11,6 +11,7 @@ from rich.live import Live
 from rich.table import Table
 from rich.text import Text
 
+from leaderlease.cli.layout import shorten_middle
 from leaderlease.client.sdk import Client
 from leaderlease.errors import LeaderLeaseError
 from leaderlease.local.quorum import LocalNode, LocalQuorum
@@ -111,10 +112,11 @@ def table_of(leases: list[LeaseInfo], rows_max: int, width: int) -> Table:
     table.add_column("REMAINING", no_wrap=True, min_width=REMAINING_CELLS)
     table.add_column("CANDIDATES", overflow="ellipsis", no_wrap=True, max_width=share)
     for info in leases[:rows_max]:
-        leader = (
-            Text(printable(info.holder.name), "bold") if info.holder is not None else Text("nobody", "bright_black")
-        )
-        table.add_row(info.name, leader, str(info.term), _remaining(info), printable(", ".join(info.candidates)))
+        leader = Text("nobody", "bright_black")
+        if info.holder is not None:
+            leader = Text(shorten_middle(printable(info.holder.name), share), "bold")
+        candidates = Text(printable(", ".join(info.candidates)))
+        table.add_row(shorten_middle(info.name, share), leader, str(info.term), _remaining(info), candidates)
     if not leases:
         table.add_row(Text("no lease has been requested yet", "bright_black"))
     elif len(leases) > rows_max:

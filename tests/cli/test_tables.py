@@ -1,0 +1,93 @@
+"""Every table in a terminal, with names as Kubernetes makes them: no column is lost, and no line wraps."""
+
+import re
+import time
+from collections.abc import Callable
+
+import pytest
+from rich.cells import cell_len
+
+from leaderlease.cli import inspect, leases, quorum, status
+from leaderlease.cli.output import Table, show_table
+from leaderlease.paxos.lease import Holder
+from leaderlease.wire.members import MemberInfo, Members
+from leaderlease.wire.session import LeaseInfo
+
+PODS = tuple(f"billing-worker-7d9f8c6b5d-x2k4{number}" for number in range(3))
+NODE = "leaderlease-node-0"
+HOST = f"{NODE}.leaderlease-node.leaderlease-system.svc.cluster.local"
+UUID = "0b7e3f0a-58c1-4d55-9c1e-3f1f6a0d2c77"
+TERM = (1 << 40) + 7
+WIDTHS = [60, 80, 100, 120, 200]
+
+Draw = Callable[[Table, int], list[str]]
+
+
+def lease_table(name: str = "production/billing", holder: str = PODS[0]) -> Table:
+    now_ms = int(time.time() * 1000)
+    return leases._table([LeaseInfo(name, "held", Holder(holder, "", ""), TERM, 3_000, 2_000, now_ms, PODS[1:])])
+
+
+def status_table() -> Table:
+    numbers = ("incarnation", "epoch", "ballot_highest", "fsync_p99_ms", "round_trip_ms", "leases_held", "sessions")
+    node = {"is_reachable": True, "name": NODE, "endpoint": f"{HOST}:7400", "member": UUID}
+    return status._table([node | dict.fromkeys(numbers, 12)])
+
+
+def member_table() -> Table:
+    return quorum._table(Members(0, UUID, 1, (MemberInfo(NODE, UUID, f"{HOST}:7401", "Member", True),)))
+
+
+def register_table() -> Table:
+    lease = {"kind": "lease", "name": "production/billing", "term": TERM, "holder": {"name": PODS[0]}}
+    return inspect._table([lease | {"duration_ms": 3_000, "accepted": "65537.0b7e3f0a.2", "promised": None}])
+
+
+@pytest.fixture
+def draw(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> Draw:
+    """Return the lines that a terminal of some width shows."""
+
+    def lines(table: Table, width: int) -> list[str]:
+        monkeypatch.setattr("sys.stdout.isatty", lambda: True)
+        monkeypatch.setenv("TERM", "xterm")
+        monkeypatch.setenv("COLUMNS", str(width))
+        show_table(table)
+        return re.sub(r"\x1b\[[\d;]*m", "", capsys.readouterr().out).splitlines()
+
+    return lines
+
+
+@pytest.mark.parametrize("width", WIDTHS)
+@pytest.mark.parametrize("make", [lease_table, status_table, member_table, register_table])
+def test_every_column_is_shown_and_no_line_wraps(draw: Draw, make: Callable[[], Table], width: int) -> None:
+    table = make()
+    lines = draw(table, width)
+    assert max(map(cell_len, lines)) <= width
+    cells = {cell for line in lines for cell in re.split(r"  +", line)}
+    short = {cell for cell in table.rows[0] if len(cell) < len(NODE)}
+    assert {*table.columns, *short} - cells == set()
+
+
+@pytest.mark.parametrize("width", [80, 100, 120])
+def test_first_row_of_get_has_name_state_holder_and_term_in_full(draw: Draw, width: int) -> None:
+    heading, row, *_ = draw(lease_table(), width)
+    assert heading.split()[:4] == ["NAME", "STATE", "HOLDER", "TERM"]
+    assert row.split()[:4] == ["production/billing", "held", PODS[0], str(TERM)]
+
+
+def test_get_shortens_waiting_before_anything_else(draw: Draw) -> None:
+    _, row = draw(lease_table(), 130)
+    assert PODS[0] in row
+    assert row.endswith("  billing-worker-7d9f8c6b…")
+
+
+@pytest.mark.parametrize("holder", ["p" * 240 + "-x2k40", "请" * 100 + "-x2k40"], ids=["long", "wide"])
+def test_longest_names_keep_both_ends_and_push_out_neither_state_nor_term(draw: Draw, holder: str) -> None:
+    lines = draw(lease_table(f"{'n' * 63}/{'a' * 59}-end", holder), 80)
+    assert max(map(cell_len, lines)) <= 80
+    assert re.fullmatch(rf"n+…a+-end +held +{holder[0]}+…{holder[0]}+-x2k40 +{TERM}", lines[1])
+
+
+def test_table_that_continues_in_another_block_repeats_the_name(draw: Draw) -> None:
+    lines = draw(status_table(), 80)
+    assert [line.split()[0] if line else "" for line in lines][:5] == ["NODE", NODE, "", "NODE", NODE]
