@@ -24,6 +24,7 @@ HOW_TO_ENABLE: Mapping[str, str] = {
     "e2e": "needs a Kubernetes cluster that may be broken: set KUBECONFIG, and LEADERLEASE_CLUSTER for the faults",
     "certmanager": "needs a kube-apiserver and cert-manager's controllers: install Go and run tests/certmanager/build",
     "model": "needs the TLA+ model checker: install a Java runtime and run spec/fetch-tla2tools",
+    "compat": "needs git and the commits of the earlier releases: use a full clone, or run git fetch --unshallow",
     "thorough": "needs nothing but minutes",
     "fuzz": "needs nothing but a minute",
     "mutants": "needs nothing but minutes",

@@ -1,0 +1,67 @@
+"""The tests of this level run the code of the earlier releases, and say so when a clone does not have it."""
+
+import json
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+
+from support.levels import REQUIRE_VARIABLE
+from support.releases import CURRENT, RELEASES, ROOT, Code, Release, unpack
+
+pytestmark = pytest.mark.compat
+
+LIST_MODULES = """
+import json, sys
+import leaderlease.blocking, leaderlease.cli, leaderlease.node
+
+print(json.dumps([module.__file__ for name, module in sys.modules.items() if name.startswith("leaderlease")]))
+"""
+ABSENT = Release("9.9.9", commit="9" * 40, reported_version="9.9.9")
+
+
+def output(code: Code, command: list[str]) -> str:
+    """Run a command in the folder where the current package is easiest to import by mistake."""
+    return subprocess.check_output(command, env=code.environment(), cwd=CURRENT.package.parent, text=True)
+
+
+@pytest.mark.parametrize("release", RELEASES, ids=str)
+def test_a_release_imports_only_its_own_modules_beside_the_editable_install(release: Release) -> None:
+    code = unpack(release)
+    files = [Path(file) for file in json.loads(output(code, [*code.python, "-c", LIST_MODULES]))]
+    assert files
+    assert [file for file in files if not file.is_relative_to(code.package)] == []
+
+
+@pytest.mark.parametrize("release", RELEASES, ids=str)
+def test_the_command_of_a_release_reports_the_version_of_that_release(release: Release) -> None:
+    code = unpack(release)
+    assert output(code, [*code.command, "--version"]).split()[-1] == release.reported_version
+
+
+@pytest.mark.parametrize("release", RELEASES, ids=str)
+def test_an_unpacked_release_has_the_source_of_its_commit(release: Release) -> None:
+    name = "operator/leaderlease/__init__.py"
+    unpacked = (unpack(release).root / name).read_bytes()
+    assert unpacked == subprocess.check_output(["git", "show", f"{release.commit}:{name}"], cwd=ROOT)
+
+
+def test_callers_that_unpack_at_the_same_time_get_one_tree(tmp_path: Path) -> None:
+    with ThreadPoolExecutor() as pool:
+        calls = [pool.submit(unpack, RELEASES[0], cache=tmp_path) for _ in range(3)]
+    (code,) = {call.result() for call in calls}
+    assert list(tmp_path.iterdir()) == [code.root]
+    assert (code.package / "__main__.py").exists()
+
+
+def test_a_clone_without_the_commit_skips_the_test(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv(REQUIRE_VARIABLE, raising=False)
+    with pytest.raises(pytest.skip.Exception, match=r"compat: no (commit 9999999|git)"):
+        unpack(ABSENT)
+
+
+def test_a_clone_without_the_commit_fails_the_test_when_the_level_is_required(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv(REQUIRE_VARIABLE, "compat")
+    with pytest.raises(pytest.fail.Exception, match="git fetch --unshallow"):
+        unpack(ABSENT)

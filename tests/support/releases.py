@@ -1,0 +1,119 @@
+"""The earlier releases, and how to run them: each from its commit, with the dependencies that are installed now."""
+
+import io
+import os
+import shutil
+import subprocess
+import sys
+import tarfile
+import tempfile
+from dataclasses import dataclass
+from pathlib import Path
+
+from support.levels import require
+
+ROOT = Path(__file__).parents[2]
+CACHE = ROOT / "build" / "releases"
+SETTINGS = ("LEADERLEASE_", "LEASE_", "POD_", "KUBE", "PYTHONPATH")
+"""Variables that begin like this would change what a program does, or which code it runs."""
+
+
+@dataclass(frozen=True)
+class Release:
+    """One earlier release.
+
+    Attributes:
+        name: What the changelog calls it.
+        commit: The full id of its commit.
+        reported_version: What its ``leaderlease version`` prints.
+    """
+
+    name: str
+    commit: str
+    reported_version: str
+
+    def __str__(self) -> str:
+        return self.name
+
+
+V0_1_0 = Release("0.1.0", commit="7d34f028eacb0a2d7195026ea463a9a86f8ffdf9", reported_version="0.1.0")
+V0_1_1 = Release("0.1.1", commit="638d2a80370d5fdc5ae4fb3c55dd83d799f64139", reported_version="0.1.0")
+RELEASES = (V0_1_0, V0_1_1)
+"""Oldest first."""
+
+
+@dataclass(frozen=True)
+class Code:
+    """The source tree of one version, ready to run.
+
+    Attributes:
+        root: The tree, with ``operator/``, ``charts/`` and ``docs/``.
+    """
+
+    root: Path
+
+    @property
+    def package(self) -> Path:
+        """The folder from which ``leaderlease`` is imported."""
+        return self.root / "operator" / "leaderlease"
+
+    @property
+    def python(self) -> list[str]:
+        """The interpreter. With ``-P`` it imports nothing from the current directory."""
+        return [sys.executable, "-P"]
+
+    @property
+    def command(self) -> list[str]:
+        """The program ``leaderlease``. It is this version only with :meth:`environment`."""
+        return [*self.python, "-m", "leaderlease"]
+
+    def environment(self, **variables: str) -> dict[str, str]:
+        """Return the variables of a process that runs this version, without the settings of this machine."""
+        inherited = {name: value for name, value in os.environ.items() if not name.startswith(SETTINGS)}
+        # Python searches PYTHONPATH before the installed packages, and so before the editable install.
+        return {**inherited, "PYTHONPATH": str(self.package.parent), **variables}
+
+
+CURRENT = Code(ROOT)
+"""The working tree."""
+
+
+def unpack(release: Release, cache: Path = CACHE) -> Code:
+    """Return the code of a release. The first call unpacks it; several processes may call at the same time.
+
+    Without the commit, as in a shallow clone or an sdist, the calling test is skipped. ``make compat`` fails then.
+    """
+    tree = cache / release.commit
+    if not tree.exists():
+        require("compat", shutil.which("git"), "no git")
+        require("compat", _has_commit(release), f"no commit {release.commit[:7]} (release {release}) in this clone")
+        _extract(release, tree)
+    return Code(tree)
+
+
+def _has_commit(release: Release) -> bool:
+    command = ["git", "cat-file", "-e", f"{release.commit}^{{commit}}"]
+    return subprocess.run(command, cwd=ROOT, capture_output=True, check=False).returncode == 0
+
+
+def _extract(release: Release, tree: Path) -> None:
+    """Unpack beside the target and rename, so that no other process sees a part of the tree."""
+    archive = subprocess.run(["git", "archive", release.commit], cwd=ROOT, stdout=subprocess.PIPE, check=True).stdout
+    tree.parent.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=tree.parent) as scratch:
+        unfinished = Path(scratch) / "tree"
+        extract(archive, unfinished)
+        try:
+            unfinished.rename(tree)
+        except OSError:
+            # If the tree exists now, another process was faster.
+            if not tree.exists():
+                raise
+
+
+def extract(archive: bytes, folder: Path) -> None:
+    """Unpack a tar archive of this repository, compressed or not."""
+    with tarfile.open(fileobj=io.BytesIO(archive)) as files:
+        # Python 3.11 has filters from 3.11.4 on, and 3.12 warns without one.
+        files.extraction_filter = getattr(tarfile, "data_filter", None)
+        files.extractall(folder)
