@@ -1,7 +1,6 @@
-"""The chart of the version before is replaced by the present one, and comes back.
+"""Each earlier release is upgraded to the present one, and rolled back.
 
-``charts/`` here holds it as `helm package charts/leaderlease` made it before its version rose. Its images are built
-from the commit of that release. Every pod carries the version of its chart, so every pod is replaced.
+Its chart and images come from its commit. Every pod carries the version of its chart, so every pod is replaced.
 """
 
 from collections.abc import Iterator
@@ -16,8 +15,8 @@ from support import e2e
 from support.e2e import App, Deploy
 from support.e2e_journal import Line, boottime_ms
 from support.e2e_report import Report
+from support.releases import RELEASES, Release, unpack
 
-RELEASE_COMMIT = "7d34f02"
 PARTS_MIN = 5
 """Pods of nodes and operator."""
 
@@ -45,13 +44,17 @@ def schemas(definition: Any) -> dict[str, Any]:
     return {version["name"]: version["schema"] for version in definition["spec"]["versions"]}
 
 
+@pytest.fixture(scope="module", params=RELEASES, ids=str)
+def release(request: pytest.FixtureRequest) -> Release:
+    """Each earlier release."""
+    return request.param
+
+
 @pytest.fixture(scope="module")
-def previous(installed: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Chart]:
-    """Install the version before on new disks, for other scenarios leave a newer format. Then the present one."""
-    (package,) = (Path(__file__).parent / "charts").glob("*.tgz")
-    source = tmp_path_factory.mktemp("release")
-    e2e.run("git", "clone", "--quiet", "--no-checkout", str(e2e.ROOT), str(source))
-    e2e.run("git", "-C", str(source), "checkout", "--quiet", RELEASE_COMMIT)
+def previous(installed: None, release: Release) -> Iterator[Chart]:
+    """Install a release on new disks, because other scenarios leave a newer format. Afterwards, the present one."""
+    source = unpack(release).root
+    package = source / "charts" / "leaderlease"
     e2e.build_images(source, e2e.PREVIOUS_TAG)
     e2e.uninstall()
     e2e.kubectl("delete", "namespace", e2e.NAMESPACE)
@@ -66,7 +69,9 @@ def previous(installed: None, tmp_path_factory: pytest.TempPathFactory) -> Itera
         e2e.settle()
 
 
-def test_an_upgrade_and_the_way_back_keep_leases(previous: Chart, deploy: Deploy, report: Report) -> None:
+def test_an_upgrade_and_the_way_back_keep_leases(
+    release: Release, previous: Chart, deploy: Deploy, report: Report
+) -> None:
     """Every pod is replaced twice, and the leader goes on in its term without a break."""
     present, before = chart(e2e.CHART), revision()
     assert present.version != previous.version
@@ -93,8 +98,7 @@ def test_an_upgrade_and_the_way_back_keep_leases(previous: Chart, deploy: Deploy
     kept = app.leaderlease()
     assert (kept["metadata"]["uid"], kept["spec"]) == (lease["metadata"]["uid"], lease["spec"])
     report.add(
-        "upgrade",
-        previous=previous.version,
+        f"upgrade from {release}",
         present=present.version,
         leases_lost=0,
         upgrade_s=round(upgrade_s, 1),

@@ -197,7 +197,7 @@ def values(chart: Path = CHART) -> dict[str, Any]:
     }  # the volumes are directories of root's
     tag = TAG if chart == CHART else PREVIOUS_TAG
     if chart == CHART:
-        node["replaceAfterSeconds"] = 10  # the version before has no such value
+        node["replaceAfterSeconds"] = 10  # 0.1.0 has no such value
     return {
         "images": {
             **{target: {"repository": name, "tag": tag} for target, name in IMAGES.items()},

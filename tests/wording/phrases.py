@@ -14,7 +14,7 @@ from typing import Final
 ROOT: Final = Path(__file__).parents[2]
 READ: Final = ("operator", "charts", "manifests", "examples", "bench", "docs", "Dockerfile", "Makefile", ":(glob)*.*")
 """Files and folders of which git lists the files to check."""
-SKIPPED: Final = (".tgz", ".svg", ".ipynb", "/dashboard.json")
+SKIPPED: Final = (".svg", ".ipynb", "/dashboard.json")
 GAP: Final = r"""(?:[\s#"'`*]|f(?="))+"""
 """What may stand for a blank in a phrase: a line break with the quotes or the comment sign around it."""
 

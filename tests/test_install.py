@@ -1,0 +1,58 @@
+"""The package installs as the manual says, replaces the earlier releases, and runs outside the checkout.
+
+An installation from git takes the last commit, not the working tree.
+"""
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from leaderlease import __version__
+from support.releases import RELEASES, ROOT, SETTINGS, Release
+
+pytestmark = pytest.mark.nightly
+
+CLONE = f"git+{ROOT.as_uri()}"
+
+
+class Installation:
+    """An empty virtual environment, whose programs run in an empty folder."""
+
+    def __init__(self, home: Path) -> None:
+        self._bin, self._elsewhere = home / "venv" / "bin", home / "elsewhere"
+        self._elsewhere.mkdir()
+        subprocess.run([sys.executable, "-m", "venv", home / "venv"], check=True)
+
+    def run(self, program: str, *arguments: str | Path) -> str:
+        variables = {name: value for name, value in os.environ.items() if not name.startswith(SETTINGS)}
+        command = [self._bin / program, *arguments]
+        done = subprocess.run(command, cwd=self._elsewhere, env=variables, capture_output=True, text=True, check=False)
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout
+
+    def version(self) -> str:
+        return self.run("leaderlease", "version", "-o", "name").strip()
+
+    def assert_demo_runs(self) -> None:
+        assert "transferred" in self.run("leaderlease", "demo")
+
+
+@pytest.mark.parametrize("release", RELEASES, ids=str)
+def test_pip_upgrades_an_earlier_release_from_git_and_the_demo_runs(release: Release, tmp_path: Path) -> None:
+    installation = Installation(tmp_path)
+    installation.run("pip", "install", f"{CLONE}@{release.commit}")
+    assert installation.version() == release.reported_version
+    installation.run("pip", "install", "--upgrade", CLONE)
+    assert installation.version() == __version__
+    installation.assert_demo_runs()
+
+
+def test_demo_runs_from_a_wheel(tmp_path: Path) -> None:
+    installation = Installation(tmp_path)
+    installation.run("pip", "wheel", "--no-deps", "--wheel-dir", tmp_path, ROOT)
+    installation.run("pip", "install", tmp_path / f"leaderlease-{__version__}-py3-none-any.whl")
+    assert installation.version() == __version__
+    installation.assert_demo_runs()
