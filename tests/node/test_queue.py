@@ -281,7 +281,7 @@ def test_without_a_majority_no_ballot_is_started_and_who_does_not_wait_hears_so(
 
 
 def test_a_lock_without_an_end_that_was_completed_is_announced_r7() -> None:
-    """R7: the lecture's Charlie: whoever finishes it for him tells everybody, his own node too."""
+    """R7: the node that completes another node's grant announces it to all nodes, including that one."""
     cluster = Cluster()
     for member, who in (("1", ALICE), ("3", CHARLIE)):
         ballot = Ballot(int(member), member, 1)

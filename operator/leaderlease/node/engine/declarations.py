@@ -96,8 +96,8 @@ def _check_renewal(spec: Spec) -> None:
     duration, deadline, period = map(format_duration, (duration_ms, deadline_ms, period_ms))
     if duration_ms is None:
         raise ConfigError(
-            f"renew_deadline, retry_period: {deadline} and {period} must be 0s with duration never, because such a "
-            "lease is not renewed"
+            f"renew_deadline, retry_period: {deadline} and {period} must be 0s with duration never, because a "
+            "permanent lock has no deadline"
         )
     if deadline_ms and not RENEW_DEADLINE_MIN_MS <= deadline_ms < duration_ms:
         raise ConfigError(
