@@ -116,7 +116,10 @@ async def test_h32_a_command_starts_with_deadlines_before_the_end_of_its_lease(
     await run.start(f"{duration_ms}ms")
     end_ms = START_S * 1000 + validity_ms(duration_ms)
     variables = (f"LEASE_NAME={NAME}", "LEASE_TERM=1", f"LEASE_DEADLINE={int(end_ms)}")
-    assert run.orders == [("start", near(end_ms - soft_ms), near(end_ms - hard_ms), *variables)]
+    holder = run.quorum.lease(NAME).holder
+    assert holder is not None
+    nonces = f"LEASE_NONCES={holder.nonce}"
+    assert run.orders == [("start", near(end_ms - soft_ms), near(end_ms - hard_ms), *variables, nonces)]
 
 
 async def test_each_renewal_reaches_the_guard_and_the_status_file_once(run: Run, tmp_path: Path) -> None:

@@ -25,7 +25,7 @@ from typing import Final, NoReturn
 
 from leaderlease.errors import ConfigError
 from leaderlease.run.deadlines import Deadlines
-from leaderlease.run.processes import check_proc, children, kill_below
+from leaderlease.run.processes import GUARD_NAME, check_proc, children, kill_below
 
 MESSAGE_BYTES_MAX: Final = 65_536
 """Maximum size of a message between wrapper and guard. CMD's environment variables are the largest part."""
@@ -186,7 +186,7 @@ class _Guard:
         os.setpgid(0, 0)
         # If the guard is stopped, the wrapper's exit resumes it.
         self._libc.prctl(_PR_SET_PDEATHSIG, signal.SIGCONT, 0, 0, 0)
-        self._libc.prctl(_PR_SET_NAME, b"ll-guard", 0, 0, 0)
+        self._libc.prctl(_PR_SET_NAME, GUARD_NAME.encode(), 0, 0, 0)
         self._libc.prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
         self._kept = [sig for sig in IGNORED if signal.getsignal(sig) is signal.SIG_IGN and sig != signal.SIGPIPE]
         for sig in IGNORED:

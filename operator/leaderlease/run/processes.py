@@ -14,6 +14,8 @@ from leaderlease.errors import ConfigError
 PROC = Path("/proc")
 CHILDREN = "children"
 """The file that lists a thread's children. Kernels without CONFIG_PROC_CHILDREN, as in some small VMs, lack it."""
+GUARD_NAME = "ll-guard"
+"""The name of the guard process, as ``ps`` shows it."""
 
 
 def check_proc() -> None:
@@ -35,6 +37,13 @@ def check_proc() -> None:
 def children(pid: int) -> list[int]:
     """Return the unreaped children of a process, including inherited ones."""
     return _find()(pid)
+
+
+def name_and_parent(pid: int) -> tuple[str, int]:
+    """Return the command name of a process and the PID of its parent, or raise ``OSError`` if it is gone."""
+    # The command name, in parentheses, precedes the parent's PID and may contain any character.
+    head, _, tail = (PROC / f"{pid}/stat").read_text(errors="replace").rpartition(")")
+    return head.partition("(")[2], int(tail.split()[1])
 
 
 def kill_below(pid: int) -> list[int]:
@@ -63,9 +72,8 @@ def _find() -> Callable[[int], list[int]]:
         return _listed
     found: dict[int, list[int]] = {}
     for directory in PROC.glob("[0-9]*"):
-        # The command name, in parentheses, precedes the parent's PID and may contain any character.
         with contextlib.suppress(OSError):
-            parent = int((directory / "stat").read_text(errors="replace").rpartition(")")[2].split()[1])
+            _, parent = name_and_parent(int(directory.name))
             found.setdefault(parent, []).append(int(directory.name))
     return lambda pid: found.get(pid, [])
 

@@ -1,0 +1,74 @@
+"""`leaderlease run` inside `leaderlease run`: a message if it waits for its own lease, and only then."""
+
+import os
+import shlex
+import subprocess
+import sys
+
+import pytest
+
+from leaderlease.local.quorum import LocalQuorum
+from support.refusals import names
+from support.waiting import PATIENCE_S
+from support.wrappers import SHELL, Runs, end, next_line
+
+WARNING = "leaderlease: warning: "
+
+
+def inner(lease: str, *options: str) -> list[str]:
+    """Return a quiet `leaderlease run`, up to its command."""
+    return [sys.executable, "-m", "leaderlease", "run", "-q", "--lease", lease, *options, "--"]
+
+
+@pytest.mark.parametrize("is_through_another", [False, True])
+def test_inner_run_warns_while_it_waits_for_the_outer_one(runs: Runs, is_through_another: bool) -> None:
+    between = inner("test/between") if is_through_another else []
+    command = shlex.join([*between, *inner(runs.lease), "true"])
+    outer = runs.start(*SHELL, f"exec {command} 2>&1", options=("-q", "--identity", "alice"))
+    names(next_line(outer), WARNING, runs.lease, "term 1", "leaderlease run")
+    assert outer.poll() is None
+
+
+@pytest.mark.parametrize("wait", ["0", "2s"])
+def test_inner_run_with_a_limit_warns_and_exits_with_75(runs: Runs, wait: str) -> None:
+    code, _, err = end(runs.start(*inner(runs.lease, "--wait", wait), "true", options=("-q",)))
+    assert (code, err.count(WARNING)) == (75, 1), err
+
+
+@pytest.mark.parametrize(("script", "options"), [("exec {}", ()), ("{}; exit $?", ("--identity", "alice"))])
+def test_inner_run_warns_without_variables(runs: Runs, script: str, options: tuple[str, ...]) -> None:
+    """`env -i` and `sudo` clear them."""
+    endpoints = ",".join(runs.quorum.endpoints)
+    command = shlex.join(["env", "-i", *inner(runs.lease, "--wait", "0", "--endpoints", endpoints), "true"])
+    code, _, err = end(runs.start(*SHELL, script.format(command), options=options))
+    assert (code, err.count(WARNING)) == (75, 1), err
+
+
+def test_same_name_term_and_identity_at_another_quorum_give_no_warning(runs: Runs, nodes: LocalQuorum) -> None:
+    elsewhere = Runs(nodes, runs.lease, runs.directory)
+    try:
+        holder = elsewhere.start(*SHELL, "echo ready; exec sleep 300", options=("--identity", "alice"))
+        assert next_line(holder) == "ready"
+        command = inner(runs.lease, "--wait", "0", "--endpoints", ",".join(nodes.endpoints))
+        code, _, err = end(runs.start(*command, "true", options=("--identity", "alice")))
+        assert (code, WARNING in err) == (75, False), err
+        holder.terminate()
+        end(holder)
+        assert end(runs.start(*command, "echo", "ran", options=("-q",))) == (0, "ran\n", "")
+    finally:
+        elsewhere.close()
+
+
+def test_process_that_outlives_the_outer_run_gets_the_lease(runs: Runs) -> None:
+    """It has the variables of the outer one, as a job of `at` has. When that term has ended, they mean nothing."""
+    outer = runs.start(*SHELL, 'echo "$LEASE_NONCES"; read', stdin=subprocess.PIPE)
+    variables = {"LEASE_NONCES": next_line(outer), "LEADERLEASE_ENDPOINTS": ",".join(runs.quorum.endpoints)}
+    command = [*inner(runs.lease), *SHELL, "echo $LEASE_TERM"]
+    pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+    detached = subprocess.Popen(command, env=os.environ | variables, text=True, **pipes)
+    runs.processes.append(detached)
+    names(next_line(detached), WARNING)
+    outer.communicate("\n", timeout=PATIENCE_S)
+    assert end(detached)[:2] == (0, "2\n")
+    later = subprocess.run(command, env=os.environ | variables, text=True, timeout=PATIENCE_S, **pipes)
+    assert (later.returncode, later.stdout) == (0, "3\n")
