@@ -103,7 +103,7 @@ def test_command_takes_the_authority(run: Cli, tmp_path: Path) -> None:
     [
         ("a: [", "YAML"),
         ("a: " + "[" * 5_000, "YAML"),
-        ("a: 0b_", "YAML"),
+        ("a: !!int x", "!!int"),
         ("kind: List\nitems: 5\n", "List"),
         ("kind: Pod\nmetadata: 2.5\n", ("Pod", "$.metadata`")),
         (

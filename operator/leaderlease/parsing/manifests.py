@@ -1,231 +1,262 @@
-"""Manifests: read as kubectl reads them, and changed without losing what people wrote.
+"""Manifests: a stream is read as kubectl reads it, and changed without losing what people wrote.
 
-Rule 1: libyaml parses the values, as in kubectl: dates, 12:30 and ``08`` are strings.
-Rule 2: a change is written into the text's own tree, in which no scalar has a type: comments, quotes, anchors and
-        numbers stay as they are.
-Rule 3: the expansion of aliases is limited, and recursive aliases are refused.
+Rule 1: lines that start with ``---`` divide the stream into sections. A section holds JSON objects, one after another,
+        or one YAML document. Whatever follows that document is marked, because kubectl ignores it.
+Rule 2: the texts of all documents, joined, are the stream.
+Rule 3: an error names the line in the whole stream.
+Rule 4: a changed document is read again, and must mean exactly the new content.
 """
 
 import contextlib
-import io
 import json
 import re
-from collections.abc import Iterator
+from bisect import bisect_left
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from functools import cached_property
 from itertools import pairwise
 from typing import Any, Final
 
-import yaml
-
 from leaderlease.errors import ConfigError
+from leaderlease.parsing.yaml_edits import edit, join_bounded, write
+from leaderlease.parsing.yaml_scalars import INTEGER_CHARS_MAX, Verbatim, escape_unprintable
+from leaderlease.parsing.yaml_tree import DEPTH_MAX, TOO_DEEP, Node, Unreadable, read_tree
 
 Json = dict[str, Any]
+Path = tuple[str | int, ...]
+"""The keys and list positions that lead from the top of a document to a value."""
 
-VALUES_MAX: Final = 1_000_000
-"""Maximum number of values in one document, with all aliases expanded."""
-TABS_MAX: Final = 200
-"""Maximum number of tabs between values and comments. ruamel.yaml rejects them, so they become spaces."""
-WIDTH: Final = 1 << 30
-"""No line is folded."""
-
-_DOCUMENT: Final = re.compile(r"^---(?=[ \t\r\n]|\Z)", re.MULTILINE)
-_LIST: Final = re.compile(r"^( *(?:- +)*)[^\s#][^\n]*:[ \t]*(?:#[^\n]*)?\n( *)- ", re.MULTILINE)
-_PLAIN: Final = re.compile(r"(?!(?:true|false|yes|no|on|off|y|n|null)\Z)[a-z][\w./-]*\Z", re.ASCII | re.IGNORECASE)
-_LINES: Final = re.compile(r"(?:[!-~][ -~]*\n)+\Z")
-"""Multi-line text that is best written as a literal block."""
-_NUMBERS: Final = {
-    "tag:yaml.org,2002:int": re.compile(r"[-+]?(0b[01_]+|0x[\da-fA-F_]+|0[0-7_]+|0|[1-9][\d_]*)\Z"),
-    "tag:yaml.org,2002:float": re.compile(r"([-+]?(\d[\d_]*)?\.[\d_]+([eE][-+]\d+)?|[-+]?\d[\d_]*\.([eE][-+]\d+)?"
-                                          r"|[-+]?\.(inf|Inf|INF)|\.(nan|NaN|NAN))\Z"),
-}  # fmt: skip
+_SEPARATOR: Final = re.compile(r"^---(?=[ \t\r\n#]|\Z)", re.MULTILINE)
+_HEAD: Final = re.compile(r"(?:---[ \t]*+(?:#.*)?(?:\n|\Z))?\ufeff?")
+"""A separator without content, and the byte-order mark of a file that was appended to the stream."""
+_END: Final = re.compile(r"^\.\.\.(?:[ \t]++|$)", re.MULTILINE)
+_FILLER: Final = re.compile(r"(?:\s++|#.*|^%.*)*+", re.MULTILINE)
+"""Blanks, comments and directives."""
+_BLANKS: Final = re.compile(r"[ \t\r\n]*+")
+_AFTER_JSON: Final = re.compile(r"(?:[ \t\r\n]*+null(?![^\s{]))*+[ \t]*+\n?")
+_JSON_START: Final = re.compile(r'\{\s*+"')
+_JSON_TOKEN: Final = re.compile(r'"(?:[^"\\]++|\\.)*+"?|[\[\]{}]', re.DOTALL)
+_JSON: Final = json.JSONDecoder(parse_int=lambda text: int(text) if len(text) <= INTEGER_CHARS_MAX else float(text))
 
 
-class _Loader(getattr(yaml, "CSafeLoader", yaml.SafeLoader)):  # type: ignore[misc]  # the second one is in Python
-    """Reads as kubectl does (rule 1)."""
+@dataclass
+class Document:
+    """A piece of a stream.
 
+    Attributes:
+        line: The line of the stream in which the text starts, from 1.
+        value: The content; None for separators, comments and ignored text that cannot be read.
+        is_ignored: kubectl does not read it, because no ``---`` separates it from the document before.
+    """
 
-_Loader.yaml_implicit_resolvers = {
-    first: [(tag, _NUMBERS.get(tag, pattern)) for tag, pattern in resolvers if not tag.endswith(":timestamp")]
-    for first, resolvers in yaml.SafeLoader.yaml_implicit_resolvers.items()
-}
+    text: str
+    line: int
+    value: Any = None
+    is_ignored: bool = False
+
+    def line_of(self, path: Sequence[str | int] = ()) -> int:
+        """Return the line of a value in the stream. If the value is missing, return that of its nearest parent."""
+        node = self._root
+        if node is None:
+            return self._line_at(_end_of(_FILLER, self.text, 0))
+        index = node.start
+        for step in path:
+            node = node.target or node
+            if isinstance(node.value, dict) and (entry := node.entry(step)):
+                index, node = entry[0].start, entry[1]
+            elif isinstance(node.value, list) and isinstance(step, int) and step < len(node.parts):
+                node = node.parts[step]
+                index = node.start
+            else:
+                break
+        return self._line_at(index)
+
+    def _line_at(self, index: int) -> int:
+        return self.line + bisect_left(self._line_ends, index)
+
+    @cached_property
+    def _line_ends(self) -> list[int]:
+        return [found.start() for found in re.finditer("\n", self.text)]
+
+    @cached_property
+    def _root(self) -> Node | None:
+        # The JSON parser gives no positions, but almost all JSON is valid YAML.
+        with contextlib.suppress(Unreadable):
+            return read_tree(self.text).root
+        return None
 
 
 def split_documents(text: str) -> Iterator[str]:
-    """Split a stream, without losing a character: no scalar can have --- at the beginning of a line."""
-    starts = [0, *(found.start() for found in _DOCUMENT.finditer(text) if found.start() > 0), len(text)]
+    """Split a stream into sections, without losing a character: no scalar can have --- at the beginning of a line."""
+    starts = [0, *(found.start() for found in _SEPARATOR.finditer(text) if found.start() > 0), len(text)]
     for begin, end in pairwise(starts):
         yield text[begin:end]
 
 
-def load(text: str, what: str) -> Any:
-    """Return the content of one document.
+def read_documents(text: str, what: str) -> Iterator[Document]:
+    """Read a stream of YAML documents or JSON objects (rules 1 and 2).
 
     Args:
-        what: Name of the document in errors.
+        what: Name of the stream in errors.
 
     Raises:
-        ConfigError: It is not valid YAML, or its aliases are refused (rule 3).
+        ConfigError: A document is not valid, or exceeds a limit (rule 3).
     """
-    found = _load(text, what)
-    if _size(found, {}, what) > VALUES_MAX:
-        raise ConfigError(f"{what} has more than {VALUES_MAX} values after its aliases are expanded")
-    return found
-
-
-def _load(text: str, what: str) -> Any:
+    line, position = 1, 0
     try:
-        if text.lstrip()[:1] == "{":
-            with contextlib.suppress(json.JSONDecodeError):
-                return json.loads(text)
-        return yaml.load(text, _Loader)
-    except (yaml.YAMLError, ValueError, RecursionError) as error:
-        raise _no_yaml(what, error) from error
+        for section in split_documents(text):
+            for piece, value, is_ignored in _read_section(section):
+                if piece:
+                    yield Document(piece, line, value, is_ignored)
+                line, position = line + piece.count("\n"), position + len(piece)
+    except Unreadable as error:
+        line += text.count("\n", position, position + error.index)
+        raise ConfigError(f"{what}, line {line}: {error}") from error
 
 
-def _no_yaml(what: str, error: Exception) -> ConfigError:
-    return ConfigError(f"{what} is not valid YAML: {' '.join(str(error).split())}")
+def _read_section(section: str) -> Iterator[tuple[str, Any, bool]]:
+    """Yield text, content and whether kubectl ignores it. The index of an error counts from the last text's end."""
+    position = _end_of(_HEAD, section, 0)
+    yield section[:position], None, False
+    is_ignored = False
+    while found := _read_json(section, position, is_ignored=is_ignored):
+        value, start, end = found
+        after = _end_of(_AFTER_JSON, section, end)
+        yield section[position:start], None, False
+        yield section[start:end], value, is_ignored
+        yield section[end:after], None, False
+        # After a separator, kubectl reads JSON as YAML.
+        position, is_ignored = after, section.startswith("---")
+    for mark in _END.finditer(section, position):
+        yield from _read_yaml(section[position : mark.start()], is_ignored=is_ignored)
+        yield mark[0], None, False
+        position, is_ignored = mark.end(), True
+    yield from _read_yaml(section[position:], is_ignored=is_ignored)
 
 
-def _size(value: Any, known: dict[int, int], what: str) -> int:
-    """Count the nested values with all aliases expanded. Each object is visited once."""
-    if not isinstance(value, dict | list):
-        return 1
-    if id(value) not in known:
-        known[id(value)] = 0
-        parts = value.values() if isinstance(value, dict) else value
-        known[id(value)] = 1 + sum(_size(part, known, what) for part in parts)
-    elif not known[id(value)]:
-        raise ConfigError(f"{what} has an alias that contains itself")
-    return known[id(value)]
+def _read_json(text: str, position: int, *, is_ignored: bool = False) -> tuple[Json, int, int] | None:
+    """Return the JSON object that comes next, with its start and end; None if something else comes."""
+    start = _end_of(_BLANKS, text, position)
+    if not text.startswith("{", start):
+        return None
+    try:
+        value, end = _JSON.raw_decode(text, start)
+    except json.JSONDecodeError:
+        return None
+    except RecursionError:
+        value, end = None, len(text)
+    depth = 0
+    for token in _JSON_TOKEN.finditer(text, start, end):
+        depth += (token[0] in "[{") - (token[0] in "]}")
+        if depth > DEPTH_MAX and not is_ignored:
+            raise Unreadable(token.start() - position, f"JSON {TOO_DEEP}")
+        if depth > DEPTH_MAX:
+            return None
+    return None if value is None else (value, start, end)
 
 
-def rewrite(text: str, before: Any, after: Any) -> str:
-    """Return a document with a change in it (rule 2).
+def _read_yaml(text: str, *, is_ignored: bool) -> Iterator[tuple[str, Any, bool]]:
+    if _FILLER.fullmatch(text):
+        yield text, None, False
+        return
+    try:
+        tree = read_tree(text, has_parts=False)
+    except Unreadable as error:
+        if not is_ignored:
+            raise _as_json_error(text, error) from error
+        yield text, None, True
+        return
+    value = tree.root.value
+    if _FILLER.fullmatch(text, tree.end):
+        yield text, value, is_ignored
+    elif is_ignored or (isinstance(value, dict) and "kind" in value):
+        end = len(text[: tree.end].rstrip(" \t"))
+        yield text[:end], value, is_ignored
+        yield text[end:], None, True
+    else:
+        raise Unreadable(tree.end, "not valid YAML: this text does not continue the document: check the indentation")
+
+
+def _as_json_error(text: str, error: Unreadable) -> Unreadable:
+    """Return the error of the JSON parser if a text is meant as JSON, else that of the YAML parser."""
+    start = _end_of(_BLANKS, text, 0)
+    if _JSON_START.match(text, start):
+        try:
+            _JSON.raw_decode(text, start)
+        except json.JSONDecodeError as other:
+            return Unreadable(min(other.pos, len(text.rstrip())), f"not valid JSON or YAML: {other.msg}")
+        except RecursionError:
+            return error
+    return error
+
+
+def _end_of(pattern: re.Pattern[str], text: str, position: int) -> int:
+    found = pattern.match(text, position)
+    return found.end() if found else position
+
+
+def load(text: str, what: str) -> Any:
+    """Return the content of a text with one document.
+
+    Args:
+        what: Name of the text in errors.
+
+    Raises:
+        ConfigError: It is not valid, exceeds a limit, or has several documents.
+    """
+    found = [one for one in read_documents(text, what) if one.value is not None or one.is_ignored]
+    if len(found) > 1:
+        raise ConfigError(f"{what}, line {found[1].line_of()}: a second document starts here, but only one is allowed")
+    return found[0].value if found else None
+
+
+def rewrite(text: str, before: Json, after: Json) -> tuple[str, bool]:
+    """Return a document with a change in it (rule 4), and whether its comments and layout could be kept.
 
     Args:
         text: The document.
-        before: The document's content, from :func:`load`.
-        after: The new content.
+        before: The document's content.
+        after: The new content. It has all top-level keys of ``before``.
 
     Raises:
         ConfigError: It cannot be rewritten.
     """
-    if text.lstrip()[:1] == "{":
-        with_tabs = "\n\t" in text
-        return json.dumps(after, indent="\t" if with_tabs else 2, ensure_ascii=False) + "\n"
-    written = _Written(text, _shared(before, set(), set()))
-    written.update(written.tree, before, after)
-    return str(written)
+    try:
+        if found := _read_json(text, 0):
+            _, start, end = found
+            encoder = json.JSONEncoder(indent="\t" if "\n\t" in text else 2, ensure_ascii=False)
+            return text[:start] + escape_unprintable(join_bounded(encoder.iterencode(after))) + text[end:], True
+        # kubectl refuses content on the line of a separator.
+        head, body = ("---\n", text[3:].lstrip(" \t")) if _SEPARATOR.match(text) else ("", text)
+        body = body if body.endswith("\n") else body + "\n"
+        if _means(written := edit(body, read_tree(body), before, after), after):
+            return head + written, True
+        if _means(written := write(after), after):
+            return head + written, False
+    except Unreadable as error:
+        raise ConfigError(str(error)) from error
+    raise ConfigError("this document cannot be written as YAML with the same meaning: convert it to JSON")
 
 
-class _Written:
-    """A document in its written form: every scalar keeps its original text and quotes.
-
-    Args:
-        shared: Identities of the mappings and lists that appear in several places.
-    """
-
-    def __init__(self, text: str, shared: set[int]) -> None:
-        from ruamel.yaml import YAML
-        from ruamel.yaml.nodes import ScalarNode
-        from ruamel.yaml.resolver import VersionedResolver
-        from ruamel.yaml.tag import Tag
-
-        texts, nulls, merges = (Tag(suffix=f"tag:yaml.org,2002:{kind}") for kind in ("str", "null", "merge"))
-
-        class Resolver(VersionedResolver):
-            def resolve(self, kind: Any, value: Any, implicit: Any) -> Any:
-                if kind is not ScalarNode:
-                    return super().resolve(kind, value, implicit)
-                return merges if value == "<<" else nulls if not value and implicit[0] else texts
-
-        self._shared = shared
-        self._yaml = YAML()
-        self._yaml.Resolver = Resolver
-        self._yaml.preserve_quotes = True
-        self._yaml.width = WIDTH
-        self._yaml.explicit_start = text.startswith("---")
-        lists = _LIST.search(text)
-        offset = max(0, len(lists[2]) - len(lists[1])) if lists is not None else 2
-        self._yaml.indent(mapping=2, sequence=offset + 2, offset=offset)
-        self.tree = self._load(text)
-
-    def _load(self, text: str) -> Any:
-        from ruamel.yaml.error import YAMLError
-
-        for _ in range(TABS_MAX):
-            try:
-                return self._yaml.load(text)
-            except YAMLError as error:
-                mark = getattr(error, "problem_mark", None)
-                if mark is None or text[mark.index : mark.index + 1] != "\t":
-                    raise _no_yaml("the input", error) from error
-                text = f"{text[: mark.index]} {text[mark.index + 1 :]}"
-        raise ConfigError(f"the input has more than {TABS_MAX} tabs between values and comments: use spaces")
-
-    def __str__(self) -> str:
-        stream = io.StringIO()
-        self._yaml.dump(self.tree, stream)
-        return stream.getvalue()
-
-    def update(self, tree: Any, before: Any, after: Any) -> None:
-        """Write the changes into a mapping or list, and keep the rest."""
-        if isinstance(after, dict):
-            for key, value in after.items():
-                if key not in before or before[key] != value:
-                    self._put(tree, key, before.get(key), value)
-            return
-        old = 0
-        for place, value in enumerate(after):
-            if old == len(before) or not _is_same(before[old], value):
-                tree.insert(place, self._new(value))
-                continue
-            if before[old] != value:
-                self._put(tree, place, before[old], value)
-            old += 1
-
-    def _put(self, tree: Any, key: Any, before: Any, after: Any) -> None:
-        if isinstance(after, list) and isinstance(before, list):
-            rest = iter(after)
-            is_kept = bool(before) and all(any(_is_same(one, other) for other in rest) for one in before)
-        else:
-            is_kept = bool(before) and isinstance(after, dict) and isinstance(before, dict)
-        # Replace a value that an alias or merge key shares, so that its other uses stay unchanged.
-        if is_kept and id(before) not in self._shared:
-            self.update(tree[key], before, after)
-        else:
-            tree[key] = self._new(after)
-
-    def _new(self, value: Any) -> Any:
-        """Return a value that reads the same to every version of YAML."""
-        from ruamel.yaml.comments import CommentedMap, CommentedSeq
-        from ruamel.yaml.scalarstring import DoubleQuotedScalarString, LiteralScalarString, PlainScalarString
-
-        if isinstance(value, dict):
-            keys = [DoubleQuotedScalarString(key) if "\n" in key else self._new(key) for key in value]
-            return CommentedMap(zip(keys, map(self._new, value.values()), strict=True))
-        if isinstance(value, list | tuple):
-            return CommentedSeq(map(self._new, value))
-        if not isinstance(value, str):
-            return PlainScalarString(json.dumps(value)) if value is not None else None
-        if _LINES.match(value):
-            return LiteralScalarString(value)
-        return PlainScalarString(value) if _PLAIN.match(value) else DoubleQuotedScalarString(value)
+def _means(text: str, value: Json) -> bool:
+    try:
+        tree = read_tree(text, has_parts=False)
+    except Unreadable:
+        return False
+    return _is_same(tree.root.value, value) and _FILLER.fullmatch(text, tree.end) is not None
 
 
-def _shared(value: Any, seen: set[int], found: set[int]) -> set[int]:
-    """Return the identities of all mappings and lists that are part of several others."""
-    if isinstance(value, dict | list):
-        if id(value) in seen:
-            found.add(id(value))
-        else:
-            seen.add(id(value))
-            for part in value.values() if isinstance(value, dict) else value:
-                _shared(part, seen, found)
-    return found
-
-
-def _is_same(one: Any, other: Any) -> bool:
-    """Return whether two items of a list are the same one, perhaps changed."""
-    if isinstance(one, dict) and isinstance(other, dict) and "name" in one:
-        return bool(one["name"] == other.get("name"))
-    return bool(one == other)
+def _is_same(read: Any, wanted: Any) -> bool:
+    """Compare two values. A caller may have replaced a ``Verbatim`` by its meaning."""
+    waiting = [(read, wanted)]
+    while waiting:
+        one, other = waiting.pop()
+        if one is other or one == other:
+            continue
+        if isinstance(one, dict) and isinstance(other, dict) and one.keys() == other.keys():
+            waiting += [(one[key], other[key]) for key in one]
+        elif isinstance(one, list) and isinstance(other, list) and len(one) == len(other):
+            waiting += zip(one, other, strict=True)
+        elif not isinstance(one, Verbatim) or one.meaning != other:
+            return False
+    return True

@@ -1,0 +1,267 @@
+"""Writes a change into the text of a YAML document.
+
+Rule 1: text that the change does not concern stays as it is, to the character.
+Rule 2: a value changes in one place only. If it has aliases, they become copies of the old value.
+Rule 3: new text follows its surroundings: block style or flow style, and the indentation of lists.
+"""
+
+import re
+from collections.abc import Iterable, Iterator
+from typing import Any, Final
+
+from leaderlease.parsing.yaml_scalars import spell
+from leaderlease.parsing.yaml_tree import Node, Tree, Unreadable
+
+WRITTEN_CHARS_MAX: Final = 128 << 20
+"""Maximum size of the new text in one document. Copies of aliases can be far larger than the input."""
+INDENT: Final = 2
+
+_LINES: Final = re.compile(r"(?:[!-~][ -~]*\n)+\Z")
+"""Multi-line text that is best written as a literal block."""
+_NEXT_TEXT: Final = re.compile(r"\n*+( *+)(?:\S|\Z)")
+
+
+def edit(text: str, tree: Tree, before: Any, after: Any) -> str:
+    """Return a document with a change in it. Read the result again: rare forms, such as ``? key``, can go wrong.
+
+    Args:
+        text: The document, with a line break at its end.
+        tree: Its tree, with parts.
+        before: Its content.
+        after: Its new content.
+
+    Raises:
+        Unreadable: The new text is too large.
+    """
+    editor = _Editor(text, _Writer(_list_indent(text, tree.root)))
+    editor.update(tree.root, before, after)
+    editor.copy_aliases(tree.aliases)
+    return editor.result()
+
+
+def write(value: Any) -> str:
+    """Return a new document for a mapping that is not empty, or raise ``Unreadable`` if it is too large."""
+    writer = _Writer(INDENT)
+    return writer.join(writer.block(value, 0, has_literals=True))
+
+
+def join_bounded(pieces: Iterable[str], used: int = 0) -> str:
+    """Join new text, or raise ``Unreadable`` as soon as it is too large with the characters already ``used``."""
+    kept = []
+    for piece in pieces:
+        used += len(piece)
+        if used > WRITTEN_CHARS_MAX:
+            raise Unreadable(0, f"this document would grow by more than {WRITTEN_CHARS_MAX} characters")
+        kept.append(piece)
+    return "".join(kept)
+
+
+class _Writer:
+    """Turns values into text.
+
+    Args:
+        list_indent: Columns between a key and the dashes of its list.
+    """
+
+    def __init__(self, list_indent: int) -> None:
+        self._list_indent = list_indent
+        self._used = 0
+
+    def join(self, pieces: Iterable[str]) -> str:
+        text = join_bounded(pieces, self._used)
+        self._used += len(text)
+        return text
+
+    def flow(self, value: Any) -> Iterator[str]:
+        """Write a value on one line."""
+        if not isinstance(value, dict | list):
+            yield spell(value)
+            return
+        yield "{" if isinstance(value, dict) else "["
+        for place, one in enumerate(value):
+            yield (", " if place else "") + (f"{spell(one)}: " if isinstance(value, dict) else "")
+            yield from self.flow(value[one] if isinstance(value, dict) else one)
+        yield "}" if isinstance(value, dict) else "]"
+
+    def block(self, value: Any, column: int, *, has_literals: bool, is_indented: bool = False) -> Iterator[str]:
+        """Write a collection as whole lines.
+
+        Args:
+            has_literals: Whether strings may be literal blocks.
+            is_indented: The first line is already filled up to the column.
+        """
+        for place, one in enumerate(value):
+            yield "" if is_indented and not place else " " * column
+            is_entry = isinstance(value, dict)
+            part = value[one] if is_entry else one
+            yield f"{spell(one)}:" if is_entry else "-"
+            if _is_filled(part):
+                yield "\n" if is_entry else " "
+                below = self.column_below(column, part) if is_entry else column + INDENT
+                yield from self.block(part, below, has_literals=has_literals, is_indented=not is_entry)
+            elif has_literals and isinstance(part, str) and _LINES.match(part):
+                yield " |\n" + "".join(f"{' ' * (column + INDENT)}{line}\n" for line in part.splitlines())
+            else:
+                yield f" {''.join(self.flow(part))}\n"
+
+    def column_below(self, column: int, value: Any) -> int:
+        """Return the column of a collection whose key has this column."""
+        return column + (self._list_indent if isinstance(value, list) else INDENT)
+
+
+class _Editor:
+    """Collects replacements of parts of the text. Those at the same position keep their order."""
+
+    def __init__(self, text: str, writer: _Writer) -> None:
+        self._text = text
+        self._writer = writer
+        self._edits: list[tuple[int, int, str]] = []
+        self._changed: set[Node] = set()
+
+    def result(self) -> str:
+        pieces, position = [], 0
+        for start, end, new in sorted(self._edits, key=lambda one: one[:2]):
+            pieces += [self._text[position:start], new]
+            position = end
+        return "".join([*pieces, self._text[position:]])
+
+    def update(self, node: Node, before: Any, after: Any) -> None:
+        """Write the changes into a mapping or list, and keep the rest."""
+        self._changed.add(node)
+        if isinstance(after, list):
+            self._update_list(node, before, after)
+            return
+        added = {}
+        for key, value in after.items():
+            if key in before and _is_equal(before[key], value):
+                continue
+            if (entry := node.entry(key)) is None:
+                added[key] = value
+            else:
+                self._put(node, entry, before.get(key), value)
+        # At the end, new keys win over those of a merge key.
+        self._insert(node, len(node.parts), added)
+
+    def _update_list(self, node: Node, before: list[Any], after: list[Any]) -> None:
+        old, added = 0, list[Any]()
+        for value in after:
+            if len(before) != len(after) and (old == len(before) or not _is_same(before[old], value)):
+                added.append(value)
+                continue
+            self._insert(node, old, added)
+            if not _is_equal(before[old], value):
+                self._put(node, (None, node.parts[old]), before[old], value)
+            old, added = old + 1, []
+        self._insert(node, old, added)
+
+    def _put(self, parent: Node, entry: tuple[Node | None, Node], before: Any, after: Any) -> None:
+        """Change one value of a collection. The entry of a list has no key."""
+        key, node = entry
+        is_bare_pair = node.is_flow and self._text[node.first - 1] not in "[{"
+        if node.parts and not is_bare_pair and _only_grows(before, after):
+            self.update(node, before, after)
+            return
+        self._forget(node)
+        start = node.start
+        while self._text[start - 1] in " \t":
+            start -= 1
+        if parent.is_flow:
+            new = self._writer.join(self._writer.flow(after))
+            self._edits.append((key.end, node.end, f": {new}") if key else (node.start, node.end, new))
+            return
+        # A block scalar ends with a line break, which the next line still needs.
+        end = node.end - (self._text[node.end - 1] == "\n")
+        column = self._column(parent)
+        if _is_filled(after):
+            self._edits.append((start, end, ""))
+            below = self._writer.column_below(column, after) if key else column + INDENT
+            self._insert_lines(self._next_line(node.end), after, below)
+        else:
+            gap = " " * (column + INDENT if self._text[start - 1] == "\n" else 1)
+            self._edits.append((start, end, gap + self._writer.join(self._writer.flow(after))))
+
+    def _insert(self, node: Node, place: int, added: dict[str, Any] | list[Any]) -> None:
+        """Insert entries or items before the part with this number."""
+        if not added:
+            return
+        if node.is_flow:
+            new = self._writer.join(self._writer.flow(added))[1:-1]
+            position = node.parts[place - 1].end if place else node.first
+            self._edits.append((position, position, f", {new}" if place else f"{new}, " if node.parts else new))
+        else:
+            position = self._next_line(node.parts[place - 1].end) if place else self._above_comments(node.first)
+            self._insert_lines(position, added, self._column(node))
+
+    def _insert_lines(self, position: int, value: Any, column: int) -> None:
+        # A literal block would swallow a comment that follows it with more indentation.
+        following = _NEXT_TEXT.match(self._text, position)
+        has_literals = following is not None and len(following[1]) <= column
+        new = self._writer.join(self._writer.block(value, column, has_literals=has_literals))
+        self._edits.append((position, position, new))
+
+    def _forget(self, node: Node) -> None:
+        """Record that a node leaves the text, with all anchors in it."""
+        self._changed.add(node)
+        for part in node.parts:
+            self._forget(part)
+
+    def copy_aliases(self, aliases: list[Node]) -> None:
+        """Replace the aliases of changed values by the old values (rule 2). Call this after all other changes."""
+        for alias in aliases:
+            if alias.target in self._changed and alias not in self._changed:
+                self._edits.append((alias.start, alias.end, self._writer.join(self._writer.flow(alias.value))))
+
+    def _column(self, node: Node) -> int:
+        return _column(self._text, node)
+
+    def _next_line(self, position: int) -> int:
+        return self._text.index("\n", position - 1) + 1
+
+    def _above_comments(self, position: int) -> int:
+        """Return the start of a line, or of the comments directly above it, which belong to that line."""
+        start = self._text.rfind("\n", 0, position) + 1
+        while start:
+            above = self._text.rfind("\n", 0, start - 1) + 1
+            if not self._text[above:start].lstrip().startswith("#"):
+                break
+            start = above
+        return start
+
+
+def _column(text: str, node: Node) -> int:
+    return node.first - text.rfind("\n", 0, node.first) - 1
+
+
+def _list_indent(text: str, root: Node) -> int:
+    """Return the columns between a key and its dashes, as in the first block list of a document."""
+    waiting = [(root, root)]
+    while waiting:
+        parent, node = waiting.pop()
+        if node.parts and not node.is_flow:
+            if isinstance(node.value, list) and isinstance(parent.value, dict):
+                return _column(text, node) - _column(text, parent)
+            waiting += [(node, part) for part in reversed(node.parts)]
+    return INDENT
+
+
+def _is_filled(value: Any) -> bool:
+    return isinstance(value, dict | list) and bool(value)
+
+
+def _is_equal(one: Any, other: Any) -> bool:
+    return one is other or bool(one == other)
+
+
+def _only_grows(before: Any, after: Any) -> bool:
+    """Return whether every key or item of a collection is still there, perhaps changed."""
+    if isinstance(before, list) and isinstance(after, list):
+        rest = iter(after)
+        return len(before) == len(after) or all(any(_is_same(one, other) for other in rest) for one in before)
+    return isinstance(before, dict) and isinstance(after, dict) and before.keys() <= after.keys()
+
+
+def _is_same(one: Any, other: Any) -> bool:
+    """Return whether two items of a list are the same one, perhaps changed."""
+    if isinstance(one, dict) and isinstance(other, dict) and "name" in one:
+        return _is_equal(one["name"], other.get("name"))
+    return _is_equal(one, other)
