@@ -3,7 +3,7 @@
 import subprocess
 import sys
 
-HEAVY = "aiohttp click cryptography jwt kopf kubernetes prometheus_client rich ruamel sqlite3 yaml"
+HEAVY = "aiohttp click cryptography jwt kopf kubernetes prometheus_client rich sqlite3 yaml"
 """What nodes, the operator and the command line need, and a client does not."""
 
 

@@ -61,8 +61,8 @@ def test_same_name_term_and_identity_at_another_quorum_give_no_warning(runs: Run
 
 def test_process_that_outlives_the_outer_run_gets_the_lease(runs: Runs) -> None:
     """It has the variables of the outer one, as a job of `at` has. When that term has ended, they mean nothing."""
-    outer = runs.start(*SHELL, 'echo "$LEASE_NONCES"; read', stdin=subprocess.PIPE)
-    variables = {"LEASE_NONCES": next_line(outer), "LEADERLEASE_ENDPOINTS": ",".join(runs.quorum.endpoints)}
+    outer = runs.start(*SHELL, 'echo "$LEASE_MARKS"; read', stdin=subprocess.PIPE)
+    variables = {"LEASE_MARKS": next_line(outer), "LEADERLEASE_ENDPOINTS": ",".join(runs.quorum.endpoints)}
     command = [*inner(runs.lease), *SHELL, "echo $LEASE_TERM"]
     pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
     detached = subprocess.Popen(command, env=os.environ | variables, text=True, **pipes)

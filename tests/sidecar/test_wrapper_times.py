@@ -23,6 +23,7 @@ from leaderlease.run import wrapper
 from leaderlease.run.guard import GuardLink
 from leaderlease.run.wrapper import CommandNotFound, GuardGone, RunConfig, Wrapper
 from leaderlease.wire import session as wire
+from leaderlease.wire.session import lease_mark
 from support.fakenode import FakeQuorum
 from support.refusals import names, raises
 from support.virtual_time import START_S, VirtualTime, clock, elapsed_ms, settle
@@ -118,8 +119,8 @@ async def test_h32_a_command_starts_with_deadlines_before_the_end_of_its_lease(
     variables = (f"LEASE_NAME={NAME}", "LEASE_TERM=1", f"LEASE_DEADLINE={int(end_ms)}")
     holder = run.quorum.lease(NAME).holder
     assert holder is not None
-    nonces = f"LEASE_NONCES={holder.nonce}"
-    assert run.orders == [("start", near(end_ms - soft_ms), near(end_ms - hard_ms), *variables, nonces)]
+    marks = f"LEASE_MARKS={lease_mark(holder.nonce):016x}"
+    assert run.orders == [("start", near(end_ms - soft_ms), near(end_ms - hard_ms), *variables, marks)]
 
 
 async def test_each_renewal_reaches_the_guard_and_the_status_file_once(run: Run, tmp_path: Path) -> None:
