@@ -13,6 +13,7 @@ from click.core import ParameterSource
 
 from leaderlease.parsing.names import parse_lease, parse_term
 from leaderlease.parsing.times import format_duration, parse_duration, parse_seconds, parse_span
+from leaderlease.parsing.values import parse_restriction, parse_switch
 
 
 class Parsed(click.ParamType):  # type: ignore[type-arg]  # generic since click 8.4 only
@@ -30,6 +31,22 @@ class Parsed(click.ParamType):  # type: ignore[type-arg]  # generic since click 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
         """Read a value."""
         return self._read(value, _field(param, ctx))
+
+
+class _Restriction(Parsed):
+    """A list in an option that can be repeated."""
+
+    def split_envvar_value(self, rv: str) -> list[str]:
+        """Keep the variable whole: click would split a blank one into no values, as if it were not set."""
+        return [rv]
+
+
+class _GuardSwitch(click.types.BoolParamType):
+    """A switch that turns a check on. A blank value is refused, where click would read it as false."""
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        """Read a value."""
+        return parse_switch(value, _field(param, ctx))
 
 
 class _Seconds(float):
@@ -71,6 +88,12 @@ def span(least_ms: int, most_ms: int) -> Parsed:
     return Parsed("time", lambda value, field: format_duration(parse_span(value, field, least_ms, most_ms)))
 
 
+def restriction(item: str) -> Parsed:
+    """Return the type of a list whose absence permits everything. A command gets a list for each use of the option."""
+    return _Restriction("text", lambda value, field: parse_restriction(value, field, item))
+
+
+GUARD_SWITCH = _GuardSwitch()
 DURATION = Parsed("duration", lambda value, field: format_duration(parse_duration(value, field)))
 """How long a lease lasts; a command gets it as a text."""
 LEASE = Parsed("lease", lambda value, field: parse_lease(value))

@@ -10,6 +10,7 @@ from leaderlease.errors import ConfigError
 from leaderlease.parsing.bounds import NONCE_HEX, TERM_MAX
 from leaderlease.parsing.values import (
     TEXT_CHARS_MAX,
+    json_list,
     parse_digits,
     parse_text,
     refuse,
@@ -77,8 +78,24 @@ def parse_identity(value: object, field: str = "identity") -> str:
 
 
 def parse_identities(texts: Iterable[str], field: str = "identity") -> tuple[str, ...]:
-    """Return holder names. Each text may be a list for :func:`split_phrases`, because names can contain spaces."""
-    return tuple(dict.fromkeys(parse_identity(name, field) for text in texts for name in split_phrases(text)))
+    """Return the names of permitted holders. Each text is one of these:
+
+    - a JSON list, whose items can contain any separator;
+    - one name that contains ``=``, such as ``CN=billing,O=shop``, of which no part alone may be admitted;
+    - a list for :func:`split_phrases`, because names can contain spaces.
+
+    A text without a name is refused, because an empty list admits everybody.
+    """
+    return tuple(dict.fromkeys(parse_identity(name, field) for text in texts for name in _identities(text, field)))
+
+
+def _identities(text: str, field: str) -> list[str]:
+    names = json_list(text)
+    if names is None:
+        names = [text.strip()] if "=" in text else split_phrases(text)
+    if not names or not all(name.strip() for name in names):
+        refuse(field, text, "one or more identities, none of them empty; leave the option out to admit everybody")
+    return names
 
 
 def parse_term(text: str, field: str = "term", least: int = 1) -> int:

@@ -4,6 +4,7 @@ Rule 1: results have exactly the type ``str``, ``int``, ``float`` or ``bool``: a
 Rule 2: an error shows the value, shortened if necessary.
 """
 
+import json
 import operator
 import re
 import reprlib
@@ -30,6 +31,8 @@ _UNSEEN: Final = re.compile(r"[\x00-\x09\x0b-\x1f\x7f-\x9f\u200e\u200f\u2028-\u2
 _ENDS: Final = re.compile(r"[\s,;]+")
 _ENDS_OF_PHRASES: Final = re.compile(r"[,;\r\n]+")
 _PAIR: Final = re.compile(r"[^\S\r\n]*=[^\S\r\n]*")
+_BRACKETS: Final = re.compile(r'\s*\[\s*(?:"|\]\s*\Z)')
+"""How a JSON list of strings begins."""
 _shorten = reprlib.Repr()
 _shorten.maxstring = _shorten.maxother = _shorten.maxlong = SHOWN_CHARS_MAX
 
@@ -90,7 +93,7 @@ def split_list(text: str) -> list[str]:
     So a folded line of YAML gives the same list, and so does a JSON list, as ``kubectl get -o jsonpath`` prints it.
     Blanks around ``=`` belong to the item.
     """
-    if text.lstrip()[:2] == '["':
+    if _BRACKETS.match(text):
         text = text.strip()[1:-1].replace('"', " ")
     return [item for item in _ENDS.split(_PAIR.sub("=", text)) if item]
 
@@ -98,6 +101,31 @@ def split_list(text: str) -> list[str]:
 def split_phrases(text: str) -> list[str]:
     """Split a list at commas, semicolons and line ends. Its items may contain spaces."""
     return [item.strip() for item in _ENDS_OF_PHRASES.split(text) if item.strip()]
+
+
+def json_list(text: str) -> list[str] | None:
+    """Return the items of a JSON list of strings, exactly as written; None if the text is anything else."""
+    if not _BRACKETS.match(text):
+        return None
+    try:
+        items = json.loads(text.strip())
+    except (ValueError, RecursionError):
+        return None
+    return items if all(isinstance(item, str) for item in items) else None
+
+
+def parse_restriction(text: str, field: str, item: str) -> list[str]:
+    """Split a list whose absence permits everything, as :func:`split_list` does.
+
+    A list without an item is refused: it comes from a variable that is not set, and would lift the restriction.
+
+    Args:
+        item: What the list names, for the error message.
+    """
+    items = split_list(text)
+    if not items:
+        refuse(field, text, f"at least one {item}; leave the setting out to allow all")
+    return items
 
 
 def parse_integer(value: object, field: str, most: int, least: int = 0) -> int:

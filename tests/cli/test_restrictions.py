@@ -1,0 +1,123 @@
+"""An empty or split value never makes a restriction wider, and never names another party."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from leaderlease import blocking
+from leaderlease.cli import node as node_module
+from leaderlease.cli import operator as operator_module
+from leaderlease.controller.settings import Settings
+from leaderlease.node.config import NodeConfig
+from support.commands import Cli
+from support.refusals import raises, refused
+
+NOTHING = ["", " ", "\t\n", "\u00a0", ",", " , ;", "[]", "[ ]", '[""]', '[" "]']
+"""Values without an item, as a script makes them from variables that are not set."""
+
+
+@pytest.fixture
+def operators(monkeypatch: pytest.MonkeyPatch) -> list[Settings]:
+    """The settings that operators would have run with."""
+    found: list[Settings] = []
+
+    async def serve(settings: Settings, webhook: object) -> None:
+        found.append(settings)
+
+    monkeypatch.setattr(operator_module, "_serve", serve)
+    return found
+
+
+@pytest.mark.parametrize("others", [(), ("--identity", "bob")])
+@pytest.mark.parametrize("text", NOTHING)
+def test_an_empty_identity_is_refused_and_the_declaration_stays(
+    ask: Cli, endpoints: str, text: str, others: tuple[str, ...]
+) -> None:
+    assert ask("declare", "limits/a", "--identity", "alice").code == 0
+    refused(ask("declare", "limits/a", *others, "--identity", text), 2, ("--identity", repr(text)))
+    with blocking.connect(endpoints) as client:
+        assert client.declared("limits/a")["limits/a"].identities == ("alice",)
+
+
+@pytest.mark.parametrize("subject", ["CN=billing,O=shop", "CN=billing; O=shop", "CN = billing, O=shop", "x,O=shop"])
+def test_a_value_with_an_equals_sign_is_one_identity(ask: Cli, endpoints: str, subject: str) -> None:
+    assert ask("declare", "limits/b", "--identity", subject).code == 0
+    with blocking.connect(endpoints) as client:
+        with raises(blocking.LeaseRefused, "O=shop"):
+            client.try_acquire("limits/b", "O=shop")
+        assert client.acquire("limits/b", subject).release()
+
+
+def test_a_subject_on_two_lines_is_refused(ask: Cli) -> None:
+    """Its second line alone must not be admitted."""
+    refused(ask("declare", "limits/b", "--identity", "CN=billing,\nO=shop"), 2, "--identity")
+
+
+@pytest.mark.parametrize(
+    ("texts", "identities"),
+    [
+        (["a,b"], ["a", "b"]),
+        (["a; b,", "web 1\n"], ["a", "b", "web 1"]),
+        (["a,b", "CN=c,O=d\n"], ["a", "b", "CN=c,O=d"]),
+        (['["Doe, Jane", "a;b", "CN=c,O=d"]'], ["Doe, Jane", "a;b", "CN=c,O=d"]),
+        (["[blue]"], ["[blue]"]),
+    ],
+)
+def test_a_list_of_identities_admits_its_items(ask: Cli, texts: list[str], identities: list[str]) -> None:
+    ran = ask("declare", "limits/c", "-o", "json", *(f"--identity={text}" for text in texts))
+    assert json.loads(ran.out)["identities"] == identities
+
+
+@pytest.mark.parametrize("others", [(), ("--watch-namespace", "shop")])
+@pytest.mark.parametrize("text", NOTHING)
+def test_an_empty_namespace_to_watch_is_refused(
+    cli: Cli, operators: list[Settings], text: str, others: tuple[str, ...]
+) -> None:
+    refused(cli("operator", *others, "--watch-namespace", text), 2, ("--watch-namespace", repr(text)))
+    assert not operators
+
+
+@pytest.mark.parametrize("text", NOTHING[1:])
+def test_a_variable_without_a_namespace_to_watch_is_refused(
+    cli: Cli, operators: list[Settings], monkeypatch: pytest.MonkeyPatch, text: str
+) -> None:
+    monkeypatch.setenv("LEADERLEASE_WATCH_NAMESPACE", text)
+    refused(cli("operator"), 2, "LEADERLEASE_WATCH_NAMESPACE")
+    assert not operators
+
+
+@pytest.mark.parametrize(
+    ("text", "namespaces"),
+    [("a b", ("a", "b")), ("a , b,", ("a", "b")), ('["a", "b"]', ("a", "b")), ('[ "a" ]', ("a",)), ("", ())],
+)
+def test_a_variable_lists_the_namespaces_to_watch(
+    cli: Cli, operators: list[Settings], monkeypatch: pytest.MonkeyPatch, text: str, namespaces: tuple[str, ...]
+) -> None:
+    """An empty variable counts as not set."""
+    monkeypatch.setenv("LEADERLEASE_WATCH_NAMESPACE", text)
+    assert cli("operator").code == 0
+    assert operators[0].watch_namespaces == namespaces
+
+
+@pytest.mark.parametrize(
+    ("line", "variable", "setting"),
+    [
+        ("tls-client-auth = ''", None, "tls-client-auth"),
+        ("tls-client-auth = ' '", None, "tls-client-auth"),
+        ("tls-client-auth = true", "LEADERLEASE_TLS_CLIENT_AUTH", "tls-client-auth"),
+        ("auth = ''", None, "auth"),
+        ("auth = 'tokens'", "LEADERLEASE_AUTH", "auth"),
+    ],
+)
+def test_a_blank_value_does_not_turn_authentication_off(
+    cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, line: str, variable: str | None, setting: str
+) -> None:
+    started: list[NodeConfig] = []
+    monkeypatch.setattr(node_module, "run_node", started.append)
+    file = tmp_path / "node.toml"
+    file.write_text(f"name = 'a'\ndata = 'd'\npeers = 'a=127.0.0.1:1'\n{line}\n")
+    if variable is not None:
+        monkeypatch.setenv(variable, " ")
+    refused(cli("node", "--config", file), 2, setting)
+    assert not started
