@@ -63,11 +63,18 @@ def test_a_token_is_the_same_however_it_was_saved(tmp_path: Path, how: str) -> N
     assert read_token(tmp_path / "token") == "abc.def"
 
 
+@pytest.mark.parametrize(("content", "token"), [(b"", ""), (b"\n", ""), (b"a b\n", "a b"), (b"\xff", "\ufffd")])
+def test_the_content_of_a_token_file_is_left_to_the_node(tmp_path: Path, content: bytes, token: str) -> None:
+    """A node without authentication admits a sidecar whose file is empty."""
+    (tmp_path / "token").write_bytes(content)
+    assert read_token(tmp_path / "token") == token
+
+
 @pytest.mark.parametrize(
-    "content", [b"", b"\n", b"two words", "Zürich".encode(), b"\xff", b"x" * (TOKEN_BYTES_MAX + 1)]
+    "content", [b"-----BEGIN EC PRIVATE KEY-----\n", b"x" * (TOKEN_BYTES_MAX + 1)], ids=["key", "large"]
 )
 def test_what_is_no_token_is_passing_trouble(tmp_path: Path, content: bytes) -> None:
-    """It may be half written: a client tries again."""
+    """It is not sent, and a client tries again."""
     (tmp_path / "token").write_bytes(content)
     with raises(OSError, "must hold a token"):
         read_token(tmp_path / "token")

@@ -27,6 +27,9 @@ BLANKS = st.sampled_from(["", " ", "\t", "\r\n"])
         ("::1:7400", ("::1", 7400)),
         ("[fe80::1%eth0]:1", ("fe80::1%eth0", 1)),
         ("bücher.example:7400", ("bücher.example", 7400)),
+        ("हिन्दी.example:7400", ("हिन्दी.example", 7400)),
+        ("$(NODE_IP):7400", ("$(NODE_IP)", 7400)),
+        ("${HOST}:7400", ("${HOST}", 7400)),
     ],
 )
 def test_addresses(text: str, found: tuple[str, int]) -> None:
@@ -52,6 +55,7 @@ def test_what_is_no_host_is_refused(text: str) -> None:
 def test_hosts_are_bounded() -> None:
     """A name in the DNS has 253 characters at most."""
     assert is_host("h" * 253)
+    assert is_host("h" * 253 + ".")
     assert not is_host("h" * 254)
     assert not is_host("")
 

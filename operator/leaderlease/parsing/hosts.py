@@ -1,17 +1,43 @@
 """Hosts and ports.
 
-Rule 1: host names are validated, so that a list with an unknown separator is never mistaken for one host.
+Rule 1: a host name contains no separator, so that a list is never mistaken for one host. The resolver judges the rest,
+        because a name can be in any alphabet, or a placeholder such as ``$(NODE_IP)`` in a manifest.
 Rule 2: an IPv6 address needs brackets, except where the port is mandatory.
+Rule 3: an error shows neither the credentials nor the query of a URL that was given as an address.
 """
 
 import ipaddress
-from typing import Final
+import re
+from typing import Final, NoReturn
 
+from leaderlease.errors import HIDDEN, conceal
 from leaderlease.parsing.values import refuse
 
 HOST_CHARS_MAX: Final = 253
 PORT_MAX: Final = 65_535
 EXAMPLE: Final = "127.0.0.1:7400"
+NOT_IN_HOSTS: Final = frozenset(' ,;|=/@?[]"')
+
+_SCHEME: Final = re.compile(r"\s*[a-z]{1,10}://")
+
+
+def without_credentials(text: str) -> str:
+    """Return an address, a URL or a list of them as errors show it (rule 3).
+
+    A password can contain any separator, so this hides everything before the last ``@``.
+    """
+    scheme = found[0] if (found := _SCHEME.match(text)) else ""
+    credentials, at, rest = text.removeprefix(scheme).rpartition("@")
+    if "?" in credentials:
+        # The @ is in a query, or the ? in a password: either side of it can be secret.
+        return f"{scheme}{HIDDEN}"
+    place, query, _ = rest.partition("?")
+    return f"{scheme}{at and HIDDEN + at}{place}{query and query + HIDDEN}"
+
+
+def refuse_address(field: str, text: str, allowed: str) -> NoReturn:
+    """Raise the error for an invalid address or URL (rule 3)."""
+    refuse(field, without_credentials(text), allowed)
 
 
 def parse_address(text: str, field: str) -> tuple[str, int]:
@@ -23,7 +49,7 @@ def parse_address(text: str, field: str) -> tuple[str, int]:
     host, colon, port = text.strip().rpartition(":")
     host = host[1:-1] if host[:1] == "[" and host[-1:] == "]" else host
     if not colon or not _is_port(port) or not is_host(host):
-        refuse(field, text, f"host:port, for example {EXAMPLE}")
+        refuse_address(field, text, f"host:port, for example {EXAMPLE}")
     return host, int(port)
 
 
@@ -45,7 +71,7 @@ def parse_endpoint(text: str, field: str, port: int) -> tuple[str, int]:
     inside, _, behind = value.rpartition("]")
     if inside.startswith("[") != (":" in inside) or behind.count(":") > 1:
         # Without brackets, the last group of an IPv6 address could be mistaken for a port.
-        refuse(field, text, f"host:port or [v6-address]:port, for example {EXAMPLE}")
+        refuse_address(field, text, f"host:port or [v6-address]:port, for example {EXAMPLE}")
     found = parse_address(value if ":" in behind else f"{value}:{port}", field)
     if not found[1]:
         refuse(field, text, f"host:port with a port from 1 to {PORT_MAX}")
@@ -60,7 +86,9 @@ def is_host(text: str) -> bool:
         except ValueError:
             return False
         return True
-    return 0 < len(text) <= HOST_CHARS_MAX and all(char.isalnum() or char in "-_." for char in text)
+    is_one_word = text.isprintable() and NOT_IN_HOSTS.isdisjoint(text) and text not in ("", "*")
+    # A token in place of a host must reach neither a name server nor a log.
+    return is_one_word and len(text.removesuffix(".")) <= HOST_CHARS_MAX and conceal(text) == text
 
 
 def is_loopback(address: str) -> bool:

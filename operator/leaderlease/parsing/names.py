@@ -13,6 +13,7 @@ from leaderlease.parsing.values import (
     json_list,
     parse_digits,
     parse_text,
+    plain_line,
     refuse,
     shown,
     split_list,
@@ -77,6 +78,11 @@ def parse_identity(value: object, field: str = "identity") -> str:
     return parse_text(value, field, IDENTITY_CHARS_MAX, 1)
 
 
+def plain_identity(value: object, field: str = "identity") -> str:
+    """Return the name of a holder as nodes accept it, for example without the line end of the file that it is from."""
+    return parse_identity((plain_line(value) or value) if isinstance(value, str) else value, field)
+
+
 def parse_identities(texts: Iterable[str], field: str = "identity") -> tuple[str, ...]:
     """Return the names of permitted holders. Each text is one of these:
 
@@ -86,13 +92,15 @@ def parse_identities(texts: Iterable[str], field: str = "identity") -> tuple[str
 
     A text without a name is refused, because an empty list admits everybody.
     """
-    return tuple(dict.fromkeys(parse_identity(name, field) for text in texts for name in _identities(text, field)))
+    return tuple(dict.fromkeys(plain_identity(name, field) for text in texts for name in _identities(text, field)))
 
 
 def _identities(text: str, field: str) -> list[str]:
     names = json_list(text)
     if names is None:
         names = [text.strip()] if "=" in text else split_phrases(text)
+        if "=" in text and "\n" in names[0]:
+            refuse(field, text, "one line, because a value with = is one identity; repeat the option for more")
     if not names or not all(name.strip() for name in names):
         refuse(field, text, "one or more identities, none of them empty; leave the option out to admit everybody")
     return names

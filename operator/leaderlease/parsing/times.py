@@ -59,6 +59,14 @@ def parse_seconds(value: object, field: str, least_s: float, most_s: float) -> f
     return seconds
 
 
+def parse_timeout(value: object, field: str) -> float:
+    """Return a time in seconds that is greater than 0; ``inf`` sets no limit."""
+    seconds = _milliseconds(value, field) / 1_000
+    if seconds <= 0:
+        refuse(field, value, "longer than 0s")
+    return seconds
+
+
 def format_duration(duration_ms: int | None) -> str:
     """Format milliseconds for display: ``750ms``, ``3s``, ``1.5s``, ``2m``, ``1h``, ``never``."""
     if duration_ms is None:
@@ -96,7 +104,7 @@ def _whole(value: object, field: str, also: str = "") -> float:
 
 def _milliseconds(value: object, field: str, also: str = "") -> float:
     total = None
-    if isinstance(value, str) and len(value) <= TIME_CHARS_MAX and value.isascii():
+    if isinstance(value, str) and len(value) <= TIME_CHARS_MAX:
         total = _read(value.strip().lower())
     elif isinstance(value, int | float) and not isinstance(value, bool):
         try:

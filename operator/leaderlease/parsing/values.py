@@ -1,18 +1,18 @@
 """Texts, lists of texts, numbers and switches.
 
 Rule 1: results have exactly the type ``str``, ``int``, ``float`` or ``bool``: a subclass may not be encodable.
-Rule 2: an error shows the value, shortened if necessary.
+Rule 2: an error shows the value, shortened if necessary. It never shows a secret.
 """
 
 import json
 import operator
 import re
 import reprlib
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from itertools import islice
 from typing import Final, NoReturn
 
-from leaderlease.errors import ConfigError
+from leaderlease.errors import ConfigError, conceal
 
 TEXT_CHARS_MAX: Final = 253
 LIST_ITEMS_MAX: Final = 65_536
@@ -28,13 +28,33 @@ SWITCHES: Final = {
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 _UNSEEN: Final = re.compile(r"[\x00-\x09\x0b-\x1f\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
 """Characters that control a terminal or reorder its text, except line ends."""
+_SURROGATE: Final = re.compile(r"[\ud800-\udfff]")
 _ENDS: Final = re.compile(r"[\s,;]+")
 _ENDS_OF_PHRASES: Final = re.compile(r"[,;\r\n]+")
-_PAIR: Final = re.compile(r"[^\S\r\n]*=[^\S\r\n]*")
+_PAIR: Final = re.compile(r"(?:(?<![^\S\r\n])[^\S\r\n]+)?=[^\S\r\n]*")
+"""An ``=`` with its blanks. The lookbehind keeps the search linear in a long run of blanks."""
 _BRACKETS: Final = re.compile(r'\s*\[\s*(?:"|\]\s*\Z)')
 """How a JSON list of strings begins."""
-_shorten = reprlib.Repr()
-_shorten.maxstring = _shorten.maxother = _shorten.maxlong = SHOWN_CHARS_MAX
+
+
+class _Shortener(reprlib.Repr):
+    """Hides secrets first: after shortening, the end of a token could no longer be recognized."""
+
+    def repr_str(self, x: str, level: int) -> str:
+        """Return a string as errors show it."""
+        return super().repr_str(conceal(x), level)
+
+    def repr_instance(self, x: object, level: int) -> str:
+        """Return an object of any other type as errors show it."""
+        try:
+            text = conceal(repr(x))
+        except Exception:  # noqa: BLE001  (the object belongs to the caller)
+            return kind_of(x)
+        return text if len(text) <= SHOWN_CHARS_MAX else f"{text[:SHOWN_CHARS_MAX]}..."
+
+
+_shorten = _Shortener()
+_shorten.maxstring = _shorten.maxlong = SHOWN_CHARS_MAX
 
 
 def shown(value: object) -> str:
@@ -43,7 +63,12 @@ def shown(value: object) -> str:
         return _shorten.repr(value)
     except ValueError:
         # Python refuses to convert an integer with thousands of digits to a string.
-        return f"a value of type {type(value).__name__}"
+        return kind_of(value)
+
+
+def kind_of(value: object) -> str:
+    """Describe a value without showing it."""
+    return f"a value of type {type(value).__name__}"
 
 
 def printable(text: str) -> str:
@@ -60,6 +85,18 @@ def refuse(field: str, value: object, allowed: str) -> NoReturn:
     raise ConfigError(f"{field}: {shown(value)} must be {allowed}")
 
 
+def refuse_secret(field: str, value: object, allowed: str) -> NoReturn:
+    """Raise the error for an invalid value that can contain a secret. The error names only its type."""
+    raise ConfigError(
+        f"{field}: must be {allowed}; it is {kind_of(value)}, which is not shown because it can be secret"
+    )
+
+
+def is_encodable(text: str) -> bool:
+    """Return whether UTF-8 can hold a text. Unlike the error of ``encode``, the answer does not contain the text."""
+    return text.isascii() or not _SURROGATE.search(text)
+
+
 def parse_text(value: object, field: str, most: int = TEXT_CHARS_MAX, least: int = 0, *, is_plain: bool = True) -> str:
     """Return a text of ``least`` to ``most`` characters that UTF-8 can hold.
 
@@ -68,10 +105,9 @@ def parse_text(value: object, field: str, most: int = TEXT_CHARS_MAX, least: int
     """
     if not isinstance(value, str) or not least <= len(value) <= most:
         refuse(field, value, f"a string of {least} to {most} characters")
-    try:
-        exact = str.encode(value).decode()
-    except UnicodeError:
+    if not is_encodable(value):
         refuse(field, value, "a string that can be encoded as UTF-8")
+    exact = str.encode(value).decode()
     if is_plain and _CONTROL.search(exact):
         refuse(field, value, "a string without control characters")
     return exact
@@ -79,12 +115,24 @@ def parse_text(value: object, field: str, most: int = TEXT_CHARS_MAX, least: int
 
 def parse_texts(values: object, field: str, items: int = LIST_ITEMS_MAX, most: int = TEXT_CHARS_MAX) -> tuple[str, ...]:
     """Return a list of strings, none of them empty. A single string is refused."""
-    if isinstance(values, str | bytes | bytearray | Mapping) or not isinstance(values, Iterable):
+    return tuple(parse_text(value, field, most, 1) for value in parse_items(values, field, items))
+
+
+def parse_items(values: object, field: str, items: int = LIST_ITEMS_MAX) -> tuple[object, ...]:
+    """Return the items of a list of strings, unchecked. A single string is refused: its items would be letters."""
+    if isinstance(values, str | bytes | bytearray) or not isinstance(values, Iterable):
         refuse(field, values, "a list of strings")
     found = tuple(islice(values, items + 1))
     if len(found) > items:
         refuse(field, found, f"a list of at most {items} strings")
-    return tuple(parse_text(value, field, most, 1) for value in found)
+    return found
+
+
+def plain_line(text: str) -> str:
+    """Return a text without control characters: drop line ends and tabs around it, and escape the others."""
+    if text.isprintable():
+        return text
+    return _CONTROL.sub(lambda found: ascii(found[0])[1:-1], text.strip("\r\n\t"))
 
 
 def split_list(text: str) -> list[str]:
@@ -164,7 +212,9 @@ def parse_switch(value: object, field: str) -> bool:
 
 
 def parse_choice(value: object, field: str, allowed: tuple[str, ...]) -> str:
-    """Return the value if it is one of ``allowed``."""
-    if not isinstance(value, str) or value not in allowed:
-        raise ConfigError(f"{field}: {shown(value)} must be one of {', '.join(allowed)}")
-    return parse_text(value, field)
+    """Return the one of ``allowed`` that the value names. Letter case and surrounding white space are ignored."""
+    word = value.strip().lower() if isinstance(value, str) else None
+    for choice in allowed:
+        if choice.lower() == word:
+            return choice
+    refuse(field, value, f"one of {', '.join(allowed)}")
