@@ -174,7 +174,7 @@ def test_no_argument_of_connect_fails_later(connect: Callable[..., Any], name: s
         (lambda c: c.verify(NAME, True), "term"),
         (lambda c: c.verify(NAME, 2**64), "term"),
         (lambda c: c.acquire(NAME, "\udcff"), "identity"),
-        (lambda c: c.acquire(NAME, "a\nb"), "identity"),
+        (lambda c: c.acquire(NAME, "\n"), "identity"),
         (lambda c: c.list(5), "prefix"),
         (lambda c: c.declare(NAME, identities=[5]), "identities"),
         (lambda c: c.declare(NAME, identities="alice"), "identities"),

@@ -1,38 +1,131 @@
-"""Argument checks. An invalid argument raises ``ConfigError`` in the call itself, before anything is sent."""
+"""Argument checks. An invalid argument raises ``ConfigError`` in the call itself, before anything is sent.
 
+Rule 1: a value with one clear meaning is accepted in any type: a UUID or an enum as a text, any number as a time.
+Rule 2: an empty item is never dropped from a list, because an empty list can admit everybody.
+Rule 3: no error shows a token or keys.
+"""
+
+import contextlib
 import math
-from typing import Final
+from enum import Enum
+from typing import Final, SupportsFloat
 
-from leaderlease.parsing.names import NAME_CHARS_MAX, parse_name, parse_nonce
+import msgspec
+
+from leaderlease.parsing.bounds import WIRE_INTEGER_MAX, WIRE_INTEGER_MIN
+from leaderlease.parsing.names import NAME_CHARS_MAX, parse_name, parse_nonce, plain_identity
 from leaderlease.parsing.times import parse_duration, parse_seconds, parse_span
-from leaderlease.parsing.values import parse_choice, parse_integer, parse_text, parse_texts, refuse
+from leaderlease.parsing.values import (
+    TEXT_CHARS_MAX,
+    is_encodable,
+    parse_choice,
+    parse_integer,
+    parse_items,
+    parse_text,
+    parse_texts,
+    plain_line,
+    refuse,
+    refuse_secret,
+)
 from leaderlease.paxos.lease import TERM_MAX
 
 UID_CHARS_MAX: Final = 64
-PREFIX_CHARS_MAX: Final = 2 * NAME_CHARS_MAX + 1
+LEASE_CHARS_MAX: Final = 2 * NAME_CHARS_MAX + 1
 """Length of a full name."""
-TOKEN_CHARS_MAX: Final = 16 << 10
+ARGUMENT_CHARS_MAX: Final = 128 << 10
+"""Maximum length of a text for which nodes have no limit of their own. It fits into a frame in any alphabet."""
 KEYS_BYTES_MAX: Final = 256 << 10
 
-text, texts, choice = parse_text, parse_texts, parse_choice
-duration, span, nonce = parse_duration, parse_span, parse_nonce
+texts, nonce = parse_texts, parse_nonce
+
+
+def text(value: object, field: str) -> str:
+    """Return a text that nodes only compare, exactly as given."""
+    return parse_text(_as_text(value), field, ARGUMENT_CHARS_MAX, is_plain=False)
+
+
+def line(value: object, field: str, most: int = ARGUMENT_CHARS_MAX) -> str:
+    """Return a text that people may read in a terminal, so without control characters."""
+    return parse_text(plain_line(text(value, field)), field, most)
+
+
+def lines(values: object, field: str) -> tuple[str, ...]:
+    """Return a list of such texts, including the empty ones (rule 2)."""
+    return tuple(line(value, field) for value in parse_items(values, field))
+
+
+def client_name(value: object) -> str:
+    """Return the name under which nodes log a client, shortened if necessary; empty if there is none."""
+    return line(value or "", "name")[:TEXT_CHARS_MAX]
+
+
+def identity(value: object, field: str = "identity") -> str:
+    """Return the name of a holder."""
+    return plain_identity(_as_text(value), field)
+
+
+def identities(values: object) -> tuple[str, ...]:
+    """Return the names of permitted holders. Each item is one name, and an empty one is refused (rule 2)."""
+    return tuple(identity(value, "identities") for value in parse_items(values, "identities"))
+
+
+def successor(value: object) -> str:
+    """Return the name of the next holder, written as :func:`identity` does; empty if there is none."""
+    return "" if value is None else line(value, "successor")
+
+
+def token(value: object) -> str:
+    """Return a bearer token without the white space around it; empty for None (rule 3)."""
+    found = "" if value is None else value
+    if not isinstance(found, str) or len(found) > ARGUMENT_CHARS_MAX or not is_encodable(found):
+        refuse_secret("token", value, f"None, or a string of at most {ARGUMENT_CHARS_MAX} characters of UTF-8")
+    return text(found, "token").strip()
+
+
+def choice(value: object, field: str, allowed: tuple[str, ...]) -> str:
+    """Return one of ``allowed``."""
+    return parse_choice(_as_text(value), field, allowed)
 
 
 def lease_name(value: object) -> str:
     """Return the name of a lease, ``namespace/name``."""
-    name = text(value, "lease name", PREFIX_CHARS_MAX)
+    name = parse_text(value, "lease name", LEASE_CHARS_MAX)
     parse_name(name)
     return name
 
 
 def integer(value: object, field: str, most: int = TERM_MAX, least: int = 0) -> int:
     """Return a whole number."""
-    return parse_integer(value, field, most, least)
+    number = value.value if isinstance(value, Enum) else value
+    # Beyond TERM_MAX, a float can be the rounded form of another number.
+    if isinstance(number, float) and number.is_integer() and abs(number) <= TERM_MAX:
+        number = int(number)
+    return parse_integer(number, field, most, least)
+
+
+def term(value: object, field: str = "term") -> int:
+    """Return a term to compare with. One that no lease can have, such as -1, is simply not current."""
+    return integer(value, field, WIRE_INTEGER_MAX, WIRE_INTEGER_MIN)
+
+
+def duration(value: object) -> int | None:
+    """Return the duration of a lease in milliseconds; None for a permanent lock."""
+    return parse_duration(_as_number(value))
+
+
+def span(value: object, field: str, least_ms: int, most_ms: int) -> int:
+    """Return a time in milliseconds that is 0, or lies within the bounds."""
+    return parse_span(_as_number(value), field, least_ms, most_ms)
 
 
 def seconds(value: object, field: str = "timeout") -> float:
     """Return a number of seconds. Infinity means no limit, and a negative number means no wait."""
-    return parse_seconds(value, field, -math.inf, math.inf)
+    return parse_seconds(_as_number(value), field, -math.inf, math.inf)
+
+
+def limit(value: object) -> float:
+    """Return a timeout in seconds; infinity for None."""
+    return math.inf if value is None else seconds(value)
 
 
 def patience(value: object, field: str = "timeout") -> float | None:
@@ -40,10 +133,10 @@ def patience(value: object, field: str = "timeout") -> float | None:
     return None if value is None else seconds(value, field)
 
 
-def data(value: object, field: str, most: int) -> bytes:
-    """Return bytes."""
-    if not isinstance(value, bytes | bytearray | memoryview) or len(value) > most:
-        refuse(field, value, f"at most {most} bytes")
+def keys(value: object) -> bytes:
+    """Return a key set (rule 3)."""
+    if not isinstance(value, bytes | bytearray | memoryview) or len(value) > KEYS_BYTES_MAX:
+        refuse_secret("jwks", value, f"at most {KEYS_BYTES_MAX} bytes")
     return bytes(value)
 
 
@@ -52,3 +145,20 @@ def functions(**values: object) -> None:
     for field, value in values.items():
         if value is not None and not callable(value):
             refuse(field, value, "a function")
+
+
+def _as_text(value: object) -> object:
+    """Return the string for an object that messages carry as one, such as a UUID; else the value (rule 1)."""
+    if not isinstance(value, str | bytes | bytearray | memoryview):
+        with contextlib.suppress(TypeError, ValueError, RecursionError):
+            if isinstance(found := msgspec.to_builtins(value), str):
+                return found
+    return value
+
+
+def _as_number(value: object) -> object:
+    """Return the float for a number of another type, such as a bool or a Fraction; else the value (rule 1)."""
+    if type(value) not in (int, float, str) and isinstance(value, SupportsFloat):
+        with contextlib.suppress(TypeError, ValueError, OverflowError):
+            return float(value)
+    return value

@@ -209,7 +209,7 @@ class Client:
         """The same as ``leaderlease.Client.list``."""
         return self._call(self._inner.list(prefix))
 
-    def watch(self, name: str = "", since: int = 0) -> Iterator[wire.Transition]:
+    def watch(self, name: str = "", since: int | None = 0) -> Iterator[wire.Transition]:
         """The same as ``leaderlease.Client.watch``; each step blocks until there is a transition."""
         stream = self._inner.watch(name, since)
         try:
@@ -236,7 +236,7 @@ class Client:
         """The same as ``leaderlease.Client.status``."""
         return self._call(self._inner.status(unready=unready))
 
-    def status_all(self, timeout: float = 2.0) -> dict[str, wire.NodeStatus | LeaderLeaseError]:
+    def status_all(self, timeout: float | None = 2.0) -> dict[str, wire.NodeStatus | LeaderLeaseError]:
         """The same as ``leaderlease.Client.status_all``."""
         return self._call(self._inner.status_all(timeout))
 
@@ -380,12 +380,12 @@ def connect(
     endpoints: str | Sequence[str] | None = None,
     *,
     tls: sdk.Tls = None,
-    token: str | Callable[[], str] = "",
-    name: str = "",
+    token: sdk.Token = "",
+    name: str | None = "",
     spread: bool = False,
     wait: float = 0.0,
-    timeout: float = sdk.TIMEOUT_S,
-    pod_uid: str = "",
+    timeout: float | None = sdk.TIMEOUT_S,
+    pod_uid: str | None = "",
     priority: int = 0,
     since: float = 0.0,
 ) -> Client:

@@ -1,19 +1,21 @@
 """Parses the list of node endpoints that a client connects to."""
 
 import os
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from itertools import islice
 from typing import Final, NamedTuple
 
 from leaderlease.errors import ConfigError
 from leaderlease.parsing import hosts
-from leaderlease.parsing.values import parse_text, parse_texts, refuse, split_list, split_phrases
+from leaderlease.parsing.values import LIST_ITEMS_MAX, is_encodable, refuse, refuse_secret, split_list, split_phrases
 
 PORT_DEFAULT: Final = 7400
 ENDPOINTS_VARIABLE: Final = "LEADERLEASE_ENDPOINTS"
 ENDPOINTS_DEFAULT: Final = "127.0.0.1:7400"
 ENDPOINTS_MAX: Final = 64
-ENDPOINT_CHARS_MAX: Final = 300
-"""Enough for a host name of 253 characters and a port."""
+LIST_CHARS_MAX: Final = 1 << 20
+"""Maximum length of a written list, including its white space."""
+FORM: Final = f"host:port, for example {ENDPOINTS_DEFAULT}"
 
 
 class Endpoint(NamedTuple):
@@ -26,14 +28,15 @@ class Endpoint(NamedTuple):
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
 
 
-def parse_endpoint(text: str, field: str = "endpoint") -> Endpoint:
+def parse_endpoint(text: object, field: str = "endpoint") -> Endpoint:
     """Read ``host``, ``host:port``, ``[v6]`` or ``[v6]:port``; default port: 7400.
 
     Raises:
         ConfigError: The text has none of these forms.
     """
-    value = parse_text(text, field, ENDPOINT_CHARS_MAX, is_plain=False)
-    return Endpoint(*hosts.parse_endpoint(value, field, PORT_DEFAULT))
+    if not isinstance(text, str) or len(text) > LIST_CHARS_MAX or not is_encodable(text):
+        refuse_secret(field, text, f"a string with {FORM}")
+    return Endpoint(*hosts.parse_endpoint(text, field, PORT_DEFAULT))
 
 
 def parse_endpoints(endpoints: str | Sequence[str] | None) -> tuple[Endpoint, ...]:
@@ -44,23 +47,33 @@ def parse_endpoints(endpoints: str | Sequence[str] | None) -> tuple[Endpoint, ..
     """
     if endpoints is None:
         endpoints = os.environ.get(ENDPOINTS_VARIABLE, "").strip() or ENDPOINTS_DEFAULT
-    if isinstance(endpoints, str):
-        most = ENDPOINTS_MAX * ENDPOINT_CHARS_MAX
-        text = parse_text(endpoints, "endpoints", most, is_plain=False)
-        for phrase in split_phrases(text):
-            words = phrase.split()
-            if len(words) > 1 and not all(":" in word for word in words):
-                # Is "a 7400" a list of two hosts, or a host and its port?
-                refuse(
-                    "endpoint",
-                    phrase,
-                    f"host:port, for example {ENDPOINTS_DEFAULT}; in a list separated by blanks, each needs its port",
-                )
-        endpoints = split_list(text)
-    found = parse_texts(endpoints, "endpoints", most=ENDPOINT_CHARS_MAX)
+    found = _split(endpoints) if isinstance(endpoints, str) else _items(endpoints)
     parsed = tuple(dict.fromkeys(map(parse_endpoint, found)))
     if not parsed:
         raise ConfigError("endpoints: the list is empty; name at least one host:port")
     if len(parsed) > ENDPOINTS_MAX:
         raise ConfigError(f"endpoints: the list has {len(parsed)} entries, at most {ENDPOINTS_MAX} are allowed")
     return parsed
+
+
+def _items(values: object) -> list[object]:
+    if isinstance(values, bytes | bytearray) or not isinstance(values, Iterable):
+        refuse_secret("endpoints", values, "a string, or a list of strings")
+    found = list(islice(values, LIST_ITEMS_MAX + 1))
+    if len(found) > LIST_ITEMS_MAX:
+        raise ConfigError(f"endpoints: the list has over {LIST_ITEMS_MAX} entries, at most {ENDPOINTS_MAX} are allowed")
+    return found
+
+
+def _split(text: str) -> list[str]:
+    if len(text) > LIST_CHARS_MAX:
+        refuse_secret("endpoints", text, f"a string of at most {LIST_CHARS_MAX} characters")
+    if "@" in text or "?" in text:
+        # Before the split, because a password can contain separators.
+        hosts.refuse_address("endpoints", text, f"{FORM}, without credentials or a query")
+    for phrase in split_phrases(text):
+        words = phrase.split()
+        if len(words) > 1 and not all(":" in word for word in words):
+            # Is "a 7400" a list of two hosts, or a host and its port?
+            refuse("endpoint", phrase, f"{FORM}; in a list separated by blanks, each needs its port")
+    return split_list(text)

@@ -128,7 +128,7 @@ class Session:
         *,
         tls: "Callable[[], ssl.SSLContext | None]" = lambda: None,
         spread: bool = False,
-        token: Callable[[], str] | None = None,
+        token: Callable[[], str | None] | None = None,
     ) -> None:
         self.endpoints = tuple(endpoints)
         self.core = core
@@ -252,12 +252,9 @@ class Session:
 
     def linked(self, link: _Link) -> None:
         """Record that a connection is established."""
-        if self._token is not None:
-            try:
-                self.core.use_token(arguments.text(self._token(), "token", arguments.TOKEN_CHARS_MAX))
-            except Exception as error:  # noqa: BLE001  (whatever a function of the caller raises ends this attempt)
-                link.drop(f"the token cannot be read: {reason_of(error)}")
-                return
+        if self._token is not None and (problem := self._renew_token(self._token)):
+            link.drop(f"the token cannot be read: {problem}")
+            return
         self._link = link
         self._ending.add(link.ended)
         link.ended.add_done_callback(self._ending.discard)
@@ -281,6 +278,19 @@ class Session:
             self.pump()
 
     # --- internals -------------------------------------------------------------------------------------------
+
+    def _renew_token(self, read: Callable[[], str | None]) -> str:
+        """Give the core the current token. Return why that failed, or an empty string."""
+        try:
+            token = read()
+        except Exception as error:  # noqa: BLE001  (whatever a function of the caller raises ends this attempt)
+            # The text of the caller's error can contain the token.
+            return (isinstance(error, OSError) and error.strerror) or f"its function raised {type(error).__name__}"
+        try:
+            self.core.use_token(arguments.token(token))
+        except ConfigError as error:
+            return str(error)
+        return ""
 
     def _handle(self, event: Event) -> None:
         match event:
