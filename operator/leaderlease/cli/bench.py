@@ -95,14 +95,16 @@ ROWS: Final = (
 
 
 @click.command()
-@click.argument("scenarios", nargs=-1, type=click.Choice(list(SCENARIOS)), metavar="[SCENARIO]...")
+@click.argument(
+    "scenarios", nargs=-1, type=click.Choice(list(SCENARIOS), case_sensitive=False), metavar="[SCENARIO]..."
+)
 @click.option("--endpoints", envvar="LEADERLEASE_ENDPOINTS", default="", show_envvar=True,
               help="host:port,... of a running quorum.  [default: start one on this machine]")  # fmt: skip
 @click.option("--runs", type=click.IntRange(1, RUNS_MAX), default=1, show_default=True,
               help="Runs of each scenario; the report shows the median.")  # fmt: skip
 @click.option("--quick", is_flag=True, help="Run each scenario briefly to check that it works; do not use the figures.")
-@click.option("-o", "--output", type=click.Choice(["table", "json"]), default="table", show_default=True,
-              help="Format of the standard output.")  # fmt: skip
+@click.option("-o", "--output", type=click.Choice(["table", "json"], case_sensitive=False), default="table",
+              show_default=True, help="Format of the standard output.")  # fmt: skip
 @click.option(
     "--json",
     "json_path",

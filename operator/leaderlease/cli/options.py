@@ -11,7 +11,7 @@ import click
 
 from leaderlease.client.endpoints import ENDPOINTS_DEFAULT, ENDPOINTS_VARIABLE
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.files import read_token
+from leaderlease.parsing.files import read_token, shown_path
 
 Tls = tuple[str | None, str | None, str]
 """Paths of certificate, key and CA."""
@@ -49,12 +49,14 @@ def tls_paths(cert: Path | None, key: Path | None, ca: Path | None) -> Tls | Non
     """Return the ``tls`` argument of a client; None means plain TCP.
 
     Raises:
-        ConfigError: A certificate or key without a CA.
+        ConfigError: A certificate or key without a CA, or a key without a certificate.
     """
     if ca is None:
         if cert is not None or key is not None:
             raise ConfigError("--tls-ca is missing: name the file with the CA of the nodes' certificates")
         return None
+    if key is not None and cert is None:
+        raise ConfigError(f"--tls-cert is missing: --tls-key {shown_path(key, '--tls-key')} needs its certificate")
     return (str(cert) if cert is not None else None, str(key) if key is not None else None, str(ca))
 
 
@@ -67,7 +69,9 @@ def token_of(path: Path | None) -> str | Callable[[], str]:
     if path is None:
         return ""
     try:
-        read_token(path)
+        token = read_token(path)
     except OSError as error:
-        raise ConfigError(f"--token-file {path} {error.strerror}") from error
+        raise ConfigError(f"--token-file {shown_path(path, '--token-file')} {error.strerror}") from error
+    if not token or not token.isascii():
+        raise ConfigError(f"--token-file {path} must hold a token")
     return lambda: read_token(path)

@@ -3,6 +3,7 @@
 It imports little: ``run`` forks its guard before it imports the rest.
 """
 
+import contextlib
 import math
 import os
 from collections.abc import Callable
@@ -11,9 +12,10 @@ from typing import Any
 import click
 from click.core import ParameterSource
 
-from leaderlease.parsing.names import parse_lease, parse_term
+from leaderlease.parsing.bounds import WIRE_INTEGER_MAX
+from leaderlease.parsing.names import parse_lease, plain_identity
 from leaderlease.parsing.times import format_duration, parse_duration, parse_seconds, parse_span
-from leaderlease.parsing.values import parse_restriction, parse_switch
+from leaderlease.parsing.values import parse_restriction, parse_switch, refuse
 
 
 class Parsed(click.ParamType):  # type: ignore[type-arg]  # generic since click 8.4 only
@@ -83,9 +85,21 @@ def seconds(least_s: float, most_s: float = math.inf) -> Parsed:
     return Parsed("time", lambda value, field: parse_seconds(value, field, least_s, most_s))
 
 
-def span(least_ms: int, most_ms: int) -> Parsed:
+def span(least_ms: int, most_ms: int, *, is_empty_zero: bool = False) -> Parsed:
     """Return the type of a time that may be 0, which a command gets as a text."""
-    return Parsed("time", lambda value, field: format_duration(parse_span(value, field, least_ms, most_ms)))
+
+    def read(value: Any, field: str) -> str:
+        return format_duration(parse_span(0 if is_empty_zero and value == "" else value, field, least_ms, most_ms))
+
+    return Parsed("time", read)
+
+
+def _term(value: Any, field: str) -> int:
+    """Accept every term that a request can carry: the nodes answer whether it is the current one."""
+    with contextlib.suppress(ValueError):
+        if 1 <= (term := int(value)) <= WIRE_INTEGER_MAX:
+            return term
+    refuse(field, value, f"a whole number from 1 to {WIRE_INTEGER_MAX}")
 
 
 def restriction(item: str) -> Parsed:
@@ -98,8 +112,10 @@ DURATION = Parsed("duration", lambda value, field: format_duration(parse_duratio
 """How long a lease lasts; a command gets it as a text."""
 LEASE = Parsed("lease", lambda value, field: parse_lease(value))
 """A lease by its full name."""
-TERM = Parsed("term", lambda value, field: parse_term(str(value), field))
+TERM = Parsed("term", _term)
 """A fencing token."""
+IDENTITY = Parsed("text", lambda value, field: value and plain_identity(value, field))
+"""The name of a holder; an empty one leaves the choice to the command."""
 LOG_LEVEL = click.Choice(["debug", "info", "warning", "error"], case_sensitive=False)
 PULL_POLICY = click.Choice(["", "Always", "IfNotPresent", "Never"], case_sensitive=False)
 """When Kubernetes pulls an image; empty leaves it to Kubernetes."""

@@ -1,5 +1,6 @@
 """The settings of a node."""
 
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 from uuid import UUID, uuid5
@@ -7,9 +8,9 @@ from uuid import UUID, uuid5
 import msgspec
 
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.hosts import is_loopback, parse_address, parse_listen
+from leaderlease.parsing.hosts import is_loopback, parse_address, parse_listen, refuse_address
 from leaderlease.parsing.names import UUID_HINT, parse_uuid
-from leaderlease.parsing.times import parse_seconds
+from leaderlease.parsing.times import parse_seconds, parse_timeout
 from leaderlease.parsing.values import split_list
 from leaderlease.paxos.membership import ERA_MAX, MEMBERS_MAX
 
@@ -17,11 +18,9 @@ PORT_CLIENT: Final = 7400
 PORT_PEER: Final = 7401
 PORT_HTTP: Final = 7402
 BOOTSTRAP_TIMEOUT_S: Final = 60.0
-BOOTSTRAP_TIMEOUT_MIN_S: Final = 0.001
 REPLACE_AFTER_S: Final = 60.0
 REPLACE_AFTER_MIN_S: Final = 1.0
 REPLACE_AFTER_MAX_S: Final = 7 * 86_400.0
-BOOTSTRAP_TIMEOUT_MAX_S: Final = 365 * 86_400.0
 LONGEST_GRANT_S: Final = 3_600.0
 LONGEST_GRANT_MAX_S: Final = 2 * 3_600.0
 """The longest duration, and the longest lock delay."""
@@ -96,15 +95,28 @@ def cluster_of(cluster: str, era: int) -> str:
 
 
 def parse_peers(text: str) -> tuple[tuple[str, str], ...]:
-    """Read a list of ``name=host:port``.
+    """Read a list of ``name=host:port``. In a list with commas, a name can contain blanks and semicolons.
 
     Raises:
         ConfigError: Names what is wrong.
     """
+    try:
+        return _peers(split_list(text))
+    except ConfigError as error:
+        refusal = error
+    with suppress(ConfigError):
+        return _peers([part.strip() for part in text.split(",") if part.strip()])
+    if "@" in text or "?" in text:
+        # The refusal quotes one part, which can be a piece of a password.
+        refuse_address("--peers", text, "a list of name=host:port, without credentials or a query")
+    raise refusal
+
+
+def _peers(parts: list[str]) -> tuple[tuple[str, str], ...]:
     peers = []
-    for part in split_list(text):
+    for part in parts:
         name, equals, address = part.partition("=")
-        if not equals or not name:
+        if not equals or not name or "\n" in name:
             raise ConfigError(f"--peers: {part!r} must be name=host:port")
         parse_address(address, f"--peers {name}")
         peers.append((name, address))
@@ -126,7 +138,7 @@ def check_config(config: NodeConfig) -> list[str]:
         raise ConfigError(f"--name: {config.name!r} must be one of --peers ({names})")
     if config.cluster:
         parse_uuid(config.cluster, "--cluster")
-    parse_seconds(config.bootstrap_timeout_s, "--bootstrap-timeout", BOOTSTRAP_TIMEOUT_MIN_S, BOOTSTRAP_TIMEOUT_MAX_S)
+    parse_timeout(config.bootstrap_timeout_s, "--bootstrap-timeout")
     if config.bootstrap and not config.cluster:
         raise ConfigError(f"--bootstrap needs --cluster, the same UUID on all members; {UUID_HINT}")
     if not 0 <= config.era <= ERA_MAX:
