@@ -15,6 +15,7 @@ from leaderlease.cli import log_to_stderr, main
 from leaderlease.cli.connection import Connection
 from leaderlease.errors import ConfigError, conceal
 from leaderlease.parsing.files import read_text, read_token
+from leaderlease.wire.session import own_hello
 from support.fakenode import FakeNode, FakeQuorum
 from support.refusals import raises
 
@@ -199,3 +200,9 @@ def test_connection_settings_do_not_show_their_token() -> None:
 def test_a_text_without_a_secret_is_shown_whole(text: str) -> None:
     assert conceal(text) == text
     assert str(pickle.loads(pickle.dumps(ConfigError(text)))) == text
+
+
+def test_repr_of_a_hello_hides_its_token() -> None:
+    text = repr(own_hello("client", name="alice", token=SECRET))
+    assert "alice" in text
+    assert SECRET not in text

@@ -10,6 +10,7 @@ from typing import Any
 
 import msgspec
 
+from leaderlease.errors import HIDDEN
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire.members import Members, MembersRequest
 
@@ -69,6 +70,10 @@ class Hello(_Message, frozen=True, tag="hello"):
     origin: str = ""
     era: int = 0
     level: int = 0
+
+    def __repr__(self) -> str:
+        fields = msgspec.structs.asdict(self) | {"token": HIDDEN if self.token else ""}
+        return f"Hello({', '.join(f'{name}={value!r}' for name, value in fields.items())})"
 
 
 def own_hello(role: str, **fields: Any) -> Hello:
