@@ -78,7 +78,7 @@ def test_older_messages_are_read() -> None:
             wire.Spec(3_000, 0, renew_deadline_ms=600, retry_period_ms=500),
             ("retry_period", "500", "the renew_deadline", "600"),
         ),
-        (wire.Spec(3_000, identities=("a\x1b]0;b\x07",)), "identities:"),
+        (wire.Spec(3_000, identities=("",)), "identities:"),
         (wire.Spec(None, renew_deadline_ms=600), ("renew_deadline", "600")),
         (wire.Spec(3_000, preference="Random"), ("preference", "'Random'", "None, Priority, Ordinal, Newest")),
         (wire.Spec(3_000, no_failback_ms=1), ("no_failback", "1")),
@@ -124,17 +124,42 @@ def test_deadline_and_period_go_with_the_grant() -> None:
     assert (granted.duration_ms, granted.renew_deadline_ms, granted.retry_period_ms) == (3_000, 2_000, 500)
 
 
-def test_an_identity_that_a_terminal_would_obey_is_refused() -> None:
-    """People read it in ``get``. Whoever holds under one since an earlier version goes on."""
+@pytest.mark.parametrize(
+    ("sent", "stored"),
+    [
+        (Holder("host-1\n", "uid-1\n", "b" * 32), Holder("host-1", "uid-1", "b" * 32)),
+        (Holder("a\nb", "\x9b1m", "b" * 32), Holder("a\\nb", "\\x9b1m", "b" * 32)),
+    ],
+    ids=["line end", "control characters"],
+)
+def test_identity_of_an_earlier_client_is_stored_without_control_characters(sent: Holder, stored: Holder) -> None:
     cluster = Cluster()
     client = cluster[1].client()
-    client.acquire(Holder("a\nb", "", "b" * 32))
-    client.acquire(Holder("a", "\x9b1m", "c" * 32))
+    client.acquire(sent)
     cluster.run(100)
-    assert [error.code for error in client.got(wire.Failed)] == ["invalid", "invalid"]
-    client.acquire(Holder("a\nb", "", "d" * 32), held_term=1)
+    assert client.got(wire.Granted)
+    assert cluster[2].register().value.holder == stored
+
+
+@pytest.mark.parametrize(("identity", "is_admitted"), [("host-1\n", True), ("host-1", True), ("host-2\n", False)])
+def test_identity_that_an_earlier_client_declared_with_a_line_end_is_admitted(identity: str, is_admitted: bool) -> None:
+    cluster = Cluster()
+    client = cluster[1].client()
+    client.tell(wire.DeclareRequest(99, NAME, wire.Spec(3_000, identities=("host-1\n",))))
     cluster.run(100)
-    assert [error.code for error in client.got(wire.Failed)][2:] != ["invalid"]
+    assert client.got(wire.Done)
+    client.acquire(Holder(identity, "", "b" * 32))
+    cluster.run(100)
+    assert bool(client.got(wire.Granted)) == is_admitted
+    assert ["\n" in failed.text for failed in client.got(wire.Failed)] == ([] if is_admitted else [False])
+
+
+def test_successor_of_an_earlier_client_reaches_the_holder_without_its_line_end() -> None:
+    cluster = Cluster()
+    holder = holding(cluster, who=ALICE)
+    cluster[2].client().tell(wire.StepDownRequest(1, NAME, "host-1\n"))
+    cluster.run(100)
+    assert [asked.successor for asked in holder.got(wire.StepDownRequested)] == ["host-1"]
 
 
 def test_s4_a_pause_does_not_refuse_a_holder_that_resumes_by_its_nonce() -> None:

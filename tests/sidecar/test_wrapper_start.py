@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from support.wrappers import Runs, end, next_line
+from support.wrappers import SHELL, Runs, end, next_line
 
 UNIT = """
 import os, sys
@@ -41,3 +41,8 @@ def test_a_pod_holds_under_its_name(runs: Runs, monkeypatch: pytest.MonkeyPatch)
     wrapper = runs.start("sh", "-c", "echo leading; exec sleep 60")
     assert next_line(wrapper) == "leading"
     assert runs.holder() == "billing-0"
+
+
+def test_identity_with_the_line_end_of_a_file_is_accepted(runs: Runs) -> None:
+    code, out, err = end(runs.start(*SHELL, "echo $LEASE_TERM", options=("--identity", "host-1\n")))
+    assert (code, out) == (0, "1\n"), err

@@ -20,7 +20,7 @@ from leaderlease.errors import ConfigError
 from leaderlease.node.engine.client_session import SPEC
 from leaderlease.node.engine.driver import Driver
 from leaderlease.node.engine.reads import Reading, Reads, ReadState
-from leaderlease.parsing.names import parse_identity
+from leaderlease.parsing.names import plain_identity
 from leaderlease.parsing.times import format_duration
 from leaderlease.paxos.acceptor import Record
 from leaderlease.paxos.ballot import ZERO, Ballot
@@ -79,7 +79,7 @@ def check_spec(spec: Spec) -> None:
     if len(spec.identities) > IDENTITIES_MAX:
         raise ConfigError(f"identities: {len(spec.identities)} names, at most {IDENTITIES_MAX}")
     for name in spec.identities:
-        parse_identity(name, "identities")
+        plain_identity(name, "identities")
     _check_renewal(spec)
     if spec.preference not in PREFERENCES:
         raise ConfigError(f"preference: {spec.preference!r} must be one of {', '.join(PREFERENCES)}")
