@@ -126,7 +126,6 @@ async def test_leases_are_shown_without_what_only_their_holder_may_know(quorum: 
     [
         ("/v1/leases/shop/nobody", 404, "shop/nobody"),
         ("/v1/leases/Shop/billing", 400, "'Shop/billing'"),
-        ("/v1/leases?prefx=shop/", 400, "'prefx'"),
         ("/v2", 404, "'/v2'"),
     ],
 )
@@ -172,3 +171,26 @@ def test_members_are_changed_by_who_is_on_this_machine_and_means_it(
         connection.close()
     assert (answer.status, what in text) == (status, True), text
     assert read(quorum, "/v1/members")["epoch"] == 1
+
+
+@pytest.mark.parametrize("query", ["_=1", "_", "=", "limit=5&watch=", "Prefix=x", "%ff=%00"])
+@pytest.mark.parametrize("path", ["/", "/livez", "/readyz", "/metrics", "/v1/quorum", "/v1/members", "/v1/leases"])
+def test_unknown_parameters_are_ignored(quorum: LocalQuorum, path: str, query: str) -> None:
+    assert fetch(quorum, f"{path}?{query}")[0] == 200
+
+
+async def test_prefix_applies_beside_an_unknown_parameter(quorum: LocalQuorum) -> None:
+    async with leaderlease.connect(quorum.endpoints) as client, client.lead("one/a", "x"), client.lead("two/a", "x"):
+        assert [item["name"] for item in read(quorum, "/v1/leases?_=1&prefix=one/")["items"]] == ["one/a"]
+        assert read(quorum, "/v1/leases/two/a?_=1")["state"] == "held"
+
+
+@pytest.mark.parametrize(("query", "status"), [("dry_run=true", 400), ("dryRun=All", 400), ("_=1", 200)])
+def test_dry_run_in_the_query_of_a_change_is_refused(quorum: LocalQuorum, query: str, status: int) -> None:
+    """Only the body can ask for a dry run, so ignoring the parameter would start a real change."""
+    connection = http.client.HTTPConnection("127.0.0.1", quorum.nodes[0].http_port, timeout=10)
+    try:
+        connection.request("POST", f"/v1/members?{query}", "{}", {"Content-Type": "application/json"})
+        assert connection.getresponse().status == status
+    finally:
+        connection.close()
