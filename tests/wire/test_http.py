@@ -195,3 +195,50 @@ async def test_answer_that_nobody_takes_ends(monkeypatch: pytest.MonkeyPatch) ->
         writer.close()
         server.counts.clear()
     server.close()
+
+
+def _exchange(serve: Callable[..., None], request: bytes) -> bytes:
+    """Return all that the server answers to one request."""
+    answers: list[bytes] = []
+
+    async def story(connect: Connect) -> None:
+        reader, writer = await connect()
+        writer.write(request)
+        writer.write_eof()
+        answers.append(await reader.read())
+        writer.close()
+
+    serve(lambda request: Response(200, request.path.encode()), story)
+    return answers[0]
+
+
+@pytest.mark.parametrize("size", [9_000, 20_000, 60_000])
+def test_request_with_large_cookies_is_answered(serve: Callable[..., None], size: int) -> None:
+    """Browsers and authenticating proxies add headers that the client does not control."""
+    request = b"GET / HTTP/1.1\r\nHost: a\r\nCookie: %s\r\n\r\n" % (b"x" * size)
+    assert _exchange(serve, request).startswith(b"HTTP/1.1 200 ")
+
+
+def test_request_with_too_many_header_lines_is_refused(serve: Callable[..., None]) -> None:
+    """Parsing them would keep the event loop from renewing leases."""
+    request = b"GET / HTTP/1.1\r\nHost: a\r\n%s\r\n" % (b"a:\r\n" * 15_000)
+    assert _exchange(serve, request).startswith(b"HTTP/1.1 431 ")
+
+
+@pytest.mark.parametrize(
+    "sent",
+    [
+        b"GET /?token=hunter2&a=1&a=2 HTTP/1.1\r\nHost: a\r\n\r\n",
+        b"GET /?token=hunter2%s HTTP/1.1\r\nHost: a\r\n\r\n" % (b"&a" * 20),
+        b"GET /?token=hunter2 and more HTTP/1.1\r\nHost: a\r\n\r\n",
+        b"GET https://me:hunter2@a/ HTTP/1.1\r\nHost: a\r\n\r\n",
+        b"GET / HTTP/1.1\r\nHost: a\r\nAuthorization : Bearer hunter2\r\n\r\n",
+        b"GET / HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer a\nhunter2\r\n\r\n",
+        b"POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\ntoken=hunter2\r\n",
+    ],
+    ids=["repeated", "many fields", "request line", "absolute", "header name", "wrapped token", "chunk"],
+)
+def test_answer_to_a_bad_request_does_not_repeat_its_secret(serve: Callable[..., None], sent: bytes) -> None:
+    answer = _exchange(serve, sent)
+    assert answer.startswith(b"HTTP/1.1 ")
+    assert b"hunter2" not in answer

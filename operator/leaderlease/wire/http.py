@@ -5,10 +5,12 @@ Rule 2: a request that needs the quorum runs as a task. A connection has at most
 Rule 3: a stream is written to until the client leaves or does not keep up.
 Rule 4: each iteration of the event loop answers at most one request, so the rest of the process runs in between.
 Rule 5: the next request of a connection waits until the client has read the answer to the last one.
+Rule 6: an error never quotes a header line or a whole query, because they can hold tokens.
 """
 
 import asyncio
 import logging
+import re
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
@@ -19,8 +21,10 @@ from urllib.parse import parse_qsl, unquote
 import h11
 import msgspec
 
-HEADER_BYTES_MAX: Final = 8 << 10
-"""Request line and headers together."""
+HEADER_BYTES_MAX: Final = 64 << 10
+"""Request line and headers together, with room for the cookies and tokens that browsers and proxies add."""
+HEADER_LINES_MAX: Final = 3_000
+"""Lines of unfinished headers after which the server stops reading. Each line takes time to parse."""
 READ_BYTES_MAX: Final = 16 << 10
 """Maximum size of one read from a connection."""
 BODY_BYTES_MAX: Final = 4 << 10
@@ -39,6 +43,9 @@ STREAM_COMMENT_S: Final = 15.0
 """Interval of the comments on an idle stream. They keep proxies from closing it, and detect departed clients."""
 QUERY_FIELDS_MAX: Final = 16
 BUG: Final = "internal error; see the log of this server"
+
+_QUOTED_BYTES: Final = re.compile(r""":? (bytearray\(|b['"]).*""", re.DOTALL)
+"""The end of a message of h11, from where it quotes the request."""
 
 log = logging.getLogger(__name__)
 
@@ -299,13 +306,17 @@ class _Connection(asyncio.BufferedProtocol):
                 # A client that disconnected in the middle of a request needs no answer.
                 self.close()
             else:
-                self._refuse(HttpError(error.error_status_hint, f"not a valid HTTP/1.1 request: {error}"))
+                reason = _QUOTED_BYTES.sub("", str(error))
+                self._refuse(HttpError(error.error_status_hint, f"not a valid HTTP/1.1 request: {reason}"))
 
     def _take_event(self) -> bool:
         """Handle the next part of a request; return whether this turn continues."""
         size = len(self._http.trailing_data[0])
         event = self._http.next_event()
         if event is h11.NEED_DATA:
+            if self._http.trailing_data[0].count(b"\n") > HEADER_LINES_MAX:
+                self._refuse(HttpError(431, f"the headers have more than {HEADER_LINES_MAX} lines"))
+                return False
             if self._http.they_are_waiting_for_100_continue:
                 self._send(h11.InformationalResponse(status_code=100, headers=[]))
             self._resume()
@@ -450,16 +461,18 @@ def _reason(status: int) -> bytes:
 
 def _request(head: h11.Request, body: bytes) -> Request:
     target = head.target.decode("ascii")
-    if target[:7].lower() == "http://":
+    if target.lower().startswith(("http://", "https://")):
         # The absolute form, meant for proxies, which every server must accept (RFC 9112, 3.2.2).
-        authority, slash, rest = target[7:].partition("/")
+        authority, slash, rest = target.partition("://")[2].partition("/")
         target = slash + rest if slash else "/" + "".join(authority.partition("?")[1:])
     path, _, query = target.partition("?")
     try:
         fields = parse_qsl(query, keep_blank_values=True, max_num_fields=QUERY_FIELDS_MAX)
     except ValueError:
-        raise HttpError(400, f"the query {query[:80]!r} must have at most {QUERY_FIELDS_MAX} fields") from None
-    if len(dict(fields)) < len(fields):
-        raise HttpError(400, f"the query {query[:80]!r} names a field twice")
+        raise HttpError(400, f"the query must have at most {QUERY_FIELDS_MAX} fields") from None
+    names = [name for name, _ in fields]
+    for name in names:
+        if names.count(name) > 1:
+            raise HttpError(400, f"the query has the field {name[:80]!r} twice")
     headers = {name.decode("ascii"): value.decode("latin-1") for name, value in head.headers}
     return Request(head.method.decode("ascii"), unquote(path), dict(fields), headers, body)
