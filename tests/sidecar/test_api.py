@@ -94,6 +94,11 @@ def test_status_is_the_answer_of_every_reading_method(leader: Sidecar, path: str
     assert reply.headers["cache-control"] == "no-store"
 
 
+@pytest.mark.parametrize("path", ["/", "/leader", "/v1/leases", "/v1/leases/first", "/livez", "/readyz", "/metrics"])
+def test_unknown_parameters_are_ignored(leader: Sidecar, path: str) -> None:
+    assert leader.ask("GET", f"{path}?_=1&verbose").status == 200
+
+
 def test_verification_asks_the_quorum(leader: Sidecar) -> None:
     """The current term is 200, any other 409, and both name the current one."""
     term = leader.document()["term"]
@@ -120,9 +125,11 @@ def test_verification_asks_the_quorum(leader: Sidecar) -> None:
         ("GET", "/v1/leases/first/verify?term=9007199254740992", "", 400, ("term", "'9007199254740992'")),
         ("GET", "/v1/leases/first/verify?term=%C2%B2", "", 400, ("term", "'²'")),
         ("GET", "/?lease", "", 404, "''"),
-        ("GET", "/?lease=first&lease=second", "", 400, "lease=first&lease=second"),
+        ("GET", "/?lease=first&lease=second", "", 400, "'lease'"),
         ("GET", "/?" + "&".join(f"a{i}=1" for i in range(17)), "", 400, "16"),
         ("POST", "/v1/leases/first/transfer", "", 400, "successor"),
+        ("POST", "/v1/leases/first/transfer", '{"successor": " "}', 400, "successor"),
+        ("POST", "/v1/leases/first/transfer?successor=%20", "", 400, "successor"),
         ("POST", "/v1/leases/first/transfer", "pod-b", 400, "JSON"),
         ("POST", "/v1/leases/first/transfer", b'{"succ\xd4": 1}', 400, "JSON"),
         ("POST", "/v1/leases/first/transfer", "[" * 4000, 400, "JSON"),
@@ -150,8 +157,8 @@ def test_bad_request_is_answered_with_a_sentence(
         (b"hello\r\n\r\n", 400, "HTTP/1.1"),
         (b"GET / HTTP/1.1\r\n\r\n", 400, "Host"),
         (b"GET / HTTP/2.0\r\nHost: a\r\n\r\n", 505, "HTTP/2.0"),
-        (b"GET / HTTP/1.1\r\nHost: a\r\nA: " + b"x" * 20_000, 431, "HTTP/1.1"),
-        (b"GET /" + b"x" * 20_000, 431, "HTTP/1.1"),
+        (b"GET / HTTP/1.1\r\nHost: a\r\nA: " + b"x" * http.HEADER_BYTES_MAX, 431, "HTTP/1.1"),
+        (b"GET /" + b"x" * http.HEADER_BYTES_MAX, 431, "HTTP/1.1"),
         (b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: x\r\n\r\n", 400, "Content-Length"),
         (b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\n", 400, "Content-Length"),
         (b"POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: gzip\r\n\r\n", 501, "Transfer-Encoding"),

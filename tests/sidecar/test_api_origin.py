@@ -47,7 +47,13 @@ def _asked(api: Api, method: str, path: str, **headers: str) -> int:
         ("127.0.0.1", {"host": LOCAL, "origin": "null"}, 403),
         ("127.0.0.1", {"host": LOCAL, "sec_fetch_site": "cross-site"}, 403),
         ("127.0.0.1", {"host": ELSEWHERE, "origin": f"http://{ELSEWHERE}", "sec_fetch_site": "same-origin"}, 403),
-        ("127.0.0.1", {"host": ELSEWHERE}, 403),
+        ("127.0.0.1", {"host": ELSEWHERE, "origin": f"http://{ELSEWHERE}"}, 403),
+        ("127.0.0.1", {"host": ELSEWHERE, "sec_fetch_site": "same-origin"}, 403),
+        ("127.0.0.1", {"host": ELSEWHERE, "referer": f"http://{ELSEWHERE}/"}, 403),
+        ("127.0.0.1", {"host": "billing.example.com"}, 0),
+        ("127.0.0.1", {"host": "localhost.localdomain:4040", "sec_fetch_mode": "cors"}, 0),
+        ("127.0.0.1", {"host": "0.0.0.0:4040"}, 0),
+        ("127.0.0.1", {"host": LOCAL, "origin": "http://localhost:3000", "sec_fetch_site": "cross-site"}, 0),
         ("", {"host": "10.0.0.7:4040", "origin": "https://evil.example"}, 403),
     ],
 )
@@ -90,3 +96,36 @@ async def test_targets_may_name_the_server(target: str, path: str) -> None:
     assert b"content-length" not in head.lower()
     writer.close()
     server.close()
+
+
+def test_refused_origin_is_shown_without_credentials() -> None:
+    headers = {"host": LOCAL, "origin": "https://me:hunter2@evil.example"}
+    with pytest.raises(HttpError, match=r"evil\.example") as error:
+        _api("127.0.0.1").handle(Request("POST", "/v1/leases/billing/release", {}, headers, b""))
+    assert "hunter2" not in str(error.value)
+
+
+@pytest.mark.parametrize(
+    ("query", "body", "successor"),
+    [
+        ({}, b'{"successor": "pod-b\\n"}', "pod-b"),
+        ({"successor": "pod-b\r\n"}, b"", "pod-b"),
+        ({"successor": "pod-b"}, b'{"successor": " "}', "pod-b"),
+        ({}, b'{"successor": "CN=billing,O=shop"}', "CN=billing,O=shop"),
+        ({}, b'{"successor": "pod a, pod b"}', "pod a, pod b"),
+    ],
+)
+async def test_successor_is_one_identity_without_a_final_line_end(
+    query: dict[str, str], body: bytes, successor: str
+) -> None:
+    asked: list[str] = []
+
+    def step_down(named: str, reason: str) -> bool:
+        asked.append(named)
+        return True
+
+    view = SimpleNamespace(name="shop/billing", lease=SimpleNamespace(term=1))
+    parts = SimpleNamespace(candidates={"billing": SimpleNamespace(view=view, step_down=step_down)})
+    request = Request("POST", "/v1/leases/billing/transfer", query, {}, body)
+    await cast(Any, Api(cast(Parts, parts), is_local=True).handle(request))
+    assert asked == [successor]

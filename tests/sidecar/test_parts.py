@@ -339,3 +339,11 @@ async def test_token_is_read_for_each_connection(tmp_path: Path) -> None:
         path.write_text("second")
         assert (await quorum.received(wire.Hello, 2)).token == "second"
     await quorum.close()
+
+
+@pytest.mark.parametrize("command", ["PGPASSWORD=hunter2 pg_isready", "'curl -u me:hunter2 localhost'"])
+async def test_check_that_cannot_start_shows_no_secret_of_its_command(command: str) -> None:
+    """The reason is logged, and served to everybody who can reach the pod."""
+    reason = await check(parse_gate(f"exec:{command}", timeout_s=30))
+    names(reason, os.strerror(errno.ENOENT))
+    assert "hunter2" not in reason

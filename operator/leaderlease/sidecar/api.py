@@ -3,7 +3,7 @@
 Rule 1: it answers from memory at once; only ``verify``, ``step-down``, ``transfer`` and ``release`` ask the quorum.
 Rule 2: ready means that this API answers, never that this process leads: a standby is a healthy pod.
 Rule 3: an address that others can reach is read-only.
-Rule 4: foreign web pages cannot make a browser, or an application, change anything here.
+Rule 4: foreign web pages cannot make a browser change anything here.
 """
 
 import asyncio
@@ -31,6 +31,8 @@ PATHS: Final = (
     "POST /v1/leases/{name}/release | step-down | transfer, /livez, /readyz, /metrics"
 )
 ACTIONS: Final = ("verify", "release", "step-down", "transfer")
+BROWSER_HEADERS: Final = ("origin", "referer", "sec-fetch-site")
+"""A browser sends Origin with every POST, and a page cannot remove it. Other programs send none of these."""
 _READS: Final = ("GET", "HEAD", "OPTIONS")
 
 
@@ -255,14 +257,20 @@ def _allow(request: Request, *methods: str) -> None:
 def _check_origin(request: Request, listens_at: str) -> None:
     """Refuse requests of a browser for a foreign page, and foreign host names that point here (rule 4).
 
-    A server that listens on more than loopback can have any host name.
+    Other programs can use any host name, such as an alias or that of a proxy. So can a browser, if the server listens
+    on more than loopback.
     """
-    origin = request.headers.get("origin")
+    if not any(name in request.headers for name in BROWSER_HEADERS):
+        return
+    origin = _host(request.headers["origin"]) if "origin" in request.headers else None
+    if origin is not None and _is_loopback(origin):
+        # A page of this machine. For a browser, localhost and 127.0.0.1 are different sites.
+        return
     host = _host("//" + request.headers.get("host", ""))
     if request.headers.get("sec-fetch-site", "") == "cross-site":
         raise HttpError(403, "Sec-Fetch-Site: a web page of another site cannot make this request")
-    if origin is not None and _host(origin) != host and not _is_loopback(_host(origin)):
-        raise HttpError(403, f"Origin: {origin[:80]!r} is not allowed to make this request")
+    if origin is not None and origin != host:
+        raise HttpError(403, f"Origin: {origin[:80] or 'null'!r} is not allowed to make this request")
     # A name without a dot resolves on this machine or its network, never through an attacker's DNS.
     if _is_loopback(listens_at) and "." in host and host != listens_at and not _is_loopback(host):
         raise HttpError(403, f"Host: {host[:80]!r} is not a name of {listens_at}")
@@ -293,10 +301,13 @@ def _successor(request: Request, *, is_needed: bool) -> str:
     successor = request.query.get("successor", "")
     if request.body.strip():
         try:
-            successor = msgspec.json.decode(request.body, type=Successor).successor or successor
+            named = msgspec.json.decode(request.body, type=Successor).successor
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
             raise HttpError(400, f'the body must be JSON such as {{"successor": "pod-b"}}: {error}') from None
-    if is_needed and not successor:
+        successor = named if named.strip() else successor
+    # A name that a script read from a file or a command may still have its line end.
+    successor = successor.rstrip("\r\n")
+    if is_needed and not successor.strip():
         raise HttpError(400, 'successor: is missing; name an identity, as in {"successor": "pod-b"}')
     try:
         return parse_identity(successor, "successor") if successor else ""
