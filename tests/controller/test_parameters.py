@@ -204,3 +204,30 @@ def test_defaults_that_cannot_work_are_refused_at_the_start(defaults: dict[str, 
     with pytest.raises(ConfigError) as error:
         check_defaults(defaults)
     refused(error.value, "invalid", what)
+
+
+@pytest.mark.parametrize(
+    ("kind", "amount"), [("requests", "0"), ("requests", "512Ki"), ("requests", "64m"), ("limits", "0")]
+)
+def test_memory_with_which_the_sidecar_can_start_is_accepted(kind: str, amount: str) -> None:
+    """A small request only affects scheduling, and a limit of 0 means no limit."""
+    assert read_parameters(make(**{f"resources-{kind}-memory": amount})).resources[kind]["memory"] == amount
+
+
+@pytest.mark.parametrize(
+    ("key", "value"),
+    [
+        ("health-http", "http://me:hunter2@localhost:8080/healthz"),
+        ("health-http", "me:hunter2@localhost:8080/healthz"),
+        ("health-http", "web/healthz?token=hunter2"),
+        ("health-http", "8080/healthz?auth=Bearer hunter2"),
+        ("health-tcp", "redis://:a/b@hunter2@localhost:6379"),
+        ("drain", "postgres://me:a hunter2@localhost"),
+        ("image", "me:hunter2@registry.example/agent "),
+    ],
+)
+def test_refusal_of_an_annotation_shows_no_credentials(key: str, value: str) -> None:
+    """The message reaches the operator's log and the Events of the workload."""
+    with pytest.raises(ConfigError, match=key) as error:
+        read_parameters(make(**{key: value}))
+    assert "hunter2" not in str(error.value)

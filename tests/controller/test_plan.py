@@ -93,6 +93,10 @@ def test_candidates_become_uids() -> None:
         ({"leaseDuration": "30s", "renewDeadline": "2s"}, 2_000, 500),
         ({"leaseDuration": "30s", "retryPeriod": "1s"}, 20_000, 1_000),
         ({"lockDelay": "0m"}, 2_000, 500),
+        ({"leaseDuration": "2500ms", "retryPeriod": "1s"}, 1_666, 1_000),
+        ({"leaseDuration": "2500ms", "retryPeriod": "1500ms"}, 2_000, 1_500),
+        ({"leaseDuration": "2001ms", "retryPeriod": "1666ms"}, 2_000, 1_666),
+        ({"leaseDuration": "1s", "retryPeriod": "555ms"}, 667, 555),
     ],
 )
 def test_times_follow_the_duration(spec: Any, deadline_ms: int, retry_ms: int) -> None:

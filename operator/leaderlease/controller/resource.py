@@ -51,6 +51,8 @@ HINT: Final = (
     "A copy of the quorum's decisions, which may be stale. Nothing reads it back, and changing it does not change the "
     "leader."
 )
+LONG_RETRY_DEADLINE_MS: Final = 2_000
+"""The default renewDeadline if two thirds of leaseDuration are too short for retryPeriod. The schema has it, too."""
 
 Json = dict[str, Any]
 _CERTIFICATE: Final = re.compile(r"-----BEGIN CERTIFICATE-----(.*?)-----END CERTIFICATE-----", re.DOTALL)
@@ -326,6 +328,8 @@ def declaration(spec: LeaseSpec, pods: Sequence[Pod]) -> Spec:
         retry_ms = min(retry_ms, deadline_ms // 4)
     if spec.retry_period:
         retry_ms = parse_span(spec.retry_period, "retryPeriod", RETRY_PERIOD_MIN_MS, DURATION_MAX_MS)
+        if not spec.renew_deadline:
+            deadline_ms = _default_deadline_ms(duration_ms, retry_ms)
     return Spec(
         duration_ms=duration_ms,
         lock_delay_ms=delay_ms,
@@ -338,3 +342,12 @@ def declaration(spec: LeaseSpec, pods: Sequence[Pod]) -> Spec:
         preference=preference.policy,
         no_failback_ms=parse_span(preference.no_failback or 0, "noFailback", 1, NO_FAILBACK_MAX_MS),
     )
+
+
+def _default_deadline_ms(duration_ms: int, retry_ms: int) -> int:
+    """Return the renewDeadline for a given retryPeriod. Nodes require more than 1.2 times that period."""
+    rounded_down, rounded_up = duration_ms * 2 // 3, (duration_ms * 2 + 2) // 3
+    for deadline_ms in (rounded_down, rounded_up, LONG_RETRY_DEADLINE_MS):
+        if retry_ms * 6 < deadline_ms * 5 and deadline_ms < duration_ms:
+            return deadline_ms
+    return rounded_down

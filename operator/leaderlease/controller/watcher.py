@@ -9,18 +9,20 @@ Rule 4: kopf looks up the kinds once, and never watches one that is added later.
 """
 
 import asyncio
+import base64
 import logging
 import threading
 import time
 from collections.abc import Callable, Sequence
 from typing import Any, Final
+from urllib.parse import unquote_to_bytes, urlsplit
 
 import aiohttp
 import kopf
 import msgspec
 from kubernetes.aio import client
 
-from leaderlease.controller.apiserver import NOT_FOUND, Api, ApiError, tls_context
+from leaderlease.controller.apiserver import NOT_FOUND, Api, ApiError, connection_problem, tls_context
 from leaderlease.controller.resource import CHILDREN, LABEL_LEASE, LEADER_LEASE, LEADER_QUORUM, POD, Json, Kind
 
 WATCH_S: Final = 300
@@ -269,17 +271,29 @@ class _Backoffs:
 
 
 async def session(configuration: client.Configuration) -> kopf.AiohttpSession:
-    """Return the session for watches. They use the same connection settings and token as our own requests."""
+    """Return the session for watches. They use the same connection settings and token as our own requests.
+
+    kopf logs the URL and the error of each failed request, so neither may hold credentials.
+    """
+    url = urlsplit(configuration.host)
+    user, _, address = url.netloc.rpartition("@")
 
     async def prepare(request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
+        if user:
+            pair = unquote_to_bytes(user if ":" in user else f"{user}:")
+            request.headers["Authorization"] = f"Basic {base64.b64encode(pair).decode()}"
         settings: Any = await configuration.auth_settings()
         for one in settings.values():
             if one["in"] == "header" and one["value"]:
                 request.headers[one["key"]] = one["value"]
         if configuration.tls_server_name:
             request.server_hostname = configuration.tls_server_name
-        return await send(request)
+        try:
+            return await send(request)
+        except (aiohttp.ClientConnectorError, aiohttp.ClientResponseError) as error:
+            # The repr of these errors has the proxy's password and the request's headers.
+            raise aiohttp.ClientConnectionError(connection_problem(error)) from None
 
     connector = aiohttp.TCPConnector(limit=0, ssl=tls_context(configuration))
     made = aiohttp.ClientSession(connector=connector, proxy=configuration.proxy, middlewares=(prepare,))
-    return kopf.AiohttpSession(server=configuration.host, aiohttp_session=made)
+    return kopf.AiohttpSession(server=url._replace(netloc=address).geturl(), aiohttp_session=made)

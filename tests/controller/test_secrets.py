@@ -1,0 +1,125 @@
+"""The operator's answers, errors and log lines show no tokens and no credentials of URLs."""
+
+import asyncio
+import base64
+import contextlib
+import logging
+import traceback
+from collections.abc import AsyncIterator
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any, cast
+
+import aiohttp
+import pytest
+import yaml
+
+from leaderlease.controller.apiserver import Api, ApiError, load_configuration
+from leaderlease.controller.injection.webhook import Webhook, WebhookSettings
+from leaderlease.controller.resource import LEADER_LEASE
+from leaderlease.controller.watcher import session
+from leaderlease.errors import ConfigError
+
+SECRET = "hunter2"
+BASIC = base64.b64encode(f"me:{SECRET}".encode()).decode()
+
+
+def kubeconfig(folder: Path, cluster: dict[str, str], user: dict[str, str] | None = None) -> str:
+    """Write a kubeconfig, and return its path."""
+    body = {
+        "apiVersion": "v1",
+        "kind": "Config",
+        "current-context": "one",
+        "clusters": [{"name": "one", "cluster": {"server": "https://127.0.0.1:1", **cluster}}],
+        "users": [{"name": "me", "user": {"token": SECRET} if user is None else user}],
+        "contexts": [{"name": "one", "context": {"cluster": "one", "user": "me"}}],
+    }
+    (folder / "kubeconfig").write_text(yaml.safe_dump(body))
+    return str(folder / "kubeconfig")
+
+
+@contextlib.asynccontextmanager
+async def answering(answer: bytes, heads: list[bytes]) -> AsyncIterator[int]:
+    """Run a server that records each request and gives one answer; yield its port."""
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        heads.append(await reader.readuntil(b"\r\n\r\n"))
+        writer.write(answer)
+        writer.close()
+
+    async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
+        yield server.sockets[0].getsockname()[1]
+
+
+@pytest.mark.parametrize("fault", ["refuses", "is down", "has a bad port"])
+async def test_errors_of_a_proxy_show_no_credentials(tmp_path: Path, fault: str) -> None:
+    """kopf logs the repr of an error, or its traceback."""
+    async with answering(b"HTTP/1.1 407 No\r\nContent-Length: 0\r\n\r\n", []) as port:
+        at = {"refuses": port, "is down": 1, "has a bad port": "port"}[fault]
+        path = kubeconfig(tmp_path, {"proxy-url": f"http://me:{SECRET}@127.0.0.1:{at}"})
+        configuration = await load_configuration(path)
+        api, watches = Api(configuration), await session(configuration)
+        try:
+            with pytest.raises(ApiError) as listing:
+                await api.list(LEADER_LEASE)
+            shown = "".join(traceback.format_exception(listing.value))
+            if fault != "has a bad port":  # watches start only after a list has succeeded
+                with pytest.raises(aiohttp.ClientError) as watching:
+                    await watches.aiohttp_session.get(watches.server)
+                shown += repr(watching.value) + "".join(traceback.format_exception(watching.value))
+        finally:
+            await watches.aiohttp_session.close()
+            await api.close()
+    assert SECRET not in shown
+    assert BASIC not in shown
+
+
+async def test_watches_send_credentials_of_the_server_url_as_a_header(tmp_path: Path) -> None:
+    """kopf logs the URL of each failed request."""
+    heads: list[bytes] = []
+    async with answering(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n", heads) as port:
+        path = kubeconfig(tmp_path, {"server": f"http://me:{SECRET}@127.0.0.1:{port}"}, {})
+        watches = await session(await load_configuration(path))
+        async with watches.aiohttp_session as client, client.get(watches.server):
+            pass
+    assert SECRET not in watches.server
+    assert f"Basic {BASIC}".encode() in heads[0]
+
+
+@pytest.mark.parametrize(
+    "line", [f'token: "{SECRET}', f"token: *{SECRET}", f"token: !{SECRET} x", f"token: {SECRET}: x"]
+)
+async def test_kubeconfig_with_invalid_yaml_is_refused_without_its_content(tmp_path: Path, line: str) -> None:
+    path = tmp_path / "kubeconfig"
+    path.write_text(f"users:\n- user:\n    {line}\n")
+    with pytest.raises(ConfigError, match="line [34]") as error:
+        await load_configuration(str(path))
+    assert SECRET not in str(error.value)
+
+
+BROKEN_REVIEW = b'{"request": {"object": "%s\xff"}}' % SECRET.encode()
+
+
+@pytest.mark.parametrize(
+    "rest",
+    [
+        b"Content-Length: %d\r\n\r\n%s" % (len(BROKEN_REVIEW), BROKEN_REVIEW),
+        b"Authorization : Bearer %s\r\n\r\n" % SECRET.encode(),
+        b"Authorization: Bearer %s\r\n\r\n" % (SECRET.encode() * 2_000),
+    ],
+    ids=["not UTF-8", "bad header", "long header"],
+)
+async def test_webhook_does_not_repeat_a_bad_request(rest: bytes, caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level(logging.DEBUG)
+    plain = SimpleNamespace(context=None, run=asyncio.Event().wait)
+    webhook = Webhook(WebhookSettings(image="agent"), cast(Any, plain), lambda namespace, parameters: None)
+    await webhook.start("127.0.0.1", 0)
+    try:
+        reader, writer = await asyncio.open_connection("127.0.0.1", webhook.port)
+        writer.write(b"POST /mutate HTTP/1.1\r\nHost: a\r\nConnection: close\r\n" + rest)
+        answer = (await asyncio.wait_for(reader.read(), 30)).decode()
+        writer.close()
+    finally:
+        await webhook.stop()
+    assert answer.split()[1] == "400"
+    assert SECRET not in answer + caplog.text
