@@ -56,8 +56,7 @@ def _sound(world: Served, source: Source) -> None:
         fields = [(source.text(6), source.text(6)) for _ in range(source.whole(0, 3))]
         query = "".join(f"&{quoted(name)}={quoted(value)}" for name, value in fields)
         status, _ = world.run(answer_to_request(world.port, sound_request("GET", f"{path}?{query}", {}, b"")))
-        is_known = path != "/v1/leases" or dict(fields).keys() <= {"prefix", "after"}
-        assert status == (200 if is_known and len(dict(fields)) == len(fields) else 400), (path, query, status)
+        assert status == (200 if len(dict(fields)) == len(fields) else 400), (path, query, status)
         return
     namespace, name = (source.choice(PARTS) if source.chance(2) else source.text(8) for _ in range(2))
     target = f"/v1/leases/{quoted(namespace)}/{quoted(name)}"
