@@ -231,3 +231,8 @@ def test_refusal_of_an_annotation_shows_no_credentials(key: str, value: str) -> 
     with pytest.raises(ConfigError, match=key) as error:
         read_parameters(make(**{key: value}))
     assert "hunter2" not in str(error.value)
+
+
+def test_quantity_with_thousands_of_digits_is_refused() -> None:
+    with pytest.raises(ConfigError, match="resources-limits-cpu"):
+        read_parameters(make(resources_limits_cpu="1" * 5_000))
