@@ -96,10 +96,15 @@ BAD_LEASES: list[tuple[Any, str | tuple[str, ...]]] = [
     (expression(key="app", operator="Exists", values=["x"]), ("operator Exists", '"app"')),
     (expression(key="app", operator="Equals", values=["x"]), 'supported values: "In", "NotIn", "Exists",'),
     (expression(operator="Exists"), "key: Required value"),
-    (expression(key="bad key!", operator="Exists"), ("bad key!", "label")),
-    (expression(key="app", operator="In", values=["bill ing"]), ("bill ing", "label")),
-    ({"candidates": {"podSelector": {"matchLabels": {"bad key!": "x"}}}}, ("matchLabels", "bad key!", "label")),
-    ({"candidates": {"podSelector": {"matchLabels": {"app": "-x"}}}}, ("matchLabels", "-x", "label")),
+    (expression(key="canary ", operator="DoesNotExist"), ('"canary "', "label key")),
+    (expression(key="a,b", operator="NotIn", values=["x"]), ('"a,b"', "label key")),
+    (expression(key="app", operator="NotIn", values=["x", "canary,test"]), ('"app"', "label value")),
+    (expression(key="app", operator="NotIn", values=[" "]), ('"app"', "label value")),
+    ({"candidates": {"serviceAccountNames": [""]}}, "serviceAccountNames"),
+    ({"candidates": {"serviceAccountNames": [None]}}, "serviceAccountNames"),
+    ({"candidates": {"serviceAccountNames": ["a,b"]}}, "serviceAccountNames"),
+    ({"leaseDuration": "2s", "retryPeriod": "1500ms"}, ("retryPeriod", "1500ms")),
+    ({"leaseDuration": "2500ms", "retryPeriod": "1667ms"}, ("retryPeriod", "1667ms")),
     ({"leaderService": {"name": "billing-leader"}}, "ports: Required value"),
     ({"leaderService": {"ports": SERVICE["ports"]}}, "name: Required value"),
     (service(name="Billing_Leader"), ("leaderService", '"Billing_Leader"')),
@@ -115,7 +120,6 @@ BAD_LEASES: list[tuple[Any, str | tuple[str, ...]]] = [
 ]  # fmt: skip
 
 BAD_NAMES = [
-    ("false", ("metadata.name", "false")),
     ("billing." + "x", ("metadata.name", '"billing.x"')),
     ("b" * 53, ("metadata.name", "52")),
 ]
@@ -227,6 +231,18 @@ def test_items_of_lists_stay_as_they_were_written(api: ApiServer, namespace: str
     assert found["spec"]["leaderService"] == SERVICE
 
 
+def test_lease_named_false_is_accepted(api: ApiServer, namespace: str) -> None:
+    """The label cannot name it, but the annotation and the SDK can."""
+    api.request("POST", f"{GROUP}/namespaces/{namespace}/leaderleases", lease({}, "false"))
+
+
+def test_label_without_a_value_stays_in_the_selector(api: ApiServer, namespace: str) -> None:
+    """A template with an unset variable renders `app:`. Dropping that entry would admit every pod."""
+    spec = {"candidates": {"podSelector": {"matchLabels": {"app": None}}}}
+    found = api.request("POST", f"{GROUP}/namespaces/{namespace}/leaderleases", lease(spec))
+    assert found["spec"]["candidates"]["podSelector"] == {"matchLabels": {"app": ""}}
+
+
 GOOD = [
     {"leaseDuration": "100ms"},
     {"leaseDuration": "30s", "retryPeriod": "16s"},
@@ -240,6 +256,13 @@ GOOD = [
     {"candidates": {"podSelector": {"matchLabels": {"app": "billing"}}, "serviceAccountNames": ["billing"]}},
     expression(key="app.kubernetes.io/name", operator="In", values=["billing"]),
     expression(key="app", operator="Exists"),
+    expression(key="app", operator="In", values=["billing", "bill ing"]),
+    expression(key="bad key!", operator="Exists"),
+    expression(key="example.com/track", operator="NotIn", values=["canary", ""]),
+    expression(key="canary", operator="DoesNotExist"),
+    {"candidates": {"podSelector": {"matchLabels": {"bad key!": "-x"}}}},
+    {"leaseDuration": "2500ms", "retryPeriod": "1500ms"},
+    {"leaseDuration": "2001ms", "retryPeriod": "1666ms"},
     {"leaderService": SERVICE},
     service(ports=[{"name": "dns", "port": 53}, {"name": "dns-udp", "port": 53, "protocol": "UDP"}]),
 ]

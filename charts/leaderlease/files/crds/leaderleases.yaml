@@ -34,12 +34,10 @@ spec:
           type: object
           description: |-
             LeaderLease declares a lease. The spec sets the rules, and the status is a copy of the quorum's decision.
-            The name has at most 52 characters and no dots, and cannot be "false".
+            The name has at most 52 characters and no dots.
           x-kubernetes-validations:
             - rule: self.metadata.name.size() <= 52
               message: 'metadata.name has more than 52 characters: choose a shorter name, because other objects are named after it'
-            - rule: self.metadata.name != 'false'
-              message: 'metadata.name cannot be false: label leaderlease.dev/inject of that value means no lease; choose another name'
             - rule: "!self.metadata.name.contains('.')"
               messageExpression: >-
                 'metadata.name "' + self.metadata.name + '" must not contain dots: use lower-case letters, digits and "-", for example "' + self.metadata.name.replace('.', '-') + '"'
@@ -75,7 +73,8 @@ spec:
                     !self.leaseDuration.matches('^([0-9]+h)?([0-9]+m)?([0-9]+([.][0-9]+)?s)?([0-9]+ms)?$') ||
                     !self.retryPeriod.matches('^([0-9]+h)?([0-9]+m)?([0-9]+([.][0-9]+)?s)?([0-9]+ms)?$') ||
                     self.leaseDuration == '' || self.retryPeriod == '' ||
-                    duration(self.retryPeriod).getMilliseconds() * 9 < duration(self.leaseDuration).getMilliseconds() * 5
+                    duration(self.retryPeriod).getMilliseconds() * 9 < duration(self.leaseDuration).getMilliseconds() * 5 ||
+                    (duration(self.retryPeriod).getMilliseconds() * 6 < 2000 * 5 && duration(self.leaseDuration).getMilliseconds() > 2000)
                   messageExpression: >-
                     'retryPeriod ' + self.retryPeriod + ' times 1.2 must be shorter than renewDeadline, which is two thirds of leaseDuration ' + self.leaseDuration +
                     ', so that a failed renewal can be tried again: lower retryPeriod (a sixth of leaseDuration works well) or raise renewDeadline'
@@ -109,7 +108,7 @@ spec:
                 renewDeadline:
                   type: string
                   maxLength: 16
-                  description: 'Time without a successful renewal after which the holder stops leading. Default: two thirds of leaseDuration. At least 50ms, shorter than leaseDuration, and longer than 1.2 times retryPeriod. The holder stops sooner if less than a fifth of leaseDuration would remain to end its work. A change takes effect with the next grant.'
+                  description: 'Time without a successful renewal after which the holder stops leading. Default: two thirds of leaseDuration, or 2s if that is too short for retryPeriod. At least 50ms, shorter than leaseDuration, and longer than 1.2 times retryPeriod. The holder stops sooner if less than a fifth of leaseDuration would remain to end its work. A change takes effect with the next grant.'
                   x-kubernetes-validations:
                     - rule: self.matches('^([0-9]+h)?([0-9]+m)?([0-9]+([.][0-9]+)?s)?([0-9]+ms)?$') && self != ''
                       messageExpression: >-
@@ -173,17 +172,11 @@ spec:
                           type: object
                           maxProperties: 16
                           description: Labels that a pod must have. All must match.
-                          x-kubernetes-validations:
-                            - rule: self.all(key, key.matches('^([a-z0-9]+([-.]+[a-z0-9]+)*/)?[A-Za-z0-9]+([-_.]+[A-Za-z0-9]+)*$'))
-                              messageExpression: >-
-                                'matchLabels: "' + self.filter(key, !key.matches('^([a-z0-9]+([-.]+[a-z0-9]+)*/)?[A-Za-z0-9]+([-_.]+[A-Za-z0-9]+)*$'))[0] + '" is not a valid label key: write for example app, or example.com/app'
                           additionalProperties:
                             type: string
                             maxLength: 63
-                            x-kubernetes-validations:
-                              - rule: self.matches('^([A-Za-z0-9]+([-_.]+[A-Za-z0-9]+)*)?$')
-                                messageExpression: >-
-                                  '"' + self + '" is not a valid label value: use letters, digits, "-", "_" and ".", and begin and end with a letter or digit'
+                            # Without a default, the API server drops `app: null`, and the selector matches more pods.
+                            default: ''
                         matchExpressions:
                           type: array
                           maxItems: 16
@@ -197,16 +190,22 @@ spec:
                                   self.operator in ['Exists', 'DoesNotExist'] ? (!has(self.values) || self.values.size() == 0) : (has(self.values) && self.values.size() > 0)
                                 messageExpression: >-
                                   'operator ' + self.operator + ' of key "' + self.key + '" ' + (self.operator in ['Exists', 'DoesNotExist'] ? 'takes no values: remove them' : 'needs at least one value')
+                              # No label has an invalid key or value. Requiring one admits no pod, which is safe.
+                              # Excluding one admits the pods that were meant to be excluded.
+                              - rule: >-
+                                  self.operator in ['In', 'Exists'] || self.key.matches('^([a-z0-9]+([-.]+[a-z0-9]+)*/)?[A-Za-z0-9]+([-_.]+[A-Za-z0-9]+)*$')
+                                messageExpression: >-
+                                  '"' + self.key + '" is not a valid label key, so it excludes no pod: write for example app, or example.com/app'
+                              - rule: >-
+                                  self.operator != 'NotIn' || !has(self.values) || self.values.all(value, value.matches('^([A-Za-z0-9]+([-_.]+[A-Za-z0-9]+)*)?$'))
+                                messageExpression: >-
+                                  'NotIn of key "' + self.key + '" has an invalid label value, which excludes no pod: write one value in each item, with letters, digits, "-", "_" and ".", beginning and ending with a letter or digit'
                             properties:
                               key:
                                 type: string
                                 minLength: 1
                                 maxLength: 317
                                 description: Label key.
-                                x-kubernetes-validations:
-                                  - rule: self.matches('^([a-z0-9]+([-.]+[a-z0-9]+)*/)?[A-Za-z0-9]+([-_.]+[A-Za-z0-9]+)*$')
-                                    messageExpression: >-
-                                      '"' + self + '" is not a valid label key: write for example app, or example.com/app'
                               operator: {type: string, enum: [In, NotIn, Exists, DoesNotExist], description: 'How the values are compared.'}
                               values:
                                 type: array
@@ -216,14 +215,10 @@ spec:
                                 items:
                                   type: string
                                   maxLength: 63
-                                  x-kubernetes-validations:
-                                    - rule: self.matches('^([A-Za-z0-9]+([-_.]+[A-Za-z0-9]+)*)?$')
-                                      messageExpression: >-
-                                        '"' + self + '" is not a valid label value: use letters, digits, "-", "_" and ".", and begin and end with a letter or digit'
                     serviceAccountNames:
                       type: array
                       maxItems: 32
-                      description: 'Service accounts of this namespace whose pods can lead. Default: all.'
+                      description: 'Service accounts of this namespace whose pods can lead. Empty or missing: all.'
                       x-kubernetes-list-type: set
                       items:
                         type: string
