@@ -83,14 +83,14 @@ def test_every_object_is_labelled_and_in_the_namespace(helm: Helm, title: str) -
             assert one["metadata"]["namespace"] in (NAMESPACE, "shop", "billing"), one["metadata"]["name"]
 
 
-def test_labels_of_people_replace_none_of_ours(helm: Helm) -> None:
+def test_custom_labels_replace_no_label_of_a_selector(helm: Helm) -> None:
     """Selectors find the pods, whatever is added; what is a number becomes the text that Kubernetes wants."""
     objects = helm.objects("labels of ours")
     for kind in ("StatefulSet", "Deployment"):
         spec = pick(objects, kind)["spec"]
         labels = spec["template"]["metadata"]["labels"]
         assert spec["selector"]["matchLabels"].items() <= labels.items()
-        assert labels["team"] == "a"
+        assert labels["team"] == ("b" if kind == "StatefulSet" else "a")
     assert pick(objects, "StatefulSet")["spec"]["template"]["spec"]["nodeSelector"] == {
         "pool": "5",
         "zone": "1234567",
@@ -114,13 +114,72 @@ def test_openshift_chooses_the_users(helm: Helm) -> None:
 def test_values_of_an_older_version_are_completed(helm: Helm) -> None:
     """`helm upgrade --reuse-values` brings none of the values that are new: they have their defaults."""
     values = yaml.safe_load((CHART / "values.yaml").read_text())
-    missing = {
+    missing: dict[str, Any] = {
         key: dict.fromkeys(value) if key in ("node", "operator", "webhook", "networkPolicy", "metrics") else None
         for key, value in values.items()
     }
+    for part in ("node", "operator"):
+        # Every version has these values, and null removes them.
+        for key in ("resources", "preStopSleepSeconds", "minReadySeconds"):
+            missing[part].pop(key, None)
     mode = {"tls": {"mode": "job"}}  # the other makes new certificates each time
     old = {**missing, "tls": {**dict.fromkeys(values["tls"]), **mode["tls"]}}
     assert read(helm.text(old)) == read(helm.text(mode))
+
+
+def test_null_removes_resources_constraints_and_delays(helm: Helm) -> None:
+    """Helm merges maps with their defaults, so null is the only way to remove one."""
+    removed = {"resources": None, "topologySpread": {"host": None, "zone": None}}
+    values = {
+        "node": {**removed, "preStopSleepSeconds": None, "minReadySeconds": None},
+        "operator": removed,
+        "metrics": {"dashboard": {"enabled": True, "labels": None}},
+    }
+    objects = read(helm.text(values))
+    for kind in ("StatefulSet", "Deployment"):
+        pod = pick(objects, kind)["spec"]["template"]["spec"]
+        assert "topologySpreadConstraints" not in pod
+        assert not {"resources", "lifecycle"} & pod["containers"][0].keys()
+    assert not pick(objects, "StatefulSet")["spec"].get("minReadySeconds")
+    assert "grafana_dashboard" not in pick(objects, "ConfigMap", "dashboard")["metadata"]["labels"]
+
+
+def test_labels_of_one_object_override_common_labels(helm: Helm) -> None:
+    """Prometheus and Grafana find their objects by these labels."""
+    labels = {"release": "prometheus", "app.kubernetes.io/name": "x", "app.kubernetes.io/component": "y"}
+    for monitor, kind in (("podMonitor", "PodMonitor"), ("serviceMonitor", "ServiceMonitor")):
+        metrics = {key: {"enabled": True, "labels": labels} for key in (monitor, "prometheusRule", "dashboard")}
+        objects = read(helm.text({"commonLabels": {"release": "mine"}, "metrics": metrics}))
+        found = [one for one in objects if one["kind"] in (kind, "PrometheusRule")]
+        assert len(found) > 1
+        for one in (*found, pick(objects, "ConfigMap", "dashboard")):
+            assert labels.items() <= one["metadata"]["labels"].items()
+
+
+def test_custom_labels_and_annotations_override_those_that_nothing_selects(helm: Helm) -> None:
+    common = {"app.kubernetes.io/part-of": "platform", "app.kubernetes.io/version": "7"}
+    annotations = {"kubectl.kubernetes.io/default-container": "proxy"}
+    pod = {"podAnnotations": annotations}
+    objects = read(helm.text({"commonLabels": common, "node": pod, "operator": pod}))
+    for kind in ("StatefulSet", "Deployment"):
+        found = pick(objects, kind)
+        assert common.items() <= found["metadata"]["labels"].items()
+        assert common.items() <= found["spec"]["template"]["metadata"]["labels"].items()
+        assert annotations.items() <= found["spec"]["template"]["metadata"]["annotations"].items()
+
+
+def test_node_selector_keeps_every_key(helm: Helm) -> None:
+    """Without one of them, the pods could run on more hosts."""
+    selector = {"app.kubernetes.io/component": "system"}
+    objects = read(helm.text({"node": {"nodeSelector": selector}, "operator": {"nodeSelector": selector}}))
+    for kind in ("StatefulSet", "Deployment"):
+        assert pick(objects, kind)["spec"]["template"]["spec"]["nodeSelector"] == selector
+
+
+@pytest.mark.parametrize("names", [[" "], [","], ["\n", " ; "]])
+def test_watch_namespaces_without_a_name_are_refused(helm: Helm, names: list[str]) -> None:
+    """The operator would read them as an empty list, and watch all namespaces."""
+    assert "operator.watchNamespaces" in helm.error({"operator": {"watchNamespaces": names}})
 
 
 def test_every_container_says_what_it_needs(helm: Helm) -> None:
@@ -139,10 +198,10 @@ def test_the_job_of_gitops_stays(helm: Helm) -> None:
     assert "ttlSecondsAfterFinished" not in (ROOT / "manifests" / "install.yaml").read_text()
 
 
-@pytest.mark.parametrize("release", ["1st", "team.leases"])
-def test_release_that_no_service_can_be_called_after_is_refused(helm: Helm, release: str) -> None:
+@pytest.mark.parametrize(("release", "version"), [("1st", "1.33.0"), ("team.leases", KUBE_VERSION)])
+def test_release_that_no_service_can_be_called_after_is_refused(helm: Helm, release: str, version: str) -> None:
     """With the name, and the value that helps."""
-    told = helm.error({}, release)
+    told = helm.run("template", release, str(CHART), "--kube-version", version).stderr
     assert release in told
     assert "fullnameOverride" in told
     assert helm.run(

@@ -1,5 +1,6 @@
 """What an upgrade cannot change is refused before anything is changed, with the value that helps."""
 
+import json
 from typing import Any
 
 import pytest
@@ -72,3 +73,37 @@ def test_an_upgrade_leaves_the_size_to_the_operator(helm: Helm, api: ApiServer) 
     helm.upgrade(api, NAME, NAMESPACE, {**VALUES, "node": {"replicas": 1}})
     assert get("statefulset", "node")["spec"] == before
     assert yaml.safe_load(get("configmap", "operator")["data"]["quorum.yaml"])["spec"]["replicas"] == 1
+
+
+def test_release_name_that_begins_with_a_digit_is_installed(helm: Helm, api: ApiServer) -> None:
+    """Current versions of Kubernetes accept such names for Services."""
+    kubectl(api, "create", "namespace", "digit")
+    helm.upgrade(api, "1st", "digit", {**VALUES, "quorum": {"name": "digit"}, "operator": {"replicas": 0}})
+
+
+@pytest.mark.parametrize(
+    ("replicas", "ready", "is_last_ready", "is_accepted"),
+    [(3, 2, True, False), (5, 3, False, False), (3, 2, False, True), (3, 0, False, True), (5, 4, True, True)],
+    ids=["bare majority", "two are down", "the next to restart is down", "all are down", "one to spare"],
+)
+def test_upgrade_without_an_operator_is_refused_only_if_it_could_cost_the_majority(
+    helm: Helm, api: ApiServer, replicas: int, ready: int, is_last_ready: bool, is_accepted: bool
+) -> None:
+    """An upgrade is also the way to repair nodes that do not start."""
+    name = f"alone-{replicas}-{ready}-{int(is_last_ready)}"
+    values = {**VALUES, "fullnameOverride": "alone", "quorum": {"name": name}, "tls": {"mode": "job"}}
+    values |= {"node": {"replicas": replicas}, "operator": {"replicas": 0}}
+    kubectl(api, "create", "namespace", name)
+    helm.upgrade(api, name, name, values)
+
+    def set_status(target: str, status: dict[str, Any]) -> None:
+        patch = json.dumps({"status": status})
+        kubectl(api, "patch", target, "-n", name, "--subresource=status", "--type=merge", "-p", patch)
+
+    last = f"alone-node-{replicas - 1}"
+    account = json.dumps({"spec": {"serviceAccountName": "alone-node"}})
+    kubectl(api, "run", last, "-n", name, "--image=agent", f"--overrides={account}")
+    set_status(f"pod/{last}", {"conditions": [{"type": "Ready", "status": str(is_last_ready)}]})
+    set_status("statefulset/alone-node", {"replicas": replicas, "readyReplicas": ready})
+    found = helm.run("upgrade", name, str(CHART), "-n", name, "--kubeconfig", str(api.kubeconfig), values=values)
+    assert (found.returncode == 0, "OnDelete" in found.stderr) == (is_accepted, not is_accepted), found.stderr

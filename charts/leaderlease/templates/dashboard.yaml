@@ -6,10 +6,7 @@ kind: ConfigMap
 metadata:
   name: {{ include "leaderlease.fullname" $ }}-dashboard
   namespace: {{ $.Release.Namespace }}
-  labels: {{- include "leaderlease.labels" $ | nindent 4 }}
-    {{- with include "leaderlease.more" (dict "more" .labels "own" (include "leaderlease.labels" $)) }}
-    {{- . | nindent 4 }}
-    {{- end }}
+  labels: {{- include "leaderlease.labelsWith" (dict "root" $ "more" .labels) | nindent 4 }}
   {{- with .annotations }}
   annotations: {{- include "leaderlease.more" (dict "more" .) | nindent 4 }}
   {{- end }}

@@ -8,10 +8,7 @@ kind: PodMonitor
 metadata:
   name: {{ include "leaderlease.fullname" $ }}-{{ $component }}
   namespace: {{ $.Release.Namespace }}
-  labels: {{- include "leaderlease.labels" $ | nindent 4 }}
-    {{- with include "leaderlease.more" (dict "more" $.Values.metrics.podMonitor.labels "own" (include "leaderlease.labels" $)) }}
-    {{- . | nindent 4 }}
-    {{- end }}
+  labels: {{- include "leaderlease.labelsWith" (dict "root" $ "more" $.Values.metrics.podMonitor.labels) | nindent 4 }}
 spec:
   selector:
     matchLabels: {{- include "leaderlease.selectorLabels" $ | nindent 6 }}
@@ -30,10 +27,7 @@ kind: PodMonitor
 metadata:
   name: {{ include "leaderlease.fullname" $ }}-sidecars
   namespace: {{ $.Release.Namespace }}
-  labels: {{- include "leaderlease.labels" $ | nindent 4 }}
-    {{- with include "leaderlease.more" (dict "more" .labels "own" (include "leaderlease.labels" $)) }}
-    {{- . | nindent 4 }}
-    {{- end }}
+  labels: {{- include "leaderlease.labelsWith" (dict "root" $ "more" .labels) | nindent 4 }}
 spec:
   namespaceSelector: {any: true}
   selector:
@@ -69,10 +63,7 @@ kind: ServiceMonitor
 metadata:
   name: {{ include "leaderlease.fullname" $ }}
   namespace: {{ $.Release.Namespace }}
-  labels: {{- include "leaderlease.labels" $ | nindent 4 }}
-    {{- with include "leaderlease.more" (dict "more" .labels "own" (include "leaderlease.labels" $)) }}
-    {{- . | nindent 4 }}
-    {{- end }}
+  labels: {{- include "leaderlease.labelsWith" (dict "root" $ "more" .labels) | nindent 4 }}
 spec:
   selector:
     matchLabels: {{- include "leaderlease.selectorLabels" $ | nindent 6 }}

@@ -29,14 +29,13 @@ spec:
     matchLabels: {{- $labels | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "leaderlease.labels" $ | nindent 8 }}
+      labels: {{- include "leaderlease.podLabels" (dict "root" $ "more" .podLabels) | nindent 8 }}
         app.kubernetes.io/component: node
-        {{- with include "leaderlease.more" (dict "more" .podLabels "own" (include "leaderlease.labels" $)) }}
-        {{- . | nindent 8 }}
-        {{- end }}
       annotations:
+        {{- if not (hasKey .podAnnotations "kubectl.kubernetes.io/default-container") }}
         kubectl.kubernetes.io/default-container: node
-        {{- with include "leaderlease.more" (dict "more" .podAnnotations "own" "{kubectl.kubernetes.io/default-container: '', leaderlease.dev/config: ''}") }}
+        {{- end }}
+        {{- with include "leaderlease.more" (dict "more" .podAnnotations) }}
         {{- . | nindent 8 }}
         {{- end }}
     spec:

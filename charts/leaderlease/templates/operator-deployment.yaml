@@ -19,15 +19,14 @@ spec:
     matchLabels: {{- $labels | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "leaderlease.labels" $ | nindent 8 }}
+      labels: {{- include "leaderlease.podLabels" (dict "root" $ "more" .podLabels) | nindent 8 }}
         app.kubernetes.io/component: operator
-        {{- with include "leaderlease.more" (dict "more" .podLabels "own" (include "leaderlease.labels" $)) }}
-        {{- . | nindent 8 }}
-        {{- end }}
       annotations:
+        {{- if not (hasKey .podAnnotations "kubectl.kubernetes.io/default-container") }}
         kubectl.kubernetes.io/default-container: operator
+        {{- end }}
         leaderlease.dev/config: {{ include (print $.Template.BasePath "/operator-configmap.yaml") $ | sha256sum | trunc 16 | quote }}
-        {{- with include "leaderlease.more" (dict "more" .podAnnotations "own" "{kubectl.kubernetes.io/default-container: '', leaderlease.dev/config: ''}") }}
+        {{- with include "leaderlease.more" (dict "more" (omit .podAnnotations "leaderlease.dev/config")) }}
         {{- . | nindent 8 }}
         {{- end }}
     spec:

@@ -6,10 +6,7 @@ kind: PrometheusRule
 metadata:
   name: {{ include "leaderlease.fullname" $ }}
   namespace: {{ $.Release.Namespace }}
-  labels: {{- include "leaderlease.labels" $ | nindent 4 }}
-    {{- with include "leaderlease.more" (dict "more" .labels "own" (include "leaderlease.labels" $)) }}
-    {{- . | nindent 4 }}
-    {{- end }}
+  labels: {{- include "leaderlease.labelsWith" (dict "root" $ "more" .labels) | nindent 4 }}
 spec:
   {{- $rules := $.Files.Get "files/rules.yaml" }}
   {{- /* "docs/runbooks" was the default of 0.1.0, which --reuse-values keeps. Nobody can open it. */}}
