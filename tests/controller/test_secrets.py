@@ -92,7 +92,7 @@ async def test_watches_send_credentials_of_the_server_url_as_a_header(tmp_path: 
 async def test_kubeconfig_with_invalid_yaml_is_refused_without_its_content(tmp_path: Path, line: str) -> None:
     path = tmp_path / "kubeconfig"
     path.write_text(f"users:\n- user:\n    {line}\n")
-    with pytest.raises(ConfigError, match="line [34]") as error:
+    with pytest.raises(ConfigError, match=r"line [34]") as error:
         await load_configuration(str(path))
     assert SECRET not in str(error.value)
 
