@@ -15,7 +15,8 @@ class Runner(web.AppRunner):
 class _Server(web.Server):
     def __call__(self) -> web.RequestHandler:
         """Return the protocol of a new connection."""
-        return _Connection(self, loop=self._loop, access_log=None)
+        # aiohttp documents None as "no access log", but its annotation lacks it.
+        return _Connection(self, loop=self._loop, access_log=None)  # type: ignore[arg-type]
 
 
 class _Connection(web.RequestHandler):
