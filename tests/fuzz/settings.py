@@ -30,7 +30,7 @@ from leaderlease.node.config import check_config, parse_peers
 from leaderlease.node.engine.auth import encode_keys
 from leaderlease.node.engine.declarations import check_spec
 from leaderlease.parsing.hosts import parse_address
-from leaderlease.parsing.manifests import load, split_documents
+from leaderlease.parsing.manifests import read_documents, split_documents
 from leaderlease.parsing.names import parse_identities, parse_leases, parse_name, parse_term
 from leaderlease.parsing.times import format_duration, parse_duration, parse_seconds, parse_span
 from leaderlease.parsing.values import parse_switch
@@ -214,16 +214,19 @@ def _quorum_of_another_shape(source: Source) -> None:
 
 def _documents(text: str) -> None:
     text = text if text.endswith("\n") else text + "\n"
-    parts = list(split_documents(text))
-    assert "".join(parts) == text, "a stream lost something when it was split"
-    for part in parts:
-        written, found = injecting._inject_document(part, INJECTION, "", "default")
-        if found:
-            again, more = injecting._inject_document(written, INJECTION, "", "default")
-            assert (again, more) == (written, []), "what was injected is injected again"
-            assert isinstance(load(written, "the output"), dict)
-        else:
-            assert written == part, "a document that is none of ours was changed"
+    assert "".join(split_documents(text)) == text, "a stream lost something when it was split"
+    written, found = _injected(text)
+    if found:
+        assert _injected(written) == (written, []), "what was injected is injected again"
+    else:
+        assert written == text, "a document that is none of ours was changed"
+
+
+def _injected(text: str) -> tuple[str, list[str]]:
+    stream = injecting._Stream(INJECTION, lease="", namespace="default")
+    for document in read_documents(text, "the input"):
+        stream.add(document)
+    return "".join(stream.texts), stream.injected
 
 
 def _pod(source: Source) -> None:
