@@ -577,7 +577,7 @@ spec:
         app.kubernetes.io/component: operator
       annotations:
         kubectl.kubernetes.io/default-container: operator
-        leaderlease.dev/config: "d013db942718bff9"
+        leaderlease.dev/config: "2a309c65592a7b7b"
     spec:
       serviceAccountName: leaderlease-operator
       automountServiceAccountToken: false
@@ -866,7 +866,7 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   # A Job cannot be changed, so another one gets another name.
-  name: leaderlease-certificates-b72247b5
+  name: leaderlease-certificates-ea79d799
   namespace: leaderlease-system
   labels:
     helm.sh/chart: leaderlease-0.2.0
