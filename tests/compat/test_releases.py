@@ -14,7 +14,8 @@ pytestmark = pytest.mark.compat
 
 LIST_MODULES = """
 import json, sys
-import leaderlease.blocking, leaderlease.cli, leaderlease.node
+import leaderlease.cli, leaderlease.node
+from leaderlease import blocking
 
 print(json.dumps([module.__file__ for name, module in sys.modules.items() if name.startswith("leaderlease")]))
 """
