@@ -1,0 +1,40 @@
+"""One quorum of the current version for the tests that only need one to ask, and a shell that finds it."""
+
+import os
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from compat.shell import Shell
+from leaderlease.local.quorum import LocalQuorum
+from support.levels import REQUIRE_VARIABLE
+from support.releases import SETTINGS
+
+
+@pytest.fixture(scope="session")
+def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
+    """Three nodes that admit undeclared leases. Each test uses its own lease names."""
+    with LocalQuorum(tmp_path_factory.mktemp("quorum"), 3) as started:
+        yield started
+
+
+@pytest.fixture(scope="session")
+def endpoints(quorum: LocalQuorum) -> str:
+    """Where they serve clients."""
+    return ",".join(quorum.endpoints)
+
+
+@pytest.fixture
+def shell(quorum: LocalQuorum, tmp_path: Path) -> Iterator[Shell]:
+    """Runs commands that find that quorum."""
+    with Shell(tmp_path, quorum.endpoints) as made:
+        yield made
+
+
+@pytest.fixture(autouse=True)
+def no_settings(monkeypatch: pytest.MonkeyPatch) -> None:
+    """No setting of this machine reaches the SDK or a command in this process."""
+    for variable in list(os.environ):
+        if variable.startswith(SETTINGS) and variable != REQUIRE_VARIABLE:
+            monkeypatch.delenv(variable)

@@ -1,0 +1,118 @@
+"""What each release offered, and the comparison of the current version with all of them.
+
+An area is one JSON file in the folder of a release: ``sdk`` is ``frozen/0.1.0/sdk.json``.
+"""
+
+import json
+import re
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from pathlib import Path
+from typing import Any
+
+from compat.shapes import differences, merge, shape
+from leaderlease import __version__
+from support.releases import RELEASES, Release
+from support.sidecars import Reply
+
+FROZEN = Path(__file__).with_name("frozen")
+
+Problems = Iterator[tuple[str, str]]
+"""For each broken promise: the name that ``may_go.txt`` would list, and what has happened to it."""
+
+
+class Promises:
+    """The frozen data of some releases.
+
+    Attributes:
+        found: Area -> key -> what the tests have seen of the current version. ``record.py`` writes it.
+        is_recording: A test may compare a key that no release has frozen yet.
+    """
+
+    def __init__(self, releases: Sequence[Release], folder: Path = FROZEN, version: str = __version__) -> None:
+        self.found: dict[str, dict[str, Any]] = defaultdict(dict)
+        self.is_recording = False
+        self._areas = {release: _read_areas(release, folder, version) for release in releases}
+        self._may_go = {release: _read_may_go(folder / release.name / "may_go.txt") for release in releases}
+
+    def known(self, area: str) -> dict[str, Any]:
+        """Return what any release has frozen in an area. The newest release wins where several have a key."""
+        return {key: value for areas in self._areas.values() for key, value in areas.get(area, {}).items()}
+
+    def check(self, area: str, key: str, found: Any, compare: Callable[[Any, Any], Iterable[tuple[str, str]]]) -> None:
+        """Fail with all problems that ``compare(frozen, found)`` yields for any release."""
+        self.found[area][key] = found
+        self._check(area, key, lambda frozen: compare(frozen, found))
+
+    def check_shape(self, key: str, answer: Any) -> None:
+        """Fail if an answer lacks a key that it had in any release, or has another type there."""
+        self.found["shapes"][key] = merge(self.found["shapes"].get(key), shape(answer))
+        self._check("shapes", key, lambda frozen: differences(frozen, answer, key))
+
+    def check_reply(self, server: str, path: str, reply: Reply, status: int) -> None:
+        """Fail if an HTTP reply has another status, or lacks the JSON that it had in any release."""
+        assert reply.status == status, reply.body
+        key = f"{server} {path.partition('?')[0]} {status}"
+        is_json = "json" in reply.headers.get("content-type", "")
+        if key in self.known("shapes"):
+            assert is_json, f"{key}: is no longer JSON"
+        if is_json and (self.is_recording or key in self.known("shapes")):
+            self.check_shape(key, reply.json)
+
+    def _check(self, area: str, key: str, problems_of: Callable[[Any], Iterable[tuple[str, str]]]) -> None:
+        assert self.is_recording or key in self.known(area), f"no release has frozen {key!r} in {area}.json"
+        broken: dict[str, set[str]] = defaultdict(set)
+        for release, areas in self._areas.items():
+            if key not in areas.get(area, {}):
+                continue
+            for name, what in problems_of(areas[area][key]):
+                if name not in self._may_go[release]:
+                    broken[f"{name}: {what}"].add(release.name)
+        if broken:
+            lines = [f"{problem} [{', '.join(sorted(releases))}]" for problem, releases in broken.items()]
+            raise AssertionError("\n".join(lines))
+
+
+def _read_areas(release: Release, folder: Path, version: str) -> dict[str, Any]:
+    """Where a release names its own version, as in an image tag, a later release must name its own."""
+    own_version = re.compile(rf"(?<![\d.]){re.escape(release.reported_version)}(?!\.?\d)")
+    files = (folder / release.name).glob("*.json")
+    return {path.stem: json.loads(own_version.sub(version, path.read_text())) for path in files}
+
+
+def _read_may_go(path: Path) -> set[str]:
+    lines = path.read_text().splitlines() if path.exists() else []
+    return {line.partition("#")[0].strip() for line in lines} - {""}
+
+
+def changed(prefix: str) -> Callable[[dict[str, Any], dict[str, Any]], Problems]:
+    """Return a comparison of two tables: each old key must have its old value."""
+
+    def compare(old: dict[str, Any], new: dict[str, Any]) -> Problems:
+        for key, value in old.items():
+            if key not in new:
+                yield f"{prefix}{key}", "is gone"
+            elif new[key] != value:
+                yield f"{prefix}{key}", f"is {new[key]!r} now, not {value!r}"
+
+    return compare
+
+
+def missing(old: Sequence[str], new: Sequence[str]) -> Problems:
+    """Compare two lists of names."""
+    for name in old:
+        if name not in new:
+            yield name, "is gone"
+
+
+def flat(value: Any, path: str = "") -> dict[str, Any]:
+    """Return nested tables as one table, with dots in its keys."""
+    if not isinstance(value, dict) or not value:
+        return {path.removesuffix("."): value}
+    leaves = {}
+    for name, inner in value.items():
+        leaves.update(flat(inner, f"{path}{name}."))
+    return leaves
+
+
+PROMISES = Promises(RELEASES)

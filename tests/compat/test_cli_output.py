@@ -1,0 +1,144 @@
+"""What the commands print for programs has the keys and types that it had in each release."""
+
+import json
+import signal
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+import yaml
+
+from compat.promises import PROMISES
+from compat.shell import Shell, json_lines, until_printed
+from leaderlease import blocking
+from leaderlease.local.quorum import LocalQuorum
+from support.program import Program
+from support.sidecars import ask
+from support.waiting import PATIENCE_S, until
+
+pytestmark = pytest.mark.compat
+
+
+def make_transitions(endpoints: str, name: str) -> None:
+    """Acquire, transfer and release a lease, and then revoke it as a permanent lock."""
+    with blocking.connect(endpoints) as client, ThreadPoolExecutor() as pool:
+        lease = client.acquire(name, "alice")
+        waiting = pool.submit(client.acquire, name, "bob", timeout=PATIENCE_S)
+        until("bob waits", lambda: client.get(name).candidates)
+        lease.release(successor="bob")
+        waiting.result().release()
+        client.revoke(name, client.acquire(name, "carol", duration="never").term)
+
+
+def until_all_transitions(program: Program) -> None:
+    kinds = {"acquired", "transferred", "released", "revoked"}
+    until(f"{program.name} prints {kinds}", lambda: kinds <= {line["kind"] for line in json_lines(program)})
+
+
+def test_declare_and_withdraw_keep_their_keys(shell: Shell) -> None:
+    declared = shell.json(
+        *("declare", "cli/declared", "--duration", "5s", "--lock-delay", "1s", "--identity", "a", "--identity", "b"),
+        *("--mode", "Paused", "--renew-deadline", "2s", "--retry-period", "500ms"),
+        *("--preference", "Priority", "--no-failback", "10m"),
+    )
+    PROMISES.check_shape("cli.declare", declared)
+    PROMISES.check_shape("cli.withdraw", shell.json("withdraw", "cli/declared"))
+
+
+def test_get_verify_and_transfer_of_a_lease_with_a_candidate_keep_their_keys(shell: Shell) -> None:
+    shell.hold("cli/main", "--identity", "alice", "--duration", "30s")
+    bob = shell.campaign("cli/main", "--identity", "bob", "--duration", "30s")
+    until("bob waits", lambda: shell.json("get", "cli/main")["candidates"] == ["bob"])
+    held = shell.json("get", "cli/main")
+    PROMISES.check_shape("cli.get NAME", held)
+    PROMISES.check_shape("cli.verify", shell.json("verify", "cli/main", str(held["term"])))
+    PROMISES.check_shape("cli.verify", shell.json("verify", "cli/main", "999", exit_code=76))
+    PROMISES.check_shape("cli.get", shell.json("get", "--prefix", "cli/main"))
+    PROMISES.check_shape("cli.transfer", shell.json("transfer", "cli/main", "--to", "bob"))
+    bob.until_elected()
+
+
+def test_get_and_release_of_a_permanent_lock_keep_their_keys(shell: Shell) -> None:
+    shell.hold("cli/lock", "--identity", "carol", "--duration", "never")
+    lock = shell.json("get", "cli/lock")
+    PROMISES.check_shape("cli.get NAME", lock)
+    PROMISES.check_shape("cli.get", shell.json("get", "--prefix", "cli/lock"))
+    PROMISES.check_shape("cli.release --nonce", shell.json("release", "cli/lock", "--nonce", lock["holder"]["nonce"]))
+
+
+def test_release_with_revoke_keeps_its_keys(shell: Shell) -> None:
+    shell.hold("cli/revoked", "--duration", "never")
+    PROMISES.check_shape("cli.release --revoke", shell.json("release", "cli/revoked", "--revoke", "--term", "1"))
+
+
+def test_release_with_ended_keeps_its_keys_and_frees_the_lease_before_it_expires(shell: Shell) -> None:
+    shell.hold("cli/ended", "--duration", "1h", "--once").kill()
+    nonce = shell.json("get", "cli/ended")["holder"]["nonce"]
+    PROMISES.check_shape("cli.release --nonce", shell.json("release", "cli/ended", "--nonce", nonce, "--ended"))
+    ran = shell.run("run", "--lease", "cli/ended", "--wait", "30s", "--", "true")
+    assert ran.code == 0, ran.err
+
+
+@pytest.mark.parametrize("command", ["status", "version"])
+def test_a_command_without_arguments_keeps_its_keys(shell: Shell, command: str) -> None:
+    PROMISES.check_shape(f"cli.{command}", shell.json(command))
+
+
+def test_bench_keeps_its_keys(shell: Shell) -> None:
+    """Its exit code depends on the speed of the machine."""
+    PROMISES.check_shape("cli.bench", json.loads(shell.run("bench", "--quick", "-o", "json", "release").out))
+
+
+def test_get_prints_names_one_per_line_and_yaml_with_the_keys_of_json(shell: Shell) -> None:
+    with blocking.connect(shell.endpoints) as client, client.lead("names/a", "alice"), client.lead("names/b", "bob"):
+        assert sorted(shell.run("get", "--prefix", "names/", "-o", "name").out.splitlines()) == ["names/a", "names/b"]
+        PROMISES.check_shape("cli.get NAME", yaml.safe_load(shell.run("get", "names/a", "-o", "yaml").out))
+
+
+def test_get_with_watch_keeps_its_keys_and_exits_with_130_on_ctrl_c(shell: Shell) -> None:
+    with blocking.connect(shell.endpoints) as client:
+        client.acquire("watched/first", "alice").release()
+    watch = shell.start("get", "-w", "--prefix", "watched/", "-o", "json")
+    until_printed(watch, "watched/first")
+    make_transitions(shell.endpoints, "watched/second")
+    until_all_transitions(watch)
+    for line in watch.output.split("\n")[:-1]:
+        PROMISES.check_shape("cli.get -w", json.loads(line))
+    watch.signal(signal.SIGINT)
+    assert watch.exit_code() == 130
+
+
+def test_dev_serves_at_every_tenth_port_and_keeps_its_keys(tmp_path: Path) -> None:
+    def free_ports_in_a_row() -> int:
+        ports = [node.client_port for node in LocalQuorum(tmp_path, 8).nodes]
+        return ports[0] if ports == list(range(ports[0], ports[0] + 24, 3)) else 0
+
+    first = until("24 ports in a row are free", free_ports_in_a_row)
+    ports = [first, first + 10, first + 20]
+    with Shell(tmp_path) as shell:
+        dev = shell.start("dev", "-o", "json", "--port", str(first))
+        until_printed(dev, "In another terminal")
+        assert [ask(port + 2, "GET", "/readyz").status for port in ports] == [200, 200, 200]
+        make_transitions(",".join(f"127.0.0.1:{port}" for port in ports), "dev/lease")
+        until_all_transitions(dev)
+        assert dev.stop() == 0
+    for line in json_lines(dev):
+        PROMISES.check_shape("cli.dev", line)
+
+
+@pytest.mark.parametrize("topic", [(), ("disks",), ("LeaderLeaseQuorumLost",)], ids=["topics", "page", "alert"])
+def test_help_prints_the_manual(shell: Shell, topic: tuple[str, ...]) -> None:
+    ran = shell.run("help", *topic)
+    assert ran.code == 0, ran.err
+    assert ran.out
+
+
+@pytest.mark.parametrize("name", ["bash", "zsh", "fish"])
+def test_completion_prints_a_script_for_each_shell(shell: Shell, name: str) -> None:
+    assert "leaderlease" in shell.run("completion", name).out
+
+
+def test_completion_offers_the_names_of_leases(shell: Shell) -> None:
+    with blocking.connect(shell.endpoints) as client, client.lead("completed/lease", "alice"):
+        ran = shell.run(_LEADERLEASE_COMPLETE="bash_complete", COMP_WORDS="leaderlease get completed/", COMP_CWORD="2")
+    assert "completed/lease" in ran.out

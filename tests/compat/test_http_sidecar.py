@@ -1,0 +1,222 @@
+"""A sidecar has the routes, events, files and metrics that it had in each release."""
+
+import contextlib
+import http.client
+import json
+import re
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import pytest
+
+from compat import metrics
+from compat.promises import PROMISES
+from compat.shell import Shell, boottime_ms, is_listening
+from leaderlease.local.quorum import LocalQuorum
+from support.program import free_ports
+from support.sidecars import Sidecar, ask
+from support.waiting import PATIENCE_S, until
+
+pytestmark = pytest.mark.compat
+
+DURATION_MS = 10_000
+ROUTES = [
+    ("leader", "GET", "/", 200),
+    ("leader", "GET", "/?lease=more", 200),
+    ("leader", "GET", "/?lease=http/more", 200),
+    ("leader", "GET", "/leader", 200),
+    ("leader", "GET", "/v1/leases", 200),
+    ("leader", "GET", "/v1/leases/web", 200),
+    ("leader", "GET", "/v1/leases/http/web", 200),
+    ("leader", "GET", "/v1/leases/nobody", 404),
+    ("leader", "GET", "/v1/leases/web/verify?term=1", 200),
+    ("leader", "GET", "/v1/leases/web/verify?term=9", 409),
+    ("leader", "GET", "/v1/leases/web/verify", 400),
+    ("leader", "GET", "/livez", 200),
+    ("leader", "GET", "/readyz", 200),
+    ("leader", "GET", "/nothing", 404),
+    ("leader", "POST", "/leader", 405),
+    ("leader", "POST", "/v1/leases/web/transfer", 400),
+    ("pod", "GET", "/leader", 200),
+    ("pod", "POST", "/v1/leases/web/release", 403),
+    ("standby", "GET", "/", 200),
+    ("standby", "GET", "/leader", 503),
+    ("standby", "GET", "/readyz", 200),
+    ("standby", "POST", "/v1/leases/web/release", 409),
+]
+"""Requests that change nothing. "pod" is the leader at its ``--listen-pod`` address."""
+
+
+class Pair(NamedTuple):
+    """Two sidecars: web-0 leads the leases web and more, and web-1 waits for web."""
+
+    leader: Sidecar
+    standby_port: int
+
+
+@contextlib.contextmanager
+def started_pair(quorum: LocalQuorum, folder: Path, namespace: str) -> Iterator[Pair]:
+    """The first has its settings as flags. The second has them as variables, as in a pod."""
+    with Shell(folder, quorum.endpoints) as shell:
+        leader = shell.sidecar(
+            "web-0",
+            *("--namespace", namespace, "--lease", "web", "--lease", "more", "--pod-uid", "uid-0"),
+            *("--duration", f"{DURATION_MS}ms", "--step-down-grace", "0.1", "--listen-pod", "127.0.0.1:0"),
+            *("--health", f"tcp://127.0.0.1:{quorum.nodes[0].http_port}"),
+        )
+        until("web-0 leads both", lambda: all(leader.document(lease)["is_leader"] for lease in ("web", "more")))
+        (port,) = free_ports(1)
+        shell.start(
+            "sidecar",
+            POD_NAMESPACE=namespace,
+            POD_NAME="web-1",
+            POD_UID="uid-1",
+            LEADERLEASE_LEASE="web",
+            LEADERLEASE_LISTEN=f"127.0.0.1:{port}",
+            LEADERLEASE_DURATION=f"{DURATION_MS}ms",
+            LEADERLEASE_LOG_LEVEL="warning",
+            LEADERLEASE_STEP_DOWN_GRACE="0.1",
+        )
+        until("web-1 listens", lambda: is_listening(port))
+        until("web-1 knows the leader", lambda: ask(port, "GET", "/").json["leader"] == "web-0")
+        until("web-1 waits", lambda: shell.json("get", f"{namespace}/web")["candidates"] == ["web-1"])
+        yield Pair(leader, port)
+
+
+@pytest.fixture(scope="module")
+def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
+    """A new quorum: the frozen paths name the lease http/web, which the tests of the nodes use as well."""
+    with LocalQuorum(tmp_path_factory.mktemp("quorum")) as started:
+        yield started
+
+
+@pytest.fixture(scope="module")
+def pair(quorum: LocalQuorum, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
+    """For tests that change nothing."""
+    with started_pair(quorum, tmp_path_factory.mktemp("pair"), "http") as started:
+        yield started
+
+
+class Events:
+    """A stream of server-sent events."""
+
+    def __init__(self, port: int, path: str, headers: dict[str, str] | None = None) -> None:
+        self._connection = http.client.HTTPConnection("127.0.0.1", port, timeout=PATIENCE_S)
+        self._connection.request("GET", path, headers=headers or {})
+        self.response = self._connection.getresponse()
+
+    def __enter__(self) -> "Events":
+        return self
+
+    def __exit__(self, *unused: object) -> None:
+        self.response.close()
+        self._connection.close()
+
+    def __iter__(self) -> Iterator[dict[str, str]]:
+        event: dict[str, str] = {}
+        deadline = time.monotonic() + PATIENCE_S
+        while line := self.response.readline().decode():
+            # Comments keep the connection open, so its timeout alone would not end the wait.
+            assert time.monotonic() < deadline, "the event did not come"
+            key, _, value = line.rstrip("\n").partition(": ")
+            if key and not key.startswith(":"):
+                event[key] = value
+            elif line == "\n" and event:
+                yield event
+                event = {}
+
+    def next_of(self, kind: str) -> dict[str, str]:
+        """Return the next event of a kind."""
+        return next(event for event in self if event.get("event") == kind)
+
+
+def check_post(sidecar: Sidecar, path: str, status: int, body: str | None = None) -> None:
+    PROMISES.check_reply("http.sidecar", path, sidecar.ask("POST", path, body), status)
+
+
+@pytest.mark.parametrize(("who", "method", "path", "status"), ROUTES)
+def test_a_route_keeps_its_status_and_keys(pair: Pair, who: str, method: str, path: str, status: int) -> None:
+    port = {"leader": pair.leader.port, "pod": pair.leader.pod_port, "standby": pair.standby_port}[who]
+    PROMISES.check_reply("http.sidecar", path, ask(port, method, path), status)
+
+
+@pytest.mark.parametrize("method", ["HEAD", "OPTIONS"])
+def test_the_leader_answers_the_other_methods_of_load_balancers_with_200(pair: Pair, method: str) -> None:
+    reply = pair.leader.ask(method, "/leader")
+    assert reply.status == 200
+    if reply.body:
+        PROMISES.check_reply("http.sidecar", "/leader", reply, 200)
+
+
+def test_the_leader_names_itself_and_its_term(pair: Pair) -> None:
+    document = pair.leader.document()
+    assert document["name"] == document["leader"] == document["identity"] == "web-0"
+    assert document["term"] == document["token"] == 1
+    assert (document["lease"], document["state"], document["is_leader"]) == ("http/web", "leading", True)
+    assert 0 < document["remaining_ms"] < DURATION_MS
+
+
+def test_the_standby_names_the_leader_and_has_no_token(pair: Pair) -> None:
+    document = ask(pair.standby_port, "GET", "/").json
+    assert (document["leader"], document["is_leader"], document["token"]) == ("web-0", False, None)
+    assert (document["state"], document["remaining_ms"], document["identity"]) == ("waiting", 0, "web-1")
+
+
+def test_the_leader_file_keeps_its_keys_and_its_clock(pair: Pair) -> None:
+    def with_both_leases() -> dict[str, Any] | None:
+        content = json.loads(pair.leader.file.read_text())
+        return content if all(lease["is_leader"] for lease in content["leases"].values()) else None
+
+    before_ms = boottime_ms()
+    content = until("the file says that web-0 leads", with_both_leases)
+    leases = content.pop("leases")
+    assert set(leases) == {"web", "more"}
+    for document in (content, *leases.values()):
+        PROMISES.check_shape("files.leader.json", document)
+    # This checks the clock and the unit: a leader's file is valid now, for one duration at most.
+    assert before_ms < content["valid_until_boottime_ms"] < boottime_ms() + DURATION_MS
+
+
+@pytest.mark.parametrize("name", ["http_web.nonce", "http_more.nonce"])
+def test_the_state_directory_holds_a_nonce_for_each_lease(pair: Pair, name: str) -> None:
+    PROMISES.check_shape("files.nonce", json.loads((pair.leader.state / name).read_text()))
+
+
+def test_the_metrics_keep_their_names_types_and_labels(pair: Pair) -> None:
+    scrape = pair.leader.ask("GET", "/metrics").body.decode()
+    PROMISES.check("metrics", "sidecar", metrics.describe(scrape), metrics.lost)
+
+
+def test_events_of_all_leases_have_an_id_that_names_each_lease(pair: Pair) -> None:
+    with Events(pair.leader.port, "/v1/events") as events:
+        assert set(re.split("[=,]", events.next_of("state")["id"])) >= {"web", "more"}
+
+
+def test_a_transfer_sends_its_events_and_a_reader_that_returns_gets_them(quorum: LocalQuorum, tmp_path: Path) -> None:
+    with started_pair(quorum, tmp_path, "transfer") as (leader, standby_port):
+        with Events(leader.port, "/v1/events?lease=web") as events:
+            assert events.response.status == 200
+            assert events.response.getheader("content-type", "").partition(";")[0] == "text/event-stream"
+            state = events.next_of("state")
+            assert state["id"] == "1"
+            check_post(leader, "/v1/leases/web/transfer", 202, json.dumps({"successor": "web-1"}))
+            for event in (state, events.next_of("stopping"), events.next_of("released")):
+                PROMISES.check_shape("http.sidecar event", json.loads(event["data"]))
+            assert events.next_of("transferred")["id"] == "2"
+        until("web-1 leads", lambda: ask(standby_port, "GET", "/leader").status == 200)
+        with Events(leader.port, "/v1/events?lease=web", {"Last-Event-ID": "1"}) as events:
+            assert next(iter(events))["event"] != "state"
+
+        check_post(leader, "/v1/leases/web/step-down", 202)
+        leader.until_leader()
+        check_post(leader, "/v1/leases/web/release", 200)
+
+
+def test_a_sidecar_exits_with_0_on_sigterm_and_removes_its_file(shell: Shell) -> None:
+    sidecar = shell.sidecar("web-0", "--namespace", "stop", "--lease", "web", "--step-down-grace", "0.1")
+    sidecar.until_leader()
+    until("the file exists", sidecar.file.exists)
+    assert sidecar.stop() == 0
+    assert not sidecar.file.exists()

@@ -1,0 +1,112 @@
+"""``leaderlease inject`` does to a pod what it did in each release, for every annotation."""
+
+import itertools
+import json
+import re
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from compat.promises import PROMISES, Problems, changed, flat
+from compat.shell import Shell
+
+pytestmark = pytest.mark.compat
+
+ANNOTATIONS = (
+    "lease=reports,mail",
+    "quorum=second",
+    "port=5050",
+    "pod-port=5060",
+    "health-http=web/healthz",
+    "health-exec=true",
+    "health-tcp=8080 health-period-seconds=2 health-timeout-seconds=750ms health-failures=100 health-successes=2",
+    "step-down-grace-seconds=0",
+    "stale-after-seconds=1m",
+    "successor-preference=none",
+    "successor-preference=lowest-ordinal",
+    "priority=-1000000",
+    "drain=tcp:web drain-seconds=10",
+    "drain=health health-http=8080/",
+    "keep-while-unready=true",
+    "host-network=yes",
+    "log-level=Debug",
+    "image=mine:1 image-pull-policy=Never",
+    "resources-requests-cpu=20m resources-requests-memory=48Mi resources-limits-cpu=1 resources-limits-memory=1Gi",
+    "run-as-user=1000",
+    "run-as-user=pod",
+    "token-seconds=600",
+)
+"""The annotations of one pod each. Together they are every parameter of docs/inject.md."""
+
+
+def manifest(annotations: str) -> str:
+    """Return a pod that asks for a sidecar."""
+    pairs = (annotation.split("=") for annotation in annotations.split())
+    metadata = {
+        "name": "a",
+        "labels": {"leaderlease.dev/inject": "billing"},
+        "annotations": {f"leaderlease.dev/{name}": value for name, value in pairs},
+    }
+    spec = {"containers": [{"name": "app", "image": "app", "ports": [{"name": "web", "containerPort": 8080}]}]}
+    if "host-network" in annotations:
+        spec |= {"hostNetwork": True, "dnsPolicy": "ClusterFirstWithHostNet"}
+    return json.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
+
+
+def settings(pod: Any) -> dict[str, Any]:
+    """Return what annotations can change in a pod."""
+    sidecar = next(container for container in pod["spec"]["initContainers"] if container["name"] == "leaderlease")
+    found = flat({key: sidecar.get(key) for key in ("image", "imagePullPolicy", "resources")})
+    for flag, value in itertools.pairwise(sidecar["args"]):
+        if flag.startswith("--"):
+            found.setdefault(flag, []).append(value)
+    return {
+        **found,
+        **{variable["name"]: variable.get("value") for variable in pod["spec"]["containers"][0]["env"]},
+        "runAsUser": sidecar["securityContext"].get("runAsUser"),
+        "expirationSeconds": re.findall(r'"expirationSeconds": (\d+)', json.dumps(pod)),
+    }
+
+
+@pytest.fixture(scope="module")
+def pods(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Any]:
+    """Annotations -> the pod with its sidecar. One pod has no annotations."""
+    asked = ("", *ANNOTATIONS)
+    shell = Shell(tmp_path_factory.mktemp("inject"))
+    ran = shell.run("inject", "--endpoints", "nodes:7400", stdin="\n---\n".join(map(manifest, asked)))
+    assert ran.code == 0, ran.err
+    return dict(zip(asked, yaml.safe_load_all(ran.out), strict=True))
+
+
+def test_the_application_keeps_its_variables_and_mounts(tmp_path: Path) -> None:
+    bare = {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": "a", "labels": {"leaderlease.dev/inject": "billing"}},
+        "spec": {"containers": [{"name": "app", "image": "app"}]},
+    }
+    ran = Shell(tmp_path).run("inject", "-f", "-", "--endpoints", "nodes:7400", stdin=json.dumps(bare))
+    assert ran.code == 0, ran.err
+    pod = yaml.safe_load(ran.out)
+    app = pod["spec"]["containers"][0]
+    found = {
+        "variables": {variable["name"]: variable["value"] for variable in app["env"]},
+        "mounts": {mount["name"]: mount["mountPath"] for mount in app["volumeMounts"]},
+        "annotations": pod["metadata"]["annotations"],
+        "sidecar": {container["name"]: container["restartPolicy"] for container in pod["spec"]["initContainers"]},
+    }
+
+    def compare(old: Any, new: Any) -> Problems:
+        for part in old:
+            yield from changed(f"inject {part} ")(old[part], new[part])
+
+    PROMISES.check("inject", "pod", found, compare)
+
+
+@pytest.mark.parametrize("annotations", ANNOTATIONS)
+def test_an_annotation_keeps_its_effect(pods: dict[str, Any], annotations: str) -> None:
+    plain = settings(pods[""])
+    effect = {key: value for key, value in settings(pods[annotations]).items() if plain.get(key) != value}
+    PROMISES.check("inject", annotations, effect, changed(f"inject {annotations.partition('=')[0]} "))

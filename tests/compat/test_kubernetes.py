@@ -1,0 +1,84 @@
+"""Custom resources, chart values, alerts and the operator's names are those that each release offered."""
+
+import ast
+import json
+import re
+from functools import partial
+from typing import Any
+
+import pytest
+import yaml
+
+from compat import metrics, schemas
+from compat.promises import PROMISES, changed, flat, missing
+from support.releases import ROOT
+
+pytestmark = pytest.mark.compat
+
+CHART = ROOT / "charts" / "leaderlease"
+OTHER_PAGES = ("design", "protocol", "testing", "how-it-works", "sdk")
+"""Names on these pages are not promises of the operator."""
+
+
+@pytest.fixture
+def schema() -> Any:
+    return json.loads((CHART / "values.schema.json").read_text())
+
+
+@pytest.fixture
+def values() -> Any:
+    return yaml.safe_load((CHART / "values.yaml").read_text())
+
+
+def documented_words() -> set[str]:
+    """Return the labels, annotations, conditions and reasons that the manual names."""
+    pages = [page for page in (*ROOT.glob("docs/**/*.md"), ROOT / "CHANGELOG.md") if page.stem not in OTHER_PAGES]
+    manual = " ".join(page.read_text() for page in pages)
+    return set(re.findall(r"leaderlease\.dev/[a-z-]+|(?<=`)(?:[A-Z][a-z]+)+(?=[`=])", manual))
+
+
+@pytest.mark.parametrize("folder", ["manifests/crd", "charts/leaderlease/files/crds"])
+@pytest.mark.parametrize("name", ["leaderleases", "leaderquorums"])
+def test_a_custom_resource_keeps_its_fields_types_defaults_and_columns(folder: str, name: str) -> None:
+    described = schemas.describe_definition(ROOT / folder / f"{name}.yaml")
+    PROMISES.check("definitions", name, described, schemas.definition_lost)
+
+
+def test_the_chart_accepts_the_values_file_of_each_release(schema: Any, values: Any) -> None:
+    PROMISES.check("values", "values", values, lambda old, _: schemas.refusals(schema, old, "values"))
+
+
+def test_the_chart_accepts_all_that_the_schema_of_each_release_accepted(schema: Any) -> None:
+    PROMISES.check("values", "schema", schemas.describe_schema(schema), partial(schemas.narrowed, where="values"))
+
+
+def test_the_chart_keeps_its_defaults(values: Any) -> None:
+    defaults = {name: value for name, value in flat(values).items() if value != {}}
+    PROMISES.check("values", "defaults", defaults, changed("default of values."))
+
+
+def test_alerts_and_recording_rules_keep_their_names() -> None:
+    groups = yaml.safe_load((CHART / "files" / "rules.yaml").read_text())["groups"]
+    names = {rule.get("alert") or rule["record"] for group in groups for rule in group["rules"]}
+    PROMISES.check("words", "rules", sorted(names), missing)
+
+
+@pytest.mark.parametrize("part", ["Node", "Sidecar", "Operator"])
+def test_the_documented_metrics_keep_their_names_types_and_labels(part: str) -> None:
+    """This covers the metrics that no test here scrapes. The tests in observability/ compare the page with the code."""
+    sections = re.split(r"^## (\w+)$", (ROOT / "docs" / "metrics.md").read_text(), flags=re.MULTILINE)
+    rows = re.findall(r"^\| `(\w+)` \| (\w+) \|(.*?)\|", sections[sections.index(part) + 1], flags=re.MULTILINE)
+    found = {name: {"type": kind, "labels": re.findall(r"\w+", labels)} for name, kind, labels in rows}
+    PROMISES.check("metrics", f"documented {part}", found, metrics.lost)
+
+
+def test_the_code_has_each_label_annotation_condition_and_reason_as_a_string() -> None:
+    words = set()
+    for path in (ROOT / "operator").rglob("*.py"):
+        for node in ast.walk(ast.parse(path.read_text())):
+            if isinstance(node, ast.Constant) and isinstance(node.value, str):
+                # The code writes a label as f"{GROUP}/name".
+                words.add(f"leaderlease.dev{node.value}" if node.value.startswith("/") else node.value)
+    if PROMISES.is_recording:
+        words &= documented_words()
+    PROMISES.check("words", "operator", sorted(words), missing)

@@ -1,0 +1,66 @@
+"""A node without a majority, and its clients, report that as they did in each release."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+import leaderlease
+from compat.promises import PROMISES
+from compat.shell import Shell
+from leaderlease import blocking
+from leaderlease.local.quorum import LocalNode, LocalQuorum
+from support.sidecars import ask
+from support.waiting import until
+
+pytestmark = pytest.mark.compat
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalNode]:
+    """The last of three nodes. It knows the lease alone/kept."""
+    with LocalQuorum(tmp_path_factory.mktemp("alone")) as quorum:
+        last, *others = quorum.nodes
+        with blocking.connect(last.endpoint) as client:
+            client.acquire("alone/kept", "alice").release()
+        for other in others:
+            quorum.kill(other)
+        until("it is not ready", lambda: ask(last.http_port, "GET", "/readyz").status != 200)
+        yield last
+
+
+@pytest.fixture
+def shell(node: LocalNode, tmp_path: Path) -> Iterator[Shell]:
+    with Shell(tmp_path, [node.endpoint]) as made:
+        yield made
+
+
+def test_the_node_answers_readyz_with_503(node: LocalNode) -> None:
+    assert ask(node.http_port, "GET", "/readyz").status == 503
+
+
+def test_the_node_answers_a_read_with_503(node: LocalNode) -> None:
+    reply = ask(node.http_port, "GET", "/v1/leases/alone/kept")
+    assert reply.status == 503
+    PROMISES.check_shape("http.node 503", reply.json)
+
+
+def test_a_sidecar_answers_with_503_and_names_no_leader(shell: Shell) -> None:
+    sidecar = shell.sidecar("pod-0", "--namespace", "alone", "--lease", "kept")
+    reply = sidecar.ask("GET", "/")
+    PROMISES.check_reply("http.sidecar", "/", reply, 503)
+    assert (reply.json["is_stale"], reply.json["name"], reply.json["leader"]) == (True, "", "")
+    verified = sidecar.ask("GET", "/v1/leases/kept/verify?term=1")
+    PROMISES.check_reply("http.sidecar", "verify", verified, 503)
+
+
+@pytest.mark.parametrize("line", ["status", "get alone/kept", "verify alone/kept 1", "quorum remove node-1"])
+def test_a_command_exits_with_75(shell: Shell, line: str) -> None:
+    ran = shell.run(*line.split())
+    assert ran.code == 75, ran.err
+
+
+async def test_the_sdk_raises_quorum_unavailable(node: LocalNode) -> None:
+    async with leaderlease.connect(node.endpoint, timeout=10) as client:
+        with pytest.raises(leaderlease.QuorumUnavailable):
+            await client.get("alone/kept")

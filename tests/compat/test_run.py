@@ -1,0 +1,55 @@
+"""``leaderlease run`` gives its command the variables and the status file that each release gave it."""
+
+import json
+from typing import Any
+
+import pytest
+
+from compat.promises import PROMISES
+from compat.shell import Shell, boottime_ms
+from support.waiting import until
+from support.wrappers import is_alive
+
+pytestmark = pytest.mark.compat
+
+SHOW = 'env | grep ^LEASE_; until [ -s "$LEASE_STATUS_FILE" ]; do sleep 0.02; done; cat "$LEASE_STATUS_FILE"'
+
+
+def seen_by_the_command(shell: Shell, lease: str, duration: str) -> tuple[dict[str, str], Any]:
+    """Return the variables of the command, and the content of its status file."""
+    status_file = shell.home / "status.json"
+    flags = ("--lease", lease, "--identity", "alice", "--duration", duration, "-q", "--status-file", status_file)
+    ran = shell.run("run", *flags, "--", "sh", "-c", SHOW)
+    assert ran.code == 0, ran.err
+    assert not status_file.exists()
+    *variables, status = ran.out.splitlines()
+    return dict(line.split("=", 1) for line in variables), json.loads(status)
+
+
+def test_the_command_of_a_timed_lease_gets_its_name_term_deadline_and_status_file(shell: Shell) -> None:
+    before_ms = boottime_ms()
+    variables, status = seen_by_the_command(shell, "run/timed", "10s")
+    assert (variables["LEASE_NAME"], variables["LEASE_TERM"]) == ("run/timed", "1")
+    assert variables["LEASE_STATUS_FILE"] == str(shell.home / "status.json")
+    # This checks the clock and the unit, and holds however slow the machine is.
+    assert before_ms < int(variables["LEASE_DEADLINE"]) < boottime_ms() + 10_000
+    PROMISES.check_shape("files.run status", status)
+
+
+def test_the_command_of_a_permanent_lock_gets_no_deadline(shell: Shell) -> None:
+    variables, status = seen_by_the_command(shell, "run/permanent", "never")
+    assert (variables["LEASE_DEADLINE"], status["deadline_ms"]) == ("never", None)
+    PROMISES.check_shape("files.run status", status)
+
+
+def test_hold_at_least_keeps_the_lease_after_the_command_has_exited(shell: Shell) -> None:
+    pid_file = shell.home / "pid"
+    holder = shell.campaign("run/kept", "--hold-at-least", "1h", command=("sh", "-c", "echo $$ > new; mv new pid"))
+    until("the command has exited", lambda: pid_file.exists() and not is_alive(int(pid_file.read_text())))
+    assert shell.run("run", "--lease", "run/kept", "--wait", "1", "--", "true").code == 75
+    assert holder.is_running
+
+
+def test_hold_at_least_exits_with_the_code_of_the_command_when_its_time_is_over(shell: Shell) -> None:
+    ran = shell.run("run", "--lease", "run/over", "--hold-at-least", "0.5s", "--", "true")
+    assert ran.code == 0, ran.err

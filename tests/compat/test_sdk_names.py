@@ -1,0 +1,45 @@
+"""The names of the SDK, with their arguments and defaults, are those that each release offered."""
+
+import re
+from functools import partial
+from types import ModuleType
+
+import pytest
+
+import leaderlease
+from compat import sdk
+from compat.promises import PROMISES
+from leaderlease import blocking
+
+pytestmark = pytest.mark.compat
+
+MODULES = {"leaderlease": leaderlease, "leaderlease.blocking": blocking}
+
+
+def public_names() -> list[str]:
+    """Return the names that a release has frozen. A new release adds its classes and functions."""
+    names = {name for name in PROMISES.known("sdk") if not name.endswith(".Client.quorum")}
+    if PROMISES.is_recording:
+        for prefix, module in MODULES.items():
+            public = [name for name in dir(module) if not name.startswith("_")]
+            names.update(f"{prefix}.{name}" for name in public if callable(getattr(module, name)))
+    return sorted(names)
+
+
+@pytest.mark.parametrize("path", public_names())
+def test_a_public_name_keeps_its_members_arguments_and_defaults(path: str) -> None:
+    prefix, _, name = path.rpartition(".")
+    assert hasattr(MODULES[prefix], name), f"{path} is gone"
+    PROMISES.check("sdk", path, sdk.describe(name, getattr(MODULES[prefix], name)), partial(sdk.lost, where=path))
+
+
+@pytest.mark.parametrize(("prefix", "module"), list(MODULES.items()), ids=list(MODULES))
+def test_client_quorum_keeps_its_methods_arguments_and_defaults(prefix: str, module: ModuleType) -> None:
+    path = f"{prefix}.Client.quorum"
+    # A client connects only when its block begins.
+    described = sdk.describe("quorum", type(module.connect().quorum))
+    PROMISES.check("sdk", path, described, partial(sdk.lost, where=path))
+
+
+def test_the_package_has_a_version() -> None:
+    assert re.match(r"\d+\.\d+", leaderlease.__version__)

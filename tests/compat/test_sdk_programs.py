@@ -1,0 +1,49 @@
+"""The programs that the manual of each release showed run unchanged, and print the same."""
+
+import contextlib
+import functools
+import re
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+
+from compat.promises import FROZEN, PROMISES, Problems
+from compat.shell import Shell
+from leaderlease.local.quorum import LocalQuorum
+from support.releases import RELEASES, V0_1_0, Release
+
+pytestmark = pytest.mark.compat
+
+RACES = ("hand_over_and_operate", "watch", "watch_and_verify")
+"""The output of these programs depends on which task is faster. Only their exit code is checked."""
+PROGRAMS = [
+    pytest.param(release, path, id=f"{release}-{path.stem}")
+    for release in RELEASES
+    for path in sorted((FROZEN / release.name / "programs").glob("*.py"))
+]
+
+
+@pytest.fixture(scope="module")
+def quorums(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[[Release], LocalQuorum]]:
+    """A new quorum for each release: the programs print terms, and two releases may use one lease name."""
+    with contextlib.ExitStack() as stack:
+        yield functools.cache(lambda release: stack.enter_context(LocalQuorum(tmp_path_factory.mktemp(release.name))))
+
+
+@pytest.mark.parametrize(("release", "program"), PROGRAMS)
+def test_a_program_of_an_earlier_manual_succeeds_and_prints_the_same_lines(
+    release: Release, program: Path, quorums: Callable[[Release], LocalQuorum], tmp_path: Path
+) -> None:
+    ran = Shell(tmp_path, quorums(release).endpoints).python(program)
+    assert ran.code == 0, ran.err
+    if program.stem in RACES:
+        return
+
+    def compare(old: list[str], new: list[str]) -> Problems:
+        if old != new:
+            yield program.name, f"printed {new}, not {old}"
+
+    key = program.stem if release == V0_1_0 else f"{release.commit[:7]} {program.stem}"
+    lines = re.sub(r"\d+\.\d+", "N", ran.out + ran.err).splitlines()
+    PROMISES.check("programs", key, sorted(lines), compare)
