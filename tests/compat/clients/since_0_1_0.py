@@ -1,0 +1,31 @@
+"""Uses a quorum with the SDK of release 0.1.0 or later. Prints which SDK ran, its term, and what it counted."""
+
+import asyncio
+import json
+import sys
+
+import leaderlease
+
+
+async def until_renewed(lease: leaderlease.Lease) -> None:
+    least = lease.remaining()
+    while (remaining := lease.remaining()) <= least:
+        lease.check()
+        least = remaining
+        await asyncio.sleep(0.02)
+
+
+async def main() -> None:
+    async with leaderlease.connect(sys.argv[1], wait=5) as client:
+        await client.declare("mixed/declared", duration="5s", identities=["a"])
+        async with client.lead("mixed/asyncio", "alice", duration="3s") as lease:
+            await until_renewed(lease)
+            assert (await client.get("mixed/asyncio")).holder.name == "alice"
+            assert await client.verify("mixed/asyncio", lease.term)
+            assert not await client.try_acquire("mixed/asyncio", "bob")
+        assert (await client.status()).members_healthy == 3
+        fleet = await client.declared("fleet/")
+    print(json.dumps({"sdk": leaderlease.__file__, "term": lease.term, "fleet": len(fleet)}))
+
+
+asyncio.run(main())

@@ -1,0 +1,40 @@
+"""What the tests of several versions in one quorum share."""
+
+import json
+from pathlib import Path
+from typing import Any
+
+from compat.quorums import get
+from compat.shell import Shell
+from leaderlease.local.quorum import LocalNode, LocalQuorum
+from support.releases import RELEASES, V0_1_0, V0_1_1, Code, Release
+from support.waiting import until
+
+CLIENTS = Path(__file__).with_name("clients")
+PROGRAMS = {V0_1_0: CLIENTS / "since_0_1_0.py", V0_1_1: CLIENTS / "since_0_1_1.py"}
+"""Release -> a program that needs this release or a later one, both as its SDK and as its node."""
+
+
+def programs_for(release: Release) -> list[Path]:
+    """Return the programs that work with a release."""
+    return [program for since, program in PROGRAMS.items() if RELEASES.index(since) <= RELEASES.index(release)]
+
+
+def run_client(shell: Shell, program: Path, *, sdk: Code, at: LocalNode) -> dict[str, Any]:
+    """Run a program at one node, check that it used the SDK that was asked for, and return what it printed."""
+    ran = shell.python(program, at.endpoint, code=sdk)
+    assert ran.code == 0, ran.err
+    printed = json.loads(ran.out)
+    assert Path(printed["sdk"]).parent == sdk.package
+    return printed
+
+
+def versions(quorum: LocalQuorum) -> list[str]:
+    """Return the version that each running node reports."""
+    return [get(node, "/v1/quorum")["version"] for node in quorum.nodes if node.is_running]
+
+
+def until_connected(quorum: LocalQuorum) -> None:
+    """Wait until each of the three members reaches the other two. A node is ready as soon as it reaches one."""
+    members = quorum.nodes[:3]
+    until("all members are connected", lambda: all(get(node, "/v1/quorum")["members_healthy"] == 3 for node in members))

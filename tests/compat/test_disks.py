@@ -1,0 +1,91 @@
+"""The disks of release 0.1.1 and later open whole. ``record_disks.py`` describes the three moments of each release."""
+
+from collections.abc import Iterator
+from typing import Any, NamedTuple
+
+import pytest
+
+from compat.disks import MOMENTS, PORTS, membership, reserved, stored, terms_of, unpack_disks
+from compat.quorums import MixedQuorum
+from compat.sdk import fields
+from compat.shell import Shell
+from leaderlease import blocking
+from support.releases import RELEASES
+from support.waiting import PATIENCE_S
+
+pytestmark = pytest.mark.compat
+
+
+class Opened(NamedTuple):
+    """A quorum of the current version on stored disks.
+
+    Attributes:
+        stored: What the disks must hold.
+        inspected: What ``node inspect`` said of each disk before the nodes started.
+    """
+
+    stored: dict[str, Any]
+    inspected: list[Any]
+    quorum: MixedQuorum
+    client: blocking.Client
+
+
+@pytest.fixture(
+    scope="module",
+    params=[(release, moment) for release in RELEASES[1:] for moment in MOMENTS],
+    ids=lambda param: f"{param[0]}-{param[1]}",
+)
+def opened(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Opened]:
+    """The tests of one moment share its quorum. The one that changes it is the last of this file."""
+    release, moment = request.param
+    folder = tmp_path_factory.mktemp("disks")
+    unpack_disks(release, folder)
+    quorum = MixedQuorum(folder / moment, ports=PORTS, options=MOMENTS[moment])
+    inspected = [Shell(folder).json("node", "inspect", node.data) for node in quorum.nodes]
+    with reserved(PORTS), quorum, blocking.connect(quorum.endpoints, timeout=PATIENCE_S) as client:
+        yield Opened(stored(release)[moment], inspected, quorum, client)
+
+
+def assert_includes(found: dict[str, Any], expected: dict[str, Any]) -> None:
+    assert {key: found[key] for key in expected if key in found} == expected
+
+
+def test_node_inspect_finds_every_register_and_no_problem(opened: Opened) -> None:
+    for inspected, registers in zip(opened.inspected, opened.stored["registers"], strict=True):
+        assert (inspected["format"], inspected["problems"]) == (opened.stored["format"], [])
+        assert_includes(terms_of(inspected), registers)
+
+
+def test_each_node_knows_cluster_era_epoch_members_and_the_floor_of_terms(opened: Opened) -> None:
+    for endpoint in opened.quorum.endpoints:
+        with blocking.connect(endpoint) as client:
+            assert_includes(membership(client), opened.stored["membership"])
+
+
+def test_every_declaration_is_unchanged_and_the_withdrawn_one_keeps_its_generation(opened: Opened) -> None:
+    declared = opened.stored["declared"]
+    assert set(opened.client.declared()) == {name for name, (spec, _) in declared.items() if spec}
+    for name, (spec, generation) in declared.items():
+        found = opened.client.declaration(name)
+        assert found.generation == generation, name
+        assert_includes(fields(found.spec) or {}, spec or {})
+
+
+def test_every_held_lease_keeps_its_holder_and_is_denied_to_others(opened: Opened) -> None:
+    for name, (identity, nonce, term) in opened.stored["holders"].items():
+        info = opened.client.get(name)
+        assert info is not None, name
+        assert (info.state, info.term, info.holder.name, info.holder.nonce) == ("held", term, identity, nonce)
+        assert not opened.client.try_acquire(name, "bob"), name
+
+
+def test_holders_continue_their_terms_every_next_term_is_greater_and_the_quorum_compacts(opened: Opened) -> None:
+    client, before = opened.client, opened.stored["membership"]
+    for name, (identity, nonce, term) in opened.stored["holders"].items():
+        with client.acquire(name, identity, nonce=nonce, timeout=PATIENCE_S) as lease:
+            assert lease.term == term, name
+    for name, term in {"never/held": before["floor"], **opened.stored["terms"]}.items():
+        client.declare(name, duration="10s")
+        with client.acquire(name, "next", timeout=PATIENCE_S) as lease:
+            assert lease.term > term, name
+    assert client.quorum.compact(timeout=PATIENCE_S).epoch > before["epoch"]

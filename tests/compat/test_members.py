@@ -1,0 +1,169 @@
+"""Members change, a quorum compacts and a new era begins as in each release: by command, SDK and HTTP."""
+
+import contextlib
+import json
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+import leaderlease
+from compat.promises import PROMISES
+from compat.quorums import CLUSTER, MixedQuorum, get
+from compat.sdk import fields
+from compat.shell import Shell
+from leaderlease import blocking
+from support.sidecars import ask
+from support.waiting import PATIENCE_S, until
+
+pytestmark = pytest.mark.compat
+
+ERA = 1 << 40
+"""The terms of era n are above n times this."""
+
+
+@contextlib.contextmanager
+def locked(quorum: MixedQuorum) -> Iterator[None]:
+    """Hold a permanent lock, which must keep its term whatever the block changes."""
+    with blocking.connect(quorum.endpoints[:2]) as client:
+        lock = client.acquire("members/lock", "alice", duration="never")
+        client.acquire("members/vacant", "alice").release()
+        yield
+        assert client.verify("members/lock", lock.term)
+
+
+@pytest.fixture(scope="module")
+def unchanged(tmp_path_factory: pytest.TempPathFactory) -> Iterator[MixedQuorum]:
+    """A quorum with a learner, for the tests that change nothing."""
+    with MixedQuorum(tmp_path_factory.mktemp("unchanged")) as quorum, locked(quorum):
+        quorum.join(quorum.spare)
+        yield quorum
+
+
+@pytest.fixture
+def quorum(tmp_path: Path) -> Iterator[MixedQuorum]:
+    """A new quorum."""
+    with MixedQuorum(tmp_path / "quorum") as started:
+        yield started
+
+
+def check_command(quorum: MixedQuorum, line: str, *, epoch: int, members: int) -> None:
+    """Run ``leaderlease quorum``, and check its keys and the membership that it reports."""
+    words = line.split()
+    found = Shell(quorum.data, quorum.endpoints[:2]).json("quorum", *words)
+    PROMISES.check_shape(f"cli.quorum {words[0]}", found)
+    assert found["epoch"] == epoch
+    assert [node["role"] for node in found["nodes"]].count("Member") == members
+
+
+def post(quorum: MixedQuorum, body: Any, status: int, **headers: str) -> Any:
+    """Send ``POST /v1/members``, check its status and keys, and return its answer."""
+    headers = {"Content_Type": "application/json", **headers}
+    reply = ask(quorum.nodes[0].http_port, "POST", "/v1/members", json.dumps(body), **headers)
+    PROMISES.check_reply("http.node POST", "/v1/members", reply, status)
+    return reply.json
+
+
+@pytest.mark.parametrize("line", ["members", "status", "add node-3 --dry-run"])
+def test_a_quorum_command_that_changes_nothing_keeps_its_keys(unchanged: MixedQuorum, line: str) -> None:
+    check_command(unchanged, line, epoch=1, members=3)
+
+
+@pytest.mark.parametrize(("line", "code"), [("remove nobody", 2), (f"recover --give-up {CLUSTER}", 77)])
+def test_a_quorum_command_that_is_refused_keeps_its_exit_code(unchanged: MixedQuorum, line: str, code: int) -> None:
+    ran = Shell(unchanged.data, unchanged.endpoints[:2]).run("quorum", *line.split())
+    assert ran.code == code, ran.err
+
+
+@pytest.mark.parametrize(
+    ("body", "headers", "status"),
+    [
+        pytest.param({"add": [], "remove": ["node-1"], "dry_run": True}, {}, 200, id="a dry run"),
+        pytest.param({"remove": ["nobody"]}, {}, 400, id="an unknown node"),
+        pytest.param({}, {"Host": "elsewhere.example"}, 403, id="another host"),
+        pytest.param({}, {"Content_Type": "text/plain"}, 415, id="not JSON"),
+    ],
+)
+def test_a_post_that_changes_nothing_keeps_its_status_and_keys(
+    unchanged: MixedQuorum, body: Any, headers: dict[str, str], status: int
+) -> None:
+    post(unchanged, body, status, **headers)
+
+
+def test_the_blocking_sdk_lists_members_and_makes_dry_runs(unchanged: MixedQuorum) -> None:
+    how: dict[str, Any] = {"dry_run": True, "timeout": PATIENCE_S, "on_progress": lambda members: None}
+    with blocking.connect(unchanged.endpoints[:2]) as client:
+        members = client.quorum.members()
+        PROMISES.check_shape("sdk.Members", fields(members))
+        assert client.quorum.remove("node-1", **how).epoch == members.epoch
+        assert client.quorum.change(add=[], remove=["node-1"], **how).epoch == members.epoch
+        assert client.quorum.compact(**how).epoch == members.epoch
+
+
+def test_commands_add_remove_replace_and_compact_under_a_lock(quorum: MixedQuorum) -> None:
+    with locked(quorum):
+        quorum.join(quorum.spare)
+        check_command(quorum, "add node-3", epoch=2, members=4)
+        quorum.wait_ready()
+
+        check_command(quorum, "remove node-3", epoch=3, members=3)
+        assert quorum.spare.process.wait(PATIENCE_S) == 79
+        quorum.kill(quorum.spare)
+
+        quorum.join(quorum.nodes[2])
+        check_command(quorum, "replace node-2", epoch=4, members=3)
+        quorum.wait_ready()
+
+        check_command(quorum, "compact", epoch=5, members=3)
+
+
+def test_a_post_compacts_once_however_often_it_is_repeated(quorum: MixedQuorum) -> None:
+    with locked(quorum):
+        epoch = get(quorum.nodes[0], "/v1/members")["epoch"]
+        until("the compaction ends", lambda: not post(quorum, {"compact": epoch}, 200)["step"])
+        assert get(quorum.nodes[0], "/v1/members")["epoch"] == epoch + 1
+
+
+async def test_the_sdk_changes_members_and_compacts_with_every_argument(quorum: MixedQuorum) -> None:
+    progress: list[Any] = []
+    how: dict[str, Any] = {"dry_run": False, "timeout": PATIENCE_S, "on_progress": progress.append}
+    quorum.join(quorum.spare)
+    async with leaderlease.connect(quorum.endpoints[:2]) as client:
+        lock = await client.acquire("members/lock", "alice", duration="never")
+        await (await client.acquire("members/vacant", "alice")).release()
+        before = await client.quorum.members()
+        with pytest.raises(leaderlease.ConfigError):
+            await client.quorum.replace("node-1", **how)
+        with pytest.raises(leaderlease.ConfigError):
+            await client.quorum.add("nobody", **how)
+        assert (await client.quorum.remove("node-2", dry_run=True)).epoch == before.epoch
+
+        after = await client.quorum.change(add=["node-3"], remove=[before.member("node-2").uuid], **how)
+        assert sorted(node.name for node in after.nodes if node.role == "Member") == ["node-0", "node-1", "node-3"]
+        quorum.kill(quorum.nodes[2])
+
+        lease = await client.acquire("members/vacant", "alice", timeout=PATIENCE_S)
+        await lease.release()
+        assert (await client.quorum.compact(**how)).floor >= lease.term > 1
+        assert await client.verify("members/lock", lock.term)
+    assert any(members.step for members in progress)
+    for members in (before, *progress):
+        PROMISES.check_shape("sdk.Members", fields(members))
+
+
+def test_the_settings_that_recover_prints_begin_era_1_after_two_disks_are_lost(quorum: MixedQuorum) -> None:
+    survivor, *lost = quorum.nodes
+    with blocking.connect(survivor.endpoint) as client:
+        client.acquire("members/lock", "alice", duration="never")
+        for node in lost:
+            quorum.lose(node)
+    until("the last node is not ready", lambda: ask(survivor.http_port, "GET", "/readyz").status == 503)
+    found = Shell(quorum.data, [survivor.endpoint]).json("quorum", "recover", "--give-up", CLUSTER)
+    PROMISES.check_shape("cli.quorum recover", found)
+
+    quorum.kill(survivor)
+    quorum.options = (*found["settings"], "--longest-grant", "0", "--locks-ended")
+    quorum.start()
+    with blocking.connect(quorum.endpoints) as client, client.lead("members/lock", "bob", timeout=PATIENCE_S) as lease:
+        assert (client.status().era, lease.term // ERA) == (1, 1)

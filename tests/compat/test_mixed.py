@@ -1,0 +1,72 @@
+"""Each release works with the current version: as its node, as its client, and as its peer in one quorum."""
+
+from pathlib import Path
+
+import pytest
+
+from compat.disks import PORTS_0_1_0, reserved, unpack_disks
+from compat.mixed import PROGRAMS, programs_for, run_client, until_connected, versions
+from compat.quorums import MixedQuorum
+from compat.shell import Shell
+from leaderlease import __version__
+from leaderlease.local.quorum import LocalQuorum, remembered_quorum
+from support.releases import CURRENT, RELEASES, V0_1_0, Release, unpack
+
+pytestmark = pytest.mark.compat
+
+
+@pytest.mark.parametrize("release", RELEASES, ids=str)
+def test_the_sdk_and_the_commands_of_a_release_work_with_current_nodes(
+    release: Release, quorum: LocalQuorum, shell: Shell
+) -> None:
+    old = unpack(release)
+    until_connected(quorum)
+    for program in programs_for(release):
+        run_client(shell, program, sdk=old, at=quorum.nodes[0])
+    for line in ("status", "run --lease mixed/run -- true", "get mixed/run"):
+        ran = shell.run(*line.split(), code=old)
+        assert ran.code == 0, ran.err
+
+
+@pytest.mark.parametrize("release", RELEASES, ids=str)
+def test_the_current_sdk_and_commands_work_with_the_nodes_of_a_release(release: Release, tmp_path: Path) -> None:
+    with MixedQuorum(tmp_path, [unpack(release)] * 3, settings_of=release) as quorum:
+        until_connected(quorum)
+        assert versions(quorum) == [release.reported_version] * 3
+        shell = Shell(tmp_path, quorum.endpoints)
+        for program in programs_for(release):
+            run_client(shell, program, sdk=CURRENT, at=quorum.nodes[0])
+        for line in ("status", "run --lease mixed/run -- true", "get mixed/run"):
+            ran = shell.run(*line.split())
+            assert ran.code == 0, ran.err
+
+
+@pytest.mark.parametrize("release", RELEASES, ids=str)
+def test_one_node_of_a_release_and_one_current_node_are_a_majority_and_renew_a_lease(
+    release: Release, tmp_path: Path
+) -> None:
+    """The three nodes also bootstrap the quorum together."""
+    quorum = MixedQuorum(tmp_path, [CURRENT, CURRENT, unpack(release)], settings_of=release)
+    with quorum, Shell(tmp_path, quorum.endpoints[1:]) as shell:
+        until_connected(quorum)
+        holder = shell.hold("mixed/kept", "--duration", "3s", "--once")
+        quorum.stop_node(quorum.nodes[0])
+        assert versions(quorum) == [__version__, release.reported_version]
+        holder.until_renewed()
+        info = shell.json("get", "mixed/kept")
+        assert (info["state"], info["term"]) == ("held", 1)
+
+
+def test_two_current_nodes_and_one_of_0_1_0_serve_both_sdks_from_the_disks_of_0_1_0(tmp_path: Path) -> None:
+    old = unpack(V0_1_0)
+    unpack_disks(V0_1_0, tmp_path)
+    # The directory remembers the cluster and the ports.
+    cluster, _ = remembered_quorum(tmp_path / "data")
+    quorum = MixedQuorum(tmp_path / "data", [CURRENT, CURRENT, old], cluster=cluster, settings_of=V0_1_0)
+    with reserved(PORTS_0_1_0), quorum:
+        until_connected(quorum)
+        assert versions(quorum) == [__version__, __version__, V0_1_0.reported_version]
+        first = run_client(Shell(tmp_path), PROGRAMS[V0_1_0], sdk=old, at=quorum.nodes[0])
+        second = run_client(Shell(tmp_path), PROGRAMS[V0_1_0], sdk=CURRENT, at=quorum.nodes[2])
+    assert first["fleet"] == second["fleet"] == 200
+    assert second["term"] > first["term"]

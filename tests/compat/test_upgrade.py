@@ -1,0 +1,104 @@
+"""The nodes of each release are upgraded one by one, while its ``run`` and its sidecar hold leases."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from compat.mixed import programs_for, run_client, until_connected, versions
+from compat.quorums import MixedQuorum
+from compat.shell import Shell
+from leaderlease import __version__
+from leaderlease.local.quorum import LocalNode
+from support.releases import CURRENT, RELEASES, Code, Release, unpack
+
+pytestmark = pytest.mark.compat
+
+LOCK = ("--namespace", "mixed", "--lease", "lock", "--duration", "never")
+
+
+class Upgrade:
+    """Three nodes of a release, and two holders of that release."""
+
+    def __init__(self, release: Release, quorum: MixedQuorum, shell: Shell) -> None:
+        self.release = release
+        self.old = unpack(release)
+        self.quorum = quorum
+        self.shell = shell
+        self.holder = shell.hold("mixed/kept", "--duration", "5s", "--once", code=self.old)
+        self.sidecar = shell.sidecar("pod-0", *LOCK, code=self.old)
+        self.sidecar.until_leader()
+        self._upgraded = 0
+        self._terms: dict[Path, int] = {}
+
+    def upgrade_next_node(self) -> None:
+        self.quorum.upgrade(self.quorum.nodes[self._upgraded])
+        self._upgraded += 1
+        until_connected(self.quorum)
+        expected = [__version__] * self._upgraded + [self.release.reported_version] * (3 - self._upgraded)
+        assert versions(self.quorum) == expected
+
+    def check_clients(self, *, sdk: Code, at: LocalNode) -> None:
+        """Run each client program. It must get a greater term than in its last run."""
+        for program in programs_for(self.release):
+            term = run_client(self.shell, program, sdk=sdk, at=at)["term"]
+            assert term > self._terms.get(program, 0)
+            self._terms[program] = term
+
+    def check_holders(self) -> None:
+        """Both holders must still be in their first terms."""
+        self.holder.until_renewed()
+        self.shell.json("verify", "mixed/kept", "1")
+        assert self.sidecar.document()["token"] == 1
+
+    def try_change(self, line: str, *, by: Code, at: LocalNode) -> bool:
+        """Run ``leaderlease quorum``. Return False if it refuses because a member is too old, as docs/cli.md allows."""
+        ran = self.shell.run("quorum", *line.split(), "--endpoints", at.endpoint, code=by)
+        is_too_old = ran.code == 77 and "version" in ran.err
+        assert ran.code == 0 or is_too_old, ran.err
+        return not is_too_old
+
+
+@pytest.fixture
+def upgrade(release: Release, tmp_path: Path) -> Iterator[Upgrade]:
+    quorum = MixedQuorum(tmp_path, [unpack(release)] * 3, settings_of=release)
+    with quorum, Shell(tmp_path, quorum.endpoints) as shell:
+        yield Upgrade(release, quorum, shell)
+
+
+@pytest.mark.parametrize("release", RELEASES, ids=str)
+def test_both_sdks_work_during_a_rolling_upgrade_and_holders_keep_their_terms(upgrade: Upgrade) -> None:
+    first, _, last = upgrade.quorum.nodes
+    upgrade.upgrade_next_node()
+    upgrade.check_clients(sdk=upgrade.old, at=first)
+    upgrade.check_clients(sdk=CURRENT, at=last)
+
+    upgrade.upgrade_next_node()
+    upgrade.check_clients(sdk=upgrade.old, at=last)
+
+    upgrade.upgrade_next_node()
+    upgrade.check_holders()
+
+    # The current sidecar finds the nonce in the state directory of the old one.
+    upgrade.sidecar.kill()
+    assert upgrade.shell.sidecar("pod-0", *LOCK).until_leader()["token"] == 1
+
+
+@pytest.mark.parametrize("release", RELEASES[1:], ids=str)
+def test_members_change_during_a_rolling_upgrade_and_holders_keep_their_terms(upgrade: Upgrade) -> None:
+    """Release 0.1.0 cannot change its members."""
+    quorum = upgrade.quorum
+    first, _, last = quorum.nodes
+    upgrade.upgrade_next_node()
+    upgrade.try_change("compact", by=CURRENT, at=last)
+
+    upgrade.upgrade_next_node()
+    quorum.join(quorum.spare)
+    if upgrade.try_change("add node-3", by=CURRENT, at=first):
+        quorum.wait_ready()
+        assert upgrade.try_change("remove node-3", by=upgrade.old, at=last)
+    quorum.kill(quorum.spare)
+
+    upgrade.upgrade_next_node()
+    assert upgrade.try_change("compact", by=upgrade.old, at=last)
+    upgrade.check_holders()
