@@ -25,7 +25,7 @@ def run_client(shell: Shell, program: Path, *, sdk: Code, at: LocalNode) -> dict
     ran = shell.python(program, at.endpoint, code=sdk)
     assert ran.code == 0, ran.err
     printed = json.loads(ran.out)
-    assert Path(printed["sdk"]).parent == sdk.package
+    assert Path(printed["sdk"]).parent == sdk.package, printed["sdk"]
     return printed
 
 

@@ -1,0 +1,186 @@
+"""Uses one quorum of the current version, and copies its disks at three moments while leases are held.
+
+plain      the quorum as it was bootstrapped; killed
+compacted  after a lost member was replaced, and a compaction; killed
+era        after two disks were lost, a new era, a replacement and a compaction; stopped cleanly
+"""
+
+import json
+import shutil
+import tarfile
+import tempfile
+import time
+import uuid
+from pathlib import Path
+from typing import Any
+
+from compat.disks import MOMENTS, PORTS, membership, reserved, terms_of
+from compat.quorums import MixedQuorum
+from compat.sdk import KEYS, fields
+from compat.shell import Shell
+from leaderlease import blocking
+from leaderlease.local.quorum import LocalNode
+from support.waiting import PATIENCE_S
+
+DECLARATIONS = 40
+SETTLE_S = 3.0
+"""Time for the nodes to store the latest releases, and for short leases to expire. No request reports either."""
+
+
+def declaration(number: int) -> dict[str, Any]:
+    """Return the arguments of a declaration that differs from its neighbours."""
+    duration = ("3s", "750ms", "never", "1m30s", "1h")[number % 5]
+    arguments: dict[str, Any] = {
+        "duration": duration,
+        "lock_delay": (0, "1s", 0, "15s")[number % 4],
+        "mode": ("Active", "Active", "Paused", "Active", "ObserveOnly", "Active", "Active")[number % 7],
+        "preference": ("None", "Priority", "Ordinal", "NewestReplicaSet")[number % 4],
+        "no_failback": "10m" if number % 4 else 0,
+        "source": "kubernetes" if number % 2 else "",
+    }
+    if number % 3 == 0:
+        arguments["identities"] = ("alice", f"pod-{number}")
+    if number % 6 == 0 and duration != "never":
+        arguments.update(renew_deadline="500ms", retry_period="100ms")
+    if number % 11 == 0:
+        arguments["service_accounts"] = ("billing",)
+    if number % 13 == 0:
+        arguments["pods"] = (f"uid-{number}", "uid-x")
+    elif number % 17 == 0:
+        arguments["pods"] = ()
+    return arguments
+
+
+class History:
+    """The quorum, and what it has granted so far."""
+
+    def __init__(self, quorum: MixedQuorum, shell: Shell, copies: Path) -> None:
+        self.quorum = quorum
+        self.shell = shell
+        self.copies = copies
+        self.terms: dict[str, int] = {}
+        self.holders: dict[str, tuple[str, str, int]] = {}
+
+    def use(self, name: str, *, times: int, duration: str = "1s") -> None:
+        """Acquire and release a lease."""
+        with blocking.connect(self.quorum.endpoints) as client:
+            for _ in range(times):
+                with client.acquire(name, "alice", duration=duration, timeout=PATIENCE_S) as lease:
+                    self.terms[name] = lease.term
+
+    def hold(self, name: str, identity: str, *, duration: str) -> None:
+        """Acquire a lease in a process that is killed, and so does not release it."""
+        holder = self.shell.hold(name, "--identity", identity, "--duration", duration)
+        info = self.shell.json("get", name)
+        holder.kill()
+        self.holders[name] = (identity, info["holder"]["nonce"], info["term"])
+        self.terms[name] = info["term"]
+
+    def fill(self) -> None:
+        """Declare, hold, release, revoke and withdraw."""
+        with blocking.connect(self.quorum.endpoints) as client:
+            for number in range(DECLARATIONS):
+                self.use(f"fleet/item-{number:03}", times=number % 4)
+                client.declare(f"fleet/item-{number:03}", **declaration(number))
+            self.use("loose/busy", times=25)
+            client.declare("fleet/removed", duration="5s")
+            client.withdraw("fleet/removed")
+            client.declare("locks/migration", duration="never", identities=["alice", "bob"])
+            client.set_keys("https://issuer", "leaderlease", KEYS)
+            for name, identity in (("migration", "alice"), ("backup", "Zoë 東京"), ("revoked", "eve")):
+                self.hold(f"locks/{name}", identity, duration="never")
+            _, _, term = self.holders.pop("locks/revoked")
+            client.revoke("locks/revoked", term)
+
+    def replace_and_compact(self, node: LocalNode) -> None:
+        """Replace a member whose disk is lost, and compact."""
+        self.quorum.join(node)
+        with blocking.connect(self.quorum.nodes[0].endpoint) as client:
+            client.quorum.replace(node.name)
+            self.quorum.wait_ready()
+            time.sleep(SETTLE_S)
+            client.quorum.compact()
+            assert client.get("loose/busy") is None
+
+    def begin_era(self) -> None:
+        """Lose two disks, and begin era 1."""
+        with blocking.connect(self.quorum.endpoints) as client:
+            for name, (identity, nonce, _) in self.holders.items():
+                if name.startswith("leases/"):
+                    client.acquire(name, identity, nonce=nonce).release()
+        time.sleep(SETTLE_S)
+        survivor, *lost = self.quorum.nodes
+        for node in lost:
+            self.quorum.lose(node)
+        self.quorum.kill(survivor)
+        self.holders.clear()
+        self.quorum.options = (*MOMENTS["era"], "--longest-grant", "2s", "--locks-ended")
+        self.quorum.start()
+        self.quorum.options = MOMENTS["era"]
+
+    def copy(self, moment: str, *, is_killed: bool) -> dict[str, Any]:
+        """End the nodes and copy their disks. Return what must be found there."""
+        self.hold(f"locks/{moment}", "carol", duration="never")
+        self.hold(f"leases/{moment}", "dora", duration="1h")
+        # A version that forgets this release makes the next holder wait for an hour.
+        self.use(f"released/{moment}", times=2, duration="1h")
+        with blocking.connect(self.quorum.endpoints) as client:
+            declared = {name: fields(client.declaration(name)) for name in (*client.declared(), "fleet/removed")}
+            members = membership(client)
+        time.sleep(SETTLE_S)
+        end = self.quorum.kill if is_killed else self.quorum.stop_node
+        for node in self.quorum.nodes:
+            end(node)
+
+        target = self.copies / moment
+        shutil.copytree(self.quorum.data, target, ignore=shutil.ignore_patterns("*.toml", "*.log"))
+        boot_id = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
+        for mark in target.rglob("leaderlease.open"):
+            # Then the disks are those of an earlier boot on every machine, also on this one.
+            mark.write_text(mark.read_text().replace(boot_id, str(uuid.UUID(int=0))))
+        inspected = [self.shell.json("node", "inspect", target / node.name) for node in self.quorum.nodes]
+        (disk_format,) = {disk["format"] for disk in inspected}
+        return {
+            "format": disk_format,
+            "registers": [_granted(disk) for disk in inspected],
+            "membership": members,
+            "declared": declared,
+            "terms": dict(self.terms),
+            "holders": dict(self.holders),
+        }
+
+
+def _granted(inspected: dict[str, Any]) -> dict[str, int]:
+    """Return the terms of the leases and declarations. A later version may store other registers differently."""
+    terms = terms_of(inspected)
+    return {name: term for name, term in terms.items() if term and name.startswith(("lease ", "declaration "))}
+
+
+def _anonymous(info: tarfile.TarInfo) -> tarfile.TarInfo:
+    info.uid = info.gid = info.mtime = 0
+    info.uname = info.gname = ""
+    return info
+
+
+def record_disks(folder: Path) -> None:
+    """Write ``disk.tar.xz`` and ``disk.json`` into a folder."""
+    with tempfile.TemporaryDirectory() as scratch, reserved(PORTS):
+        home = Path(scratch)
+        with MixedQuorum(home / "live", ports=PORTS) as quorum, Shell(home, quorum.endpoints) as shell:
+            history = History(quorum, shell, home / "copies")
+            history.fill()
+            stored = {"plain": history.copy("plain", is_killed=True)}
+
+            quorum.start()
+            history.replace_and_compact(quorum.nodes[2])
+            stored["compacted"] = history.copy("compacted", is_killed=True)
+
+            quorum.start()
+            history.begin_era()
+            history.fill()
+            history.replace_and_compact(quorum.nodes[1])
+            stored["era"] = history.copy("era", is_killed=False)
+        with tarfile.open(folder / "disk.tar.xz", "w:xz", preset=9) as archive:
+            for moment in MOMENTS:
+                archive.add(history.copies / moment, moment, filter=_anonymous)
+    (folder / "disk.json").write_text(json.dumps(stored, sort_keys=True, separators=(",", ":")) + "\n")
