@@ -9,7 +9,6 @@ import pytest
 from compat.shell import Shell
 from leaderlease.local.quorum import LocalQuorum
 from support.levels import REQUIRE_VARIABLE
-from support.releases import SETTINGS
 
 
 @pytest.fixture(scope="session")
@@ -36,5 +35,5 @@ def shell(quorum: LocalQuorum, tmp_path: Path) -> Iterator[Shell]:
 def no_settings(monkeypatch: pytest.MonkeyPatch) -> None:
     """No setting of this machine reaches the SDK or a command in this process."""
     for variable in list(os.environ):
-        if variable.startswith(SETTINGS) and variable != REQUIRE_VARIABLE:
+        if variable.startswith("LEADERLEASE_") and variable != REQUIRE_VARIABLE:
             monkeypatch.delenv(variable)

@@ -80,5 +80,5 @@ def test_the_code_has_each_label_annotation_condition_and_reason_as_a_string() -
                 # The code writes a label as f"{GROUP}/name".
                 words.add(f"leaderlease.dev{node.value}" if node.value.startswith("/") else node.value)
     if PROMISES.is_recording:
-        words &= documented_words()
+        words &= documented_words().union(PROMISES.known("words")["operator"])
     PROMISES.check("words", "operator", sorted(words), missing)
