@@ -1,6 +1,7 @@
 """The comparison with frozen data fails for what was taken away, and only for that."""
 
 import json
+import shutil
 from pathlib import Path
 from typing import Any
 
@@ -8,6 +9,7 @@ import pytest
 
 from compat.promises import FROZEN, Promises, changed
 from compat.record import refusal
+from support.levels import require
 from support.releases import RELEASES, V0_1_0, V0_1_1
 
 pytestmark = pytest.mark.compat
@@ -59,4 +61,5 @@ def test_a_release_that_has_frozen_data_is_not_recorded_again() -> None:
 
 
 def test_a_release_is_not_recorded_with_later_code(tmp_path: Path) -> None:
+    require("compat", shutil.which("git"), "no git")
     assert "is not release 0.1.0" in refusal(V0_1_0, tmp_path)
