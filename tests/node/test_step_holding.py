@@ -272,6 +272,7 @@ def test_a_written_release_ends_only_the_tenure_of_its_nonce() -> None:
     ("duty", "outcome", "seen", "is_done"),
     [
         pytest.param(replace(DUTY, tries=1), Outcome.FAILED, VACANT, True, id="its earlier ballot has ended it"),
+        pytest.param(replace(DUTY, tries=1), Outcome.COMPLETED, VACANT, True, id="completed its earlier ballot"),
         pytest.param(DUTY, Outcome.FAILED, VACANT, False, id="vacant before the first ballot"),
         pytest.param(replace(DUTY, tries=1), Outcome.COMPLETED, BOBS, False, id="another holder"),
         pytest.param(replace(DUTY, tries=1), Outcome.FAILED, None, False, id="never held"),
@@ -286,6 +287,12 @@ def test_a_release_that_writes_nothing_answers_by_what_it_found(
 ) -> None:
     answer = DONE if is_done else Answer(CALLER, 0, "not_holder", TEXT)
     assert on(lease(attempt=Vacating(duty)), Ended(outcome, NEWER, seen=seen)) == gives(answer, attempt=None)
+
+
+def test_release_that_found_a_tombstone_and_could_not_complete_it_is_repeated() -> None:
+    again = replace(DUTY, tries=2, after_ms=NOW + 2 + VACATE_PAUSE_MS / 2)
+    before = lease(attempt=Vacating(replace(DUTY, tries=1)))
+    assert on(before, Ended(Outcome.PREEMPTED, NEWER, seen=VACANT)) == gives(attempt=None, duties=(again,))
 
 
 def test_an_undecided_release_goes_last_and_is_repeated_a_bounded_number_of_times() -> None:

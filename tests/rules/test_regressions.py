@@ -350,3 +350,29 @@ def test_h18_a_request_that_comes_after_its_holder_has_released_elects_nobody() 
     cluster.run(100)
     assert [failed.code for failed in late.got(Failed)] == ["refused"]
     assert not cluster[1].is_live()
+
+
+@pytest.mark.parametrize("is_repeated_elsewhere", [False, True], ids=["retry of the node", "retry of the client"])
+def test_r7_release_of_a_permanent_lock_is_answered_only_when_a_majority_has_it(is_repeated_elsewhere: bool) -> None:
+    """The next ballot finds the tombstone on one disk. If it stopped there, the loss of that disk would undo it."""
+    cluster = Cluster()
+    alice = cluster[1].client("alice")
+    alice.acquire(ALICE, duration_ms=None)
+    cluster.run(100)
+    cluster.loses = lambda source, target, message: isinstance(message, Accept) and source != target
+    alice.release(ALICE)
+    cluster.run()
+    assert [node.holder() for node in cluster.nodes.values()] == ["", "alice", "alice"]
+    half = cluster[1].register().accepted
+    cluster.loses = lambda source, target, message: (
+        isinstance(message, SyncPage) or (isinstance(message, Accept) and message.ballot == half) or target == "3"
+    )
+    if is_repeated_elsewhere:
+        alice = cluster[2].client("alice")
+        alice.release(ALICE)
+    for _ in range(2_000):
+        if not (alice.got(Done) or alice.got(Failed)):
+            cluster.run(10)
+    assert [failed.code for failed in alice.got(Failed)] == (["not_holder"] if is_repeated_elsewhere else [])
+    assert len(alice.got(Done)) == (not is_repeated_elsewhere)
+    assert [node.holder() for node in cluster.nodes.values()] == ["", "", "alice"]

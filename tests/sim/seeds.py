@@ -43,4 +43,6 @@ FOUND = {
     "(sim/test_linearizability.py::test_reads_that_wait_for_long_are_no_burden)",
     9: "nothing wrong; a member whose disk went back in time was refused by all, and the judge missed its guard",
     224: "nothing wrong; a member promised for a register that a compaction had dropped, but not yet from its disk",
+    338: "the release of a permanent lock was confirmed while only one disk had it "
+    "(rules/test_regressions.py::test_r7_release_of_a_permanent_lock_is_answered_only_when_a_majority_has_it)",
 }
