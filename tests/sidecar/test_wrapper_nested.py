@@ -4,6 +4,7 @@ import os
 import shlex
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -72,3 +73,9 @@ def test_process_that_outlives_the_outer_run_gets_the_lease(runs: Runs) -> None:
     assert end(detached)[:2] == (0, "2\n")
     later = subprocess.run(command, env=os.environ | variables, text=True, timeout=PATIENCE_S, **pipes)
     assert (later.returncode, later.stdout) == (0, "3\n")
+
+
+def test_inner_command_does_not_get_the_status_file_of_the_outer_lease(runs: Runs, tmp_path: Path) -> None:
+    command = [*inner("test/inner"), *SHELL, 'echo "$LEASE_NAME ${LEASE_STATUS_FILE-none}"']
+    code, out, err = end(runs.start(*command, options=("--status-file", str(tmp_path / "status.json"))))
+    assert (code, out) == (0, "test/inner none\n"), err
