@@ -8,7 +8,7 @@ from compat.disks import PORTS_0_1_0, reserved, unpack_disks
 from compat.mixed import PROGRAMS, programs_for, run_client, until_connected, versions
 from compat.quorums import MixedQuorum
 from compat.shell import Shell
-from leaderlease import __version__
+from leaderlease import LeaseRefused, NotHolder, __version__, blocking
 from leaderlease.local.quorum import LocalQuorum, remembered_quorum
 from support.releases import CURRENT, RELEASES, V0_1_0, Release, unpack
 
@@ -39,6 +39,29 @@ def test_the_current_sdk_and_commands_work_with_the_nodes_of_a_release(release: 
         for line in ("status", "run --lease mixed/run -- true", "get mixed/run"):
             ran = shell.run(*line.split())
             assert ran.code == 0, ran.err
+
+
+@pytest.mark.parametrize("release", RELEASES, ids=str)
+def test_release_by_nonce_at_a_node_of_a_release_never_frees_a_lease_whose_holder_may_work(
+    release: Release, tmp_path: Path
+) -> None:
+    with MixedQuorum(tmp_path, [unpack(release)] * 3, settings_of=release) as quorum:
+        until_connected(quorum)
+        with blocking.connect(quorum.endpoints) as holder, blocking.connect(quorum.endpoints) as client:
+            lease = holder.acquire("mixed/hour", "alice", duration="1h")
+            lock = holder.acquire("mixed/lock", "alice", duration="never")
+            if release == V0_1_0:
+                with pytest.raises(LeaseRefused, match=r"0\.1\.0.*--ended"):
+                    client.release(lease.name, nonce=lease.nonce)
+                with pytest.raises(LeaseRefused):
+                    client.release_for(lease.name, lease.nonce, has_ended=False)
+            else:
+                assert client.release(lease.name, nonce=lease.nonce) is False
+            assert not client.try_acquire(lease.name, "bob")
+            with pytest.raises(NotHolder):
+                client.release(lease.name, nonce=lock.nonce)
+            assert client.release(lock.name, nonce=lock.nonce) is True
+            assert client.release_for(lease.name, lease.nonce) == lease.term
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=str)

@@ -17,7 +17,9 @@ from leaderlease.paxos.lease import DURATION_DEFAULT_MS, Holder
 from leaderlease.wire import session as wire
 from leaderlease.wire.codec import NODE
 
-HELLO = wire.Hello("peer", 1, 1, cluster="c1", member="m1", incarnation=1, boot_nonce="b", epoch=1, name="n")
+HELLO = wire.Hello(
+    "peer", 1, 1, cluster="c1", member="m1", incarnation=1, boot_nonce="b", epoch=1, name="n", level=wire.LEVEL
+)
 
 
 class Tenures:

@@ -22,11 +22,11 @@ from leaderlease.client.alarms import Alarms
 from leaderlease.client.campaign import Campaign, Do, Phase, pause_ms
 from leaderlease.client.clock import Instant, elapsed_ms
 from leaderlease.client.events import Ended, Event, Failure, Lapsed, Observed, Ready, Rejected, Replied, StepDown, Won
-from leaderlease.client.greeting import objection
+from leaderlease.client.greeting import objection, unsendable
 from leaderlease.client.keepalive import KeepAlives, Pace, Paces
 from leaderlease.client.requests import Request, Watch, error_of
 from leaderlease.client.tenures import Tenures
-from leaderlease.errors import ConfigError, ConnectionFailed, LeaderLeaseError, OutcomeUnknown
+from leaderlease.errors import ConfigError, ConnectionFailed, LeaderLeaseError, LeaseRefused, OutcomeUnknown
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire
 
@@ -442,7 +442,10 @@ class SessionCore:
             self.outgoing.append(wire.UnwatchRequest(watch.id))
 
     def _send(self, request: Request) -> None:
-        if (self.is_ready or (self.is_open and request.is_kept)) and not request.is_sent:
+        if self.is_ready and (text := unsendable(request.message, self.hello)):
+            del self._requests[request.id]
+            self.events.append(Failure(request, LeaseRefused(text)))
+        elif (self.is_ready or (self.is_open and request.is_kept)) and not request.is_sent:
             request.is_sent = True
             self.outgoing.append(request.message)
 
@@ -486,7 +489,7 @@ class SessionCore:
             for campaign in self._campaigns.values():
                 if campaign.phase is phase:
                     self._ask(campaign, now)
-        for request in self._requests.values():
+        for request in list(self._requests.values()):
             self._send(request)
         for watch in self._watches.values():
             self.outgoing.append(watch.message())

@@ -1,6 +1,6 @@
-"""Checks a node's hello before a session uses the node."""
+"""Checks a node's hello before a session uses the node, and before it sends what an older node would misread."""
 
-from leaderlease.wire.session import PROTOCOL_MAX, PROTOCOL_MIN, Hello
+from leaderlease.wire.session import PROTOCOL_MAX, PROTOCOL_MIN, Hello, ReleaseRequest
 
 
 def objection(hello: Hello, known: Hello | None) -> str:
@@ -19,4 +19,19 @@ def objection(hello: Hello, known: Hello | None) -> str:
         return ""
     if not hello.origin or hello.origin != known.origin or hello.era < known.era:
         return f"it belongs to cluster {hello.cluster}, but this client is connected to cluster {known.cluster}"
+    return ""
+
+
+def frees_at_every_release(hello: Hello | None) -> bool:
+    """Return whether this is a node of 0.1.0, which sends no ``origin`` and drops ``ReleaseRequest.is_holder``."""
+    return hello is not None and hello.level == 0 and not hello.origin
+
+
+def unsendable(message: object, hello: Hello | None) -> str:
+    """Return why a node would misread this request; empty if the request can be sent to it."""
+    if isinstance(message, ReleaseRequest) and not message.is_holder and frees_at_every_release(hello):
+        return (
+            f"{message.name}: the connected node runs 0.1.0, which would free the lease while its holder may still "
+            "work. Connect to a newer node; or, if the holder and all its work have ended, use --ended or release_for()"
+        )
     return ""
