@@ -45,4 +45,5 @@ FOUND = {
     224: "nothing wrong; a member promised for a register that a compaction had dropped, but not yet from its disk",
     338: "the release of a permanent lock was confirmed while only one disk had it "
     "(rules/test_regressions.py::test_r7_release_of_a_permanent_lock_is_answered_only_when_a_majority_has_it)",
+    566033095347: "the same, where a revocation then found the tombstone and left it unfinished",
 }
