@@ -233,7 +233,8 @@ def test_items_of_lists_stay_as_they_were_written(api: ApiServer, namespace: str
 
 def test_lease_named_false_is_accepted(api: ApiServer, namespace: str) -> None:
     """The label cannot name it, but the annotation and the SDK can."""
-    api.request("POST", f"{GROUP}/namespaces/{namespace}/leaderleases", lease({}, "false"))
+    found = api.request("POST", f"{GROUP}/namespaces/{namespace}/leaderleases", lease({}, "false"))
+    assert found["metadata"]["name"] == "false"
 
 
 def test_label_without_a_value_stays_in_the_selector(api: ApiServer, namespace: str) -> None:
