@@ -138,8 +138,9 @@ def test_a_flipped_bit_never_makes_a_message(bit: int) -> None:
             id="too many messages",
         ),
         pytest.param(framed(ping_then(b"\x91" * 100_000)), "msgpack", id="deep nesting, cut"),
-        pytest.param(framed(ping_then(b"\x91" * 100_000 + b"\x01")), "msgpack", id="deep nesting"),
-        pytest.param(framed(ping_then(b"\x81\x01" * 50_000 + b"\x01")), "msgpack", id="deep maps"),
+        # As deep as a frame allows: from Python 3.14 on, the size of the stack is the only limit.
+        pytest.param(framed(ping_then(b"\x91" * 1_000_000 + b"\x01")), "msgpack", id="deep nesting"),
+        pytest.param(framed(ping_then(b"\x81\x01" * 500_000 + b"\x01")), "msgpack", id="deep maps"),
     ],
 )
 def test_bad_frames_are_refused_for_good(data: bytes, what: str) -> None:
