@@ -1,6 +1,7 @@
 """Machines that are cut off from each other: network namespaces, and iptables between them."""
 
 import pytest
+from prometheus_client.parser import text_string_to_metric_families
 
 from support.checkers.belief import check_belief
 from support.checkers.history import Event, Kind
@@ -12,6 +13,7 @@ from support.waiting import until
 
 pytestmark = pytest.mark.process
 
+PINGS = "leaderlease_peer_round_trip_seconds_count"
 SHORT_MS = 1000.0
 NOISE_MS = 5000.0
 """What a busy machine may add to a duration."""
@@ -38,9 +40,21 @@ def check_takeover(quorum: Quorum, first: Event, alice: Holder, bob: Holder, cut
     return second
 
 
+def pings_answered(quorum: Quorum) -> float:
+    """Return how many pings of Bob's node were answered by node 0."""
+    status, text = quorum.nodes[1].get("/metrics")
+    assert status == 200
+    samples = (sample for family in text_string_to_metric_families(text.decode()) for sample in family.samples)
+    counts = {one.labels["peer"]: one.value for one in samples if one.name == PINGS}
+    return counts[quorum.nodes[0].name]
+
+
 def check_rejoined(network: Network, quorum: Quorum, second: Event, bob: Holder) -> None:
     """After the cut has healed node 0 votes again: with it alone Bob's node keeps his lease."""
     network.heal()
+    # After a short cut the nodes still count each other as connected, while TCP waits to retransmit.
+    before = pings_answered(quorum)
+    until("node 0 answers Bob's node again", lambda: pings_answered(quorum) > before)
     quorum.wait_ready()
     healed_ms = boot_ms()
     bob.wait(Kind.RENEWED, healed_ms)
