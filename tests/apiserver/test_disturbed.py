@@ -4,6 +4,7 @@ After each disturbance the mirror is right again, without hands, without a storm
 """
 
 import re
+import threading
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -27,7 +28,7 @@ from support.mirror import (
     start,
 )
 from support.operators import Replica, condition
-from support.waiting import until
+from support.waiting import PATIENCE_S, until
 
 WORKERS = 8
 """Objects that the operator looks at, at a time."""
@@ -193,15 +194,18 @@ def test_a_pod_that_is_made_anew_meanwhile_gets_its_own_role(
     """
     world.apply()
     until("declared", lambda: declared(world))
-    uids = []
+    uids, is_running = [], threading.Event()
 
     def make_anew() -> None:
+        # The operator can react to the first pod before the test has written its status.
+        assert is_running.wait(PATIENCE_S)
         api.request("DELETE", f"/api/v1/namespaces/{world.namespace}/pods/billing-0?gracePeriodSeconds=0")
         uids.append(world.pod("billing-0", "10.0.0.20"))
 
     since = len(proxy.seen)
     proxy.before(patches(world, "/pods/billing-0"), make_anew)
     world.pod("billing-0", "10.0.0.10")
+    is_running.set()
     until("made anew", lambda: uids)
     until("the new pod has a role", lambda: world.role("billing-0") == "standby")
     assert [one.status for one in written(proxy, world, since) if one.path.endswith("/pods/billing-0")] == [422, 200]

@@ -38,6 +38,8 @@ class Controller:
         self._pods = f"/api/v1/namespaces/{namespace}/pods"
         self._sets = f"/apis/apps/v1/namespaces/{namespace}/statefulsets"
         self._uid = ""
+        self._making = threading.Lock()
+        """Held while a pod is made, so that a pod is seen only once ``order`` has it."""
         self._end = threading.Event()
         self._thread = threading.Thread(target=self._run, daemon=True)
 
@@ -71,14 +73,16 @@ class Controller:
 
     def revisions(self) -> list[str]:
         """Return those of the pods, by ordinal."""
-        pods = [self.api.get(f"{self._pods}/node-{i}") for i in range(3)]
+        with self._making:
+            pods = [self.api.get(f"{self._pods}/node-{i}") for i in range(3)]
         return [pod["metadata"]["labels"]["controller-revision-hash"] if pod else "" for pod in pods]
 
     def _run(self) -> None:
         while not self._end.wait(0.1):
             for i in range(3):
                 if self.api.get(f"{self._pods}/node-{i}") is None:
-                    self._make(f"node-{i}")
+                    with self._making:
+                        self._make(f"node-{i}")
 
     def _make(self, name: str) -> None:
         owner = {"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "node", "uid": self._uid, "controller": True}
