@@ -22,7 +22,6 @@ from leaderlease.wire.session import (
     KeptAlive,
     Lost,
     Refused,
-    RevokeRequest,
     Transition,
 )
 from support.memory import MemoryDisk, MemoryStorage
@@ -284,14 +283,14 @@ def test_r1_the_member_that_knows_of_the_end_of_a_lock_is_waited_for(asked: int)
 
 
 def test_r1_whoever_asks_often_puts_off_no_look_at_a_lock() -> None:
-    """An operator goes on revoking, and finds nobody to revoke; Bob waits at a node that guards Alice without end."""
+    """More and more candidates join the queue behind Bob, who waits at a node that guards Alice without end."""
     cluster = _half_released()
     cluster.let_through()
-    bob, operator = cluster[1].client("bob"), cluster[1].client("operator")
+    bob, others = cluster[1].client("bob"), cluster[1].client("others")
     bob.acquire(BOB, duration_ms=None)
     for number in range(5):
         cluster.run(RECHECK_MS / 4)
-        operator.tell(RevokeRequest(number, NAME, 1))
+        others.acquire(Holder(f"other-{number}", "", str(number) * 32), duration_ms=None)
     cluster.run()
     assert [granted.term for granted in bob.got(Granted)] == [2]
 
