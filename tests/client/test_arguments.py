@@ -28,7 +28,7 @@ VALID: dict[str, Any] = {
     "jwks": b"{}", "lease": NAME, "lock_delay": 0, "mode": "Active", "name": NAME, "no_failback": 0, "nonce": "c" * 32,
     "pods": None, "preference": "None", "prefix": "shop/", "renew_deadline": 0, "retry_period": 0,
     "service_accounts": [], "since": 0, "source": "", "successor": "", "term": 1, "timeout": 1.0,
-    "unready": [], "remaining": lambda: 1.0,
+    "unready": [], "ready": True, "remaining": lambda: 1.0,
 }  # fmt: skip
 """An argument that works, for each name of one."""
 CALLS = sorted(

@@ -209,3 +209,15 @@ def test_a_release_for_somebody_else_is_not_kept(world: World) -> None:
     world.core.drop(request)
     world.cut()
     assert released(world.connect()) == []
+
+
+def test_only_the_unready_campaign_says_so_on_every_connection(world: World) -> None:
+    for nonce, is_ready in ((A, False), ("b" * 32, True)):
+        world.core.campaign("shop/billing", Holder("alice", "", nonce), 3_000, True, world.now, is_ready=is_ready)
+    first = sent(world, wire.AcquireRequest)
+    hello = world.core.hello
+    world.core.close("cut", world.now)
+    world.core.open(world.now)
+    world.core.receive(hello, world.now)
+    for requests in (first, sent(world, wire.AcquireRequest)):
+        assert [request.is_unready for request in requests] == [True, False]

@@ -1,5 +1,6 @@
 """Each release works with the current version: as its node, as its client, and as its peer in one quorum."""
 
+import time
 from pathlib import Path
 
 import pytest
@@ -11,6 +12,7 @@ from compat.shell import Shell
 from leaderlease import LeaseRefused, NotHolder, __version__, blocking
 from leaderlease.local.quorum import LocalQuorum, remembered_quorum
 from support.releases import CURRENT, RELEASES, V0_1_0, Release, unpack
+from support.waiting import PATIENCE_S
 
 pytestmark = pytest.mark.compat
 
@@ -62,6 +64,24 @@ def test_release_by_nonce_at_a_node_of_a_release_never_frees_a_lease_whose_holde
                 client.release(lease.name, nonce=lock.nonce)
             assert client.release(lock.name, nonce=lock.nonce) is True
             assert client.release_for(lease.name, lease.nonce) == lease.term
+
+
+@pytest.mark.parametrize("release", RELEASES, ids=str)
+def test_a_node_of_a_release_ignores_ready_and_lets_a_lease_expire_with_its_lock_delay(
+    release: Release, tmp_path: Path
+) -> None:
+    with MixedQuorum(tmp_path, [unpack(release)] * 3, settings_of=release) as quorum:
+        until_connected(quorum)
+        with blocking.connect(quorum.endpoints) as holder, blocking.connect(quorum.endpoints) as other:
+            holder.declare("mixed/expires", duration="2s", lock_delay="1s")
+            kept = holder.acquire("mixed/kept", "alice", duration="1h")
+            began = time.monotonic()
+            lease = holder.acquire("mixed/expires", "alice", ready=False)
+            assert lease.lock_delay is None
+            holder.let_expire(lease)
+            assert other.acquire(lease.name, "bob", timeout=PATIENCE_S).term == lease.term + 1
+            assert time.monotonic() - began >= 3
+            assert kept.remaining() > 0
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=str)

@@ -188,13 +188,12 @@ def test_named_successor_comes_before_rank(cluster: Cluster) -> None:
 
 
 def test_without_a_preference_nobody_is_asked(cluster: Cluster) -> None:
-    """A lease that prefers nobody tells nobody who waits, and costs no read."""
+    """A lease that prefers nobody costs no read."""
     declare(cluster)
     holding = cluster[1].client()
     ask(holding, "pod-0")
     ask(cluster[1].client(), "pod-1", 5)
     cluster.run(10)
-    assert cluster[1].driver.waiting(KEY) == ()
     reads: list[Any] = []
     cluster.holds = lambda source, target, message: type(message).__name__ == "Peek" and bool(reads.append(message))
     keep(cluster, holding, 3 * FAILBACK_CHECK_MS)

@@ -40,10 +40,10 @@ def report(cluster: Cluster, *numbers: int, at: int = 1) -> Client:
     return operator
 
 
-def ask(cluster: Cluster, number: int, at: int) -> Client:
+def ask(cluster: Cluster, number: int, at: int, *, is_unready: bool = False) -> Client:
     """Let a pod wait for the lease at a node."""
     client = cluster[at].client(f"db-{number}")
-    client.acquire(pod(number))
+    client.acquire(pod(number), is_unready=is_unready)
     cluster.run(10)
     return client
 
@@ -180,3 +180,37 @@ def test_the_largest_report_reaches_every_node(cluster: Cluster) -> None:
     cluster[1].client("operator").tell(wire.StatusRequest(1, pods))
     cluster.run()
     assert cluster[2].sessions.readiness.unready == set(pods)
+
+
+@pytest.mark.parametrize("preference", ["None", "Ordinal"])
+@pytest.mark.parametrize("ready_at", [1, 2, 3])
+@pytest.mark.parametrize("end", ["release", "expiry"])
+def test_a_candidate_that_says_it_is_unready_goes_last_without_any_report(
+    cluster: Cluster, preference: str, ready_at: int, end: str
+) -> None:
+    declare(cluster, preference=preference)
+    holding = ask(cluster, 0, at=1)
+    unready = [ask(cluster, number, at=number, is_unready=True) for number in (1, 2, 3)]
+    ready = ask(cluster, 4, at=ready_at)
+    if end == "release":
+        holding.release(pod(0))
+    keep(cluster, ready, 100 if end == "release" else DURATION_MS + 100)
+    assert ready.got(wire.Granted)
+    assert not any(client.got(wire.Granted) for client in unready)
+
+
+def test_no_report_and_no_declaration_makes_ready_who_says_it_is_not(cluster: Cluster) -> None:
+    ask(cluster, 0, at=1)
+    ask(cluster, 1, at=1, is_unready=True)
+    report(cluster, 1)
+    report(cluster)
+    declare(cluster)
+    assert [who.info.is_unready for who in cluster[1].leases.states[KEY].queue] == [True]
+
+
+def test_a_preferred_candidate_that_says_it_is_unready_replaces_no_holder(cluster: Cluster) -> None:
+    declare(cluster, preference="Ordinal")
+    holding = ask(cluster, 1, at=1)
+    ask(cluster, 0, at=2, is_unready=True)
+    keep(cluster, holding, 3 * FAILBACK_CHECK_MS)
+    assert not holding.got(wire.StepDownRequested)

@@ -58,6 +58,7 @@ class FakeLease:
         self.term = 0
         self.holder: Holder | None = None
         self.duration_ms: int | None = DURATION_DEFAULT_MS
+        self.lock_delay_ms = 0
         self.waiters: list[tuple[FakeConnection, wire.AcquireRequest]] = []
 
 
@@ -102,9 +103,10 @@ class FakeQuorum:
             await self._changed.wait()
 
     def grant_next(self, name: str) -> None:
-        """Grant a vacant lease to the first that waits."""
+        """Grant a vacant lease to the first that waits, ready candidates first."""
         lease = self.lease(name)
         while lease.holder is None and lease.waiters:
+            lease.waiters.sort(key=lambda waiter: waiter[1].is_unready)
             connection, request = lease.waiters.pop(0)
             if not connection.is_closed:
                 connection.grant(request)
@@ -222,11 +224,14 @@ class FakeConnection(asyncio.Protocol):
             spec = self.quorum.specs.get(request.name)
             declared = spec.duration_ms if spec is not None else DURATION_DEFAULT_MS
             lease.duration_ms = declared if request.duration_ms == 0 else request.duration_ms
+            lease.lock_delay_ms = spec.lock_delay_ms if spec is not None else 0
             self.quorum.publish(request.name, "acquired")
+        says_lock_delay = getattr(self.node.hello, "level", 0) >= 2
         self.push(
             wire.Granted(
                 request.request, request.name, request.holder.nonce, lease.term, lease.duration_ms, self.last_seq,
                 self.tenures.add(request.holder.nonce), renew_deadline_ms,
+                lock_delay_ms=lease.lock_delay_ms if says_lock_delay else None,
             )
         )  # fmt: skip
 
@@ -316,7 +321,8 @@ class FakeConnection(asyncio.Protocol):
     def _info(self, name: str) -> wire.LeaseInfo:
         lease = self.quorum.lease(name)
         state = "held" if lease.holder is not None else "vacant"
-        return wire.LeaseInfo(name, state, lease.holder, lease.term, lease.duration_ms, None, 0)
+        unready = tuple(request.holder.name for at, request in lease.waiters if request.is_unready and not at.is_closed)
+        return wire.LeaseInfo(name, state, lease.holder, lease.term, lease.duration_ms, None, 0, unready=unready)
 
 
 def versions(low: int, high: int) -> wire.Hello:

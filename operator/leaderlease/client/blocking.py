@@ -118,12 +118,15 @@ class Client:
         duration: Duration = None,
         timeout: float | None = None,
         nonce: str | None = None,
+        ready: bool = True,
         on_lost: Callable[[], None] | None = None,
     ) -> Lease:
         """The same as ``leaderlease.Client.acquire``."""
         ticket = Ticket()
         try:
-            ask = partial(self._inner.acquire, name, identity, duration=duration, timeout=timeout, nonce=nonce)
+            ask = partial(
+                self._inner.acquire, name, identity, duration=duration, timeout=timeout, nonce=nonce, ready=ready
+            )
             lease = self._granted(ticket, ask, on_lost)
             assert isinstance(lease, Lease)
             return lease
@@ -164,6 +167,15 @@ class Client:
             if isinstance(lease, Lease) and lease._ticket is not None:
                 lease._ticket.void()
             raise
+
+    def let_expire(self, lease: Lease) -> None:
+        """The same as ``leaderlease.Client.let_expire``."""
+
+        async def work() -> None:
+            inner: Any = getattr(lease, "_inner", lease)
+            self._inner.let_expire(inner)
+
+        self._call(work(), is_kept=True)
 
     def resume_for(
         self,

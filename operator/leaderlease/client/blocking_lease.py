@@ -77,6 +77,11 @@ class Lease:
         return self._inner.duration
 
     @property
+    def lock_delay(self) -> float | None:
+        """The lock delay of this term in seconds; None if the node is too old to say."""
+        return self._inner.lock_delay
+
+    @property
     def give_up(self) -> float:
         """How many seconds before the validity ends ``lost`` is set; 0 for a permanent lock."""
         return self._inner.give_up

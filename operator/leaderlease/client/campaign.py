@@ -91,15 +91,17 @@ class Campaign:
         may_be_granted: A node may have granted the lease, or may still do so, without this client's knowledge.
         is_inherited: Another process held the lease under this nonce.
         is_released: The holder has released the lease.
+        is_unready: The candidate asks to rank after those that are ready.
+        lock_delay_ms: The lock delay of the granted term; None if the node has not said.
         renew_deadline_ms: As declared at the time of the grant, like ``retry_period_ms``; 0 if not set.
         retry: Start and length of the delay before the next request; None if no retry is scheduled.
         owner: For data of the caller that drives the core.
     """
 
     __slots__ = (
-        "belief", "duration_ms", "failures", "holder", "is_inherited", "is_released", "is_waiting", "may_be_granted",
-        "name", "owner", "phase", "reason", "renew_deadline_ms", "request", "retry", "retry_period_ms", "rho_ppm",
-        "successor", "term",
+        "belief", "duration_ms", "failures", "holder", "is_inherited", "is_released", "is_unready", "is_waiting",
+        "lock_delay_ms", "may_be_granted", "name", "owner", "phase", "reason", "renew_deadline_ms", "request", "retry",
+        "retry_period_ms", "rho_ppm", "successor", "term",
     )  # fmt: skip
 
     def __init__(self, name: str, holder: Holder, duration_ms: int | None, is_waiting: bool, rho_ppm: int) -> None:
@@ -115,7 +117,8 @@ class Campaign:
         self.reason = ""
         self.successor = ""
         self.failures = 0
-        self.may_be_granted = self.is_released = self.is_inherited = False
+        self.may_be_granted = self.is_released = self.is_inherited = self.is_unready = False
+        self.lock_delay_ms: int | None = None
         self.renew_deadline_ms = self.retry_period_ms = 0
         self.retry: tuple[Instant, float] | None = None
         self.owner: Any = None
@@ -126,7 +129,8 @@ class Campaign:
         """Return the message that acquires or resumes the lease, with the number ``request``."""
         is_held = self.phase is Phase.HELD
         who = (self.request, seq, self.name, self.holder, self.duration_ms)
-        return AcquireRequest(*who, self.is_waiting or is_held, self.term if is_held else 0, priority, since_ms)
+        rank = (priority, since_ms, self.is_unready)
+        return AcquireRequest(*who, self.is_waiting or is_held, self.term if is_held else 0, *rank)
 
     @property
     def pace(self) -> Pace:
@@ -184,7 +188,7 @@ class Campaign:
                 return self._again(now)
             self.failures = 0
             return self.renewed(grant.seq, basis, now)
-        self.duration_ms = grant.duration_ms
+        self.duration_ms, self.lock_delay_ms = grant.duration_ms, grant.lock_delay_ms
         self.renew_deadline_ms, self.retry_period_ms = grant.renew_deadline_ms, grant.retry_period_ms
         if basis is not None:
             self.believe(grant.seq, basis)

@@ -219,7 +219,16 @@ class SessionCore:
 
     # --- leases: calls from the application ------------------------------------------------------------------
 
-    def campaign(self, name: str, holder: Holder, duration_ms: int | None, is_waiting: bool, now: Instant) -> Campaign:
+    def campaign(
+        self,
+        name: str,
+        holder: Holder,
+        duration_ms: int | None,
+        is_waiting: bool,
+        now: Instant,
+        *,
+        is_ready: bool = True,
+    ) -> Campaign:
         """Ask for a lease, now or as soon as there is a connection.
 
         Raises:
@@ -235,6 +244,7 @@ class SessionCore:
                 f"a session can hold and wait for at most {LEASES_MAX} leases; use another client for more"
             )
         campaign = Campaign(name, holder, duration_ms, is_waiting, self.rho_ppm)
+        campaign.is_unready = not is_ready
         self._campaigns[nonce] = campaign
         self._carry_out(campaign, (Do.ASK,), now)
         return campaign
@@ -261,6 +271,14 @@ class SessionCore:
             return None
         message = wire.ReleaseRequest(0, campaign.name, campaign.holder.nonce, successor)
         return self.ask(message, is_repeatable=True)
+
+    def let_expire(self, campaign: Campaign, now: Instant) -> None:
+        """Give up a lease with a duration, and never release it."""
+        is_at_node = campaign.request != 0 or campaign.holder.nonce in self._tenures
+        self._carry_out(campaign, campaign.give_up("its holder lets it expire"), now)
+        if is_at_node and not self._is_vouching:
+            # Rule 5: such a node renews the lease until it is released, or until the connection ends.
+            self.close("a new connection ends the renewals of a lease that is left to expire", now)
 
     def speaks_for(self, nonce: str, now: Instant) -> bool:
         """Return whether this session holds a lease under ``nonce``, or lost it and its validity still runs."""

@@ -16,7 +16,7 @@ from leaderlease.wire.members import Members, MembersRequest
 
 PROTOCOL_MIN = PROTOCOL_MAX = 1
 """Versions of the session and peer protocols that this code speaks."""
-LEVEL = 1
+LEVEL = 2
 """The level of the protocol that this code speaks. Every change of a message raises it; see ``docs/protocol.md``."""
 CANDIDATES_SHOWN = 16
 """Maximum number of candidates in an answer about a lease."""
@@ -113,6 +113,7 @@ class AcquireRequest(_Message, frozen=True, tag="acq"):
         term: The term that this nonce already holds and wants to keep through this node. It gets no other (H18).
         priority: The candidate's own priority, for leases with the preference ``Priority``.
         since_ms: Wall clock at the candidate's start, for leases that prefer the newest; 0 is unknown.
+        is_unready: The candidate ranks as unready, whatever an operator reports. Nodes below level 2 ignore it.
     """
 
     request: int
@@ -124,6 +125,7 @@ class AcquireRequest(_Message, frozen=True, tag="acq"):
     term: int = 0
     priority: int = 0
     since_ms: int = 0
+    is_unready: bool = False
 
 
 class CancelRequest(_Message, frozen=True, tag="can"):
@@ -289,6 +291,7 @@ class Granted(_Message, frozen=True, tag="G"):
         seq: The client's message that the round followed. Validity counts from when that was sent.
         ordinal: Number of this change in what the node renews for the session. Keepalives renew up to their ordinal.
         renew_deadline_ms: As declared, like ``retry_period_ms``; see ``Spec``.
+        lock_delay_ms: The lock delay of this term. None from nodes below level 2.
     """
 
     request: int
@@ -300,6 +303,7 @@ class Granted(_Message, frozen=True, tag="G"):
     ordinal: int
     renew_deadline_ms: int = 0
     retry_period_ms: int = 0
+    lock_delay_ms: int | None = None
 
 
 class Denied(_Message, frozen=True, tag="D"):
@@ -383,7 +387,7 @@ class LeaseInfo(msgspec.Struct, frozen=True, array_like=True):
         duration_ms: None for a permanent lock.
         acquired_at_ms: Wall clock, for display.
         preference: The declared preference.
-        unready: The candidates whose pods are not ready, as an operator reports.
+        unready: The candidates that are not ready, as they say themselves or as an operator reports.
     """
 
     name: str

@@ -1,5 +1,4 @@
 """Changes in ``client/`` that need no test."""
-# ruff: noqa: E501  (lines of code are quoted whole)
 
 CLIENT = (
     (
@@ -93,8 +92,8 @@ CLIENT = (
              "return boot_ms if boot_ms > raw_ms else raw_ms",
              "return boot_ms if boot_ms >= raw_ms else raw_ms"),
             ("Campaign.message",
-             "return AcquireRequest(*who, self.is_waiting or is_held, self.term if is_held else 0, priority, since_ms)",
-             "return AcquireRequest(*who, self.is_waiting or is_held, self.term if (is_held) or True else 0, priority, since_ms)"),
+             "return AcquireRequest(*who, self.is_waiting or is_held, self.term if is_held else 0, *rank)",
+             "return AcquireRequest(*who, self.is_waiting or is_held, self.term if (is_held) or True else 0, *rank)"),
             ("Campaign.believe",
              "if self.belief is None or seq > self.belief.seq:",
              "if self.belief is None or seq >= self.belief.seq:"),

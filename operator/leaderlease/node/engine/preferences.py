@@ -19,7 +19,6 @@ from leaderlease.node.engine.lease.preference import better_than
 from leaderlease.node.engine.lease.state import Tenure
 from leaderlease.node.engine.leases import Leases
 from leaderlease.node.engine.ports import Timer
-from leaderlease.node.engine.readiness import Readiness
 from leaderlease.node.engine.reads import Reading, Reads
 from leaderlease.paxos.messages import CandidateInfo
 from leaderlease.wire.session import Spec, StepDownRequested
@@ -45,14 +44,12 @@ class Preferences:
         driver: Driver,
         reads: Reads,
         leases: Leases,
-        readiness: Readiness,
         spec_of: Callable[[str], Spec | None],
     ) -> None:
         self.spec_of = spec_of
         self._driver = driver
         self._reads = reads
         self._leases = leases
-        self._readiness = readiness
         self._led: dict[str, None] = {}
         """Leases held through this node that have or had a preference, in the order in which to check them."""
         self._asked_until_ms: dict[str, int] = {}
@@ -65,12 +62,12 @@ class Preferences:
         return "" if spec is None or spec.preference == "None" else spec.preference
 
     def waiting(self, key: str) -> tuple[CandidateInfo, ...]:
-        """Return the candidates that wait here for a lease with a preference, the best first: for members that peek.
+        """Return the candidates that wait here, the best first: for members that peek.
 
-        While any pod is unready, every lease prefers ready pods.
+        Every lease prefers ready candidates, and this node cannot know whether one at another node is unready.
         """
         lease = self._leases.states.get(key)
-        if lease is None or not lease.queue or not (self._readiness.unready or self.of(key[len(LEASE) :])):
+        if lease is None:
             return ()
         return tuple(islice((who.info for who in lease.queue if who.is_waiting), WAITING_MAX))
 

@@ -5,6 +5,7 @@ Rule 2: readiness comes before every preference in the order of candidates, and 
         ready, one of them still leads, because some applications are ready only as leader.
 Rule 3: an operator reports to one node, which informs the others in a field of a message that earlier versions answer,
         too.
+Rule 4: a candidate can also say itself that it is not ready. No report changes that.
 """
 
 from typing import Final
@@ -14,9 +15,10 @@ from msgspec.structs import replace
 from leaderlease.errors import ConfigError
 from leaderlease.node.engine.driver import Driver
 from leaderlease.node.engine.lease.events import Redeclared
+from leaderlease.node.engine.lease.state import Candidate
 from leaderlease.node.engine.leases import Leases
 from leaderlease.node.engine.ports import Timer
-from leaderlease.paxos.messages import CandidateInfo, Ping
+from leaderlease.paxos.messages import Ping
 from leaderlease.wire.session import UNREADY_MAX
 
 VALID_MS: Final = 30_000
@@ -48,10 +50,10 @@ class Readiness:
         self._driver.broadcast(Ping(0, self._driver.ports.now_us(), pods))
         self.take(pods)
 
-    def marked(self, info: CandidateInfo, pod_uid: str) -> CandidateInfo:
-        """Return the description of a candidate, with the readiness of its pod."""
-        is_unready = pod_uid in self.unready
-        return info if info.is_unready == is_unready else replace(info, is_unready=is_unready)
+    def marked(self, who: Candidate) -> Candidate:
+        """Return the candidate with its present readiness in its description."""
+        is_unready = who.says_unready or who.holder.pod_uid in self.unready
+        return who if who.info.is_unready == is_unready else replace(who, info=replace(who.info, is_unready=is_unready))
 
     def take(self, pods: tuple[str, ...]) -> None:
         """Handle a report that another member has received."""
@@ -66,10 +68,6 @@ class Readiness:
         if not changed:
             return
         for key, lease in list(self._leases.states.items()):
-            turned = tuple(
-                replace(who, info=self.marked(who.info, who.holder.pod_uid))
-                for who in lease.queue
-                if who.holder.pod_uid in changed
-            )
+            turned = tuple(self.marked(who) for who in lease.queue if who.holder.pod_uid in changed)
             if turned:
                 self._leases.take(key, Redeclared(turned))

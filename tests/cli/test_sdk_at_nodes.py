@@ -1,0 +1,74 @@
+"""``ready``, ``lock_delay`` and ``let_expire`` of the SDK, at real nodes."""
+
+import asyncio
+import time
+
+import pytest
+
+import leaderlease
+from leaderlease import ConfigError, blocking
+from leaderlease.local.quorum import LocalQuorum
+from leaderlease.wire.session import LeaseInfo
+from support.waiting import PATIENCE_S, POLL_S
+
+
+async def until_waiting(client: leaderlease.Client, name: str, identity: str) -> LeaseInfo:
+    """Return the state of a lease as soon as a candidate waits at the client's node."""
+    async with asyncio.timeout(PATIENCE_S):
+        while True:
+            info = await client.get(name)
+            if identity in info.candidates:
+                return info
+            await asyncio.sleep(POLL_S)
+
+
+async def test_an_unready_candidate_goes_last_and_wins_when_nobody_else_waits(quorum: LocalQuorum) -> None:
+    name = "sdk/unready"
+    async with leaderlease.connect(quorum.endpoints[0]) as here, leaderlease.connect(quorum.endpoints[1]) as there:
+        first = await here.acquire(name, "alice", duration="1h")
+        unready = asyncio.create_task(here.acquire(name, "bob", duration="1h", ready=False))
+        assert (await until_waiting(here, name, "bob")).unready == ("bob",)
+        ready = asyncio.create_task(there.acquire(name, "carol", duration="1h"))
+        assert (await until_waiting(there, name, "carol")).unready == ()
+        await first.release()
+        done, _ = await asyncio.wait([ready, unready], timeout=PATIENCE_S, return_when=asyncio.FIRST_COMPLETED)
+        assert done == {ready}
+        await ready.result().release()
+        assert (await unready).term == 3
+
+
+def test_a_lease_has_the_lock_delay_of_its_term(endpoints: str) -> None:
+    with blocking.connect(endpoints) as client:
+        client.declare("sdk/delayed", duration="1h", lock_delay="1500ms")
+        assert client.acquire("sdk/delayed", "alice").lock_delay == 1.5
+        assert client.acquire("sdk/undelayed", "alice").lock_delay == 0
+
+
+@pytest.mark.parametrize("closes", [False, True])
+def test_after_let_expire_the_next_holder_waits_for_the_duration_and_the_lock_delay(
+    endpoints: str, closes: bool
+) -> None:
+    name = f"sdk/expires-{int(closes)}"
+    with blocking.connect(endpoints) as holder, blocking.connect(endpoints) as other:
+        holder.declare(name, duration="2s", lock_delay="1s")
+        began = time.monotonic()
+        with holder.acquire(name, "alice") as lease:
+            holder.let_expire(lease)
+            assert lease.lost.is_set()
+            assert lease.remaining() == 0
+        if closes:
+            holder.close()
+        assert other.acquire(name, "bob", timeout=PATIENCE_S).term == lease.term + 1
+        assert time.monotonic() - began >= 3
+        assert not lease.is_released
+
+
+def test_let_expire_refuses_a_permanent_lock_and_the_lease_of_another_client(endpoints: str) -> None:
+    with blocking.connect(endpoints) as client, blocking.connect(endpoints) as other:
+        lock, lease = client.acquire("sdk/lock", "alice", duration="never"), other.acquire("sdk/other", "bob")
+        with pytest.raises(ConfigError, match="permanent lock"):
+            client.let_expire(lock)
+        with pytest.raises(ConfigError, match="of this client"):
+            client.let_expire(lease)
+        assert lock.remaining() > 0
+        assert lease.remaining() > 0
