@@ -2,6 +2,7 @@
 
 import time
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -11,6 +12,7 @@ from compat.quorums import MixedQuorum
 from compat.shell import Shell
 from leaderlease import LeaseRefused, NotHolder, __version__, blocking
 from leaderlease.local.quorum import LocalQuorum, remembered_quorum
+from leaderlease.wire.session import GetRequest
 from support.releases import CURRENT, RELEASES, V0_1_0, Release, unpack
 from support.waiting import PATIENCE_S
 
@@ -64,6 +66,27 @@ def test_release_by_nonce_at_a_node_of_a_release_never_frees_a_lease_whose_holde
                 client.release(lease.name, nonce=lock.nonce)
             assert client.release(lock.name, nonce=lock.nonce) is True
             assert client.release_for(lease.name, lease.nonce) == lease.term
+
+
+def test_release_by_nonce_at_a_node_of_0_1_0_does_not_free_a_lease_that_is_granted_after_its_read(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    name, nonce = "mixed/late", "a" * 32
+    with MixedQuorum(tmp_path, [unpack(V0_1_0)] * 3, settings_of=V0_1_0) as quorum:
+        until_connected(quorum)
+        with blocking.connect(quorum.endpoints) as holder, blocking.connect(quorum.endpoints) as client:
+            ask = client._inner._ask
+
+            async def grant_after_the_read(message: object, *rest: Any) -> Any:
+                answer = await ask(message, *rest)
+                if isinstance(message, GetRequest) and holder.get(name) is None:
+                    holder.acquire(name, "alice", duration="1h", nonce=nonce)
+                return answer
+
+            monkeypatch.setattr(client._inner, "_ask", grant_after_the_read)
+            with pytest.raises(NotHolder):
+                client.release(name, nonce=nonce)
+            assert not client.try_acquire(name, "bob")
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=str)
