@@ -3,6 +3,7 @@
 import errno
 import json
 import os
+import resource
 import select
 import signal
 import subprocess
@@ -92,6 +93,31 @@ def test_status_file_that_cannot_be_written_is_told_once(runs: Runs) -> None:
     code, _, err = end(process)
     assert (code, len(err.splitlines())) == (143, 1), err
     names(err, "--status-file", str(file))
+
+
+def test_status_file_that_cannot_be_replaced_is_removed_until_it_can(runs: Runs) -> None:
+    file = runs.directory / "status.json"
+    process = runs.start("sleep", "60", options=("--duration", "2s", "--status-file", str(file)))
+    until("a status file", file.exists)
+    limits = resource.prlimit(process.pid, resource.RLIMIT_FSIZE)
+    resource.prlimit(process.pid, resource.RLIMIT_FSIZE, (0, limits[1]))
+    until("no file is left", lambda: not any(runs.directory.iterdir()))
+    resource.prlimit(process.pid, resource.RLIMIT_FSIZE, limits)
+    until("a status file again", file.exists)
+
+
+def test_status_file_of_an_earlier_term_does_not_outlast_a_full_disk(runs: Runs) -> None:
+    """The file of a permanent lock has no deadline that could pass."""
+    file = runs.directory / "status.json"
+    file.write_text(json.dumps({"name": runs.lease, "term": 0, "identity": "earlier", "deadline_ms": None}))
+    process = runs.start(
+        *("ls", "-A", runs.directory),
+        options=("--duration", "never", "--status-file", str(file)),
+        preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_FSIZE, (0, 0)),
+    )
+    code, out, err = end(process)
+    assert (code, out) == (0, "")
+    names(err, "--status-file", os.strerror(errno.EFBIG))
 
 
 def test_signals_reach_the_command(runs: Runs) -> None:

@@ -1,5 +1,6 @@
 """``--status-file``: publishes CMD's current deadline in a file."""
 
+import contextlib
 import json
 import math
 import os
@@ -23,7 +24,7 @@ class StatusFile:
         self._is_failing = False
 
     def write(self, lease: Lease, deadline_ms: float) -> None:
-        """Replace the file. If that fails, the file keeps an earlier deadline, which is safe."""
+        """Replace the file. If that fails, remove it: it may name an earlier term, even one without a deadline."""
         if self._path is None:
             return
         content: dict[str, Any] = {
@@ -38,6 +39,9 @@ class StatusFile:
             fresh.replace(self._path)
             self._is_failing = False
         except OSError as error:
+            for path in (self._path, fresh):
+                with contextlib.suppress(OSError):
+                    path.unlink()
             if not self._is_failing:
                 self._complain(f"--status-file {self._path}: cannot be written: {error.strerror}")
             self._is_failing = True
