@@ -218,6 +218,22 @@ def test_transfer_that_is_not_done_in_time_says_who_holds(ask: Cli) -> None:
     refused(ask("transfer", NAME, "--wait", "100ms"), 75, (NAME, "alice", "term 1"))
 
 
+def test_transfer_that_is_not_done_in_time_says_that_the_request_stands_and_what_helps(ask: Cli) -> None:
+    remedies = ("`release`", "--max-remaining", "max-remaining-seconds", "--wait")
+    refused(ask("transfer", NAME, "--wait", "100ms"), 75, ("request stands", *remedies))
+
+
+def test_transfer_of_a_permanent_lock_says_that_it_waits_for_the_application(ask: Cli) -> None:
+    ran = ask("transfer", LOCK, "--wait", "100ms")
+    notice, error = ran.err.splitlines()
+    assert (ran.code, ran.out) == (75, "")
+    names(notice, LOCK, "permanent lock", "application")
+    names(error, "request stands", "`release`", "--wait")
+    assert "max-remaining" not in error
+    ran = ask("transfer", LOCK, "--wait", "0", "-o", "json")
+    assert (ran.code, ran.err, json.loads(ran.out)["to"]) == (0, f"{notice}\n", None)
+
+
 def test_transfer_of_a_free_lease_fails(ask: Cli) -> None:
     """Nobody can be asked."""
     refused(ask("transfer", "ops/free"), 77, "ops/free")
