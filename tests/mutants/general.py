@@ -53,7 +53,7 @@ GROUPS = {
     # a test that starts a guard: changed code could hit any process.
     "holders": [
         *_each("client/", "lease alarms"),
-        *_each("sidecar/", "candidate identity view file successor"),
+        *_each("sidecar/", "candidate releases lease/machine identity view file successor"),
         *_each("run/", "deadlines status_file"),
         *_each("run/wrapper.", "kill_margin_ms _post_s _campaigns _elected _under _start _post _tell _write_deadline"),
         *_each("run/wrapper.", "_end_what_is_overdue _times _grace_ms _hold _release _exit_code _signalled _heard"),

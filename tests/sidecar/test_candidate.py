@@ -11,8 +11,7 @@ import pytest
 
 from leaderlease.client.clock import Instant
 from leaderlease.paxos.lease import Holder
-from leaderlease.sidecar.config import GateConfig
-from leaderlease.sidecar.health import Gate
+from leaderlease.sidecar.lease.events import Terminating
 from leaderlease.wire import session as wire
 from support import messages as said
 from support.candidates import ME, NAME, living, records
@@ -129,16 +128,13 @@ async def test_h18_a_nonce_that_was_inherited_does_not_go_on_after_its_end(quoru
 
 async def test_an_unhealthy_application_is_no_candidate_and_no_leader(quorum: FakeQuorum, tmp_path: Path) -> None:
     """Its gate has said nothing yet: it does not ask; healthy, it leads; unhealthy, it steps down and lets go."""
-    gate = Gate(GateConfig("tcp", "127.0.0.1", 1, failures=1, successes=1))
-    async with living(quorum, tmp_path, gate) as life:
+    async with living(quorum, tmp_path, is_checked=True) as life:
         await settle()
         assert life.view.state == "unhealthy"
         assert not [message for _, message in quorum.log if isinstance(message, wire.AcquireRequest)]
-        gate.note("")
-        life.candidate.gate_changed()
+        life.check_health("")
         assert await life.has_said("elected") == ("elected", True, True)
-        gate.note("connection refused")
-        life.candidate.gate_changed()
+        life.check_health("connection refused")
         assert await life.has_said("stopping") == ("stopping", False, False)
         await life.has_said("released")
         assert life.view.lease is None
@@ -159,8 +155,8 @@ async def test_h23_a_release_that_a_majority_does_not_confirm_is_not_called_done
             node.answers[wire.VerifyRequest] = lambda connection, message, is_current=is_current: connection.push(
                 wire.Verified(message.request, is_current, 1)
             )
-            assert await life.candidate.confirm_release(released) == expected
-        assert await life.candidate.confirm_release(released._replace(problem="no node")) == "no node"
+            assert await life.candidate.releases.confirm(released) == expected
+        assert await life.candidate.releases.confirm(released._replace(problem="no node")) == "no node"
 
 
 async def test_h23_a_holder_that_is_asked_to_step_down_stops_leading_and_lets_go(
@@ -180,15 +176,12 @@ async def test_h23_a_holder_that_is_asked_to_step_down_stops_leading_and_lets_go
 async def test_a_grant_that_is_not_wanted_any_more_is_released(quorum: FakeQuorum, tmp_path: Path, why: str) -> None:
     """H23: the sidecar was told to end, or its application failed, while it waited: it never says that it leads."""
     quorum.take(NAME, Holder("pod-b", "", "b" * 32))
-    gate = Gate(GateConfig("tcp", "127.0.0.1", 1, failures=1, successes=1))
-    gate.note("")
-    async with living(quorum, tmp_path, gate) as life:
+    async with living(quorum, tmp_path) as life:
         await quorum.received(wire.AcquireRequest)
         if why == "it ends":
-            life.candidate.stop_campaigning()
+            life.candidate.handle(Terminating())
         else:
-            gate.note("connection refused")
-            life.candidate.gate_changed()
+            life.check_health("connection refused")
         await quorum.received(wire.CancelRequest)
         assert life.said == []
 
@@ -258,13 +251,13 @@ async def test_h18_a_lock_is_not_forgotten_when_no_node_answers_a_restart(
             ending.cancel()
         await asyncio.wait({ending})
         assert [(record.nonce, record.is_released) for record in records(tmp_path)] == [(nonce, True)]
-        assert records(tmp_path)[0].work_s == (0 if has_ended else 0.05)
+        assert records(tmp_path)[0].inherited().work_ms == (0 if has_ended else float("inf"))
 
 
-async def test_h23_what_was_given_up_long_before_its_end_is_released_after_the_grace(
+async def test_h23_what_was_given_up_long_before_its_end_is_released_after_its_deadline(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
-    """R6: the declared deadline has passed, and nobody else could lead for the rest of 30 s."""
+    """R6: the application was promised one second, and nobody else could lead for the rest of 30 s."""
     node = quorum.nodes[0]
 
     def grant(connection: Any, message: wire.AcquireRequest) -> None:
@@ -272,10 +265,11 @@ async def test_h23_what_was_given_up_long_before_its_end_is_released_after_the_g
 
     node.answers[wire.AcquireRequest] = grant
     node.silent.add(wire.KeepAlive)
-    async with living(quorum, tmp_path) as life:
+    async with living(quorum, tmp_path, max_remaining_s=1) as life:
         await life.has_said("elected")
         assert life.view.lease is not None
         nonce = life.view.lease.nonce
+        node.silent.add(wire.AcquireRequest)
         assert await life.has_said("lost") == ("lost", False, False)
         release = await quorum.received(wire.ReleaseRequest)
         assert (release.nonce, release.is_holder) == (nonce, True)

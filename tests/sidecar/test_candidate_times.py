@@ -1,6 +1,7 @@
 """When a sidecar's candidate asks, records, releases and retries (``sidecar/candidate.py``), in virtual time."""
 
 import asyncio
+import json
 import random
 from pathlib import Path
 from typing import Any
@@ -8,12 +9,11 @@ from typing import Any
 import pytest
 
 from leaderlease.paxos.lease import Holder
-from leaderlease.sidecar.candidate import Released
-from leaderlease.sidecar.config import GateConfig
-from leaderlease.sidecar.health import Gate
 from leaderlease.sidecar.identity import StateDir
+from leaderlease.sidecar.lease.events import AskedToStepDown, HealthChanged, LockSeen, PortSeen, Terminating
+from leaderlease.sidecar.releases import Released
 from leaderlease.wire import session as wire
-from support.candidates import ME, NAME, living, records
+from support.candidates import ME, NAME, living, records, save
 from support.fakenode import FakeConnection, FakeQuorum
 from support.refusals import names
 from support.virtual_time import clock, elapsed_ms, settle
@@ -43,7 +43,7 @@ def _inherit(quorum: FakeQuorum, directory: Path, left_ms: float, work_s: float 
     quorum.take(NAME, Holder(ME, "", NONCE))
     quorum.lease(NAME).duration_ms = None if left_ms == FOREVER else 30_000
     state = StateDir(directory, clock)
-    state.save(NAME, ME, NONCE, 1, left_ms, clock())
+    save(state, NAME, ME, NONCE, 1, left_ms, clock())
     if work_s is not None:
         state.mark(NAME, work_s)
     state.close()
@@ -51,7 +51,8 @@ def _inherit(quorum: FakeQuorum, directory: Path, left_ms: float, work_s: float 
 
 def _marks(directory: Path) -> list[float]:
     """Return how long the next process would wait before it releases."""
-    return [record.work_s for record in records(directory) if record.is_released]
+    waits = (record.inherited().work_ms for record in records(directory))
+    return [round(wait_ms / 1000, 2) for wait_ms in waits if wait_ms is not None]
 
 
 def _releases(quorum: FakeQuorum) -> list[object]:
@@ -60,19 +61,13 @@ def _releases(quorum: FakeQuorum) -> list[object]:
     return [one for one in sent if isinstance(one, wire.ReleaseRequest) or getattr(one, "is_final", False)]
 
 
-def _gate(result: str) -> Gate:
-    gate = Gate(GateConfig("tcp", "127.0.0.1", 1, failures=1, successes=1))
-    gate.note(result)
-    return gate
-
-
 # --- holding and releasing -------------------------------------------------------------------------------------
 
 
 async def test_h23_a_step_down_releases_exactly_when_its_grace_period_ends(quorum: FakeQuorum, tmp_path: Path) -> None:
     """R6: a second request changes neither time nor successor. Others then have a second to take the lease."""
     asks, releases = _times(quorum, wire.AcquireRequest), _times(quorum, wire.ReleaseRequest)
-    async with living(quorum, tmp_path, grace_s=2.5) as life:
+    async with living(quorum, tmp_path, grace_s=2.5, max_remaining_s=1) as life:
         view, candidate = life.view, life.candidate
         await settle()
         assert candidate.step_down("pod-b", "first")
@@ -90,8 +85,106 @@ async def test_h23_a_step_down_releases_exactly_when_its_grace_period_ends(quoru
         await life.has_said("elected", 2)
         assert (view.state, view.reason, view.leader, view.elected, view.lost) == ("leading", "", ME, 2, 0)
         assert (asks, releases) == ([0, 3_500], [2_500])
-        assert await candidate.release() == Released(2, 30, "")
+        assert await candidate.release() == Released(2, False, 30, "")
         assert [(await quorum.received(wire.ReleaseRequest, n)).successor for n in (1, 2)] == ["pod-b", ""]
+
+
+@pytest.mark.parametrize("cause", [AskedToStepDown("", "asked"), HealthChanged(False, "500"), PortSeen(False)])
+@pytest.mark.parametrize(("settings", "promised_ms"), [({}, 28_370), ({"max_remaining_s": 4}, 4_000)])
+async def test_h23_a_release_waits_for_the_last_published_deadline(
+    quorum: FakeQuorum, tmp_path: Path, cause: Any, settings: dict[str, float], promised_ms: int
+) -> None:
+    """R6: the renewals in between do not move it."""
+    releases = _times(quorum, wire.ReleaseRequest)
+    async with living(quorum, tmp_path, grace_s=2, **settings) as life:
+        life.candidate.handle(PortSeen(True))
+        await asyncio.sleep(1)
+        assert life.view.document().remaining_ms == pytest.approx(promised_ms, abs=1)
+        life.candidate.handle(cause)
+        assert not life.view.is_leader()
+        await asyncio.sleep(29)
+        assert releases == [1_000 + promised_ms]
+
+
+async def test_h23_a_terminating_holder_renews_until_its_application_has_ended(
+    quorum: FakeQuorum, tmp_path: Path
+) -> None:
+    releases = _times(quorum, wire.ReleaseRequest)
+    async with living(quorum, tmp_path, duration="3s") as life:
+        await settle()
+        life.candidate.step_down("", "asked")
+        life.candidate.handle(Terminating())
+        await asyncio.sleep(20)
+        assert (life.view.state, life.view.lost, releases) == ("stepping_down", 0, [])
+        await life.candidate.retire(True)
+        assert releases == [20_000]
+
+
+async def test_h23_a_release_waits_for_the_deadline_in_a_file_that_cannot_be_removed(
+    quorum: FakeQuorum, tmp_path: Path
+) -> None:
+    releases = _times(quorum, wire.ReleaseRequest)
+    async with living(quorum, tmp_path) as life:
+        await settle()
+        life.is_file_stuck = True
+        released = await life.candidate.release()
+        assert released is not None
+        names(released.problem, "--file")
+        await asyncio.sleep(30)
+        assert releases == [29_370]
+
+
+async def test_a_permanent_lock_is_reported_again_when_its_application_recovers(
+    quorum: FakeQuorum, tmp_path: Path
+) -> None:
+    """Unless it was asked to step down in between."""
+    async with living(quorum, tmp_path, duration="never") as life:
+        await settle()
+        life.check_health("status 503")
+        await asyncio.sleep(100)
+        assert life.view.state == "stepping_down"
+        life.check_health("")
+        assert life.view.document().token == 1
+        life.check_health("status 503")
+        life.candidate.step_down("pod-b", "asked")
+        life.check_health("")
+        await asyncio.sleep(100)
+        assert (life.view.state, _releases(quorum)) == ("stepping_down", [])
+
+
+@pytest.mark.parametrize(
+    ("seen", "ranks_as_unready"),
+    [
+        ((PortSeen(True), PortSeen(False)), [False, True]),
+        ((PortSeen(True), PortSeen(False), PortSeen(True)), [False, True, False]),
+        ((LockSeen(True), LockSeen(False), LockSeen(True)), [False, True, False]),
+        ((PortSeen(False), LockSeen(False)), [False]),
+    ],
+)
+async def test_a_standby_whose_application_has_died_ranks_as_unready(
+    quorum: FakeQuorum, tmp_path: Path, seen: tuple[Any, ...], ranks_as_unready: list[bool]
+) -> None:
+    quorum.take(NAME, OTHER)
+    async with living(quorum, tmp_path) as life:
+        await settle()
+        for event in seen:
+            life.candidate.handle(event)
+            await settle()
+    assert [one.is_unready for _, one in quorum.log if isinstance(one, wire.AcquireRequest)] == ranks_as_unready
+
+
+async def test_an_application_that_listens_only_as_leader_stays_a_ready_candidate(
+    quorum: FakeQuorum, tmp_path: Path
+) -> None:
+    async with living(quorum, tmp_path, duration="3s") as life:
+        life.candidate.handle(PortSeen(False))
+        await asyncio.sleep(10)
+        assert life.view.document().token == 1
+        life.candidate.handle(PortSeen(True))
+        life.candidate.step_down("", "asked")
+        life.candidate.handle(PortSeen(False))
+        await life.has_said("elected", 2)
+    assert [one.is_unready for _, one in quorum.log if isinstance(one, wire.AcquireRequest)] == [False, False]
 
 
 async def test_an_early_release_keeps_the_requested_successor(quorum: FakeQuorum, tmp_path: Path) -> None:
@@ -116,20 +209,21 @@ async def test_h18_the_record_follows_each_renewal(quorum: FakeQuorum, tmp_path:
             await asyncio.sleep(duration_s / 3)
 
 
-@pytest.mark.parametrize(("grace_s", "expected"), [(2, [2_000]), (6, [])])
-async def test_h23_a_lost_lease_is_released_only_after_the_grace_period(
-    quorum: FakeQuorum, tmp_path: Path, grace_s: float, expected: list[int]
+@pytest.mark.parametrize(("max_remaining_s", "expected"), [(1, [2_000]), (4, [4_000]), (FOREVER, [])])
+async def test_h23_a_lost_lease_is_released_only_after_its_deadline_and_grace_period(
+    quorum: FakeQuorum, tmp_path: Path, max_remaining_s: float, expected: list[int]
 ) -> None:
-    """R6: if the grace period takes all the time that a loss leaves, the lease expires instead."""
-    asks, releases = _times(quorum, wire.AcquireRequest), _times(quorum, wire.ReleaseRequest, refusals=1)
-    async with living(quorum, tmp_path, grace_s=grace_s) as life:
+    """R6: if the application was promised the whole validity, the lease expires instead."""
+    asks, releases = _times(quorum, wire.AcquireRequest), _times(quorum, wire.ReleaseRequest)
+    async with living(quorum, tmp_path, grace_s=2, max_remaining_s=max_remaining_s) as life:
         await settle()
+        quorum.nodes[0].silent.add(wire.AcquireRequest)
         life.view.lost = 4
         quorum.nodes[0].connections[0].end(records(tmp_path)[0].nonce, "revoked", NAME)
         await settle()
         assert (life.view.reason, life.view.lost, records(tmp_path)) == ("revoked", 5, [])
         await asyncio.sleep(7)
-        assert (asks, releases) == ([0, 50], expected)
+        assert (asks[:1], releases) == ([0], expected)
 
 
 @pytest.mark.parametrize("duration", ["30s", "never"])
@@ -168,17 +262,17 @@ async def test_h21_a_release_is_not_confirmed_by_an_error_or_by_silence(quorum: 
     """The wait for a majority is bounded."""
     _times(quorum, wire.VerifyRequest, refusals=1)
     async with living(quorum, tmp_path) as life:
-        names(await life.candidate.confirm_release(Released(1, 30, "")), "not today")
+        names(await life.candidate.releases.confirm(Released(1, False, 30, "")), "not today")
         quorum.nodes[0].silent.add(wire.VerifyRequest)
-        assert await life.candidate.confirm_release(Released(1, 30, ""))
+        assert await life.candidate.releases.confirm(Released(1, False, 30, ""))
         assert elapsed_ms() == 2_000
 
 
-@pytest.mark.parametrize(("duration", "marks"), [("30s", []), ("never", [2])])
+@pytest.mark.parametrize(("duration", "marks"), [("30s", []), ("never", [FOREVER])])
 async def test_h23_only_a_permanent_lock_is_left_for_the_next_process_to_release(
     quorum: FakeQuorum, tmp_path: Path, duration: str, marks: list[float]
 ) -> None:
-    """R6: the application has outlived the sidecar, so its grace period is still to come."""
+    """R6: the application has outlived the sidecar, so the next process waits for proof."""
     async with living(quorum, tmp_path, duration=duration, grace_s=2) as life:
         await settle()
         await life.candidate.retire(False)
@@ -208,12 +302,13 @@ async def test_a_sidecar_names_a_ready_successor_unless_the_lease_has_a_preferen
     node.answers[wire.GetRequest] = lambda connection, message: connection.push(wire.Leases(message.request, found))
     if declared == "no answer":
         node.silent.add(wire.GetRequest)
-    async with living(quorum, tmp_path, grace_s=0, preference=own) as life:
+    async with living(quorum, tmp_path, grace_s=0, preference=own, max_remaining_s=1) as life:
         await settle()
         if is_shutdown:
             await life.candidate.retire(True)
         else:
             life.candidate.step_down("", "asked")
+            at_ms += 1_000
         assert ((await quorum.received(wire.ReleaseRequest)).successor, elapsed_ms()) == (successor, at_ms)
 
 
@@ -242,15 +337,15 @@ async def test_good_health_changes_nothing_for_a_candidate_or_a_leader(quorum: F
     """The candidate keeps its place in the queue."""
     quorum.take(NAME, OTHER)
     asks = _times(quorum, wire.AcquireRequest)
-    async with living(quorum, tmp_path, _gate("")) as life:
+    async with living(quorum, tmp_path) as life:
         await settle()
-        life.candidate.gate_changed()
+        life.check_health("")
         await settle()
         assert (life.view.state, life.view.reason, life.candidate.is_free) == ("waiting", "", True)
         quorum.lease(NAME).holder = None
         quorum.grant_next(NAME)
         await settle()
-        life.candidate.gate_changed()
+        life.check_health("")
         assert (life.view.is_leader(), asks) == (True, [0])
 
 
@@ -259,20 +354,19 @@ async def test_a_grant_that_coincides_with_bad_news_is_never_announced(
     quorum: FakeQuorum, tmp_path: Path, event: str
 ) -> None:
     """It is released, unless it is lost already."""
-    gate = _gate("")
 
     def grant(connection: FakeConnection, message: wire.AcquireRequest) -> None:
         quorum.nodes[0].answers.clear()
         connection.grant(message)
         if event == "shutdown":
-            life.candidate.stop_campaigning()
+            life.candidate.handle(Terminating())
         elif event == "unhealthy":
-            gate.note("status 503")
+            life.check_health("status 503")
         else:
             connection.end(message.holder.nonce, "revoked", NAME)
 
     quorum.nodes[0].answers[wire.AcquireRequest] = grant
-    async with living(quorum, tmp_path, gate) as life:
+    async with living(quorum, tmp_path) as life:
         await settle()
         assert life.said == []
         if event != "lost":
@@ -294,13 +388,49 @@ async def test_h18_an_inherited_term_continues_until_its_last_moment(quorum: Fak
         assert elapsed_ms() == 1_000
 
 
+async def test_h23_a_lower_limit_does_not_shorten_what_the_previous_process_published(
+    quorum: FakeQuorum, tmp_path: Path
+) -> None:
+    _inherit(quorum, tmp_path, 20_000)
+    async with living(quorum, tmp_path, max_remaining_s=1) as life:
+        await settle()
+        life.candidate.step_down("", "asked")
+        await quorum.received(wire.ReleaseRequest)
+        assert elapsed_ms() >= 20_000
+
+
+async def test_h23_a_limit_gives_a_permanent_lock_no_deadline(quorum: FakeQuorum, tmp_path: Path) -> None:
+    async with living(quorum, tmp_path, duration="never", max_remaining_s=1) as life:
+        await settle()
+        assert life.view.document().remaining_ms is None
+        life.candidate.step_down("", "asked")
+        await asyncio.sleep(100)
+        assert (life.view.state, _releases(quorum)) == ("stepping_down", [])
+
+
+async def test_h23_a_mark_of_an_earlier_version_is_not_released_on_its_timer(
+    quorum: FakeQuorum, tmp_path: Path
+) -> None:
+    """R6: it holds the grace period, and does not say which deadline was published."""
+    _inherit(quorum, tmp_path, 20_000, work_s=2)
+    path = tmp_path / "shop_billing.nonce"
+    path.write_text(json.dumps({key: value for key, value in json.loads(path.read_text()).items() if key != "kind"}))
+    async with living(quorum, tmp_path) as life:
+        await asyncio.sleep(10)
+        assert (life.candidate.is_free, _releases(quorum)) == (False, [])
+        life.view.observe("pod-b", 2)
+        await asyncio.sleep(2)
+        assert (life.candidate.is_free, life.view.state, records(tmp_path)) == (True, "waiting", [])
+
+
 async def test_an_inherited_term_of_an_unhealthy_application_is_never_announced(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
     """The sidecar steps down and stays out of the queue."""
     _inherit(quorum, tmp_path, 5_000)
-    async with living(quorum, tmp_path, _gate("status 503")) as life:
-        await asyncio.sleep(2)
+    async with living(quorum, tmp_path) as life:
+        life.check_health("status 503")
+        await asyncio.sleep(31)
         assert life.said == [("stopping", False, False), ("released", False, False)]
         assert (life.view.state, life.view.reason) == ("unhealthy", "status 503")
         assert (await quorum.received(wire.ReleaseRequest)).successor == ""
@@ -317,28 +447,27 @@ async def test_h18_an_unconfirmed_nonce_is_given_up_when_its_validity_ends(quoru
         assert not _releases(quorum), "the last renewal may be missing in the record"
 
 
-async def test_h23_a_lock_that_cannot_continue_is_released_after_the_grace_period(
-    quorum: FakeQuorum, tmp_path: Path
-) -> None:
+async def test_h23_a_lock_that_cannot_continue_waits_for_the_application(quorum: FakeQuorum, tmp_path: Path) -> None:
     """R6: the application has only just learned that it does not lead."""
     _inherit(quorum, tmp_path, FOREVER)
     _times(quorum, wire.AcquireRequest, refusals=1)
-    async with living(quorum, tmp_path, duration="never", grace_s=2):
-        await settle()
-        assert _marks(tmp_path) == [2]
-        assert ((await quorum.received(wire.ReleaseRequest)).nonce, elapsed_ms()) == (NONCE, 2_000)
+    async with living(quorum, tmp_path, duration="never", grace_s=2) as life:
+        await asyncio.sleep(100)
+        assert (_marks(tmp_path), life.view.state, _releases(quorum)) == ([FOREVER], "stepping_down", [])
+        assert await life.candidate.release() == Released(1, True, None, "")
+        assert (await quorum.received(wire.ReleaseRequest)).nonce == NONCE
 
 
 async def test_h23_a_marked_nonce_is_released_after_its_work_until_a_majority_answers(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
     """R6: the answer that the term has already ended also counts."""
-    _inherit(quorum, tmp_path, FOREVER, work_s=2)
+    _inherit(quorum, tmp_path, 5_000, work_s=2)
     quorum.take(NAME, OTHER)
     releases = _times(quorum, wire.ReleaseRequest, refusals=6)
     async with living(quorum, tmp_path):
         await asyncio.sleep(14)
-        assert _marks(tmp_path) == [2]
+        assert _marks(tmp_path) == [0]
         await asyncio.sleep(7)
         assert (releases, records(tmp_path)) == ([2_000, 2_250, 2_750, 3_750, 5_750, 9_750, 14_750], [])
 
@@ -370,6 +499,6 @@ async def test_h23_a_shutdown_does_not_release_an_unconfirmed_term_whose_work_co
         if is_granted:
             node.connections[0].grant(request)
         await settle()
-        assert (life.said, _marks(tmp_path), life.view.state) == ([], [2], "stopped")
+        assert (life.said, _marks(tmp_path), life.view.state) == ([], [], "stopped")
     await settle()
     assert not _releases(quorum)

@@ -16,6 +16,7 @@ from leaderlease.sidecar.file import LeaderFile
 from leaderlease.sidecar.identity import Record, StateDir
 from leaderlease.sidecar.view import View
 from support import messages as said
+from support.candidates import save
 from support.refusals import names, raises
 
 LEASE = "shop/billing"
@@ -46,7 +47,7 @@ def clock() -> Clock:
 def state(tmp_path: Path, clock: Clock) -> StateDir:
     """A directory with the record of a lease that is valid for three seconds."""
     made = StateDir(tmp_path, clock)
-    made.save(LEASE, "pod-a", NONCE, 7, 3_000.0, clock())
+    save(made, LEASE, "pod-a", NONCE, 7, 3_000.0, clock())
     return made
 
 
@@ -120,7 +121,7 @@ class Place:
     def write(self, pod_uid: str = "pod-1", remaining_ms: float = float("inf")) -> None:
         """Hold it in a pod, and be killed."""
         state = StateDir(self.directory, self.clock, pod_uid)
-        state.save(LEASE, "pod-a", NONCE, 7, remaining_ms, self.clock())
+        save(state, LEASE, "pod-a", NONCE, 7, remaining_ms, self.clock())
         state.close()
 
     def boot(self) -> None:
@@ -224,7 +225,7 @@ def test_h31_a_pause_while_a_record_is_written_makes_it_end_sooner(tmp_path: Pat
     now = clock()
     remaining_ms = 3_000.0
     clock.move(2_000, 2_000)
-    state.save(LEASE, "pod-a", NONCE, 7, remaining_ms, now)
+    save(state, LEASE, "pod-a", NONCE, 7, remaining_ms, now)
     clock.move(1_000, 1_000)
     assert state.load(LEASE, "pod-a") is None
 
@@ -239,7 +240,9 @@ def test_others_may_read_the_file_of_the_leader_whatever_the_umask_is(tmp_path: 
     file = tmp_path / "leader.json"
     before = os.umask(0o077)
     try:
-        LeaderFile(file, [View(LEASE, "pod-a", 10_000.0, clock)], clock).write()
+        view = View(LEASE, "pod-a", 10_000.0, clock)
+        view.state = "waiting"
+        LeaderFile(file, [view], clock).write()
     finally:
         os.umask(before)
     assert file.stat().st_mode & 0o777 == 0o644
@@ -256,7 +259,7 @@ def test_one_process_has_the_directory(state: StateDir, tmp_path: Path, clock: C
 def test_without_a_directory_nothing_is_kept(clock: Clock) -> None:
     """No directory: every call is allowed, and every start begins anew."""
     state = StateDir(None, clock)
-    state.save(LEASE, "pod-a", NONCE, 7, 3_000.0, clock())
+    save(state, LEASE, "pod-a", NONCE, 7, 3_000.0, clock())
     assert state.load(LEASE, "pod-a") is None
     state.erase(LEASE)
     state.close()
@@ -273,13 +276,13 @@ def test_record_that_cannot_be_written_is_removed(
     with monkeypatch.context() as patch:
         patch.setattr(identity, "write_atomically", full)
         for _ in range(3):
-            state.save(LEASE, "pod-a", NONCE, 8, 3_000.0, clock())
+            save(state, LEASE, "pod-a", NONCE, 8, 3_000.0, clock())
     names(caplog.text, LEASE, os.strerror(errno.ENOSPC))
     assert len(caplog.records) == 1, "once, not with each renewal"
     assert state.load(LEASE, "pod-a") is None
-    state.save(LEASE, "pod-a", NONCE, 8, 3_000.0, clock())
+    save(state, LEASE, "pod-a", NONCE, 8, 3_000.0, clock())
     monkeypatch.setattr(identity, "write_atomically", full)
-    state.save(LEASE, "pod-a", NONCE, 8, 3_000.0, clock())
+    save(state, LEASE, "pod-a", NONCE, 8, 3_000.0, clock())
     assert len(caplog.records) == 2, "the next time that it fails is told again"
 
 
@@ -288,7 +291,7 @@ def test_h18_where_boots_cannot_be_told_apart_no_nonce_goes_on(tmp_path: Path, m
     monkeypatch.setattr(identity, "BOOT_ID", tmp_path / "there is none")
     clock = lambda: Instant(1_000.0, 1_000.0)  # noqa: E731
     state = StateDir(tmp_path, clock)
-    state.save("shop/a", "me", "a" * 32, 1, 5_000, clock())
+    save(state, "shop/a", "me", "a" * 32, 1, 5_000, clock())
     assert state.load("shop/a", "me") is None
     state.close()
 
@@ -331,7 +334,7 @@ def test_h19_the_files_have_the_names_that_other_versions_use(tmp_path: Path, cl
     """Two versions with different lock files could share a nonce. All files are private."""
     directory = tmp_path / "new" / "state"
     state = StateDir(directory, clock)
-    state.save(LEASE, "pod-a", NONCE, 7, 3_000.0, clock())
+    save(state, LEASE, "pod-a", NONCE, 7, 3_000.0, clock())
     state.since()
     state.close()
     modes = {path.name: path.stat().st_mode & 0o777 for path in directory.iterdir()}

@@ -124,6 +124,7 @@ def test_a_reason_is_bounded() -> None:
 
 
 def _file(told: Told, path: Path) -> dict[str, object]:
+    told.view.state = "leading"
     LeaderFile(path, [told.view], told.clock).write()
     content: dict[str, object] = json.loads(path.read_text())
     return content
@@ -208,6 +209,7 @@ def test_a_file_that_cannot_be_written_is_logged_once_per_outage(
 ) -> None:
     """Removing a file that does not exist is no failure."""
     told, folder = Told(), tmp_path / "missing"
+    told.view.state = "waiting"
     file = LeaderFile(folder / "leader.json", [told.view], told.clock)
     for outage in (1, 2):
         for _ in range(3):
@@ -217,3 +219,35 @@ def test_a_file_that_cannot_be_written_is_logged_once_per_outage(
         folder.mkdir()
         file.write()
         folder.rename(tmp_path / str(outage))
+
+
+def _break_writes(path: Path) -> None:
+    path.with_name(f".{path.name}.tmp").mkdir()
+
+
+def test_a_file_that_cannot_be_replaced_stays_only_while_its_term_leads(tmp_path: Path) -> None:
+    told, path = Told(), tmp_path / "leader.json"
+    told.hold()
+    told.view.state = "leading"
+    file = LeaderFile(path, [told.view], told.clock)
+    file.write()
+    _break_writes(path)
+    file.write()
+    assert (path.exists(), file.reports(told.view)) == (True, True)
+    told.view.is_stepping_down = True
+    file.write()
+    assert (path.exists(), file.reports(told.view)) == (False, False)
+
+
+def test_the_file_of_the_previous_process_stays_until_a_term_in_it_ends(tmp_path: Path) -> None:
+    """Another lease of the sidecar is still being resumed all the while."""
+    before, path = Told(), tmp_path / "leader.json"
+    before.hold()
+    _file(before, path)
+    view, other = Told().view, View("shop/other", ME, STALE_MS, before.clock)
+    file = LeaderFile(path, [view, other], before.clock)
+    file.write()
+    assert (json.loads(path.read_text())["is_leader"], file.reports(view)) == (True, True)
+    view.state = "waiting"
+    file.write()
+    assert (json.loads(path.read_text())["is_leader"], file.reports(view)) == (False, False)

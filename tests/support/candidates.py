@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import math
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -10,10 +11,12 @@ from typing import Any
 import msgspec
 
 import leaderlease
+from leaderlease.client.clock import Instant
 from leaderlease.sidecar.candidate import Candidate
-from leaderlease.sidecar.config import SidecarConfig
-from leaderlease.sidecar.health import Gate
+from leaderlease.sidecar.config import GateConfig, SidecarConfig
 from leaderlease.sidecar.identity import Record, StateDir
+from leaderlease.sidecar.lease.events import HealthChanged
+from leaderlease.sidecar.lease.state import Application, Term
 from leaderlease.sidecar.view import View
 from support.fakenode import FakeQuorum
 from support.virtual_time import clock
@@ -26,23 +29,38 @@ def records(directory: Path) -> list[Record]:
     return [msgspec.json.decode(path.read_bytes(), type=Record) for path in directory.glob("*.nonce")]
 
 
+def save(state: StateDir, lease: str, identity: str, nonce: str, number: int, left_ms: float, now: Instant) -> None:
+    """Write the record of a term without a lock delay."""
+    term = Term(nonce=nonce, number=number, is_permanent=math.isinf(left_ms), has_lock_delay=False)
+    state.save(lease, identity, term=term, application=Application(), remaining_ms=left_ms, now=now)
+
+
 class Boot:
     """One candidate, and what it said: kind of the event, whether it led then, whether its nonce could go on."""
 
-    def __init__(self, client: leaderlease.Client, directory: Path, gate: Gate, config: SidecarConfig) -> None:
+    def __init__(self, client: leaderlease.Client, directory: Path, config: SidecarConfig) -> None:
         self.directory = directory
-        self.view = View(NAME, ME, 10_000, clock)
+        self.view = View(NAME, ME, 10_000, clock, remaining_max_ms=config.max_remaining_s * 1000)
+        self.is_file_stuck = False
         self.said: list[tuple[str, bool, bool]] = []
         self.changed = asyncio.Event()
         self.state = StateDir(directory, clock)
         self.refreshed: list[str] = []
         """The state at each update of ``leader.json`` that was no event."""
         self.candidate = Candidate(
-            *(self.view, client, config, self.state, gate, clock),
-            publish=self.publish,
-            refresh=lambda: self.refreshed.append(self.view.state),
+            self.view, client=client, config=config, directory=self.state, clock=clock, outlet=self
         )
         self.task = asyncio.create_task(self.candidate.run())
+
+    def refresh(self) -> None:
+        self.refreshed.append(self.view.state)
+
+    def is_in_file(self, view: View) -> bool:
+        return self.is_file_stuck or view.is_leader()
+
+    def check_health(self, problem: str) -> None:
+        """Give a verdict of the health check; an empty problem means healthy."""
+        self.candidate.handle(HealthChanged(not problem, problem))
 
     def publish(self, view: View, kind: str) -> None:
         """Take an event."""
@@ -53,7 +71,7 @@ class Boot:
         """Wait until it said that."""
         while len(found := [one for one in self.said if one[0] == kind]) < count:
             self.changed.clear()
-            async with asyncio.timeout(20):
+            async with asyncio.timeout(60):
                 await self.changed.wait()
         return found[count - 1]
 
@@ -62,19 +80,21 @@ class Boot:
 async def living(
     quorum: FakeQuorum,
     directory: Path,
-    gate: Gate | None = None,
     *,
+    is_checked: bool = False,
     duration: str = "30s",
     grace_s: float = 0.05,
     **settings: Any,
 ) -> AsyncIterator[Boot]:
     """Run a candidate; at the end its process is gone, without an orderly end."""
     async with leaderlease.connect([quorum.nodes[0].endpoint]) as client:
-        config = SidecarConfig((NAME,), ME, duration=duration, step_down_grace_s=grace_s, **settings)
-        life = Boot(client, directory, gate or Gate(None), config)
+        gate = GateConfig("tcp", "127.0.0.1", 1) if is_checked else None
+        config = SidecarConfig((NAME,), ME, duration=duration, step_down_grace_s=grace_s, gate=gate, **settings)
+        life = Boot(client, directory, config)
         try:
             yield life
         finally:
+            life.candidate.releases.close()
             life.task.cancel()
             with contextlib.suppress(asyncio.CancelledError):
                 await life.task

@@ -48,6 +48,7 @@ class Sidecar(Program):
         self.options = list(options)
         self.state = directory / f"{identity}.state"
         self.file = directory / f"{identity}.json"
+        self.variables: dict[str, str] = {}
         self.port = 0
         self.pod_port = 0
 
@@ -56,7 +57,8 @@ class Sidecar(Program):
         command = [sys.executable, "-m", "leaderlease", "sidecar", "--identity", self.identity]
         command += ["--listen", "127.0.0.1:0", "--state-dir", str(self.state), "--file", str(self.file), *self.options]
         began_at = len(self.output)
-        self.launch(command, {k: v for k, v in os.environ.items() if not k.startswith(("LEADERLEASE_", "POD_"))})
+        inherited = {k: v for k, v in os.environ.items() if not k.startswith(("LEADERLEASE_", "POD_"))}
+        self.launch(command, inherited | self.variables)
 
         def bound() -> dict[str, int]:
             lines = self.output[began_at:].splitlines()

@@ -217,7 +217,7 @@ class Api:
         released = await candidate.release(successor)
         if released is None:
             raise HttpError(409, f"this sidecar does not hold {name}, so it cannot release it")
-        problem = await candidate.confirm_release(released)
+        problem = await candidate.releases.confirm(released)
         content = {"lease": name, "released": not problem, "term": released.term}
         if not problem:
             return json_response(200, content)
@@ -225,12 +225,13 @@ class Api:
             f"this sidecar is no longer the leader, but no majority has confirmed the release of term "
             f"{released.term}: {problem}"
         )
-        if released.duration is None:
+        if released.is_permanent:
             end = (
                 f"the lease does not expire; to end it, run: leaderlease release {name} --revoke --term {released.term}"
             )
             return json_response(504, {**content, "error": f"{lost}; {end}", "status": 504})
-        text = f"{lost}; it expires {released.duration:g} s after its last renewal"
+        after = "one lease duration" if released.duration is None else f"{released.duration:g} s"
+        text = f"{lost}; it expires {after} after its last renewal"
         return json_response(202, {**content, "reason": text})
 
 

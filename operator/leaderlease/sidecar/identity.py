@@ -5,8 +5,8 @@ Rule 1: a record is written before the lease is announced, and marked as release
 Rule 2: a nonce continues only in the pod, boot and directory that wrote it, and only during its validity, by both
         clocks. Otherwise a new one is drawn, because the holder may be alive elsewhere (H18, H31).
 Rule 3: one process at a time uses a directory, so no two share a nonce (H19).
-Rule 4: the next process releases marked nonces, and keeps their records until a majority has answered. It also releases
-        a permanent lock whose holder ended with an earlier boot of this machine.
+Rule 4: the next process releases marked nonces when their work has ended, and keeps their records until a majority has
+        answered. It also releases a permanent lock whose holder ended with an earlier boot of this machine.
 
 A renewal that was not recorded only makes the record end earlier than the lease.
 """
@@ -15,6 +15,7 @@ import contextlib
 import errno
 import fcntl
 import logging
+import math
 import os
 import time
 from pathlib import Path
@@ -25,6 +26,8 @@ import msgspec
 from leaderlease.client.clock import Clock, Instant
 from leaderlease.errors import ConfigError
 from leaderlease.paxos.lease import NONCE_HEX
+from leaderlease.sidecar.lease.events import Inherited
+from leaderlease.sidecar.lease.state import Application, Term
 
 BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
 MACHINE_ID: Final = Path("/etc/machine-id")
@@ -50,6 +53,9 @@ class Record(msgspec.Struct, frozen=True):
         place: Device and inode of the directory's lock file; empty in records of earlier versions.
         is_released: The sidecar no longer reports this nonce as the leader.
         work_s: After a release, how long its work may still continue.
+        kind: ``permanent``, ``delayed`` (it may have a lock delay) or ``timed``; empty in records of earlier versions.
+        is_listening: The application's port was open.
+        is_locked: The application held the file lock.
     """
 
     lease: str
@@ -63,6 +69,30 @@ class Record(msgspec.Struct, frozen=True):
     place: str = ""
     is_released: bool = False
     work_s: float = 0.0
+    kind: str = ""
+    is_listening: bool = False
+    is_locked: bool = False
+
+    @property
+    def is_permanent(self) -> bool:
+        """Whether the term is, or may be, that of a permanent lock."""
+        if self.kind:
+            return self.kind == "permanent"
+        return self.until_boot_ms >= FOREVER_MS or self.work_s > 0
+
+    def inherited(self) -> Inherited:
+        """Return the event with which the next process begins."""
+        work_ms: float | None = None
+        if self.is_released:
+            # The marks of earlier versions hold the grace period, not the published deadline.
+            is_timed = bool(self.kind) and self.work_s * 1000 < FOREVER_MS
+            work_ms = self.work_s * 1000 if is_timed or self.work_s == 0 else math.inf
+        term = Term(
+            nonce=self.nonce, number=self.term, is_permanent=self.is_permanent, has_lock_delay=self.kind != "timed"
+        )
+        return Inherited(
+            term=term, work_ms=work_ms, identity=self.identity, is_listening=self.is_listening, is_locked=self.is_locked
+        )
 
     def remaining_ms(self, now: Instant) -> float:
         """Return the time left in which the nonce may be resumed; 0 or less once it has expired."""
@@ -153,12 +183,12 @@ class StateDir:
         is_sound = len(record.nonce) == NONCE_HEX and set(record.nonce) <= set("0123456789abcdef")
         if is_sound and (record.lease, record.identity) == (lease, identity):
             self._records[lease] = record
-            if record.is_released or self._goes_on(record):
+            if (record.is_released and record.work_s == 0) or self._goes_on(record):
                 return record
-            if record.until_boot_ms >= FOREVER_MS and self._has_died(record):
+            if record.is_permanent and self._has_died(record):
                 self.mark(lease, 0.0)
                 return self._records.get(lease)
-            if record.until_boot_ms >= FOREVER_MS:
+            if record.is_permanent:
                 log.warning(
                     "%s: the record of term %d is from another machine, where it may still be held", lease, record.term
                 )
@@ -166,12 +196,12 @@ class StateDir:
         return None
 
     def _goes_on(self, record: Record) -> bool:
-        """Return whether this pod, boot and directory wrote the record, and it is still valid."""
+        """Return whether this pod, boot and directory wrote the record, and its work may still continue."""
         is_here = (record.machine, record.place, record.boot_id) == (self._machine, self._place, self._boot_id)
         if not record.place:
             # Earlier versions recorded no directory, and resumed a permanent lock after a reboot.
             is_here = record.boot_id == self._boot_id or record.until_boot_ms >= FOREVER_MS
-        return is_here and record.remaining_ms(self._clock()) > 0
+        return is_here and (record.is_released or record.remaining_ms(self._clock()) > 0)
 
     def _has_died(self, record: Record) -> bool:
         """Return whether the record's process ended with an earlier boot of this machine."""
@@ -180,22 +210,41 @@ class StateDir:
         inode, own = (place.partition(":")[2] for place in (record.place, self._place))
         return is_this and inode == own and record.boot_id != self._boot_id
 
-    def save(self, lease: str, identity: str, nonce: str, term: int, remaining_ms: float, now: Instant) -> None:
+    def save(
+        self, lease: str, identity: str, *, term: Term, application: Application, remaining_ms: float, now: Instant
+    ) -> None:
         """Write the record of a lease that is valid for ``remaining_ms`` (rule 1).
 
         Args:
             now: Read before ``remaining_ms`` was computed: a pause in between makes the record end sooner, not later.
         """
         left_ms = min(remaining_ms, FOREVER_MS)
-        ends = (now.boot_ms + left_ms, now.raw_ms + left_ms)
-        self._write(Record(lease, identity, nonce, term, *ends, self._boot_id, self._machine, self._place))
+        record = Record(
+            lease=lease,
+            identity=identity,
+            nonce=term.nonce,
+            term=term.number,
+            until_boot_ms=now.boot_ms + left_ms,
+            until_raw_ms=now.raw_ms + left_ms,
+            boot_id=self._boot_id,
+            machine=self._machine,
+            place=self._place,
+            kind="permanent" if term.is_permanent else "delayed" if term.has_lock_delay else "timed",
+            is_listening=application.is_listening,
+            is_locked=application.is_locked,
+        )
+        self._write(record)
 
     def mark(self, lease: str, work_s: float) -> None:
-        """Mark the record for release, once its work has had ``work_s`` seconds to stop."""
-        if (record := self._records.get(lease)) is not None:
-            # Earlier versions ignore the mark, so also end the validity.
-            changes = {"until_boot_ms": 0.0, "until_raw_ms": 0.0, "is_released": True, "work_s": work_s}
-            self._write(msgspec.structs.replace(record, **changes))
+        """Mark the record for release, once its work has had ``work_s`` seconds to stop; infinity: with proof."""
+        if (record := self._records.get(lease)) is None:
+            return
+        # Earlier versions ignore the mark, so also end the validity.
+        marked = msgspec.structs.replace(
+            record, until_boot_ms=0.0, until_raw_ms=0.0, is_released=True, work_s=min(work_s, FOREVER_MS / 1000)
+        )
+        if marked != record:
+            self._write(marked)
 
     def _write(self, record: Record) -> None:
         if self._path is None:

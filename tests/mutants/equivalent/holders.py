@@ -4,12 +4,6 @@ HOLDERS = (
     (
         "Nothing reads this value, or it is replaced first.",
         (
-            ("Candidate.__init__", "self._step_down_at = 0.0", "self._step_down_at = None", "self._step_down_at = 1.0"),
-            ("Candidate.__init__", 'self._successor = ""', 'self._successor = "XXXX"'),
-            ("Candidate.__init__", "self._pause_s = 0.0", "self._pause_s = None", "self._pause_s = 1.0"),
-            ("Candidate._end",
-             "view.lease, view.is_stepping_down = None, False",
-             "view.lease, view.is_stepping_down = None, True"),
             ("StateDir.__init__", 'self._place = ""', 'self._place = "XXXX"'),
         ),
     ),
@@ -20,10 +14,6 @@ HOLDERS = (
             ("Alarms.set", "self._number += 1", "self._number -= 1", "self._number += 2"),
             ("StateDir.__init__", "self._lock = -1", "self._lock = -2"),
             ("StateDir.close", "self._lock = -1", "self._lock = -2"),
-            ("StateDir.mark",
-             'changes = {"until_boot_ms": 0.0, "until_raw_ms": 0.0, "is_released": True, "work_s": work_s}',
-             'changes = {"until_boot_ms": 1.0, "until_raw_ms": 0.0, "is_released": True, "work_s": work_s}',
-             'changes = {"until_boot_ms": 0.0, "until_raw_ms": 1.0, "is_released": True, "work_s": work_s}'),
             ("Wrapper._under",
              "self._code, self._errno, self._is_late, self._deadline_ms = None, 0, False, 0.0",
              "self._code, self._errno, self._is_late, self._deadline_ms = None, 0, False, 1.0"),
@@ -36,7 +26,6 @@ HOLDERS = (
     (
         "The result is the same for every input that occurs.",
         (
-            ("Candidate._hold", "break", "return"),
             ("StateDir.since", "return float(path.read_text()[:32])", "return float(path.read_text()[:33])"),
             ("StateDir.since",
              'write_atomically(path, b"%.3f" % now_s, 0o600)',
@@ -59,13 +48,6 @@ HOLDERS = (
     (
         "The end of a permanent lock is far from this bound, or infinite.",
         (
-            ("Candidate._resume",
-             "is_endless = record.remaining_ms(self._clock()) > ENDLESS_MS",
-             "is_endless = record.remaining_ms(self._clock()) >= ENDLESS_MS"),
-            ("StateDir.load",
-             "if record.until_boot_ms >= FOREVER_MS and self._has_died(record):",
-             "if record.until_boot_ms > FOREVER_MS and self._has_died(record):"),
-            ("StateDir.load", "if record.until_boot_ms >= FOREVER_MS:", "if record.until_boot_ms > FOREVER_MS:"),
             ("StateDir._goes_on",
              "is_here = record.boot_id == self._boot_id or record.until_boot_ms >= FOREVER_MS",
              "is_here = record.boot_id == self._boot_id or record.until_boot_ms > FOREVER_MS"),
@@ -75,18 +57,11 @@ HOLDERS = (
     (
         "Not equivalent, but harmless: the timeout for a permanent lock becomes 30,000 years.",
         (
-            ("Candidate._resume",
-             "return math.inf if is_endless else record.remaining_ms(self._clock()) / 1000",
-             "return math.inf if (is_endless) and False else record.remaining_ms(self._clock()) / 1000"),
         ),
     ),
     (
         "No other nonce can have a record before the first campaign.",
         (
-            ("Candidate._resume",
-             "self._state.erase(view.name, record.nonce)",
-             "self._state.erase(view.name, None)",
-             "self._state.erase(view.name, )"),
         ),
     ),
     (
@@ -114,10 +89,6 @@ HOLDERS = (
     (
         "Not equivalent, but harmless: it matters only if a clock reads exactly the bound.",
         (
-            ("Candidate._hold", "if loop.time() >= self._step_down_at:", "if loop.time() > self._step_down_at:"),
-            ("Candidate._pause",
-             "while not self._is_stopping and (left_s := give_up_at - asyncio.get_running_loop().time()) > 0:",
-             "while not self._is_stopping and (left_s := give_up_at - asyncio.get_running_loop().time()) >= 0:"),
             ("Wrapper._end_what_is_overdue", "if late_ms >= GUARD_TIMEOUT_MS:", "if late_ms > GUARD_TIMEOUT_MS:"),
             ("Wrapper._end_what_is_overdue", "elif late_ms >= 0:", "elif late_ms > 0:"),
             ("Wrapper._write_deadline",
@@ -128,14 +99,6 @@ HOLDERS = (
     (
         "Not equivalent, but harmless: a wait or a threshold moves by a millisecond or by 0.1%, within its margin.",
         (
-            ("Candidate._hold",
-             "left_ms, read_at = lease.remaining() * 1000, loop.time()",
-             "left_ms, read_at = lease.remaining() * 1001, loop.time()"),
-            ("Candidate._hold",
-             "if now_ms > left_ms - (now - read_at) * 1000 + 1:",
-             "if now_ms >= left_ms - (now - read_at) * 1000 + 1:",
-             "if now_ms > left_ms - (now - read_at) * 1001 + 1:",
-             "if now_ms > left_ms - (now - read_at) * 1000 + 2:"),
             ("kill_margin_ms",
              "return min(max(duration_s * 1000 / KILL_MARGIN_SHARE, KILL_MARGIN_MIN_MS), give_up_s * 1000 / 2)",
              "return min(max(duration_s * 1000 / KILL_MARGIN_SHARE, KILL_MARGIN_MIN_MS), give_up_s * 1001 / 2)"),
@@ -168,9 +131,6 @@ HOLDERS = (
     (
         "Not equivalent: only a message, or a count in a progress report, differs.",
         (
-            ("Candidate.retire",
-             'await self.release(self._successor or await self._find_successor(), "the sidecar is shutting down")',
-             "await self.release(self._successor or await self._find_successor(), )"),
             ("Candidate._lease_changed",
              'favour = f" in favour of {lease.successor}" if lease.successor else ""',
              'favour = f" in favour of {lease.successor}" if (lease.successor) or True else ""',

@@ -1,0 +1,1 @@
+"""When a sidecar reports leadership, and when it releases. Pure: ``machine.step`` decides, and ``candidate`` acts."""

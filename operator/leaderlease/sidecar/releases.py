@@ -1,0 +1,147 @@
+"""Sends the releases of one lease to the quorum. A term's record stays until a majority has answered."""
+
+import asyncio
+import logging
+from collections.abc import Coroutine
+from typing import Any, Final, NamedTuple, TypeVar
+
+from leaderlease.client.lease import Lease
+from leaderlease.client.sdk import Client
+from leaderlease.errors import LeaderLeaseError, NotHolder
+from leaderlease.sidecar.identity import StateDir
+from leaderlease.sidecar.lease.state import Term
+from leaderlease.sidecar.successor import choose_successor
+from leaderlease.sidecar.view import View
+
+RETRY_FIRST_S: Final = 0.25
+RETRY_MAX_S: Final = 5.0
+"""Pause after a refusal, for example of a lease that is not declared yet; it doubles each time."""
+SUCCESSOR_TIMEOUT_S: Final = 0.3
+"""How long a sidecar looks for a successor at a release."""
+CONFIRM_TIMEOUT_S: Final = 2.0
+"""How long a majority may take to confirm that a released term has ended."""
+
+T = TypeVar("T")
+log = logging.getLogger(__name__)
+
+
+class Released(NamedTuple):
+    """A term that this process has given up.
+
+    Attributes:
+        duration: The lease duration in seconds; None for a permanent lock, and for a term that was no longer renewed.
+        problem: Why no node confirmed the release; empty if one did.
+    """
+
+    term: int
+    is_permanent: bool
+    duration: float | None
+    problem: str
+
+
+class Releases:
+    """The releases of one lease that are under way.
+
+    Args:
+        preference: Which successor to name if the lease has no preference.
+    """
+
+    def __init__(self, view: View, client: Client, directory: StateDir, preference: str) -> None:
+        self._view = view
+        self._client = client
+        self._directory = directory
+        self._preference = preference
+        self._attempts: dict[str, asyncio.Task[str]] = {}
+        """The first attempt for each nonce, until it has ended."""
+        self._tasks: set[asyncio.Task[Any]] = set()
+
+    def start(self, term: Term, lease: Lease | None, successor: str | None) -> None:
+        """Release a term whose work has ended.
+
+        Args:
+            lease: The term's lease, if this process still renews it.
+            successor: None chooses one by the sidecar's preference.
+        """
+        attempt = self._attempts[term.nonce] = self._start(self._release(term, lease, successor))
+        attempt.add_done_callback(lambda _: self._attempts.pop(term.nonce, None))
+
+    async def outcome(self, term: Term) -> str:
+        """Wait for the release that has just started. Return why no node confirmed it; empty if one did."""
+        return await asyncio.shield(self._attempts[term.nonce])
+
+    async def finish(self) -> None:
+        """Wait until each release has been tried once."""
+        await asyncio.gather(*self._attempts.values())
+
+    def close(self) -> None:
+        """Stop all attempts. The next process repeats them."""
+        for task in self._tasks:
+            task.cancel()
+
+    async def confirm(self, released: Released) -> str:
+        """Ask a majority whether the term has ended. Return an empty string if so, otherwise the problem."""
+        if released.problem:
+            return released.problem
+        try:
+            async with asyncio.timeout(CONFIRM_TIMEOUT_S):
+                is_current = bool(await self._client.verify(self._view.name, released.term))
+        except TimeoutError:
+            return f"no majority confirmed it within {CONFIRM_TIMEOUT_S:g} s"
+        except LeaderLeaseError as error:
+            return str(error)
+        return "a majority still guards it" if is_current else ""
+
+    def _start(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+        task = asyncio.get_running_loop().create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
+
+    async def _release(self, term: Term, lease: Lease | None, successor: str | None) -> str:
+        if successor is None:
+            successor = await self._find_successor()
+        problem = await self._try(term, lease, successor)
+        if problem and lease is None:
+            self._start(self._repeat(term, successor))
+        return problem
+
+    async def _repeat(self, term: Term, successor: str) -> None:
+        """Retry until a majority answers. For its own leases, the client does that."""
+        retry_s = RETRY_FIRST_S
+        while True:
+            await asyncio.sleep(retry_s)
+            if not await self._try(term, None, successor):
+                return
+            retry_s = min(RETRY_MAX_S, retry_s * 2)
+
+    async def _try(self, term: Term, lease: Lease | None, successor: str) -> str:
+        name, problem = self._view.name, ""
+        try:
+            if lease is None:
+                await self._client.release_for(name, term.nonce, successor)
+            elif not await lease.release(successor):
+                problem = "no node confirmed it in time"
+        except NotHolder:
+            log.info("%s: term %d has already ended", name, term.number)
+        except LeaderLeaseError as error:
+            problem = str(error)
+        if problem:
+            log.warning("%s: the release of term %d is not confirmed: %s", name, term.number, problem)
+        else:
+            self._directory.erase(name, term.nonce)
+        return problem
+
+    async def _find_successor(self) -> str:
+        """Return the preferred successor, if the node knows candidates and the settings prefer some."""
+        if self._preference == "none":
+            return ""
+        try:
+            async with asyncio.timeout(SUCCESSOR_TIMEOUT_S):
+                info = await self._client.get(self._view.name)
+        except (TimeoutError, LeaderLeaseError):
+            return ""
+        if info is None or info.preference != "None":
+            # The nodes know all candidates and the preference of the lease.
+            return ""
+        names = [name for name in info.candidates if name not in info.unready]
+        return choose_successor(self._preference, self._view.identity, names)

@@ -1,0 +1,154 @@
+"""Signs of the application's life that need neither a health check nor the API server.
+
+Rule 1: the port is read from the kernel's table of listeners. No connection is made, so a busy application counts as
+        alive, and its log stays clean.
+Rule 2: the file lock is reported as free only while the sidecar holds it exclusively. So an application that restarts
+        gets its lock after the term has ended, and never sees that term.
+"""
+
+import asyncio
+import contextlib
+import fcntl
+import logging
+import os
+import threading
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final
+
+from leaderlease.errors import ConfigError
+
+POLL_S: Final = 0.2
+"""How often the sidecar looks at the port, at a lock that is free, and for the file ``terminating``."""
+TABLES: Final = (Path("/proc/net/tcp"), Path("/proc/net/tcp6"))
+LISTEN: Final = b"0A"
+READ_BYTES: Final = 128
+"""Less than one line. For a larger read, the kernel goes on to search the connections of the whole host."""
+TERMINATING: Final = "terminating"
+"""The file in the state directory that the pod's ``preStop`` hook creates."""
+
+log = logging.getLogger(__name__)
+
+
+def is_listening(port: int) -> bool:
+    """Return whether a process in this network namespace listens on a TCP port (rule 1).
+
+    Raises:
+        OSError: The table of IPv4 cannot be read.
+    """
+    suffix = b":%04X" % port
+    if _has_listener(TABLES[0], suffix):
+        return True
+    with contextlib.suppress(FileNotFoundError):  # A kernel without IPv6.
+        return _has_listener(TABLES[1], suffix)
+    return False
+
+
+def _has_listener(table: Path, suffix: bytes) -> bool:
+    with table.open("rb", buffering=READ_BYTES) as lines:
+        next(lines, None)
+        for line in lines:
+            _, local, _, state, *_ = line.split(None, 4)
+            if state != LISTEN:
+                # Listeners come first.
+                return False
+            if local.endswith(suffix):
+                return True
+    return False
+
+
+async def watch_port(port: int, report: Callable[[bool], None]) -> None:
+    """Report whether the port is open, at the start and after each change, until cancelled."""
+    was_open: bool | None = None
+    is_failing = False
+    while True:
+        try:
+            # The table is no snapshot: a listener is skipped if an earlier one closes during the read.
+            is_open = is_listening(port) or (was_open is not False and is_listening(port))
+        except (OSError, ValueError) as error:
+            if not is_failing:
+                log.warning("--app-port %d: the listeners cannot be read, so a crash is not noticed: %s", port, error)
+            is_failing = True
+        else:
+            is_failing = False
+            if is_open != was_open:
+                was_open = is_open
+                report(is_open)
+        await asyncio.sleep(POLL_S)
+
+
+class LockFile:
+    """The file that the application's processes lock for as long as they live.
+
+    Raises:
+        ConfigError: The file cannot be created.
+    """
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        try:
+            self._handle = self._open()
+        except OSError as error:
+            raise ConfigError(f"--lock-file {path}: {error.strerror}") from error
+
+    def _open(self) -> int:
+        handle = os.open(self._path, os.O_RDONLY | os.O_CREAT | os.O_CLOEXEC | os.O_NONBLOCK, 0o644)
+        # Override the umask: the application may run as another user. If it made the file, it can read it.
+        with contextlib.suppress(OSError):
+            os.fchmod(handle, 0o644)
+        return handle
+
+    async def watch(self, report: Callable[[bool], None]) -> None:
+        """Report whether the application holds the lock, until cancelled (rule 2)."""
+        while True:
+            try:
+                fcntl.flock(self._handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                report(True)
+                await self._acquire()
+            try:
+                # If the file was replaced, the application may hold the new one, and this lock proves nothing.
+                if self._is_current():
+                    report(False)
+            finally:
+                fcntl.flock(self._handle, fcntl.LOCK_UN)
+            await asyncio.sleep(POLL_S)
+            if not self._is_current():
+                with contextlib.suppress(OSError):
+                    replaced, self._handle = self._handle, self._open()
+                    os.close(replaced)
+
+    def _is_current(self) -> bool:
+        try:
+            return os.path.samestat(self._path.stat(), os.fstat(self._handle))
+        except OSError:
+            return False
+
+    async def _acquire(self) -> None:
+        """Wait for the exclusive lock. The thread is a daemon, because nothing can interrupt its wait."""
+        loop, ended = asyncio.get_running_loop(), asyncio.Event()
+        failures: list[OSError] = []
+
+        def wait() -> None:
+            try:
+                fcntl.flock(self._handle, fcntl.LOCK_EX)
+            except OSError as error:
+                failures.append(error)
+            with contextlib.suppress(RuntimeError):  # The event loop is closed.
+                loop.call_soon_threadsafe(ended.set)
+
+        threading.Thread(target=wait, name="lock-file", daemon=True).start()
+        await ended.wait()
+        if failures:
+            raise failures[0]
+
+
+async def watch_termination(state_dir: Path, report: Callable[[], None]) -> None:
+    """Report once that the pod is being deleted. A native sidecar gets SIGTERM only after its application has ended."""
+    path = state_dir / TERMINATING
+    # The hook also runs before a restart of this container.
+    with contextlib.suppress(OSError):
+        path.unlink()
+    while not os.access(path, os.F_OK):  # noqa: ASYNC110
+        await asyncio.sleep(POLL_S)
+    report()

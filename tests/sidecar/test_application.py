@@ -1,0 +1,260 @@
+"""The lease follows the application: real sidecars, nodes and applications."""
+
+import json
+import os
+import resource
+import signal
+import socket
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+
+import leaderlease.blocking
+from leaderlease.local.quorum import LocalQuorum
+from leaderlease.sidecar.signs import TERMINATING, is_listening
+from support.application import Application
+from support.sidecars import Sidecar, Sidecars
+from support.waiting import until
+
+LONG = ("--duration", "10m")
+"""A lease that cannot expire during a test."""
+
+
+@pytest.fixture
+def applications() -> Iterator[Callable[..., Application]]:
+    made: list[Application] = []
+    yield lambda *host: made.append(Application(*host)) or made[-1]
+    for one in made:
+        one.close()
+
+
+def _pair(sidecars: Sidecars, lease: str, *options: str, shared: tuple[str, ...] = LONG) -> tuple[Sidecar, Sidecar]:
+    """Return a leader with these options, and a standby."""
+    first = sidecars.start("pod-a", lease, *shared, *options)
+    first.until_leader()
+    second = sidecars.start("pod-b", lease, *shared)
+    until("the standby knows the leader", lambda: second.document()["leader"] == "pod-a")
+    return first, second
+
+
+def _has_recorded(sidecar: Sidecar, sign: str, value: bool = True) -> None:
+    def read() -> bool:
+        return any(json.loads(path.read_text())[sign] is value for path in sidecar.state.glob("*.nonce"))
+
+    until(f"the record has {sign}", read)
+
+
+def _deadline_s(sidecar: Sidecar) -> float:
+    """Return until when the application may work, by the monotonic clock."""
+    asked = time.monotonic()
+    return asked + sidecar.document()["remaining_ms"] / 1000
+
+
+def _holder(nodes: LocalQuorum, lease: str) -> str:
+    with leaderlease.blocking.connect(nodes.endpoints) as client:
+        holder = client.get(f"test/{lease}").holder
+    return "" if holder is None else holder.name
+
+
+# --- deadlines ---------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("options", [("--duration", "4s"), (*LONG, "--max-remaining", "2s")], ids=["all", "limited"])
+def test_the_next_holder_begins_after_the_published_deadline(sidecars: Sidecars, options: tuple[str, ...]) -> None:
+    lease = f"deadline-{len(options)}"
+    first, second = _pair(sidecars, lease, "--step-down-grace", "0", shared=options)
+    deadline_s = _deadline_s(first)
+    assert first.ask("POST", f"/v1/leases/{lease}/step-down").status == 202
+    second.until_leader()
+    assert time.monotonic() >= deadline_s
+
+
+def test_a_limited_deadline_in_the_file_moves_between_two_renewals(sidecars: Sidecars) -> None:
+    sidecar = sidecars.start("pod-a", "moving", *LONG, "--max-remaining", "1s")
+    assert sidecar.until_leader()["remaining_ms"] == 1_000
+    first_ms = json.loads(sidecar.file.read_text())["valid_until_boottime_ms"]
+    assert first_ms <= time.clock_gettime(time.CLOCK_BOOTTIME) * 1000 + 1_000
+    until("it has moved", lambda: json.loads(sidecar.file.read_text())["valid_until_boottime_ms"] > first_ms + 1_000)
+
+
+def test_a_restarted_sidecar_waits_for_the_application_to_release_a_permanent_lock(
+    sidecars: Sidecars, nodes: LocalQuorum
+) -> None:
+    first, second = _pair(sidecars, "awaited", "--step-down-grace", "0", shared=("--duration", "never"))
+    first.ask("POST", "/v1/leases/awaited/step-down")
+    first.kill()
+    first.start().until_state("stepping_down")
+    assert _holder(nodes, "awaited") == "pod-a"
+    assert first.ask("POST", "/v1/leases/awaited/release").status == 200
+    until("a new term begins", lambda: second.document()["term"] == 2)
+
+
+@pytest.mark.parametrize("duration", ["10m", "never"])
+def test_a_file_that_cannot_be_replaced_is_removed_before_the_release(sidecars: Sidecars, duration: str) -> None:
+    first, second = _pair(sidecars, f"full-{duration}", shared=("--duration", duration))
+    resource.prlimit(first.process.pid, resource.RLIMIT_FSIZE, (0, 0))
+    assert first.ask("POST", f"/v1/leases/full-{duration}/release").status == 200
+    assert not first.file.exists()
+    second.until_leader()
+
+
+def test_a_terminating_pod_with_drain_keeps_its_lease_until_the_application_ends(
+    sidecars: Sidecars, nodes: LocalQuorum, applications: Callable[..., Application]
+) -> None:
+    application = applications().start()
+    options = ("--drain", f"tcp://127.0.0.1:{application.port}", "--max-remaining", "0.5", "--step-down-grace", "2")
+    first, second = _pair(sidecars, "terminating", *options)
+    (first.state / TERMINATING).touch()
+    first.ask("POST", "/v1/leases/terminating/step-down")
+    over_s = time.monotonic() + 3
+    until("the grace period is over", lambda: time.monotonic() > over_s or second.is_leader())
+    assert _holder(nodes, "terminating") == "pod-a"
+    first.process.send_signal(signal.SIGTERM)
+    application.kill()
+    second.until_leader()
+
+
+# --- the port ----------------------------------------------------------------------------------------------------
+
+
+def test_only_a_listener_counts_as_an_open_port(applications: Callable[..., Application]) -> None:
+    application = applications()
+    assert not is_listening(application.port)
+    application.start()
+    with socket.create_connection(("127.0.0.1", application.port)):
+        assert is_listening(application.port)
+        application.kill()
+        assert not is_listening(application.port)
+
+
+@pytest.mark.skipif(not Path("/proc/net/if_inet6").exists(), reason="needs IPv6")
+def test_a_listener_of_ipv6_counts_as_an_open_port(applications: Callable[..., Application]) -> None:
+    assert is_listening(applications("::").start().port)
+
+
+def test_a_closed_port_hands_over_after_the_deadline_and_ranks_the_pod_last(
+    sidecars: Sidecars, nodes: LocalQuorum, applications: Callable[..., Application]
+) -> None:
+    application = applications().start()
+    options = ("--app-port", str(application.port), "--max-remaining", "1", "--step-down-grace", "0")
+    first, second = _pair(sidecars, "port", *options)
+    deadline_s = _deadline_s(first)
+    application.close_port()
+    second.until_leader()
+    assert time.monotonic() >= deadline_s
+    with leaderlease.blocking.connect(nodes.endpoints) as client:
+        until("it ranks as unready", lambda: client.get("test/port").unready == ("pod-a",))
+        application.kill()
+        application.start()
+        until("it ranks as ready", lambda: (info := client.get("test/port")).candidates and not info.unready)
+
+
+# --- the lock file -----------------------------------------------------------------------------------------------
+
+
+def test_the_lease_is_released_when_the_last_process_with_the_lock_dies(
+    sidecars: Sidecars, applications: Callable[..., Application], tmp_path: Path
+) -> None:
+    lock = tmp_path / "app.lock"
+    first, second = _pair(sidecars, "lock", "--lock-file", str(lock))
+    main, worker = applications().start(lock), applications().start(lock)
+    _has_recorded(first, "is_locked")
+    main.kill()
+    assert first.is_leader()
+    worker.kill()
+    second.until_leader()
+    assert not json.loads(first.file.read_text())["is_leader"]
+
+
+def test_a_death_while_the_sidecar_is_down_is_noticed_at_its_start(
+    sidecars: Sidecars, applications: Callable[..., Application], tmp_path: Path
+) -> None:
+    lock = tmp_path / "app.lock"
+    first, second = _pair(sidecars, "both", "--lock-file", str(lock))
+    application = applications().start(lock)
+    _has_recorded(first, "is_locked")
+    first.kill()
+    application.kill()
+    first.start()
+    second.until_leader()
+
+
+def test_a_death_does_not_release_a_permanent_lock(
+    sidecars: Sidecars, applications: Callable[..., Application], tmp_path: Path
+) -> None:
+    lock, application = tmp_path / "app.lock", applications()
+    options = ("--lock-file", str(lock), "--app-port", str(application.port))
+    first, _ = _pair(sidecars, "kept", *options, shared=("--duration", "never"))
+    application.start(lock)
+    _has_recorded(first, "is_locked")
+    _has_recorded(first, "is_listening")
+    application.kill()
+    _has_recorded(first, "is_locked", False)
+    _has_recorded(first, "is_listening", False)
+    assert first.document()["token"] == 1
+
+
+def test_after_a_death_the_next_holder_waits_for_the_lock_delay(
+    sidecars: Sidecars, nodes: LocalQuorum, applications: Callable[..., Application], tmp_path: Path
+) -> None:
+    with leaderlease.blocking.connect(nodes.endpoints) as client:
+        client.declare("test/delayed", duration="3s", lock_delay="2s")
+    lock = tmp_path / "app.lock"
+    first, second = _pair(sidecars, "delayed", "--lock-file", str(lock), shared=())
+    application = applications().start(lock)
+    _has_recorded(first, "is_locked")
+    deadline_s = _deadline_s(first)
+    application.kill()
+    until("another term begins", lambda: second.document()["term"] == 2)
+    assert time.monotonic() >= deadline_s + 2
+
+
+def test_the_lock_of_a_replaced_file_proves_nothing(
+    sidecars: Sidecars, applications: Callable[..., Application], tmp_path: Path
+) -> None:
+    lock = tmp_path / "app.lock"
+    first, second = _pair(sidecars, "replaced", "--lock-file", str(lock))
+    old = applications().start(lock)
+    _has_recorded(first, "is_locked")
+    lock.unlink()
+    new = applications().start(lock)
+    old.kill()
+    handles = Path(f"/proc/{first.process.pid}/fd")
+    until("it opens the new file", lambda: any(os.path.realpath(one) == str(lock) for one in handles.iterdir()))
+    assert first.document()["token"] == 1
+    new.kill()
+    second.until_leader()
+
+
+# --- a copy of the pod -------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("label", ["", "false"])
+def test_a_sidecar_in_a_pod_without_the_label_starts_and_stands_by(
+    sidecars: Sidecars, nodes: LocalQuorum, tmp_path: Path, label: str
+) -> None:
+    """The copy also lacks the annotation with the CA, so that file is empty."""
+    (tmp_path / "ca.crt").touch()
+    copy = sidecars.make("copy", f"copied{label}", *LONG, "--tls-ca", str(tmp_path / "ca.crt"))
+    copy.variables["LEADERLEASE_POD_LABEL"] = label
+    assert "leaderlease.dev/inject" in copy.start().until_state("stopped")["reason"]
+    assert (copy.ask("GET", "/readyz").status, copy.ask("GET", "/leader").status) == (200, 503)
+    assert copy.ask("POST", f"/v1/leases/copied{label}/step-down").status == 503
+    assert copy.stop() == 0
+
+
+def test_a_sidecar_in_a_pod_with_the_label_competes(sidecars: Sidecars) -> None:
+    sidecar = sidecars.make("pod-a", "labelled", *LONG)
+    sidecar.variables["LEADERLEASE_POD_LABEL"] = "labelled"
+    assert sidecar.start().until_leader()["term"] == 1
+
+
+@pytest.mark.parametrize(
+    ("flag", "value"),
+    [("--max-remaining", "0.1"), ("--max-remaining", "0"), ("--app-port", "70000"), ("--lock-file", "/no/such/lock")],
+)
+def test_an_invalid_setting_is_refused_with_its_name_and_value(sidecars: Sidecars, flag: str, value: str) -> None:
+    with pytest.raises(AssertionError, match=f"(?s)ended at its start.*{flag}.*{value}"):
+        sidecars.start("pod-a", "invalid", flag, value)

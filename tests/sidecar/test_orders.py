@@ -1,0 +1,246 @@
+"""Every order of events around ``sidecar/lease/machine.py``, with the sidecar's promise as the invariant.
+
+No other holder begins before a deadline that the sidecar has published, unless the application has released or has
+provably ended. The application here reads every answer and every file, and believes the latest deadline. The sidecar
+can be killed between any two effects. The quorum is taken as correct: without a release, the next holder begins after
+the validity.
+"""
+
+import math
+from collections import deque
+from collections.abc import Iterator
+
+import pytest
+from msgspec import Struct
+from msgspec.structs import replace
+
+from leaderlease.sidecar.lease import effects, events, machine
+from leaderlease.sidecar.lease.state import Around, Phase, State, Term
+
+VALIDITY, GRACE = 2, 1
+STATES_MAX = 500_000
+
+
+class Rules(Struct, frozen=True):
+    is_permanent: bool = False
+    has_lock_delay: bool = False
+    limit: float = math.inf
+
+    @property
+    def term(self) -> Term:
+        return Term(nonce="n", number=1, is_permanent=self.is_permanent, has_lock_delay=self.has_lock_delay)
+
+
+class Record(Struct, frozen=True):
+    work: float | None
+    is_listening: bool
+    is_locked: bool
+
+
+class World(Struct, frozen=True):
+    """One term. The time is always 0: when it passes, every deadline comes closer."""
+
+    sidecar: State | None = State()
+    is_granted: bool = False
+    validity: float = 0
+    record: Record | None = None
+    file: float = 0
+    """The deadline in the file."""
+    is_file_stuck: bool = False
+    promised: float = 0
+    is_alive: bool = True
+    has_lock: bool = False
+    has_died: bool = False
+    has_consented: bool = False
+    """The application has called ``release``, or its pod has ended."""
+    is_released: bool = False
+
+
+class Violated(Exception):
+    pass
+
+
+def _published(world: World, rules: Rules) -> float:
+    if world.sidecar is None or world.sidecar.phase is not Phase.LEADING:
+        return 0
+    return world.validity if rules.is_permanent else min(world.validity, rules.limit)
+
+
+def _around(world: World, rules: Rules, event: object) -> Around:
+    is_valid = world.sidecar.is_renewing or isinstance(event, events.Granted)
+    return Around(
+        now_ms=0,
+        remaining_ms=world.validity if is_valid and not isinstance(event, events.Lost) else 0,
+        is_in_file=world.file > 0,
+        latest_term=1,
+        grace_ms=GRACE,
+        remaining_max_ms=rules.limit,
+    )
+
+
+def _carry_out(world: World, rules: Rules, effect: object) -> World:
+    match effect:
+        case effects.Save():
+            seen = world.sidecar.application
+            return replace(world, record=Record(None, seen.is_listening, seen.is_locked))
+        case effects.Mark(work) if world.record is not None:
+            return replace(world, record=replace(world.record, work=work))
+        case effects.Erase():
+            return replace(world, record=None)
+        case effects.Announce() if not world.is_file_stuck:
+            return replace(world, file=_published(world, rules))
+        case effects.Release():
+            if world.promised > 0:
+                raise Violated("released before a published deadline")
+            return replace(world, is_released=True)
+    return world
+
+
+def _handle(world: World, rules: Rules, event: object) -> Iterator[World]:
+    """Yield the world after the event, and after a kill before each of its effects."""
+    before = world.sidecar
+    state, todo = machine.step(before, event, _around(world, rules, event))
+    world = replace(world, sidecar=state)
+    for effect in todo:
+        yield replace(world, sidecar=None)
+        if isinstance(effect, effects.Release) and before.term is not None and not world.has_consented:
+            if rules.is_permanent:
+                raise Violated("a permanent lock was released without its application")
+            if rules.has_lock_delay and before.reason in (machine.LOCK_FREED, machine.PORT_CLOSED):
+                raise Violated("a death skipped the lock delay")
+            if before.application.is_terminating and not before.has_proof:
+                raise Violated("a terminating holder was released on a timer")
+        world = _carry_out(world, rules, effect)
+    if state.has_proof:
+        yield from _handle(world, rules, events.TimePassed())
+    else:
+        yield world
+
+
+def _later(world: World) -> World:
+    def sooner(time: float) -> float:
+        return max(0, time - 1)
+
+    state = world.sidecar
+    if state is not None:
+        at, until = sooner(state.release_at_ms), sooner(state.inherited_until_ms)
+        state = replace(state, release_at_ms=at, inherited_until_ms=until)
+    return replace(
+        world, sidecar=state, validity=sooner(world.validity), file=sooner(world.file), promised=sooner(world.promised)
+    )
+
+
+def _restart(world: World, rules: Rules) -> Iterator[World]:
+    world, record = replace(world, sidecar=State()), world.record
+    if record is None:
+        yield world
+        return
+    found = events.Inherited(
+        term=rules.term,
+        work_ms=record.work,
+        identity="me",
+        is_listening=record.is_listening,
+        is_locked=record.is_locked,
+    )
+    yield from _handle(world, rules, found)
+
+
+def _happenings(world: World, rules: Rules) -> Iterator[tuple[World, object]]:
+    """Yield each event that the running sidecar can get, with the world at that moment."""
+    state, full = world.sidecar, math.inf if rules.is_permanent else VALIDITY
+    if not world.is_granted or (state.phase is Phase.RESUMING and world.validity > 0):
+        yield replace(world, is_granted=True, validity=full), events.Granted(rules.term)
+    if state.is_renewing and world.validity > 0:
+        yield replace(world, validity=full), events.Renewed()
+    yield world, events.NotResumed("")
+    yield world, events.Lost("")
+    yield world, events.AskedToStepDown("", "")
+    yield world, events.HealthChanged(not state.application.is_healthy, "")
+    # A port can close while the application works.
+    yield world, events.PortSeen(not state.application.is_listening)
+    yield world, events.LockSeen(world.has_lock)
+    yield world, events.Terminating()
+    yield world, events.TimePassed()
+    yield world, events.Exiting(False)
+    yield replace(world, is_alive=False, promised=0, has_consented=True), events.Exiting(True)
+    if world.is_alive:
+        yield replace(world, promised=0, has_consented=True), events.WorkEnded("")
+
+
+def _moves(world: World, rules: Rules, *, uses_lock: bool) -> Iterator[tuple[str, World]]:
+    yield "time passes", _later(world)
+    yield "the file breaks or works again", replace(world, is_file_stuck=not world.is_file_stuck)
+    if world.is_alive and not world.has_died:
+        yield "the application dies", replace(world, is_alive=False, has_lock=False, has_died=True, promised=0)
+    if not world.is_alive and not world.has_consented:
+        yield "the application starts", replace(world, is_alive=True, has_lock=uses_lock)
+    if world.sidecar is None:
+        yield from (("the sidecar starts", after) for after in _restart(world, rules))
+        return
+    yield "the sidecar is killed", replace(world, sidecar=None)
+    for before, event in _happenings(world, rules):
+        try:
+            for after in _handle(before, rules, event):
+                yield type(event).__name__, replace(after, sidecar=None) if isinstance(event, events.Exiting) else after
+        except Violated as error:
+            raise Violated(f"{type(event).__name__}: {error}") from None
+
+
+def _read(world: World, rules: Rules) -> World:
+    """Let the application read. Also forget texts, which only multiply the states."""
+    if world.is_alive:
+        world = replace(world, promised=max(world.promised, world.file, _published(world, rules)))
+    state = world.sidecar
+    if state is None:
+        return world
+    reason = state.reason if rules.has_lock_delay and state.reason in (machine.LOCK_FREED, machine.PORT_CLOSED) else ""
+    seen = replace(state.application, is_port_missing=False, is_lock_missing=False)
+    return replace(world, sidecar=replace(state, reason=reason, successor="", application=seen))
+
+
+def _can_be_released(world: World) -> bool:
+    is_known = world.record is not None or (world.sidecar is not None and world.sidecar.term is not None)
+    return not world.is_granted or (world.validity > 0 and is_known)
+
+
+def explore(rules: Rules, *, uses_lock: bool) -> int:
+    """Return the number of states in which the term was released.
+
+    Raises:
+        Violated: With the shortest order of events that breaks the promise.
+    """
+    first = World(has_lock=uses_lock)
+    paths, waiting, releases = {first: ""}, deque([first]), 0
+    while waiting:
+        world = waiting.popleft()
+        try:
+            moves = list(_moves(world, rules, uses_lock=uses_lock))
+        except Violated as error:
+            raise Violated(f"{paths[world]}{error}") from None
+        for words, moved in moves:
+            if (after := _read(moved, rules)) in paths:
+                continue
+            paths[after] = f"{paths[world]}{words}, "
+            if after.is_released:
+                releases += 1
+                assert after.promised == 0 or after.has_consented, paths[after]
+            elif _can_be_released(after):
+                waiting.append(after)
+        assert len(paths) < STATES_MAX
+    return releases
+
+
+@pytest.mark.parametrize("uses_lock", [False, True])
+@pytest.mark.parametrize(
+    "rules",
+    [Rules(), Rules(limit=1), Rules(has_lock_delay=True), Rules(is_permanent=True, limit=1)],
+    ids=["timed", "limited", "lock delay", "permanent"],
+)
+def test_h23_no_order_of_events_releases_before_a_published_deadline(rules: Rules, uses_lock: bool) -> None:
+    assert explore(rules, uses_lock=uses_lock) > 0
+
+
+def test_the_search_finds_a_sidecar_that_waits_only_for_the_grace_period(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(machine, "_last_deadline_ms", lambda state, around: around.now_ms + around.grace_ms)
+    with pytest.raises(Violated, match="Granted, AskedToStepDown, time passes, TimePassed: released before"):
+        explore(Rules(), uses_lock=False)
