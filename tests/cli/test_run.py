@@ -46,7 +46,7 @@ def test_bad_option_is_one_sentence(
     """Exit code 2, and the guard was never forked."""
     empty = tmp_path / "empty"
     empty.touch()
-    monkeypatch.setattr(guard, "fork_guard", lambda argv: pytest.fail("the guard was forked"))
+    monkeypatch.setattr(guard, "fork_guard", lambda *_: pytest.fail("the guard was forked"))
     asked = [option.format(empty=empty) for option in options]
     code = main(["run", "--lease", "a/b", *asked, "--", "true"])
     refused(Ran(code, *capsys.readouterr()), 2, what)

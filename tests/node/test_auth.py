@@ -1,6 +1,8 @@
 """Who a client is and what it may do: real keys, real tokens, and a quorum that verifies them over TLS."""
 
+import asyncio
 import base64
+import contextlib
 import json
 import socket
 import ssl
@@ -25,6 +27,8 @@ from leaderlease.wire import session as wire
 from leaderlease.wire.codec import PEER
 from support import messages as said
 from support.refusals import raises
+from support.waiting import PATIENCE_S
+from support.wrappers import Runs, next_line
 
 ISSUER = "https://kubernetes.default.svc.cluster.local"
 OWN_NAMESPACE, ADMINISTRATOR = said.OWN_NAMESPACE, said.ADMINISTRATOR
@@ -268,6 +272,20 @@ async def test_pods_hold_what_admits_them_and_nothing_else(guarded: Guarded) -> 
         with pytest.raises(leaderlease.ConnectionFailed, match=said.WANTS_TOKEN):
             async with guarded.pod(""):
                 pass
+
+
+async def test_guard_of_a_killed_wrapper_releases_with_the_token_of_its_pod(guarded: Guarded, tmp_path: Path) -> None:
+    (tmp_path / "token").write_text(token(now_s=time.time()))
+    runs = Runs(guarded.quorum, "shop/wrapped", tmp_path)
+    options = ("--tls-ca", str(guarded.ca), "--token-file", str(tmp_path / "token"), "--pod-uid", "uid-1")
+    async with guarded.admin() as admin:
+        await admin.set_keys(ISSUER, "leaderlease", jwks(k1=KEY))
+        await admin.declare(runs.lease, duration="1h")
+        with contextlib.closing(runs):
+            process = runs.start("sh", "-c", "echo ready; exec sleep 600", options=(*options, "--release-on-death"))
+            await asyncio.to_thread(next_line, process)
+            process.kill()
+            assert (await admin.acquire(runs.lease, "bob", timeout=PATIENCE_S)).term == 2
 
 
 async def test_keys_survive_a_restart_of_every_node(guarded: Guarded) -> None:

@@ -4,6 +4,7 @@ Rule 1: a deadline applies until it is replaced. The guard can kill in time even
         dead.
 Rule 2: no process that CMD started outlives CMD, the lease or the wrapper.
 Rule 3: the end of CMD is reported when none of its processes is left, so the release always comes later.
+Rule 4: the guard talks to no node while a process of CMD is left, so no connection can delay a signal.
 
 All times are CLOCK_BOOTTIME milliseconds: every process of the machine can compare them, and they continue in a
 suspend.
@@ -20,7 +21,7 @@ import signal
 import socket
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final, NoReturn
 
 from leaderlease.errors import ConfigError
@@ -48,6 +49,9 @@ _PR_SET_CHILD_SUBREAPER: Final = 36
 _TFD_TIMER_ABSTIME: Final = 1
 _TFD_CLOEXEC: Final = os.O_CLOEXEC if hasattr(os, "O_CLOEXEC") else 0
 
+OnDeath = Callable[[list[str]], None]
+"""Runs in the guard when the wrapper and all of CMD's processes have ended. It gets the fields of the last ``will``."""
+
 
 def boot_ms() -> float:
     """Read CLOCK_BOOTTIME, in milliseconds."""
@@ -65,7 +69,8 @@ class _TimerSpec(ctypes.Structure):
 class GuardLink:
     """The wrapper's end of the connection to the guard. Messages in both directions are lists of text fields.
 
-    To the guard: ``start soft hard K=V...``, ``deadline soft hard``, ``stop hard``, ``signal n``.
+    To the guard: ``start soft hard K=V...``, ``deadline soft hard``, ``stop hard``, ``signal n``,
+    ``will field...`` (for ``OnDeath``; without fields it is withdrawn).
     From the guard: ``failed errno``, ``late`` (by its own clock CMD must end now), ``exited code``;
     a code is negative after a signal.
     """
@@ -136,11 +141,12 @@ class GuardLink:
             os.kill(self.pid, number)
 
 
-def fork_guard(argv: Sequence[str]) -> GuardLink:
+def fork_guard(argv: Sequence[str], on_death: OnDeath | None = None) -> GuardLink:
     """Start the guard. Call this early, while this process is small and has no other thread or child.
 
     Args:
         argv: CMD and its arguments.
+        on_death: Called if the wrapper ends without having withdrawn its will.
 
     Raises:
         ConfigError: This platform is not Linux, or has no ``/proc``.
@@ -161,13 +167,25 @@ def fork_guard(argv: Sequence[str]) -> GuardLink:
         try:
             gc.disable()
             mine.close()
-            _Guard(theirs, argv).serve()
+            will = _Guard(theirs, argv).serve()
+            if will and on_death is not None and _has_reaped_all():
+                on_death(will)
             code = 0
         finally:
             os._exit(code)
     theirs.close()
     mine.setblocking(False)
     return GuardLink(mine, pid)
+
+
+def _has_reaped_all() -> bool:
+    """Return whether the guard has no child left. It may not be allowed to kill the processes of another user."""
+    try:
+        while os.waitpid(-1, os.WNOHANG) != (0, 0):
+            pass
+    except ChildProcessError:
+        return True
+    return False
 
 
 class _Guard:
@@ -179,6 +197,7 @@ class _Guard:
         self._child = 0
         self._report = -1
         self._pending: list[int] = []
+        self._will: list[str] = []
         self._deadlines = Deadlines(math.inf, math.inf)
         self._wrapper_group = os.getpgrp()
         self._terminal = self._foreground_terminal()
@@ -200,8 +219,8 @@ class _Guard:
         for fd in (self._link.fileno(), self._woken, self._timer):
             self._poll.register(fd, select.POLLIN)
 
-    def serve(self) -> None:
-        """Carry out the messages of the wrapper and the deadlines, until the wrapper has ended."""
+    def serve(self) -> list[str]:
+        """Carry out the messages of the wrapper and the deadlines, until the wrapper has ended. Return its will."""
         if self._timer < 0:
             raise OSError(ctypes.get_errno(), "timerfd_create")
         try:
@@ -209,6 +228,7 @@ class _Guard:
                 pass
         finally:
             self._end_all()
+        return self._will
 
     def _turn(self, ready: set[int]) -> bool:
         # Check the clock first, so that deadlines that passed during a pause take effect at once.
@@ -249,6 +269,8 @@ class _Guard:
                     self._tell("exited", -signal.SIGTERM)
                     return
                 self._spawn(dict(variable.split("=", 1) for variable in variables))
+            case ["will", *fields]:
+                self._will = fields
             case _ if not self._child:
                 # The wrapper sent this before it learned that CMD has exited.
                 return

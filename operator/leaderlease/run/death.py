@@ -1,0 +1,76 @@
+"""``--release-on-death``: the guard releases the lease of a wrapper that was killed.
+
+Rule 1: death never releases a permanent lock, or a lease whose lock delay is not known to be 0.
+Rule 2: the release comes after ``--hold-at-least``. Nobody renews meanwhile, so the lease may expire first.
+Rule 3: the status file is removed first, because the next holder begins before the deadline in it.
+"""
+
+import asyncio
+import contextlib
+import signal
+import time
+from collections.abc import Callable
+from typing import Final
+
+from leaderlease.client.lease import Lease
+from leaderlease.client.sdk import Client
+from leaderlease.errors import LeaderLeaseError, NotHolder
+from leaderlease.run.guard import boot_ms
+from leaderlease.run.status_file import StatusFile
+
+RELEASE_LIMIT_S: Final = 3.0
+"""How long the guard tries to reach a node and to get its answer. After that, the lease expires."""
+EXIT_LIMIT_S: Final = 5
+"""The kernel ends the guard this long after it began to release, even if a file or a name server blocks it."""
+
+
+def why_not_released(duration_s: float | None, lock_delay_s: float | None) -> str:
+    """Return why the death of its wrapper does not release such a lease; empty if it does (rule 1)."""
+    if duration_s is None:
+        return "it is a permanent lock"
+    if lock_delay_s is None:
+        return "nodes before 0.3.0 do not state the lock delay"
+    return "it has a lock delay" if lock_delay_s else ""
+
+
+def will_of(lease: Lease, hold_until_ms: float) -> tuple[object, ...]:
+    """Return the fields that :class:`ReleaseOnDeath` needs. ``hold_until_ms`` is a time of CLOCK_BOOTTIME."""
+    return lease.name, lease.nonce, lease.duration, hold_until_ms
+
+
+class ReleaseOnDeath:
+    """The guard's ``OnDeath``. Made before the fork, so that only the connection is left to do after the death.
+
+    Args:
+        client: Not entered. Only the guard uses it.
+        complain: Called with the reason if the lease has to expire.
+    """
+
+    def __init__(self, client: Client, status: StatusFile, complain: Callable[[str], None]) -> None:
+        self._client = client
+        self._status = status
+        self._complain = complain
+
+    def __call__(self, will: list[str]) -> None:
+        """Release the lease that ``will_of`` has described."""
+        name, nonce, duration_s, hold_until_ms = will
+        try:
+            self._status.remove()
+            hold_s = (float(hold_until_ms) - boot_ms()) / 1000
+            if hold_s >= float(duration_s):
+                return
+            if hold_s > 0:
+                # A supervisor that wants to clean up need not wait for this.
+                signal.signal(signal.SIGTERM, signal.SIG_DFL)
+                time.sleep(hold_s)
+            signal.signal(signal.SIGALRM, signal.SIG_DFL)
+            signal.alarm(EXIT_LIMIT_S)
+            asyncio.run(self._release(name, nonce))
+        except (LeaderLeaseError, OSError) as error:
+            why = str(error) or f"no answer within {RELEASE_LIMIT_S:g} s"
+            self._complain(f"{name}: --release-on-death failed, so the lease may have to expire: {why}")
+
+    async def _release(self, name: str, nonce: str) -> None:
+        with contextlib.suppress(NotHolder):
+            async with asyncio.timeout(RELEASE_LIMIT_S), self._client:
+                await self._client.release_for(name, nonce, timeout=RELEASE_LIMIT_S)
