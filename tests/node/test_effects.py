@@ -32,7 +32,7 @@ def _held_back(cluster: Cluster, kind: type) -> list[Any]:
 def test_answers_name_their_request_and_lease() -> None:
     cluster = Cluster()
     alice, bob = holding(cluster), cluster[1].client()
-    assert alice.inbox == [wire.Granted(1, NAME, ALICE.nonce, 1, 60_000, 1, 1)]
+    assert alice.inbox == [wire.Granted(1, NAME, ALICE.nonce, 1, 60_000, 1, 1, lock_delay_ms=0)]
     assert cluster[1].register().value.acquired_at_ms == cluster.now_ms
     bob.acquire(BOB, is_waiting=False)
     bob.acquire(BOB, name="shop/unused", held_term=4)
