@@ -45,6 +45,11 @@ ANNOTATION_KEEP: Final = f"{GROUP}/keep-while-unready"
 """On a pod: with ``true``, it keeps its lease while it is not ready, even if another candidate is ready."""
 SIDECAR: Final = "leaderlease"
 """Name of the sidecar's container."""
+ANNOTATION_DEFAULT_CONTAINER: Final = "kubectl.kubernetes.io/default-container"
+MESH_PROXIES: Final = frozenset(
+    ("istio-proxy", "linkerd-proxy", "kuma-sidecar", "consul-dataplane", "envoy-sidecar", "daprd", "queue-proxy")
+)
+"""Containers that service meshes and similar tools add to a pod, some of them before the application."""
 LABEL_MANAGED: Final = "app.kubernetes.io/managed-by"
 ANNOTATION_HINT: Final = f"{GROUP}/hint"
 HINT: Final = (
@@ -173,6 +178,18 @@ def sidecar_state(pod: Mapping[str, Any]) -> str:
     if "windows" in ((spec.get("os") or {}).get("name"), selector.get("kubernetes.io/os")):
         return "windows"
     return "wanted"
+
+
+def application_container(pod: Json) -> str:
+    """Return the name of the application's container; empty if the pod has only proxies and our sidecar.
+
+    It is the container that ``kubectl.kubernetes.io/default-container`` names, or else the first that is not a proxy.
+    """
+    names: list[str] = [one.get("name") or "" for one in (pod.get("spec") or {}).get("containers") or ()]
+    default = ((pod.get("metadata") or {}).get("annotations") or {}).get(ANNOTATION_DEFAULT_CONTAINER)
+    if default in names and default != SIDECAR:
+        return str(default)
+    return next((name for name in names if name not in MESH_PROXIES and name != SIDECAR), "")
 
 
 def pod_of(body: Mapping[str, Any]) -> Pod:

@@ -1,0 +1,25 @@
+"""Which container of a pod is the application."""
+
+import pytest
+
+from leaderlease.controller.resource import ANNOTATION_DEFAULT_CONTAINER, application_container
+
+
+@pytest.mark.parametrize(
+    ("names", "default", "expected"),
+    [
+        ("app logs", None, "app"),
+        ("logs app", "app", "app"),
+        ("app logs", "gone", "app"),
+        ("linkerd-proxy app logs", None, "app"),
+        ("istio-proxy leaderlease app", "leaderlease", "app"),
+        ("istio-proxy", None, ""),
+        ("", None, ""),
+    ],
+)
+def test_it_is_the_default_container_or_the_first_that_is_not_a_proxy(
+    names: str, default: str | None, expected: str
+) -> None:
+    metadata = {"annotations": {ANNOTATION_DEFAULT_CONTAINER: default}} if default else {}
+    pod = {"metadata": metadata, "spec": {"containers": [{"name": name} for name in names.split()]}}
+    assert application_container(pod) == expected
