@@ -19,10 +19,12 @@ import pytest
 import trustme
 import yaml
 
+from leaderlease.controller.injection.inject import inject
 from leaderlease.local.quorum import LocalQuorum
 from support.apiserver import ApiError, ApiServer
 from support.mirror import announce
 from support.operators import Replica
+from support.pods import INJECTION, variables
 from support.refusals import refused
 from support.waiting import until
 
@@ -232,6 +234,7 @@ def test_level_is_really_enforced(api: ApiServer, shop: str) -> None:
     "annotations",
     [
         {"health_http": "http/healthz", "health_failures": "2", "drain": "health"},
+        {"app_port": "http", "max_remaining_seconds": "5"},
         {"run_as_user": "1000", "resources_limits_memory": "48Mi", "resources_requests_cpu": "5m"},
         {"lease": "reports,carts", "port": "5050", "token_seconds": "600", "image_pull_policy": "Never"},
     ],
@@ -306,6 +309,24 @@ def test_output_of_the_command_is_left_as_it_is(api: ApiServer, shop: str, tmp_p
     found = create(api, shop, wanted)
     assert len(found["spec"]["initContainers"]) == 1
     assert found["spec"]["initContainers"][0]["args"] == wanted["spec"]["initContainers"][0]["args"]
+
+
+@pytest.mark.parametrize(
+    ("kept", "label"),
+    [
+        ((), "metadata.labels['leaderlease.dev/inject']"),
+        (("annotations",), "metadata.labels['leaderlease.dev/inject']"),
+        (("labels",), "false"),
+        (("labels", "annotations"), "metadata.labels['leaderlease.dev/inject']"),
+    ],
+)
+def test_copy_for_debugging_is_admitted(api: ApiServer, shop: str, kept: tuple[str, ...], label: str) -> None:
+    """Its sidecar reads the copy's own label, unless the copy has the label but not the CA."""
+    original = inject(pod(), INJECTION)
+    metadata = {"name": "copy", **{part: original["metadata"][part] for part in kept}}
+    found = create(api, shop, {**original, "metadata": metadata})
+    assert variables(found)["LEADERLEASE_POD_LABEL"] == label
+    assert len(found["spec"]["initContainers"]) == 1
 
 
 # --- who hears of it -----------------------------------------------------------------------------------------

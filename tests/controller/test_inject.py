@@ -4,10 +4,10 @@ import copy
 
 import pytest
 
-from leaderlease.controller.injection.inject import Injection, inject, patch
+from leaderlease.controller.injection.inject import Injection, inject, patch, stand_by
 from leaderlease.controller.resource import sidecar_state
 from leaderlease.sidecar.config import PORT_API
-from support.pods import CA, INJECTION, Pod, flags, make, sidecar
+from support.pods import CA, INJECTION, Pod, flags, make, sidecar, variables
 
 # --- what is put in ------------------------------------------------------------------------------------------
 
@@ -37,7 +37,11 @@ def test_application_gets_address_and_file() -> None:
     pod = inject(make("billing", spec, port="5050"), INJECTION)
     for container in (pod["spec"]["initContainers"][1], *pod["spec"]["containers"]):
         env = {one["name"]: one["value"] for one in container["env"]}
-        assert env == {"LEADERLEASE_URL": "http://127.0.0.1:5050", "LEADERLEASE_FILE": "/leaderlease/leader.json"}
+        assert env == {
+            "LEADERLEASE_URL": "http://127.0.0.1:5050",
+            "LEADERLEASE_FILE": "/leaderlease/leader.json",
+            "LEADERLEASE_LOCK_FILE": "/leaderlease/app.lock",
+        }
         assert container["volumeMounts"] == [{"name": "leaderlease", "mountPath": "/leaderlease", "readOnly": True}]
     assert flags(pod)["--file"] == ["/leaderlease/leader.json"]
 
@@ -50,13 +54,14 @@ def test_nonce_is_out_of_the_applications_reach() -> None:
     assert private not in {one["name"] for one in pod["spec"]["containers"][0]["volumeMounts"]}
 
 
-def test_variable_of_the_application_stays() -> None:
-    """A container that sets LEADERLEASE_URL itself knows why."""
-    env = [{"name": "LEADERLEASE_URL", "value": "http://elsewhere"}]
+@pytest.mark.parametrize("name", ["LEADERLEASE_URL", "LEADERLEASE_LOCK_FILE"])
+def test_variable_of_the_application_stays(name: str) -> None:
+    """A container that sets it itself knows why."""
+    env = [{"name": name, "value": "elsewhere"}]
     pod = make()
     pod["spec"]["containers"][0]["env"] = env
     found = inject(pod, INJECTION)["spec"]["containers"][0]["env"]
-    assert [one["value"] for one in found if one["name"] == "LEADERLEASE_URL"] == ["http://elsewhere"]
+    assert [one["value"] for one in found if one["name"] == name] == ["elsewhere"]
 
 
 def test_identity_comes_from_a_token_for_our_audience() -> None:
@@ -80,14 +85,41 @@ def test_open_quorum_needs_no_identity() -> None:
 
 
 def test_downward_api_tells_the_sidecar_who_it_is() -> None:
-    """Name, namespace, uid and node."""
-    env = {one["name"]: one["valueFrom"]["fieldRef"]["fieldPath"] for one in sidecar(inject(make(), INJECTION))["env"]}
-    assert env == {
+    """Name, namespace, uid, node and label."""
+    assert variables(inject(make(), INJECTION)) == {
         "POD_NAME": "metadata.name",
         "POD_NAMESPACE": "metadata.namespace",
         "POD_UID": "metadata.uid",
         "NODE_NAME": "spec.nodeName",
+        "LEADERLEASE_POD_LABEL": "metadata.labels['leaderlease.dev/inject']",
+        "LEADERLEASE_LOCK_FILE": "/leaderlease/app.lock",
     }
+
+
+def test_pod_with_an_empty_label_still_competes() -> None:
+    """Its annotation names the leases, and the sidecar would take the empty value for a missing label."""
+    assert "LEADERLEASE_POD_LABEL" not in variables(inject(make("", lease="billing"), INJECTION))
+
+
+def test_defaults_need_no_flag_that_an_older_image_lacks() -> None:
+    app = {"name": "app", "readinessProbe": {"tcpSocket": {"port": 8080}}}
+    assert set(flags(inject(make("billing", {"containers": [app]}), INJECTION))) == {
+        *("--lease", "--endpoints", "--listen", "--listen-pod", "--state-dir", "--file", "--token-file", "--tls-ca"),
+        *("--log-level", "--successor-preference"),
+    }
+
+
+def test_only_a_sidecar_that_drains_is_told_of_the_deletion() -> None:
+    pod = inject(make(drain="tcp:http"), INJECTION)
+    [state] = flags(pod)["--state-dir"]
+    assert sidecar(pod)["lifecycle"] == {"preStop": {"exec": {"command": ["touch", f"{state}/terminating"]}}}
+    assert "lifecycle" not in sidecar(inject(make(drain="none"), INJECTION))
+
+
+def test_sidecar_without_a_ca_annotation_competes_if_it_needs_none() -> None:
+    pod = inject(make(), Injection(image="agent:1", endpoints=("node:7400",)))
+    pod["metadata"]["annotations"] = {}
+    assert stand_by(pod) is pod
 
 
 def test_sidecar_is_restricted() -> None:

@@ -52,6 +52,11 @@ def test_parameter_becomes_a_flag(pod: Pod, flag: str, values: list[str]) -> Non
     sidecar_command.make_context("sidecar", arguments)
 
 
+@pytest.mark.parametrize(("text", "value"), [("0.5", "0.5"), ("1h", "3600")])
+def test_max_remaining_becomes_a_flag(text: str, value: str) -> None:
+    assert flags(inject(make(max_remaining_seconds=text), INJECTION))["--max-remaining"] == [value]
+
+
 def test_sidecar_takes_its_settings() -> None:
     """What is made here is a configuration there, with everything set."""
     every = {
@@ -140,6 +145,11 @@ def test_quantities() -> None:
             ("leaderlease.dev/health-period-seconds", "'2h'", "from 50ms to 1h"),
         ),
         (make(stale_after_seconds="0.1"), ("leaderlease.dev/stale-after-seconds", "'0.1'", "from 500ms to 1h")),
+        (make(max_remaining_seconds="0.4"), ("leaderlease.dev/max-remaining-seconds", "'0.4'", "from 500ms to 1h")),
+        (make(max_remaining_seconds="3601"), ("leaderlease.dev/max-remaining-seconds", "'3601'", "from 500ms to 1h")),
+        (make(app_port="web"), ("leaderlease.dev/app-port", "'web'", "from 1 to 65535", "http", "none")),
+        (make(app_port="0"), ("leaderlease.dev/app-port", "'0'", "from 1 to 65535")),
+        (make(app_port="4041"), ("leaderlease.dev/app-port", "'4041'", "leaderlease.dev/port")),
         (make(drain="yes"), ("leaderlease.dev/drain", "'yes'", "tcp:PORT")),
         (make(drain="health"), ("leaderlease.dev/drain", "'health'", "tcp:PORT")),
         (make(drain_seconds="3"), "leaderlease.dev/drain-seconds"),

@@ -36,3 +36,8 @@ def flags(pod: Pod) -> dict[str, list[str]]:
     for flag, value in zip(rest[::2], rest[1::2], strict=True):
         found.setdefault(flag, []).append(value)
     return found
+
+
+def variables(pod: Pod) -> dict[str, str]:
+    """Return the sidecar's variables: the value of each, or its field in the downward API."""
+    return {one["name"]: one.get("value") or one["valueFrom"]["fieldRef"]["fieldPath"] for one in sidecar(pod)["env"]}

@@ -159,6 +159,11 @@ def _is_on(metadata: Mapping[str, Any], annotation: str) -> bool:
     return SWITCHES.get((metadata.get("annotations") or {}).get(annotation, "").strip().lower(), False)
 
 
+def containers_of(spec: Mapping[str, Any]) -> list[Json]:
+    """Return the init containers and the containers of a pod."""
+    return [*(spec.get("initContainers") or ()), *(spec.get("containers") or ())]
+
+
 def sidecar_state(pod: Mapping[str, Any]) -> str:
     """Return the state of a pod's sidecar: ``injected``, or ``own`` if the pod brought a container of that name.
 
@@ -167,8 +172,7 @@ def sidecar_state(pod: Mapping[str, Any]) -> str:
     """
     metadata, spec = pod.get("metadata") or {}, pod.get("spec") or {}
     annotations = metadata.get("annotations") or {}
-    containers = [*(spec.get("initContainers") or ()), *(spec.get("containers") or ())]
-    if any(container.get("name") == SIDECAR for container in containers):
+    if any(container.get("name") == SIDECAR for container in containers_of(spec)):
         return "injected" if annotations.get(ANNOTATION_STATUS) == INJECTED else "own"
     if (metadata.get("labels") or {}).get(LABEL_INJECT, "false") == "false":
         return "off"
