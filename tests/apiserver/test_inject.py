@@ -284,16 +284,9 @@ def test_leases_of_different_quorums_are_refused(api: ApiServer, shop: str, inje
     api.apply(other, f"{GROUP}/leaderquorums")
     declare(api, shop, "reports", quorum="second")
 
-    def refusal(body: dict[str, Any]) -> str:
-        try:
-            create(api, shop, body, "?dryRun=All")
-        except ApiError as error:
-            return error.message
-        return ""
-
     try:
-        until("known", lambda: "second" in refusal(pod("billing.reports")))
-        assert "'second', but LeaderLease" in refusal(pod("billing", quorum="second"))
+        until("known", lambda: "second" in refusal_of(api, shop, pod("billing.reports")))
+        assert "'second', but LeaderLease" in refusal_of(api, shop, pod("billing", quorum="second"))
     finally:
         api.request("DELETE", f"{GROUP}/leaderquorums/second")
 
@@ -327,6 +320,157 @@ def test_copy_for_debugging_is_admitted(api: ApiServer, shop: str, kept: tuple[s
     found = create(api, shop, {**original, "metadata": metadata})
     assert variables(found)["LEADERLEASE_POD_LABEL"] == label
     assert len(found["spec"]["initContainers"]) == 1
+
+
+# --- resources -----------------------------------------------------------------------------------------------
+
+SIZE = {"cpu": "200m", "memory": "256Mi"}
+SIZED = {"requests": SIZE, "limits": SIZE}
+DEFAULT = {"requests": {"cpu": "10m", "memory": "32Mi"}, "limits": {"memory": "64Mi"}}
+KEEP_GUARANTEED = {
+    f"resources_{kind}_{name}": amount
+    for kind in ("requests", "limits")
+    for name, amount in (("cpu", "100m"), ("memory", "64Mi"))
+}
+
+
+def sized(app: Any = SIZED, whole: Any = None, **annotations: str) -> dict[str, Any]:
+    """Return a pod with the resources of its application and of the pod as a whole."""
+    body = pod(**annotations)
+    body["spec"]["containers"][0]["resources"] = app
+    if whole:
+        body["spec"]["resources"] = whole
+    return body
+
+
+def limit_range(api: ApiServer, namespace: str, item: dict[str, Any]) -> None:
+    """Create a LimitRange, and wait until the API server enforces it: it then refuses a huge or a tiny pod."""
+    body = {"metadata": {"name": "limits"}, "spec": {"limits": [{"type": "Container", **item}]}}
+    api.request("POST", f"/api/v1/namespaces/{namespace}/limitranges", body)
+    odd = sized({"requests": {"cpu": "1m", "memory": "1"}, "limits": {"cpu": "99", "memory": "99Gi"}})
+    del odd["metadata"]["labels"]
+    until("the LimitRange is enforced", lambda: refusal_of(api, namespace, odd), TAKEN_S)
+
+
+def quota(api: ApiServer, namespace: str, **spec: Any) -> None:
+    """Create a ResourceQuota on limits, with the status that the controller manager would give it."""
+    path, hard = f"/api/v1/namespaces/{namespace}/resourcequotas", {"limits.cpu": "9", "limits.memory": "9Gi"}
+    body = api.request("POST", path, {"metadata": {"name": "quota"}, "spec": {"hard": hard, **spec}})
+    api.request("PUT", f"{path}/quota/status", {**body, "status": {"hard": hard, "used": dict.fromkeys(hard, "0")}})
+    unlimited = sized({"requests": SIZE})
+    del unlimited["metadata"]["labels"]
+    unlimited["spec"] |= {"activeDeadlineSeconds": 9} if spec.get("scopes") == ["Terminating"] else {}
+    until("the quota is enforced", lambda: refusal_of(api, namespace, unlimited), TAKEN_S)
+
+
+def refusal_of(api: ApiServer, namespace: str, body: dict[str, Any]) -> str:
+    """Return why the API server refuses a pod; empty if it admits it."""
+    try:
+        create(api, namespace, body, "?dryRun=All")
+    except ApiError as error:
+        return error.message
+    return ""
+
+
+def outcome(found: dict[str, Any]) -> tuple[Any, str, str]:
+    """Return the resources of a pod's sidecar, the pod's class, and the warning."""
+    warning = found["metadata"]["annotations"].get("leaderlease.dev/warning", "")
+    return found["spec"]["initContainers"][0]["resources"], found["status"]["qosClass"], warning
+
+
+def test_guaranteed_pod_is_told_how_to_keep_its_class(api: ApiServer, shop: str) -> None:
+    resources, quality, warning = outcome(create(api, shop, sized()))
+    assert (resources, quality) == (DEFAULT, "Burstable")
+    assert all(key.replace("_", "-") in warning for key in KEEP_GUARANTEED)
+    assert until("the Event", lambda: reasons(api, shop).get("InjectionWarning")) == warning
+    assert outcome(create(api, shop, sized(**KEEP_GUARANTEED)))[1:] == ("Guaranteed", "")
+
+
+def test_best_effort_pod_gets_a_sidecar_that_does_not_starve(api: ApiServer, shop: str) -> None:
+    assert outcome(create(api, shop, pod())) == (DEFAULT, "Burstable", "")
+    zeros = {"resources_requests_cpu": "0", "resources_limits_memory": "0"}
+    assert outcome(create(api, shop, pod(**zeros)))[1] == "BestEffort"
+
+
+@pytest.mark.parametrize(
+    ("app", "whole", "requests"),
+    [
+        (SIZED, SIZED, {"cpu": "0", "memory": "0"}),
+        ({"requests": {"cpu": "195m"}}, SIZED, {"cpu": "5m", "memory": "32Mi"}),
+        ({}, SIZED, {"cpu": "10m", "memory": "32Mi"}),
+        (SIZED, {"limits": SIZE}, None),
+        ({}, {"limits": {**SIZE, "memory": "60Mi"}, "requests": {**SIZE, "memory": "60Mi"}}, None),
+    ],
+)
+def test_pod_with_resources_of_its_own_is_admitted_and_keeps_its_class(
+    api: ApiServer, shop: str, app: Any, whole: Any, requests: Any
+) -> None:
+    found = create(api, shop, sized(app, whole))
+    if "resources" not in found["spec"]:
+        pytest.skip("this API server has no pod-level resources")
+    resources, quality, warning = outcome(found)
+    assert quality == "Guaranteed"
+    assert requests in (None, resources["requests"])
+    assert ("spec.resources" in warning) == (resources["requests"]["cpu"] == "0")
+
+
+def test_pod_with_only_limits_of_its_own_keeps_its_class_or_is_told(api: ApiServer, shop: str) -> None:
+    """It depends on the version whether the API server fills in the pod's requests before it calls the webhook."""
+    found = create(api, shop, sized({}, {"limits": SIZE}))
+    if "resources" not in found["spec"]:
+        pytest.skip("this API server has no pod-level resources")
+    _, quality, warning = outcome(found)
+    assert (quality == "Guaranteed") != ("spec.resources.requests" in warning)
+
+
+@pytest.mark.parametrize(
+    ("item", "requests", "limits"),
+    [
+        ({"min": {"cpu": "50m", "memory": "128Mi"}}, ("50m", "128Mi"), (None, "128Mi")),
+        ({"max": {"cpu": "2", "memory": "1Gi"}}, ("10m", "32Mi"), ("2", "64Mi")),
+        ({"maxLimitRequestRatio": {"cpu": "4", "memory": "1"}}, ("25m", "64Mi"), ("100m", "64Mi")),
+        ({"maxLimitRequestRatio": {"cpu": "1100m"}, "max": {"cpu": "2"}}, ("91m", "32Mi"), ("100m", "64Mi")),
+        ({"type": "Pod", "max": {"memory": "312Mi"}}, ("10m", "32Mi"), (None, "56Mi")),
+    ],
+)
+def test_sidecar_is_fitted_to_a_limit_range(api: ApiServer, shop: str, item: Any, requests: Any, limits: Any) -> None:
+    limit_range(api, shop, item)
+    resources = outcome(create(api, shop, sized()))[0]
+    found = [(resources[kind].get("cpu"), resources[kind]["memory"]) for kind in ("requests", "limits")]
+    assert found == [requests, limits]
+
+
+@pytest.mark.parametrize(
+    ("item", "body", "what"),
+    [
+        ({"min": {"cpu": "50m"}}, sized(resources_requests_cpu="20m"), ("resources-requests-cpu", "at least 50m")),
+        ({"max": {"memory": "32Mi"}}, sized({}), ("resources-limits-memory", "at most 32Mi", "48Mi")),
+        ({"type": "Pod", "max": {"cpu": "9", "memory": "256Mi"}}, sized(), ("resources-limits-memory", "at most 0")),
+    ],
+)
+def test_sidecar_that_cannot_fit_is_named(api: ApiServer, shop: str, item: Any, body: Any, what: Any) -> None:
+    limit_range(api, shop, item)
+    message = refusal_of(api, shop, body)
+    assert [part for part in ("sidecar", *what) if part not in message] == []
+
+
+def test_cpu_limit_that_starves_the_sidecar_is_told(api: ApiServer, shop: str) -> None:
+    limit_range(api, shop, {"default": {"cpu": "10m"}, "max": {"cpu": "1"}})
+    resources, _, warning = outcome(create(api, shop, pod()))
+    assert resources["limits"]["cpu"] == "10m"
+    assert "leaderlease.dev/resources-limits-cpu" in warning
+
+
+@pytest.mark.parametrize(("scopes", "limit"), [([], "100m"), (["NotBestEffort"], "100m"), (["Terminating"], None)])
+def test_sidecar_gets_a_cpu_limit_if_a_quota_demands_it(api: ApiServer, shop: str, scopes: Any, limit: Any) -> None:
+    quota(api, shop, scopes=scopes)
+    assert outcome(create(api, shop, sized()))[0]["limits"].get("cpu") == limit
+
+
+def test_pod_that_a_quota_admits_only_as_best_effort_stays_so(api: ApiServer, shop: str) -> None:
+    quota(api, shop, scopes=["NotBestEffort"])
+    resources, quality, warning = outcome(create(api, shop, pod()))
+    assert (resources, quality, "ResourceQuota" in warning) == ({}, "BestEffort", True)
 
 
 # --- who hears of it -----------------------------------------------------------------------------------------

@@ -61,6 +61,14 @@ def test_command_leaves_the_rest_as_it_was(run: Cli) -> None:
     assert load(middle, "the output")["spec"]["containers"][0]["args"] == ["2030-01-01", "12:30", "on"]
 
 
+def test_command_warns_if_a_pod_loses_its_class(run: Cli) -> None:
+    body = workload("Pod")
+    body["spec"]["containers"][0]["resources"] = {"limits": {"cpu": 1, "memory": "1Gi"}}
+    code, _, err = run(yaml.safe_dump(body))
+    assert code == 0
+    names(err, "Guaranteed", "leaderlease.dev/resources-requests-cpu")
+
+
 def test_command_injects_lists(run: Cli) -> None:
     """`kubectl get -o yaml` and kustomize write them."""
     both = yaml.safe_dump({"kind": "List", "items": [workload("Deployment"), {"kind": "Service"}]})

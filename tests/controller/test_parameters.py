@@ -5,7 +5,8 @@ import pytest
 from leaderlease.cli.sidecar import configure
 from leaderlease.cli.sidecar import sidecar as sidecar_command
 from leaderlease.controller.injection.inject import inject
-from leaderlease.controller.injection.parameters import SUCCESSORS, check_defaults, quantity, read_parameters
+from leaderlease.controller.injection.parameters import SUCCESSORS, check_defaults, read_parameters
+from leaderlease.controller.injection.sizing import quantity
 from leaderlease.errors import ConfigError
 from leaderlease.sidecar.config import PREFERENCES as SIDECAR_PREFERENCES
 from support.pods import INJECTION, Pod, flags, make, sidecar
@@ -185,7 +186,7 @@ def test_refusal_names_field_value_and_what_is_allowed(pod: Pod, what: str | tup
     assert "\n" not in str(error.value)
 
 
-@pytest.mark.parametrize("key", ["status", "ca", "role", "term", "hint"])
+@pytest.mark.parametrize("key", ["status", "ca", "role", "term", "hint", "warning"])
 def test_annotations_for_others_are_no_parameters(key: str) -> None:
     """What the operator writes is not refused, and asks for nothing."""
     assert read_parameters(make(**{key: "7"})) == read_parameters(make())

@@ -127,7 +127,9 @@ async def test_webhook_logs_no_secret_of_a_bad_request(rest: bytes, caplog: pyte
     """The operator passes its log through ``conceal``. Only the sender sees its own bad header in the answer."""
     caplog.set_level(logging.DEBUG)
     plain = SimpleNamespace(context=None, run=asyncio.Event().wait)
-    webhook = Webhook(WebhookSettings(image="agent"), cast(Any, plain), lambda namespace, parameters: None)
+    webhook = Webhook(
+        WebhookSettings(image="agent"), cast(Any, plain), lambda namespace, parameters: None, cast(Any, None)
+    )
     await webhook.start("127.0.0.1", 0)
     try:
         reader, writer = await asyncio.open_connection("127.0.0.1", webhook.port)

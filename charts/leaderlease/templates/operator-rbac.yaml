@@ -108,6 +108,10 @@ subjects:
 - apiGroups: [""]
   resources: [pods]
   verbs: [get, list, watch, patch]
+# The webhook fits the resources of a sidecar to them.
+- apiGroups: [""]
+  resources: [limitranges, resourcequotas]
+  verbs: [list]
 # Children of LeaderLeases: the hint Lease, the leader Service and its EndpointSlice.
 - apiGroups: [coordination.k8s.io]
   resources: [leases]

@@ -40,6 +40,8 @@ ANNOTATION_STATUS: Final = f"{GROUP}/status"
 INJECTED: Final = "injected"
 ANNOTATION_CA: Final = f"{GROUP}/ca"
 """Annotation of a pod: PEM of the CAs that its sidecar trusts. The downward API makes a file of it."""
+ANNOTATION_WARNING: Final = f"{GROUP}/warning"
+"""On a pod: the warnings of its injection. Nobody sees the webhook's answer if a controller creates the pod."""
 ANNOTATION_HOST_NETWORK: Final = f"{GROUP}/host-network"
 ANNOTATION_KEEP: Final = f"{GROUP}/keep-while-unready"
 """On a pod: with ``true``, it keeps its lease while it is not ready, even if another candidate is ready."""
@@ -108,6 +110,7 @@ class Pod(msgspec.Struct, frozen=True):
         is_over: It has ended permanently: succeeded or failed.
         injected: The leases that its sidecar campaigns for, as its label and annotation say.
         sidecar: From :func:`sidecar_state`.
+        warning: The warnings of its injection.
         ca_digest: Digest of the CAs that it trusts; empty without TLS.
         ips: All its addresses, ``ip`` first.
         keeps: It keeps its lease while it is not ready.
@@ -130,6 +133,7 @@ class Pod(msgspec.Struct, frozen=True):
     ips: tuple[str, ...] = ()
     keeps: bool = False
     account: str = ""
+    warning: str = ""
 
     def address(self, family: str) -> str:
         """Return its address of a family, ``IPv4`` or ``IPv6``; empty if it has none."""
@@ -213,6 +217,7 @@ def pod_of(body: Mapping[str, Any]) -> Pod:
         version=metadata.get("resourceVersion", ""),
         injected=frozenset(lease_names(metadata)),
         sidecar=sidecar_state(body),
+        warning=(metadata.get("annotations") or {}).get(ANNOTATION_WARNING, ""),
         ca_digest=certificates_digest((metadata.get("annotations") or {}).get(ANNOTATION_CA, "")),
         ips=tuple(one["ip"] for one in status.get("podIPs") or () if one.get("ip")),
         keeps=_is_on(metadata, ANNOTATION_KEEP),

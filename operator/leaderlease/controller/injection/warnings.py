@@ -5,6 +5,7 @@ Rule 1: a pod that wants a sidecar and has none was created while the webhook di
 Rule 2: a pod that names a LeaderLease which does not exist runs, and never leads: the operator warns as well.
 Rule 3: a pod gets each of these Events once, and not before ``GRACE_S``: it may well be created just before its
         LeaderLease.
+Rule 4: the warnings that injection left in the pod's annotation become an Event.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Sequence
@@ -47,6 +48,8 @@ def plan_pod(pod: Pod, existing: Collection[str], *, is_injecting: bool, own_nam
             why += "; delete the pod, so that its replacement gets one"
         note = f"the pod has the label {LABEL_INJECT} but no sidecar, so it can never lead: {why}"
         found.append(_post(pod, "InjectionMissed", "Inject", note, "missed", now))
+    if pod.sidecar == "injected" and pod.warning:
+        found.append(_post(pod, "InjectionWarning", "Inject", pod.warning, "warning", now))
     missing = sorted(pod.injected - set(existing)) if pod.sidecar in ("injected", "own") else []
     if missing:
         names = ", ".join(f"{pod.namespace}/{name}" for name in missing)

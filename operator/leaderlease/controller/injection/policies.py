@@ -1,0 +1,31 @@
+"""Reads the LimitRanges and ResourceQuotas of a namespace for the webhook."""
+
+import asyncio
+import logging
+from typing import Final
+
+from leaderlease.controller.apiserver import Api, ApiError
+from leaderlease.controller.injection.sizing import Policies
+from leaderlease.controller.resource import Kind
+
+LIMIT_RANGE: Final = Kind("LimitRange", "", "v1", "limitranges")
+RESOURCE_QUOTA: Final = Kind("ResourceQuota", "", "v1", "resourcequotas")
+TIMEOUT_S: Final = 0.5
+"""Half of the shortest time that the API server can be told to wait for a webhook."""
+
+logger = logging.getLogger("leaderlease.operator.webhook")
+
+
+async def read_policies(api: Api, namespace: str) -> Policies:
+    """Return the policies of a namespace; none if they cannot be read in time, so that the pod still gets a sidecar."""
+    if api.pause_s:
+        return Policies()
+    try:
+        async with asyncio.timeout(TIMEOUT_S):
+            ranges, _ = await api.list(LIMIT_RANGE, namespace)
+            quotas, _ = await api.list(RESOURCE_QUOTA, namespace)
+    except (ApiError, TimeoutError) as error:
+        why = str(error) or f"no answer within {TIMEOUT_S:g} s"
+        logger.warning("%s: the sidecar's resources are not fitted to LimitRanges and quotas: %s", namespace, why)
+        return Policies()
+    return Policies(tuple(ranges), tuple(quotas))

@@ -1,0 +1,279 @@
+"""Fits the sidecar's requests and limits to its pod and to the policies of the namespace. Pure.
+
+Rule 1: resources that the API server accepts stay as they are. A higher request could exceed a quota or a host.
+Rule 2: other resources get the nearest accepted values, except the values of the pod's own annotations.
+Rule 3: if no values fit, the pod is refused. The API server would refuse it too, but not name the annotation.
+Rule 4: a warning says if the pod loses the class Guaranteed, or if the sidecar gets too little CPU to renew in time.
+Rule 5: a BestEffort pod becomes Burstable, because a sidecar without a request starves on a busy host. It stays
+        BestEffort only if a quota would otherwise refuse it.
+"""
+
+import math
+import re
+from collections.abc import Collection, Iterator
+from fractions import Fraction
+from typing import Any, Final
+
+import msgspec
+
+from leaderlease.controller.resource import GROUP, Json, Requirement, Selector, containers_of
+from leaderlease.errors import ConfigError
+from leaderlease.parsing.workloads import value_at
+
+MIB: Final = 2**20
+NAMES: Final = ("cpu", "memory")
+_FIELDS: Final = tuple((kind, name) for kind in ("requests", "limits") for name in NAMES)
+AMOUNT_MAX: Final = 2**63 - 1
+"""Kubernetes caps quantities here."""
+UNITS: Final = {"cpu": 1_000, "memory": 1}
+"""All amounts here are whole millicores or bytes."""
+LIMITS_USUAL: Final = {"cpu": 100, "memory": 64 * MIB}
+"""The limits that a sidecar gets where a policy demands one."""
+LIMITS_MIN: Final = {"cpu": 50, "memory": 48 * MIB}
+"""With less, a sidecar renews too late or is killed."""
+QUANTITY_CHARS_MAX: Final = 4_300
+"""Python refuses to convert a number with more digits."""
+GUARANTEED: Final = (
+    f"the sidecar makes this Guaranteed pod Burstable: set the annotations {GROUP}/resources-requests-cpu and "
+    "resources-limits-cpu to 100m, and resources-requests-memory and resources-limits-memory to 64Mi"
+)
+
+_QUANTITY = re.compile(r"(\d+(?:\.\d+)?)(m|k|M|G|T|Ki|Mi|Gi|Ti)?\Z")
+_NUMBER = re.compile(r"\d{0,20}\.?\d{1,20}([eE][-+]?\d{1,2})?\Z")
+"""Further forms that Kubernetes accepts, such as ``.5`` and ``129e6``."""
+_FACTORS: Final = {
+    "m": Fraction(1, 1000),
+    "": Fraction(1),
+    "k": Fraction(10**3),
+    "M": Fraction(10**6),
+    "G": Fraction(10**9),
+    "T": Fraction(10**12),
+    "Ki": Fraction(2**10),
+    "Mi": Fraction(2**20),
+    "Gi": Fraction(2**30),
+    "Ti": Fraction(2**40),
+}
+
+
+class Policies(msgspec.Struct, frozen=True):
+    """The LimitRanges and ResourceQuotas of a namespace, as the API server has them."""
+
+    limit_ranges: tuple[Json, ...] = ()
+    quotas: tuple[Json, ...] = ()
+
+
+class _Bounds(msgspec.Struct, frozen=True, kw_only=True):
+    """What the API server accepts of one resource of the sidecar.
+
+    Attributes:
+        least: Of request and limit.
+        ratio: Of limit to request, in thousandths.
+        default: The limit that a LimitRange gives to a container without one.
+        share: What ``spec.resources`` leaves for the request.
+    """
+
+    least: int
+    request_most: float
+    limit_most: float
+    ratio: int | None
+    default: int | None
+    needs_limit: bool
+    share: float
+
+    def exceeds_ratio(self, request: int, limit: int) -> bool:
+        # In floating point, as the API server calculates it.
+        return self.ratio is not None and (not request or not limit or limit / request * 1_000 > self.ratio)
+
+    def accepts(self, request: int, limit: int | None) -> bool:
+        if not self.least <= request <= min(self.request_most, self.share):
+            return False
+        if limit is None:
+            return not self.needs_limit
+        return request <= limit <= self.limit_most and not self.exceeds_ratio(request, limit)
+
+
+def quantity(text: str) -> Fraction | None:
+    """Return the number that a Kubernetes quantity such as ``64Mi`` stands for; None if it is invalid."""
+    found = _QUANTITY.match(text) if len(text) <= QUANTITY_CHARS_MAX else None
+    return Fraction(found[1]) * _FACTORS[found[2] or ""] if found else None
+
+
+def fit(spec: Json, wanted: Json, fixed: Collection[str], policies: Policies) -> tuple[Json, list[str]]:
+    """Return the sidecar's resources, and warnings about them.
+
+    Args:
+        spec: Of the pod without its sidecar.
+        wanted: The requests and limits that the annotations and the defaults give.
+        fixed: The pod's own annotations, without their prefix.
+        policies: Of the pod's namespace.
+
+    Raises:
+        ConfigError: No values fit (rule 3).
+    """
+    demanded = _demanded(spec, policies.quotas, "NotBestEffort")
+    is_best_effort = not any(_amount(one, kind, name) for one in _all_resources(spec) for kind, name in _FIELDS)
+    is_free = not any(key.startswith("resources-") for key in fixed)
+    if is_best_effort and is_free and demanded - _demanded(spec, policies.quotas, "BestEffort"):
+        return {}, [
+            "the sidecar requests no CPU or memory and can lose leases on a busy host, because a ResourceQuota admits "
+            "this pod only as BestEffort: give all its containers resources"
+        ]
+    found = {kind: dict(values) for kind, values in wanted.items()}
+    warnings = []
+    for name in NAMES:
+        bounds = _bounds(spec, name, policies, is_demanded=f"limits.{name}" in demanded)
+        request, limit = _amount(found, "requests", name) or 0, _amount(found, "limits", name)
+        limit = bounds.default if limit is None else limit
+        if not bounds.accepts(request, limit):
+            request, limit = _nearest(name, bounds, request, limit, fixed)
+            found["requests"][name] = _text(name, request)
+            found["limits"] |= {} if limit is None else {name: _text(name, limit)}
+        if name == "cpu" and request == bounds.share == 0:
+            warnings.append("the sidecar requests no CPU and can lose leases: raise spec.resources.requests.cpu by 10m")
+        if name == "cpu" and limit and limit < LIMITS_MIN[name]:
+            warnings.append(
+                f"the sidecar's CPU limit is {limit}m, so it can lose leases: set the annotation "
+                f"{GROUP}/resources-limits-cpu to {LIMITS_USUAL[name]}m or more"
+            )
+    return found, [*warnings, *_lost_class(spec, found)]
+
+
+def _nearest(
+    name: str, bounds: _Bounds, request: int, limit: int | None, fixed: Collection[str]
+) -> tuple[int, int | None]:
+    """Return the request and the limit that the bounds accept (rules 2 and 3)."""
+    keys = [f"resources-{kind}-{name}" for kind in ("requests", "limits")]
+    is_request_free, is_limit_free = (key not in fixed for key in keys)
+    lowest = min(LIMITS_MIN[name], LIMITS_MIN[name] if limit is None else limit)
+    if is_request_free:
+        request = int(min(max(request, bounds.least), bounds.request_most, bounds.share))
+    if limit is None and bounds.needs_limit:
+        limit = LIMITS_USUAL[name]
+    if limit is not None and is_limit_free:
+        if bounds.ratio:
+            limit = min(limit, max(LIMITS_USUAL[name], request * bounds.ratio // 1_000))
+        limit = int(min(max(limit, request), bounds.limit_most))
+    if limit is not None and is_request_free:
+        if bounds.ratio:
+            request = max(request, limit * 1_000 // bounds.ratio)
+            request += bounds.exceeds_ratio(request, limit)
+        request = min(request, limit)
+    if not bounds.accepts(request, limit) or (limit is not None and limit < lowest):
+        raise ConfigError(
+            f"annotations {GROUP}/{keys[0]} and {keys[1]}: the sidecar's {name} does not fit "
+            f"({', '.join(_allowed(name, bounds))}); it needs a limit of at least {_text(name, LIMITS_MIN[name])} or "
+            "none: set both annotations, or allow more"
+        )
+    return request, limit
+
+
+def _allowed(name: str, bounds: _Bounds) -> Iterator[str]:
+    for what, amount in (
+        ("spec.resources leaves a request of", bounds.share),
+        ("a LimitRange demands at least", bounds.least or math.inf),
+        ("a LimitRange leaves at most", min(bounds.request_most, bounds.limit_most)),
+    ):
+        if amount < math.inf:
+            yield f"{what} {_text(name, int(amount))}"
+    if bounds.ratio:
+        yield f"a LimitRange allows a limit of {bounds.ratio / 1_000:g} times the request"
+
+
+def _bounds(spec: Json, name: str, policies: Policies, *, is_demanded: bool) -> _Bounds:
+    items = [item for one in policies.limit_ranges for item in value_at(one, ("spec", "limits")) or ()]
+
+    def amounts(scope: str, field: str, unit: int = 0) -> list[int]:
+        found = (_amount(item, field, name, unit) for item in items if item.get("type") == scope)
+        return [amount for amount in found if amount is not None]
+
+    def most(kind: str) -> float:
+        # A LimitRange for pods compares spec.resources instead of the containers, if the pod has it.
+        of_pod = amounts("Pod", "max") if _amount(spec.get("resources"), kind, name) is None else []
+        left = [max(0, amount - _total(spec, kind, name)) for amount in of_pod]
+        return min([*amounts("Container", "max"), *left], default=math.inf)
+
+    ratio = min(amounts("Container", "maxLimitRequestRatio", 1_000), default=None)
+    budget = _request(spec.get("resources"), name)
+    return _Bounds(
+        least=max(amounts("Container", "min"), default=0),
+        request_most=most("requests"),
+        limit_most=most("limits"),
+        ratio=ratio,
+        default=next(iter(amounts("Container", "default")), None),
+        needs_limit=is_demanded or ratio is not None,
+        share=math.inf if budget is None else max(0, budget - _total(spec, "requests", name)),
+    )
+
+
+def _demanded(spec: Json, quotas: tuple[Json, ...], quality: str) -> set[str]:
+    """Return what quotas demand of each container of a pod, if it is ``BestEffort`` or ``NotBestEffort``."""
+    if _has_own_resources(spec):
+        return set()
+    scopes = {quality: "", "NotTerminating" if spec.get("activeDeadlineSeconds") is None else "Terminating": ""}
+    scopes |= {"PriorityClass": spec["priorityClassName"]} if spec.get("priorityClassName") else {}
+    found: set[str] = set()
+    for quota in (one.get("spec") or {} for one in quotas):
+        required = [Requirement(scope, "Exists") for scope in quota.get("scopes") or ()]
+        for one in value_at(quota, ("scopeSelector", "matchExpressions")) or ():
+            required.append(Requirement(one["scopeName"], one["operator"], tuple(one.get("values") or ())))
+        if Selector(match_expressions=tuple(required)).matches(scopes):
+            found |= {key for key in quota.get("hard") or () if key.rpartition(".")[2] in NAMES}
+    return found
+
+
+def _lost_class(spec: Json, ours: Json) -> Iterator[str]:
+    """Yield a warning if a Guaranteed pod becomes Burstable (rule 4)."""
+    if _has_own_resources(spec):
+        # Without requests of its own, a pod gets the sum of its containers' requests, or else its limits.
+        own = spec["resources"]
+        inherited = [name for name in NAMES if _amount(own, "requests", name) is None]
+        if _is_guaranteed(own) and any(not _total(spec, "requests", name) for name in inherited):
+            yield "the sidecar makes this Guaranteed pod Burstable: set spec.resources.requests to the pod's limits"
+    elif all(_is_guaranteed(one.get("resources")) for one in containers_of(spec)) and not _is_guaranteed(ours):
+        yield GUARANTEED
+
+
+def _is_guaranteed(resources: Any) -> bool:
+    return all((limit := _amount(resources, "limits", name)) and limit == _request(resources, name) for name in NAMES)
+
+
+def _has_own_resources(spec: Json) -> bool:
+    return any(_amount(spec.get("resources"), kind, name) is not None for kind, name in _FIELDS)
+
+
+def _all_resources(spec: Json) -> list[Any]:
+    return [one.get("resources") for one in (spec, *containers_of(spec))]
+
+
+def _total(spec: Json, kind: str, name: str) -> int:
+    """Return the requests or limits of a pod's containers at their peak, as Kubernetes adds them."""
+
+    def amount(container: Json) -> int:
+        resources = container.get("resources")
+        return (_request(resources, name) if kind == "requests" else _amount(resources, kind, name)) or 0
+
+    running = peak = 0
+    for container in spec.get("initContainers") or ():
+        peak = max(peak, running + amount(container))
+        running += amount(container) if container.get("restartPolicy") == "Always" else 0
+    return max(peak, running + sum(map(amount, spec.get("containers") or ())))
+
+
+def _request(resources: Any, name: str) -> int | None:
+    """Return a request, which defaults to the limit."""
+    found = _amount(resources, "requests", name)
+    return _amount(resources, "limits", name) if found is None else found
+
+
+def _amount(owner: Any, field: str, name: str, unit: int = 0) -> int | None:
+    """Return millicores or bytes, or multiples of 1/``unit``; None if the quantity is missing or of a rare form."""
+    value = value_at(owner, (field, name))
+    text = str(value) if isinstance(value, str | int | float) else ""
+    found = Fraction(text) if _NUMBER.match(text) else quantity(text)
+    return None if found is None else min(AMOUNT_MAX, math.ceil(found * (unit or UNITS[name])))
+
+
+def _text(name: str, amount: int) -> str:
+    if name == "cpu":
+        return f"{amount}m"
+    return str(amount) if amount % MIB else f"{amount // MIB}Mi"

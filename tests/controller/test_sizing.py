@@ -1,0 +1,60 @@
+"""The sidecar's resources, from manifests that no API server has completed or checked."""
+
+from typing import Any
+
+import pytest
+
+from leaderlease.controller.injection.parameters import DEFAULT_RESOURCES, read_parameters
+from leaderlease.controller.injection.sizing import Policies
+from leaderlease.errors import ConfigError
+from support.pods import make
+
+LIMITS = {"limits": {"cpu": 0.2, "memory": "129e6"}}
+
+
+def container(cpu: str, **more: str) -> dict[str, Any]:
+    """Return a container that requests CPU."""
+    return {"name": cpu, "resources": {"requests": {"cpu": cpu}}, **more}
+
+
+@pytest.mark.parametrize(
+    ("init", "left"),
+    [
+        ([], "10m"),
+        ([container("97m")], "3m"),
+        ([container("45m", restartPolicy="Always")], "5m"),
+        ([container("20m", restartPolicy="Always"), container("78m")], "2m"),
+    ],
+)
+def test_request_fits_into_what_the_containers_leave_at_their_peak(init: list[Any], left: str) -> None:
+    spec = {"resources": {"limits": {"cpu": "100m"}}, "initContainers": init, "containers": [container("50m")]}
+    assert read_parameters(make("billing", spec)).resources["requests"]["cpu"] == left
+
+
+def test_annotation_that_exceeds_the_pod_is_refused() -> None:
+    spec = {"resources": {"requests": {"cpu": "60m"}}, "containers": [container("50m")]}
+    with pytest.raises(ConfigError, match=r"resources-requests-cpu .* sidecar.*spec.resources leaves a request of 10m"):
+        read_parameters(make("billing", spec, resources_requests_cpu="20m"))
+
+
+@pytest.mark.parametrize(
+    ("spec", "advice"),
+    [
+        ({"containers": [{"name": "app", "resources": LIMITS}]}, "leaderlease.dev/resources-requests-cpu"),
+        ({"resources": LIMITS}, "spec.resources.requests"),
+    ],
+)
+def test_pod_with_only_limits_is_guaranteed_and_is_warned(spec: Any, advice: str) -> None:
+    [warning] = read_parameters(make("billing", spec)).warnings
+    assert advice in warning
+
+
+def test_defaults_of_the_installation_yield_to_a_limit_range() -> None:
+    policies = Policies(({"spec": {"limits": [{"type": "Container", "max": {"cpu": "500m"}}]}},))
+    assert read_parameters(make(), {"resources-limits-cpu": "1"}, policies).resources["limits"]["cpu"] == "500m"
+
+
+@pytest.mark.parametrize("odd", ["text", [], {"limits": 1}, {"limits": {"cpu": [], "memory": "1e999999999"}}])
+def test_malformed_resources_count_as_none(odd: Any) -> None:
+    found = read_parameters(make("billing", {"resources": odd, "containers": [{"name": "app", "resources": odd}]}))
+    assert (found.resources, found.warnings) == (DEFAULT_RESOURCES, ())
