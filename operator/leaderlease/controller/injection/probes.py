@@ -13,6 +13,9 @@ from leaderlease.controller.resource import Json, application_container, contain
 from leaderlease.parsing.workloads import value_at
 
 PORT_MAX: Final = 65_535
+LEASE_PATHS: Final = ("/leader", "/v1/leases", "/v1/events")
+OTHER_PATHS: Final = ("/", "/livez", "/readyz", "/metrics")
+"""The paths of the sidecar that an application may have, too."""
 LOG_SHIPPERS: Final = frozenset(
     ("fluent-bit", "fluentbit", "fluentd", "filebeat", "promtail", "vector", "alloy", "otel-collector", "log-shipper")
 )
@@ -24,12 +27,25 @@ class Probe(msgspec.Struct, frozen=True):
 
     Attributes:
         action: ``httpGet``, ``tcpSocket`` or ``grpc``.
+        is_tls: It is an ``httpGet`` with the scheme HTTPS.
         path: The path of an ``httpGet``, without its query.
     """
 
     port: int
     action: str
+    is_tls: bool
     path: str
+
+    @property
+    def asks_for_lease(self) -> bool:
+        """Whether it has a path that only a sidecar is likely to serve."""
+        return self.suits_sidecar and self.path.startswith(LEASE_PATHS)
+
+    @property
+    def suits_sidecar(self) -> bool:
+        """Whether it can succeed at a sidecar's read-only API."""
+        is_served = self.path in OTHER_PATHS or self.path.startswith(LEASE_PATHS)
+        return self.action == "tcpSocket" or (self.action == "httpGet" and not self.is_tls and is_served)
 
 
 def probes(spec: Json, container: Json) -> Iterator[Probe]:
@@ -42,7 +58,8 @@ def probes(spec: Json, container: Json) -> Iterator[Probe]:
             port = named.get(port) if isinstance(port, str) else port
             if type(port) is int and 1 <= port <= PORT_MAX and not value_at(probe, (action, "host")):
                 path = str(value_at(probe, (action, "path")) or "").partition("?")[0]
-                yield Probe(port, action, "/" + path.removeprefix("/"))
+                is_tls = value_at(probe, (action, "scheme")) == "HTTPS"
+                yield Probe(port=port, action=action, is_tls=is_tls, path="/" + path.removeprefix("/"))
 
 
 def default_app_port(pod: Json, ours: Collection[int]) -> int | None:
