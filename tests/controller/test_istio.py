@@ -1,0 +1,37 @@
+"""The kubelet's probes of the sidecar must bypass Istio's proxy, which may demand mutual TLS."""
+
+import copy
+
+import pytest
+
+from leaderlease.controller.injection.inject import inject
+from support.pods import INJECTION, make
+
+EXCLUDED = "traffic.sidecar.istio.io/excludeInboundPorts"
+
+
+@pytest.mark.parametrize("name", ["istio-init", "istio-validation"])
+@pytest.mark.parametrize(
+    ("before", "after"), [(None, "5051"), ("", "5051"), ("15020,50510", "15020,50510,5051"), ("80, 5051", "80, 5051")]
+)
+def test_port_is_excluded_in_a_pod_that_istio_has_injected(name: str, before: str | None, after: str) -> None:
+    """Istio has already turned the annotation into an argument. Only its CNI plugin reads the annotation later."""
+    init = {"name": name, "args": ["istio-iptables", "-b", "*", "-d", "15090,15021", "--log_output_level=default:info"]}
+    pod = make("billing", {"initContainers": [init, {"name": "istio-proxy"}]}, port="5050")
+    pod["metadata"]["annotations"] |= {} if before is None else {EXCLUDED: before}
+    unchanged = copy.deepcopy(pod)
+    found = inject(pod, INJECTION)
+    assert found["metadata"]["annotations"][EXCLUDED] == after
+    assert found["spec"]["initContainers"][1]["args"][3:5] == ["-d", "15090,15021,5051"]
+    assert pod == unchanged
+
+
+def test_port_joins_the_annotation_before_istio_has_seen_the_pod() -> None:
+    pod = make()
+    pod["metadata"]["annotations"][EXCLUDED] = "9090"
+    assert inject(pod, INJECTION)["metadata"]["annotations"][EXCLUDED] == "9090,4041"
+
+
+def test_other_pods_get_no_annotation() -> None:
+    """It would replace the exclusions of the whole mesh. If Istio comes later, it rewrites the sidecar's probes."""
+    assert EXCLUDED not in inject(make(), INJECTION)["metadata"]["annotations"]
