@@ -242,6 +242,8 @@ tls:
     keep: false
     # -- Schedule of the renewal Job, in cron syntax.
     schedule: "17 3 * * *"
+    # -- Annotations of the pods of both Jobs.
+    podAnnotations: {}
   certManager:
     # -- Issuer of all certificates, {kind, name, group}. Default: the chart creates two CAs.
     issuerRef: {}
@@ -316,3 +318,5 @@ metrics:
 tests:
   # -- Create the pod of `helm test`, which acquires, reads and releases a lease.
   enabled: true
+  # -- Additional annotations of that pod.
+  podAnnotations: {}

@@ -168,6 +168,17 @@ def test_custom_labels_and_annotations_override_those_that_nothing_selects(helm:
         assert annotations.items() <= found["spec"]["template"]["metadata"]["annotations"].items()
 
 
+def test_every_pod_takes_annotations(helm: Helm) -> None:
+    """A Job or a test with the proxy of a mesh may never end."""
+    pod = {"podAnnotations": {"sidecar.istio.io/inject": "false"}}
+    objects = read(helm.text({"node": pod, "operator": pod, "tests": pod, "tls": {"mode": "job", "job": pod}}))
+    templates = [pick(objects, kind)["spec"]["template"] for kind in ("StatefulSet", "Deployment", "Job")]
+    templates += [pick(objects, "CronJob")["spec"]["jobTemplate"]["spec"]["template"], pick(objects, "Pod")]
+    assert len(templates) == len(pods(objects))
+    assert [one["metadata"]["annotations"]["sidecar.istio.io/inject"] for one in templates] == ["false"] * 5
+    assert templates[-1]["metadata"]["annotations"]["helm.sh/hook"] == "test"
+
+
 def test_node_selector_keeps_every_key(helm: Helm) -> None:
     """Without one of them, the pods could run on more hosts."""
     selector = {"app.kubernetes.io/component": "system"}

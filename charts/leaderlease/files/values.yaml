@@ -147,6 +147,7 @@ tls:
     caOverlapHours: 168
     keep: false
     schedule: 17 3 * * *
+    podAnnotations: {}
   certManager:
     issuerRef: {}
     duration: 2160h
@@ -190,3 +191,4 @@ metrics:
     annotations: {}
 tests:
   enabled: true
+  podAnnotations: {}

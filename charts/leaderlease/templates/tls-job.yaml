@@ -103,6 +103,9 @@ spec:
 metadata:
   labels: {{- include "leaderlease.selectorLabels" $root | nindent 4 }}
     app.kubernetes.io/component: certificates
+  {{- with include "leaderlease.more" (dict "more" .podAnnotations) }}
+  annotations: {{- . | nindent 4 }}
+  {{- end }}
 spec:
   restartPolicy: OnFailure
   serviceAccountName: {{ $.name }}

@@ -29,6 +29,10 @@ metadata:
     helm.sh/hook: test
     helm.sh/hook-weight: "1"
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    {{- $more := omit .Values.tests.podAnnotations "helm.sh/hook" "helm.sh/hook-weight" "helm.sh/hook-delete-policy" }}
+    {{- with include "leaderlease.more" (dict "more" $more) }}
+    {{- . | nindent 4 }}
+    {{- end }}
 spec:
   restartPolicy: Never
   activeDeadlineSeconds: 120
