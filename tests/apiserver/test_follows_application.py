@@ -1,18 +1,31 @@
-"""The lease follows the application: a holder that is not ready is asked to hand over to a pod that is."""
+"""The lease follows the application: a holder is asked to step down because of its pod, and labels stay true."""
+
+from pathlib import Path
+from typing import Any
 
 import pytest
 
 from leaderlease.client.blocking import connect
 from leaderlease.local.quorum import LocalQuorum
 from support.apiserver import ApiServer
-from support.mirror import World, declared, holder
+from support.mirror import SERVICE, SLICES, World, declared, holder, start
 from support.operators import Replica
 from support.waiting import until
 
 pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(180)]
 
+SELECTED = {"podSelector": {"matchLabels": {"app": "billing"}}}
+INJECT = "leaderlease.dev/inject"
+UNREADY = {"conditions": [{"type": "Ready", "status": "False"}]}
 
-def test_an_unready_holder_is_asked(world: World, api: ApiServer, operator: Replica, quorum: LocalQuorum) -> None:
+
+def patch(world: World, pod: str, **body: Any) -> None:
+    """Change a pod, or with ``pod/status`` its status."""
+    path = f"/api/v1/namespaces/{world.namespace}/pods/{pod}"
+    world.api.request("PATCH", path, body, content="application/merge-patch+json")
+
+
+def test_an_unready_holder_is_asked(world: World, operator: Replica, quorum: LocalQuorum) -> None:
     """By the quorum, in favour of the pod that serves; the status follows."""
     uids = [world.pod(name, ip) for name, ip in (("billing-0", "10.0.0.10"), ("billing-1", "10.0.0.11"))]
     world.apply()
@@ -22,12 +35,78 @@ def test_an_unready_holder_is_asked(world: World, api: ApiServer, operator: Repl
         lease = first.acquire(name, "billing-0")
         until("billing-0 in the status", lambda: holder(world) == "billing-0")
         assert not lease.step_down_requested.is_set()
-        pod = f"/api/v1/namespaces/{world.namespace}/pods/billing-0/status"
-        unready = {"status": {"conditions": [{"type": "Ready", "status": "False"}]}}
-        api.request("PATCH", pod, unready, content="application/merge-patch+json")
+        patch(world, "billing-0/status", status=UNREADY)
         until("it is asked", lambda: lease.step_down_requested.is_set())
         assert lease.successor == "billing-1"
         lease.release(lease.successor)
         after = second.acquire(name, "billing-1")
         until("billing-1 in the status", lambda: holder(world) == "billing-1")
         after.release()
+
+
+@pytest.mark.parametrize(("labels", "role"), [({"app": "quarantine"}, "standby"), ({INJECT: None}, "")], ids=str)
+def test_a_holder_that_is_no_longer_selected_is_asked(
+    world: World, operator: Replica, quorum: LocalQuorum, labels: Any, role: str
+) -> None:
+    """Even without a successor. It loses the Service and its label."""
+    uid = world.pod("billing-0", "10.0.0.10")
+    world.apply(candidates=SELECTED, leaderService=SERVICE)
+    until("declared", lambda: declared(world))
+    with connect(quorum.endpoints, pod_uid=uid) as client:
+        lease = client.acquire(f"{world.namespace}/billing", "billing-0")
+        until("it is labelled", lambda: world.role("billing-0") == "leader")
+        patch(world, "billing-0", metadata={"labels": labels})
+        until("it is asked", lambda: lease.step_down_requested.is_set())
+        lease.release()
+        until("nobody leads", lambda: not holder(world))
+        until("label and Service follow", lambda: (world.role("billing-0"), world.addresses()) == (role, []))
+
+
+def test_a_pod_that_no_lease_looks_after_loses_its_role(
+    world: World, api: ApiServer, operator: Replica, replicas: list[Replica], tmp_path: Path
+) -> None:
+    """It leaves the watch or the selector, ends, or loses its LeaderLease; also while no operator runs."""
+    changes: dict[str, Any] = {
+        "unwatched": lambda pod: patch(world, pod, metadata={"labels": {INJECT: None}}),
+        "unselected": lambda pod: patch(world, pod, metadata={"labels": {"app": "other"}}),
+        "over": lambda pod: patch(world, f"{pod}/status", status={"phase": "Succeeded"}),
+    }
+    pods = ["stays", *(f"{change}-{when}" for change in changes for when in ("seen", "unseen"))]
+    for pod in pods:
+        world.pod(pod, "10.0.0.10", **{INJECT: "false"})
+    world.apply(candidates=SELECTED)
+
+    def labelled() -> set[str]:
+        return {pod for pod in pods if world.role(pod)}
+
+    until("all are labelled", lambda: labelled() == set(pods))
+    for name, change in changes.items():
+        change(f"{name}-seen")
+    until("three have lost the label", lambda: labelled() == {pod for pod in pods if not pod.endswith("-seen")})
+    operator.stop()
+    for name, change in changes.items():
+        change(f"{name}-unseen")
+    start(api, replicas, tmp_path)
+    until("the next operator has removed three more", lambda: labelled() == {"stays"})
+    world.delete()
+    until("the last one has lost it", lambda: not labelled())
+
+
+def test_the_service_follows_a_holder_that_is_not_watched(world: World, operator: Replica, quorum: LocalQuorum) -> None:
+    """Without a podSelector it may lead, and the operator must ask for its readiness."""
+    uid = world.pod("billing-0", "10.0.0.10")
+    patch(world, "billing-0", metadata={"labels": {INJECT: None}})
+    world.apply(leaderService=SERVICE)
+    until("declared", lambda: declared(world))
+
+    def ready() -> list[bool]:
+        found = world.api.get(f"{SLICES.format(world.namespace)}/billing-leader-leader") or {}
+        return [one["conditions"]["ready"] for one in found.get("endpoints") or ()]
+
+    with connect(quorum.endpoints, pod_uid=uid) as client:
+        lease = client.acquire(f"{world.namespace}/billing", "billing-0")
+        until("the Service leads to it", lambda: ready() == [True])
+        patch(world, "billing-0/status", status=UNREADY)
+        until("the endpoint is not ready", lambda: ready() == [False])
+        assert not lease.step_down_requested.is_set()
+        lease.release()

@@ -107,6 +107,30 @@ def test_deletions_that_are_remembered_are_bounded(seen: Seen, monkeypatch: pyte
     assert [pod.name for pod in seen.cache.pods("shop")] == ["two"]
 
 
+@pytest.mark.parametrize("is_watch_first", [True, False])
+def test_answer_does_not_bring_back_a_pod_that_left_the_watch(seen: Seen, is_watch_first: bool) -> None:
+    """Somebody removes the watched label just before the operator sets the role. The pod must not stay admitted."""
+    orphans: list[str] = []
+    seen.put(POD, "left", spec={}, labels={"app": "billing", "leaderlease.dev/inject": "billing"})
+    seen.cache.on_orphan = lambda namespace, name: orphans.append(name)
+    labels = {"app": "billing", "leaderlease.dev/role": "leader"}
+    metadata = {"namespace": "shop", "name": "left", "uid": "left", "resourceVersion": "1001", "labels": labels}
+    if is_watch_first:
+        seen.cache.remove(POD, "shop", "left", 1_000)
+        orphans.clear()
+    seen.cache.put_answer({"metadata": metadata})
+    seen.cache.remove(POD, "shop", "left", 1_000)
+    assert (seen.cache.pods("shop"), orphans) == ([], ["left"])
+
+
+def test_pod_that_leaves_the_selector_is_urgent(seen: Seen) -> None:
+    """The declaration must stop admitting it."""
+    seen.put(POD, "billing-0", spec={}, labels={"app": "billing"})
+    seen.take()
+    seen.put(POD, "billing-0", spec={}, labels={"app": "other"})
+    assert seen.take() == [(BILLING, True)]
+
+
 def test_pod_of_another_application_asks_for_nothing(seen: Seen) -> None:
     """Thousands of pods come and go."""
     seen.put(POD, "other-0", spec={}, labels={"app": "other"})

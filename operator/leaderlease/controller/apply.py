@@ -164,7 +164,7 @@ class Applier:
     async def _mark(self, pod: Pod, changes: Json) -> None:
         body = {"metadata": {"uid": pod.uid, **changes}}
         try:
-            self._cache.put(POD, await self._api.merge(POD, pod.namespace, pod.name, body))
+            self._cache.put_answer(await self._api.merge(POD, pod.namespace, pod.name, body))
         except ApiError as error:
             if not await self._is_gone(error, POD, pod.namespace, pod.name, pod.uid):
                 raise
@@ -199,7 +199,9 @@ class Applier:
         if error.status not in (CONFLICT, INVALID) or kind is LEADER_QUORUM:
             return error.status == NOT_FOUND
         found = await self._api.get(kind, namespace, name)
-        if found is not None:
+        if found is not None and kind is POD:
+            self._cache.put_answer(found)
+        elif found is not None:
             self._cache.put(kind, found)
         return found is None or found["metadata"]["uid"] != uid
 

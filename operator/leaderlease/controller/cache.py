@@ -6,6 +6,8 @@ Rule 2: a list removes only objects that are not newer than the list.
 Rule 3: an object that waits for the name of a Service is checked when it may have become free.
 Rule 4: changes to a pod or to a LeaderLease's spec are urgent, because they decide who may lead. A candidate must not
         wait until all other changes are reported.
+Rule 5: a pod is an orphan if it has a role label that no LeaderLease maintains. A watch reports a pod that no longer
+        matches its selector as deleted, so every deleted pod may be one.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -16,6 +18,7 @@ import msgspec
 from leaderlease.controller.resource import (
     CHILDREN,
     LABEL_LEASE,
+    LABEL_ROLE,
     LEADER_LEASE,
     LEADER_QUORUM,
     POD,
@@ -59,6 +62,7 @@ class Cache:
     Attributes:
         unready: Uids of the pods that come last as candidates.
         on_unready: Called when ``unready`` changes.
+        on_orphan: Called with namespace and name of a pod that may be an orphan (rule 5).
     """
 
     def __init__(self, on_lease: Callable[[Key, bool], None], on_quorum: Callable[[str], None]) -> None:
@@ -66,6 +70,7 @@ class Cache:
         self._on_quorum = on_quorum
         self.unready: set[str] = set()
         self.on_unready: Callable[[], None] = lambda: None
+        self.on_orphan: Callable[[str, str], None] = lambda namespace, name: None
         self._objects: dict[str, dict[Key, Entry]] = {
             kind.name: {} for kind in (LEADER_LEASE, LEADER_QUORUM, *CHILDREN)
         }
@@ -113,6 +118,10 @@ class Cache:
         if pod.injected:
             return min(pod.injected & existing, default="")
         return min((name for name, spec in self._specs(pod.namespace) if _selects(spec, pod)), default="")
+
+    def is_orphan(self, pod: Pod) -> bool:
+        """Return whether a watched pod has a role label that no LeaderLease maintains (rule 5)."""
+        return bool(pod.role) and not self.owner_of(pod)
 
     def claimant(self, namespace: str, service: str) -> str:
         """Return the LeaderLease that gets an unused Service name: the oldest one that requests it."""
@@ -162,6 +171,16 @@ class Cache:
             self._index_child(kind, key, before, body)
         self._announce(kind, key, body, is_urgent=before is None or _generation(before) != _generation(entry))
 
+    def put_answer(self, body: Json) -> None:
+        """Store a pod from the answer to a request, unless it may have left the watch: nothing would remove it."""
+        pod = pod_of(body)
+        known = self.pod(pod.namespace, pod.name)
+        if known is None:
+            if pod.role:
+                self.on_orphan(pod.namespace, pod.name)
+        elif not _is_relabelled(known, pod):
+            self.put(POD, body)
+
     def remove(self, kind: Kind, namespace: str, name: str, version: int) -> None:
         """Forget an object that was deleted, unless a newer one with the same name is known."""
         self._remember_deletion((kind.name, namespace, name), version)
@@ -171,6 +190,7 @@ class Cache:
                 del self._pods[namespace][name]
                 self._note_unready(pod.uid, is_last=False)
                 self._announce_pod(pod)
+                self.on_orphan(namespace, name)
             return
         entry = self._objects[kind.name].get((namespace, name))
         if entry is None or entry.version > version:
@@ -221,6 +241,13 @@ class Cache:
         self._note_unready(pod.uid, is_last=pod.is_last)
         if before is None or msgspec.structs.replace(before, version=pod.version) != pod:
             self._announce_pod(pod)
+            self._announce_orphans([pod])
+        if before is not None and _is_relabelled(before, pod):
+            self._announce_pod(before)  # for the leases that no longer select it
+
+    def _announce_orphans(self, pods: Iterable[Pod]) -> None:
+        for pod in filter(self.is_orphan, pods):
+            self.on_orphan(pod.namespace, pod.name)
 
     def _note_unready(self, uid: str, *, is_last: bool) -> None:
         if (uid in self.unready) != is_last:
@@ -242,6 +269,8 @@ class Cache:
             self._on_quorum(key[1])
         elif kind is LEADER_LEASE:
             self._on_lease(key, is_urgent)
+            if is_urgent:
+                self._announce_orphans(self.pods(key[0]))
         elif owner := (body["metadata"].get("labels") or {}).get(LABEL_LEASE):
             self._on_lease((key[0], owner), False)
 
@@ -259,6 +288,11 @@ class Cache:
 
 def _generation(entry: Entry) -> int:
     return int(entry.body["metadata"].get("generation", 0))
+
+
+def _is_relabelled(before: Pod, after: Pod) -> bool:
+    """Return whether labels other than the role have changed."""
+    return {**before.labels, LABEL_ROLE: ""} != {**after.labels, LABEL_ROLE: ""}
 
 
 def _selects(spec: LeaseSpec, pod: Pod) -> bool:

@@ -1,12 +1,17 @@
-"""Asks a holder to hand over if its pod is not ready. The quorum sees only sidecars, not applications.
+"""Asks a holder to step down because of its pod. The quorum sees only sidecars, not pods or applications.
 
-Rule 1: the successor is a pod that is ready and campaigns. If there is none, the holder stays, because some
-        applications are ready only as leader.
+Rule 1: the successor is a pod that is ready, admitted and campaigns. If there is none, an unready holder stays, because
+        some applications are ready only as leader.
 Rule 2: a pod that led a short while ago cannot be the successor: its readiness may still be that of a leader.
-Rule 3: the holder is asked, and steps down cleanly. This happens only while an operator is active. A holder whose pod
-        is being deleted is asked at once, and can serve until the next one leads.
-Rule 4: if nodes do not know which pods are ready, leases with a preference are left alone: the nodes would transfer
-        them back at once.
+Rule 3: the holder is asked, and steps down cleanly. This happens only while an operator is active. It is asked at once
+        if its pod is being deleted, or its application has exited.
+Rule 4: if nodes do not know which pods are ready, readiness does not move a lease with a preference: the nodes would
+        transfer it back at once.
+Rule 5: a terminating holder whose sidecar drains is never asked: it leads until its application has ended.
+Rule 6: pods that start together become ready up to a probe's period apart. So a holder that starts gets that long from
+        the moment when another pod is ready, unless one was already ready at the grant.
+Rule 7: a holder that the lease no longer admits is asked at once, even without a successor. If it is elected again, it
+        stays: nodes do not apply these rules to an administrator, so asking would never end.
 """
 
 import datetime
@@ -15,12 +20,17 @@ from collections.abc import Awaitable, Callable, Iterable
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from leaderlease.controller.plan import Observed
-from leaderlease.controller.resource import Json, Pod
+from leaderlease.controller.resource import Json, Pod, is_admitted
 
 STARTING_S: Final = 0.5
-"""How long a new holder may stay unready if it was already unready at the grant."""
+"""How long a new holder may stay unready if another pod was ready at the grant."""
+START_SPREAD_S: Final = 3.0
+"""How far apart the containers of pods that were created together may start (rule 6)."""
+START_TOGETHER_MAX_S: Final = 30.0
+"""The longest wait of rule 6, however rare the probes are."""
 HUNG_S: Final = 5.0
 """How long a holder that was ready before may be unready: a probe has failed several times by then."""
 FORMER_S: Final = 30.0
@@ -29,31 +39,55 @@ ASK_AGAIN_S: Final = 30.0
 LABEL_TEMPLATE: Final = "pod-template-hash"
 """The label that identifies the ReplicaSet of a Deployment's pod."""
 HOLDERS_MAX: Final = 4_096
-"""Maximum number of holders remembered."""
+"""Maximum number of leases whose holder is remembered."""
+DISMISSED_MAX: Final = 64
+"""Maximum number of pods per lease that are remembered for rule 7."""
 
 
-class Seen(msgspec.Struct):
-    """The readiness of the current holder of a lease.
+class Known(msgspec.Struct, frozen=True):
+    """What the operator remembers of the latest holder of a lease. Times are monotonic seconds.
 
     Attributes:
         nonce: The holder's nonce.
-        unready_s: When the holder became unready; None while it is ready.
-        budget_s: How long it may stay unready.
-        asked_s: When it was asked to step down.
+        restarts: The restarts of its application when it was last ready, or else at the grant.
+        was_ready: It was ready in this term.
+        was_alone: It has been starting while no other pod was ready (rule 6).
+        since_s: When its wait began; None while it does not wait.
+        asked_s: When it was asked to step down; None if it was not.
+        dismissed: Uid and nonce of the holders that were asked because they are not admitted (rule 7).
     """
 
-    nonce: str
-    unready_s: float | None = None
-    budget_s: float = STARTING_S
-    asked_s: float = float("-inf")
+    nonce: str = ""
+    restarts: int = 0
+    was_ready: bool = False
+    was_alone: bool = False
+    since_s: float | None = None
+    asked_s: float | None = None
+    dismissed: tuple[tuple[str, str], ...] = ()
+
+
+class Decision(msgspec.Struct, frozen=True):
+    """What to do about a holder.
+
+    Attributes:
+        known: The input of the next decision.
+        pause_s: The time until the next decision; None if only a change needs one.
+        reason: Why the holder is asked to step down now; empty if it is not.
+        successor: The pod that is named; empty for any.
+    """
+
+    known: Known
+    pause_s: float | None = None
+    reason: str = ""
+    successor: str = ""
 
 
 def successor(holder: Pod, pods: Iterable[Pod], lease: str, history: Iterable[Json], now_s: float) -> Pod | None:
     """Return the pod that a lease should go to; None if there is none (rules 1 and 2). Pure.
 
     Args:
-        holder: The holder's pod, which is unready or terminating.
-        pods: The pods in its namespace.
+        holder: The holder's pod.
+        pods: The pods that the lease admits.
         lease: The lease's name, without the namespace.
         history: ``status.history`` of the LeaderLease.
         now_s: Unix seconds.
@@ -73,51 +107,98 @@ def successor(holder: Pod, pods: Iterable[Pod], lease: str, history: Iterable[Js
     return min(able, key=lambda pod: (pod.labels.get(LABEL_TEMPLATE) == template, pod.name), default=None)
 
 
+def decide(seen: Observed, pods: Iterable[Pod], known: Known, *, now_s: float, unix_s: float) -> Decision:
+    """Decide whether the holder of a lease is asked to step down. Pure.
+
+    Args:
+        seen: The lease.
+        pods: The pods in its namespace.
+        known: From the previous decision about this lease.
+        now_s: Monotonic seconds.
+        unix_s: Unix seconds.
+    """
+    holder, pod = seen.history.holder, seen.holder_pod
+    is_active = seen.spec.mode == "Active" and seen.is_quorum_available
+    if holder is None or pod is None or pod.is_over or not is_active or (pod.is_terminating and pod.drains):
+        return Decision(Known(dismissed=known.dismissed))
+    if known.nonce != holder.nonce:
+        known = Known(holder.nonce, pod.restarts, dismissed=known.dismissed)
+
+    def next_name() -> str:
+        admitted = (one for one in pods if is_admitted(seen.wanted, one))
+        history = (seen.body.get("status") or {}).get("history") or ()
+        found = successor(pod, admitted, seen.body["metadata"]["name"], history, unix_s)
+        return found.name if found is not None else ""
+
+    others = tuple(one for one in known.dismissed if one[0] != pod.uid)
+    if is_admitted(seen.wanted, pod):
+        known = replace(known, dismissed=others)
+    # Until the nodes have the new rules, they would elect the same pod again.
+    elif seen.declared == seen.wanted and dict(known.dismissed).get(pod.uid, holder.nonce) == holder.nonce:
+        known = replace(known, dismissed=(*others, (pod.uid, holder.nonce))[-DISMISSED_MAX:])
+        return _ask(known, "is no longer admitted", next_name(), now_s)
+    is_ranked = seen.spec.preference.policy == "None" or (seen.quorum is not None and seen.quorum.knows_ready)
+    if pod.keeps or not is_ranked:
+        return Decision(known)
+    if pod.is_ready and not pod.is_terminating:
+        return Decision(replace(known, restarts=pod.restarts, was_ready=True, since_s=None))
+    return _unready(pod, next_name(), known, now_s)
+
+
+def _unready(pod: Pod, better: str, known: Known, now_s: float) -> Decision:
+    """Decide about a holder that is not ready, or terminating. ``better`` names the successor, if there is one."""
+    if not better and not known.was_ready:
+        return Decision(replace(known, was_alone=True, since_s=None), FORMER_S)
+    since_s = now_s if known.since_s is None else known.since_s
+    known = replace(known, since_s=since_s)
+    if not better:
+        return Decision(known, FORMER_S)  # or sooner: a pod that becomes ready triggers a reconcile
+    if pod.is_terminating:
+        reason, wait_s = "is terminating", 0.0
+    elif pod.has_exited or pod.restarts > known.restarts:  # the kubelet may report the exit and the restart as one
+        reason, wait_s = "has an application that exited", 0.0
+    elif known.was_ready:
+        reason, wait_s = "is not ready", HUNG_S
+    else:
+        together_s = min(pod.probe_period_s + START_SPREAD_S, START_TOGETHER_MAX_S)
+        reason, wait_s = "is still starting", together_s if known.was_alone else STARTING_S
+    if now_s < since_s + wait_s:
+        return Decision(known, since_s + wait_s - now_s)
+    return _ask(known, reason, better, now_s)
+
+
+def _ask(known: Known, reason: str, better: str, now_s: float) -> Decision:
+    if known.asked_s is not None and now_s < known.asked_s + ASK_AGAIN_S:
+        return Decision(known, known.asked_s + ASK_AGAIN_S - now_s)
+    return Decision(replace(known, asked_s=now_s), ASK_AGAIN_S, reason, better)
+
+
 class Handover:
-    """Monitors holders, and asks unready ones to step down.
+    """Remembers holders, and carries out the decisions about them.
 
     Args:
         pods: Returns the pods of a namespace.
-        ask: Asks the holder of a lease to step down: quorum, lease, name of the successor.
+        ask: Asks the holder of a lease to step down: quorum, lease, decision.
     """
 
-    def __init__(self, pods: Callable[[str], Iterable[Pod]], ask: Callable[[str, str, str], Awaitable[None]]) -> None:
+    def __init__(
+        self, pods: Callable[[str], Iterable[Pod]], ask: Callable[[str, str, Decision], Awaitable[None]]
+    ) -> None:
         self._pods = pods
         self._ask = ask
-        self._holders: dict[str, Seen] = {}
+        self._known: dict[str, Known] = {}
 
     async def check(self, seen: Observed) -> float | None:
         """Check the holder of a lease. Return the seconds until the next check, or None if none is needed.
 
         Raises:
-            LeaderLeaseError: The request to step down failed.
+            LeaderLeaseError: The request to step down failed. The next check repeats it.
         """
-        holder, pod = seen.history.holder, seen.holder_pod
-        is_ranked = seen.spec.preference.policy == "None" or (seen.quorum is not None and seen.quorum.knows_ready)
-        is_ours = seen.spec.mode == "Active" and is_ranked and seen.is_quorum_available
-        if holder is None or pod is None or pod.is_over or pod.keeps or not is_ours:
-            self._holders.pop(seen.name, None)
-            return None
-        known = self._holders.get(seen.name)
-        if known is None or known.nonce != holder.nonce:
-            if len(self._holders) >= HOLDERS_MAX:
-                self._holders.clear()
-            known = self._holders[seen.name] = Seen(holder.nonce)
-        if pod.is_ready and not pod.is_terminating:
-            known.unready_s, known.budget_s = None, HUNG_S
-            return None
-        now_s = time.monotonic()
-        if known.unready_s is None:
-            known.unready_s = now_s
-        budget_s = 0.0 if pod.is_terminating else known.budget_s
-        rest_s = max(known.unready_s + budget_s, known.asked_s + ASK_AGAIN_S) - now_s
-        if rest_s > 0:
-            return rest_s
-        namespace, _, lease = seen.name.partition("/")
-        history = (seen.body.get("status") or {}).get("history") or ()
-        better = successor(pod, self._pods(namespace), lease, history, time.time())
-        if better is None:
-            return FORMER_S  # or sooner: a pod that becomes ready triggers a reconcile
-        known.asked_s = now_s
-        await self._ask(seen.spec.quorum, seen.name, better.name)
-        return ASK_AGAIN_S
+        pods, known = self._pods(seen.body["metadata"]["namespace"]), self._known.get(seen.name, Known())
+        decision = decide(seen, pods, known, now_s=time.monotonic(), unix_s=time.time())
+        if decision.reason:
+            await self._ask(seen.spec.quorum, seen.name, decision)
+        if seen.name not in self._known and len(self._known) >= HOLDERS_MAX:
+            del self._known[next(iter(self._known))]
+        self._known[seen.name] = decision.known
+        return decision.pause_s

@@ -6,6 +6,7 @@ Rule 2: if several want the same free name, the oldest gets it, so that two reco
 
 import time
 from collections.abc import Callable
+from typing import Final
 
 import msgspec
 
@@ -30,6 +31,11 @@ from leaderlease.controller.resource import (
 )
 from leaderlease.paxos.lease import Holder
 
+FETCHED_MAX: Final = 4_096
+"""Maximum number of fetched holder pods that are cached."""
+FETCHED_S: Final = 10.0
+"""How long a fetched holder pod is cached."""
+
 
 def now_text() -> str:
     """Return the current time as a Kubernetes timestamp."""
@@ -47,7 +53,8 @@ class Observer:
         self._api = api
         self._cache = cache
         self._link = link
-        self._fetched: dict[str, Pod] = {}
+        self._fetched: dict[str, tuple[Pod, float]] = {}
+        """The pods of holders that are not watched, by nonce, each with the time until which it is used."""
 
     async def observe(self, key: Key, entry: Entry, spec: LeaseSpec, declare_error: str) -> Observed:
         """Return the input of a plan about a LeaderLease.
@@ -137,8 +144,8 @@ class Observer:
             pod = next((p for p in self._cache.pods(namespace) if holder.pod_uid and p.uid == holder.pod_uid), None)
         if pod is not None or not holder.pod_uid:
             return pod
-        # The pod lacks the label, so it is not watched. Fetch it once per term.
-        if holder.nonce not in self._fetched:
+        # The pod lacks the label, so it is not watched.
+        if holder.nonce not in self._fetched or self._fetched[holder.nonce][1] <= time.monotonic():
             if len(self._fetched) >= FETCHED_MAX:
                 self._fetched.clear()
             body = await self._get_pod(namespace, holder.name)
@@ -147,8 +154,8 @@ class Observer:
             found = pod_of(body)
             if not found.ip:
                 return found
-            self._fetched[holder.nonce] = found
-        return self._fetched[holder.nonce]
+            self._fetched[holder.nonce] = (found, time.monotonic() + FETCHED_S)
+        return self._fetched[holder.nonce][0]
 
     async def _get_pod(self, namespace: str, name: str) -> Json | None:
         try:
@@ -157,10 +164,6 @@ class Observer:
             if error.status == 400:  # an identity that is not a valid pod name
                 return None
             raise
-
-
-FETCHED_MAX = 4_096
-"""Maximum number of fetched holder pods that are cached."""
 
 
 def _child(wanted: dict[tuple[Kind, str], Child], kind: Kind) -> Child:

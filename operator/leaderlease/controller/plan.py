@@ -47,6 +47,7 @@ from leaderlease.controller.resource import (
     LeaderService,
     LeaseSpec,
     Pod,
+    is_admitted,
 )
 from leaderlease.parsing.times import format_duration
 from leaderlease.wire.session import Spec
@@ -284,6 +285,8 @@ def _roles(seen: Observed) -> list[Label]:
     changes = []
     for pod in seen.pods:
         if pod.is_over:
+            if pod.role and seen.is_quorum_available:
+                changes.append(Label(pod, None))
             continue
         if not seen.is_quorum_available:
             role = UNKNOWN_ROLE
@@ -432,10 +435,9 @@ def _elected_condition(seen: Observed) -> Condition:
 def _refused(seen: Observed) -> str:
     """Return why the nodes refuse all candidate pods; empty if they admit one, or if there are none."""
     asking = [pod for pod in seen.pods if seen.body["metadata"]["name"] in pod.injected and not pod.is_over]
-    pods, accounts = seen.wanted.pods, seen.wanted.service_accounts
-    selected = [pod for pod in asking if pods is None or pod.uid in pods]
-    if any(not accounts or pod.account in accounts for pod in selected):
+    if any(is_admitted(seen.wanted, pod) for pod in asking):
         return ""
+    selected = [pod for pod in asking if seen.wanted.pods is None or pod.uid in seen.wanted.pods]
     if selected:
         names = ", ".join(sorted({pod.account for pod in selected}))
         return f"the candidates run as ServiceAccount {names}, which candidates.serviceAccountNames does not list"

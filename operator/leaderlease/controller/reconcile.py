@@ -8,20 +8,20 @@ import logging
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
-from leaderlease.controller.actions import Action, Post
+from leaderlease.controller.actions import Action, Label, Post
 from leaderlease.controller.apiserver import Api, ApiError
 from leaderlease.controller.apply import NotLeading
 from leaderlease.controller.cache import Cache, Key
-from leaderlease.controller.handover import Handover
+from leaderlease.controller.handover import Decision, Handover
 from leaderlease.controller.installation import Installation
 from leaderlease.controller.leadership import Leadership
-from leaderlease.controller.observe import Observer, now_text
+from leaderlease.controller.observe import FETCHED_S, Observer, now_text
 from leaderlease.controller.own_quorum import find_owner_uid, is_of_another, plan_own_quorum
 from leaderlease.controller.plan import Foreign, Observed, is_traffic, plan, plan_gone
 from leaderlease.controller.queue import Queue
 from leaderlease.controller.quorum_link import QuorumLink
 from leaderlease.controller.quorum_plan import plan_quorum
-from leaderlease.controller.resource import LEADER_LEASE, LEADER_QUORUM, SOURCE, Json, quorum_spec
+from leaderlease.controller.resource import LEADER_LEASE, LEADER_QUORUM, POD, SOURCE, Json, pod_of, quorum_spec
 from leaderlease.errors import LeaderLeaseError
 
 PASSES_MAX: Final = 4
@@ -33,7 +33,7 @@ NOBODY_LEADS: Final = "the quorum of the operator has no majority, so nothing ca
 logger = logging.getLogger("leaderlease.operator.reconcile")
 
 QueueKey = tuple[str, str, str]
-"""(``lease``, ``quorum`` or ``pod``, namespace, name)."""
+"""(``lease``, ``quorum``, ``pod`` or ``role``, namespace, name)."""
 
 
 class Reconciler:
@@ -147,18 +147,40 @@ class Reconciler:
                 error, pause_s = str(refusal), 0.0
         return pause_s
 
-    async def _follow(self, key: Key, seen: Observed) -> None:
-        """Ask the holder to hand over if its application is not ready."""
-        if self._leadership.is_held:
-            pause_s = await self._handover.check(seen)
-            if pause_s is not None:
-                self._queue.add_later(("lease", *key), pause_s, is_routine=True)
+    async def reconcile_role(self, namespace: str, name: str) -> None:
+        """Remove the role label of a pod if no LeaderLease maintains it.
 
-    async def _ask(self, quorum: str, name: str, successor: str) -> None:
+        Raises:
+            LeaderLeaseError: A request failed, or another replica writes.
+        """
+        body = await self._api.get(POD, namespace, name) if self._cache.pod(namespace, name) is None else None
+        if (watched := self._cache.pod(namespace, name)) is not None:
+            if self._cache.is_orphan(watched):
+                await self._apply([Label(watched, None)])
+        elif body is not None and (pod := pod_of(body)).role:
+            # Another installation may watch other pods.
+            entry = self._cache.lease((namespace, self._cache.owner_of(pod)))
+            quorum = entry.spec.quorum if entry is not None and entry.spec is not None else ""
+            if not is_of_another(self._cache.get(LEADER_QUORUM, "", quorum), self._namespace):
+                await self._apply([Label(pod, None)])
+
+    async def _follow(self, key: Key, seen: Observed) -> None:
+        """Ask the holder to step down if its pod should not lead, and schedule the next check."""
+        if not self._leadership.is_held:
+            return
+        pause_s, pod = await self._handover.check(seen), seen.holder_pod
+        if pod is not None and seen.spec.leader_service is not None and self._cache.pod(key[0], pod.name) is None:
+            # No watch reports this pod, and the EndpointSlice must follow its readiness.
+            pause_s = min(pause_s or FETCHED_S, FETCHED_S)
+        if pause_s is not None:
+            self._queue.add_later(("lease", *key), pause_s, is_routine=True)
+
+    async def _ask(self, quorum: str, name: str, decision: Decision) -> None:
         link = self._links.get(quorum)
         if link is not None:
-            await link.step_down(name, successor)
-            logger.info("%s: its holder is not ready and was asked to step down for %s", name, successor)
+            await link.step_down(name, decision.successor)
+            successor = decision.successor or "any candidate"
+            logger.info("%s: its holder %s and was asked to step down for %s", name, decision.reason, successor)
 
     async def _tell(self, actions: Sequence[Action]) -> bool:
         """Carry out the reports of a change; return False if the traffic of another lease comes first (rule 1)."""

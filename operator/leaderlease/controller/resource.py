@@ -60,8 +60,11 @@ HINT: Final = (
 )
 LONG_RETRY_DEADLINE_MS: Final = 2_000
 """The default renewDeadline if two thirds of leaseDuration are too short for retryPeriod. The schema has it, too."""
+PROBE_PERIOD_S: Final = 10
+"""The default of Kubernetes."""
 
 Json = dict[str, Any]
+_DRAIN: Final = re.compile(r"""(?:^|\s)--drain[=\s]+["']?([^\s"']*)""")
 _CERTIFICATE: Final = re.compile(r"-----BEGIN CERTIFICATE-----(.*?)-----END CERTIFICATE-----", re.DOTALL)
 
 
@@ -115,6 +118,10 @@ class Pod(msgspec.Struct, frozen=True):
         ips: All its addresses, ``ip`` first.
         keeps: It keeps its lease while it is not ready.
         account: Its ServiceAccount.
+        drains: Its sidecar has ``--drain``.
+        has_exited: The application's container has exited, and does not run again yet.
+        restarts: How often the application's container was restarted.
+        probe_period_s: How long its probes may take to notice that it has started.
     """
 
     namespace: str
@@ -134,6 +141,10 @@ class Pod(msgspec.Struct, frozen=True):
     keeps: bool = False
     account: str = ""
     warning: str = ""
+    drains: bool = False
+    has_exited: bool = False
+    restarts: int = 0
+    probe_period_s: int = 0
 
     def address(self, family: str) -> str:
         """Return its address of a family, ``IPv4`` or ``IPv6``; empty if it has none."""
@@ -204,13 +215,16 @@ def pod_of(body: Mapping[str, Any]) -> Pod:
     """Extract the fields of a pod that the operator needs."""
     metadata, status = body["metadata"], body.get("status") or {}
     conditions = status.get("conditions") or ()
+    spec, name = body.get("spec") or {}, application_container(dict(body))
+    containers = [*(spec.get("initContainers") or ()), *(spec.get("containers") or ())]
+    application: Json = next((one for one in status.get("containerStatuses") or () if one.get("name") == name), {})
     return Pod(
         namespace=metadata["namespace"],
         name=metadata["name"],
         uid=metadata["uid"],
         labels=dict(metadata.get("labels") or {}),
         ip=status.get("podIP") or "",
-        node=(body.get("spec") or {}).get("nodeName") or "",
+        node=spec.get("nodeName") or "",
         is_ready=any(c["type"] == "Ready" and c["status"] == "True" for c in conditions),
         is_terminating="deletionTimestamp" in metadata,
         is_over=status.get("phase") in ("Succeeded", "Failed"),
@@ -221,8 +235,41 @@ def pod_of(body: Mapping[str, Any]) -> Pod:
         ca_digest=certificates_digest((metadata.get("annotations") or {}).get(ANNOTATION_CA, "")),
         ips=tuple(one["ip"] for one in status.get("podIPs") or () if one.get("ip")),
         keeps=_is_on(metadata, ANNOTATION_KEEP),
-        account=(body.get("spec") or {}).get("serviceAccountName") or "",
+        account=spec.get("serviceAccountName") or "",
+        drains=any(map(_drains, containers)),
+        has_exited=_has_exited(application),
+        restarts=application.get("restartCount", 0),
+        probe_period_s=max(map(_probe_period_s, containers), default=0),
     )
+
+
+def _drains(container: Json) -> bool:
+    """Return whether a container is a sidecar with ``--drain``. People who write it may use any name, or a shell."""
+    line = " ".join((*(container.get("command") or ()), *(container.get("args") or ())))
+    if container.get("name") != SIDECAR and "sidecar" not in line.split():
+        return False
+    # A value from a ConfigMap is unknown here. It counts as set, because SIGTERM hands the lease over in any case.
+    variables = [one for one in container.get("env") or () if one.get("name") == "LEADERLEASE_DRAIN"]
+    values = ["unknown" if "valueFrom" in one else one.get("value", "") for one in variables] + _DRAIN.findall(line)
+    return bool(values) and values[-1].strip().lower() not in ("", "none")
+
+
+def _has_exited(status: Json) -> bool:
+    """Return whether a container is down after an exit. It may wait for its restart."""
+    state = status.get("state") or {}
+    return "terminated" in state or ("waiting" in state and "terminated" in (status.get("lastState") or {}))
+
+
+def _probe_period_s(container: Json) -> int:
+    """Return the time for a startup probe, and then a readiness probe, to pass if they have just failed."""
+    probes = [container[kind] for kind in ("startupProbe", "readinessProbe") if container.get(kind)]
+    return sum(probe.get("periodSeconds", PROBE_PERIOD_S) * probe.get("successThreshold", 1) for probe in probes)
+
+
+def is_admitted(declared: Spec, pod: Pod) -> bool:
+    """Return whether a declaration admits a pod as a candidate."""
+    is_selected = declared.pods is None or pod.uid in declared.pods
+    return is_selected and (not declared.service_accounts or pod.account in declared.service_accounts)
 
 
 def certificates_digest(pem: str) -> str:
