@@ -29,22 +29,28 @@ data:
   # Asks its sidecar who leads, and says what it does. A real one sends the term along with every write that it makes,
   # and what it writes to refuses smaller terms.
   app.py: |
-    import json, signal, time, urllib.error, urllib.request
+    import http.server, json, os, signal, threading, time, urllib.request
 
+    SIDECAR = os.environ.get("LEADERLEASE_URL", "http://localhost:4040")
     running, told = True, None
 
     def stop(*_):
         global running
         running = False
 
-    def ask():
+    def ask(path="/", data=None):
         try:
-            with urllib.request.urlopen("http://localhost:4040/", timeout=1) as answer:
+            with urllib.request.urlopen(SIDECAR + path, data, timeout=1) as answer:
                 return json.load(answer)
         except (OSError, ValueError):
             return {"name": "", "is_leader": False, "term": 0}
 
+    def release():  # call it when the work has ended: the next pod then leads at once
+        ask("/v1/leases/billing/release", b"")
+
     signal.signal(signal.SIGTERM, stop)
+    probed = http.server.ThreadingHTTPServer(("", 8080), http.server.BaseHTTPRequestHandler)
+    threading.Thread(target=probed.serve_forever, daemon=True).start()
     while running:
         found = ask()
         says = (found.get("is_leader"), found.get("term"), found.get("name"))
@@ -52,7 +58,10 @@ data:
             role = f"I lead, under term {says[1]}" if says[0] else f"I stand by; {says[2] or 'nobody'} leads"
             print(time.strftime("%H:%M:%S"), role, flush=True)
             told = says
+        if found.get("state") == "stepping_down":
+            release()
         time.sleep(0.2)
+    release()
     print("ended", flush=True)
 ---
 apiVersion: apps/v1
@@ -82,6 +91,10 @@ spec:
           image: leaderlease/agent:0.2.0
           imagePullPolicy: IfNotPresent
           command: [python3, -u, /app/app.py]
+          # The sidecar watches this port, and steps down if it closes.
+          readinessProbe:
+            tcpSocket: {port: 8080}
+            periodSeconds: 2
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -51,7 +51,9 @@ def test_static_manifests_are_taken(helm: Helm, api: ApiServer) -> None:
     assert "cronjob.batch/leaderlease-certificates" in told
 
 
-@pytest.mark.parametrize(("example", "lease"), [("billing", "billing"), ("run", "reports"), ("sdk", "invoices")])
+@pytest.mark.parametrize(
+    ("example", "lease"), [("billing", "billing"), ("web", "web"), ("run", "reports"), ("sdk", "invoices")]
+)
 def test_the_example_is_taken(api: ApiServer, example: str, lease: str) -> None:
     """`kubectl apply -f examples/billing.yaml` works, and so it does for the others."""
     told = kubectl(api, "apply", "--dry-run=server", "-f", str(ROOT / "examples" / f"{example}.yaml"))

@@ -1,0 +1,94 @@
+"""The examples that use a sidecar release when their work has ended. They run here with real sidecars and nodes."""
+
+import os
+import signal
+import socket
+import sys
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+import yaml
+
+from leaderlease.local.quorum import LocalQuorum
+from support.manual import ROOT
+from support.program import Program, free_ports
+from support.sidecars import Sidecar, Sidecars, ask
+from support.waiting import until
+
+SERVER = (ROOT / "examples" / "python" / "leader_only_server.py").read_text()
+NO_TIMER = ("--step-down-grace", "600")
+"""Only the application can end a term within a test."""
+Start = Callable[..., tuple[Sidecar, Program]]
+
+
+@pytest.fixture
+def start(tmp_path: Path) -> Iterator[Start]:
+    """Return a function that starts a sidecar of the lease ``billing``, and a program beside it."""
+    programs: list[Program] = []
+    with LocalQuorum(tmp_path / "quorum", 1) as nodes:
+        sidecars = Sidecars(tmp_path, nodes.endpoints)
+
+        def start_one(name: str, code: str, *arguments: str) -> tuple[Sidecar, Program]:
+            sidecar = sidecars.start(name, "billing", "--duration", "30s", *NO_TIMER)
+            variables = {"LEADERLEASE_FILE": str(sidecar.file), "LEADERLEASE_URL": f"http://127.0.0.1:{sidecar.port}"}
+            program = Program(name, tmp_path / f"{name}.out")
+            program.launch([sys.executable, "-u", "-c", code, *arguments], {**os.environ, **variables})
+            programs.append(program)
+            until(f"{name} has started", lambda: program.output)
+            return sidecar, program
+
+        yield start_one
+        for program in programs:
+            program.kill()
+        sidecars.close()
+
+
+def end_term(how: str, sidecar: Sidecar, program: Program) -> None:
+    """Give the leader a reason to release."""
+    if how == "SIGTERM":
+        program.signal(signal.SIGTERM)
+    else:
+        assert sidecar.ask("POST", "/v1/leases/billing/step-down").status == 202
+
+
+@pytest.mark.parametrize("how", ["step-down", "SIGTERM"])
+def test_billing_releases(start: Start, how: str) -> None:
+    """It also listens on the port of its probe."""
+    objects = yaml.safe_load_all((ROOT / "examples" / "billing.yaml").read_text())
+    code = next(body["data"]["app.py"] for body in objects if body["kind"] == "ConfigMap")
+    ports = free_ports(2)
+    sidecar, program = start("first", code.replace("8080", str(ports[0])))
+    until("it leads", lambda: "I lead, under term 1" in program.output)
+    socket.create_connection(("127.0.0.1", ports[0])).close()
+    _, other = start("second", code.replace("8080", str(ports[1])))
+    end_term(how, sidecar, program)
+    until("the other leads", lambda: "I lead, under term 2" in other.output)
+
+
+@pytest.mark.parametrize("how", ["step-down", "SIGTERM"])
+def test_the_server_releases_after_its_requests_and_passes_on_later_ones(
+    start: Start, tmp_path: Path, how: str
+) -> None:
+    """The work of a request lasts until the test writes to a pipe. The second server stands for the Service."""
+    pipe = tmp_path / "pipe"
+    os.mkfifo(pipe)
+    slow = SERVER.replace('return b"done\\n"', f"return Path({str(pipe)!r}).read_bytes()")
+    port, next_port = free_ports(2)
+    sidecar, program = start("first", slow.replace("= 3.0", "= 60.0"), str(port), f"127.0.0.1:{next_port}")
+    sidecar.until_leader()
+    other, _ = start("second", SERVER, str(next_port))
+    assert [ask(next_port, "GET", path).status for path in ("/", "/healthz")] == [503, 200]
+    with ThreadPoolExecutor() as pool:
+        in_flight = pool.submit(ask, port, "GET", "/")
+        with pipe.open("w") as work:
+            end_term(how, sidecar, program)
+            until("it begins no more work", lambda: ask(port, "GET", "/", Passed_On="true").status == 503)
+            later = pool.submit(ask, port, "GET", "/")
+            assert other.ask("GET", "/v1/leases/billing/verify?term=1").status == 200
+            work.write("finished")
+        assert in_flight.result().body == b"finished"
+        answer = later.result()
+    assert (answer.status, answer.body, answer.headers["connection"]) == (200, b"done\n", "close")
+    assert other.is_leader()
