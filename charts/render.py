@@ -185,6 +185,7 @@ def render_install() -> str:
     if found.returncode:
         raise SystemExit(found.stderr)
     body = found.stdout.replace("app.kubernetes.io/managed-by: Helm", "app.kubernetes.io/managed-by: kustomize")
+    body = re.sub(r"\n+(?=---\n|\Z)", "\n", body)  # Helm 4 keeps the blank lines at the end of an object
     return f"# Rendered from charts/leaderlease with manifests/values.yaml by `make manifests`: do not edit.\n{body}"
 
 
