@@ -16,7 +16,6 @@ from support import e2e
 from support.e2e_findings import findings
 from support.e2e_members import spread_members
 from support.e2e_report import Report
-from support.e2e_scheduler import keep
 from support.e2e_turns import Turn, once
 from support.levels import require
 
@@ -81,16 +80,10 @@ def report() -> Report:
 
 
 @pytest.fixture(scope="session")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
-    """Keep the control plane as whole as a real one keeps itself."""
-    lacking = e2e.missing()
+def cluster() -> None:
+    """Require a cluster that may be broken."""
+    lacking = e2e.missing() or e2e.refusal()
     require("e2e", not lacking, lacking)
-    e2e.steady_bridges()
-    keeper = keep(os.environ["KUBECONFIG"], tmp_path_factory.mktemp("scheduler") / "log")
-    yield
-    if keeper is not None:
-        keeper.close()
-        print(f"kube-scheduler was started again {keeper.starts} times")
 
 
 @pytest.fixture(scope="session")

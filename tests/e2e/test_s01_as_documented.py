@@ -1,12 +1,8 @@
 """The commands of the manual as it prints them: installation, first steps, runbooks, upgrade, uninstallation."""
 
 import base64
-import contextlib
 import json
-import os
 import re
-import subprocess
-import threading
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -23,7 +19,6 @@ pytestmark = [pytest.mark.e2e, pytest.mark.alone, pytest.mark.xdist_group("s01_a
 SPACE = "shop"
 """The namespace that the pages name."""
 ROLE = "leaderlease.dev/role"
-USER = 65532
 READY_S = 60.0
 KEPT = {
     "CustomResourceDefinition": "with all LeaderLeases",
@@ -35,26 +30,6 @@ ELSEWHERE = re.compile(r"^kubectl top |podmonitor")
 """This cluster has neither a metrics server nor the Prometheus operator."""
 OTHER_CODES = {"grep -i certificate": 1, "verify": 76}
 """Commands that end with another code here: no certificate was refused, and the term is not current."""
-
-
-@contextlib.contextmanager
-def owned_volumes() -> Iterator[None]:
-    """Give new volumes to the nodes' user, as drivers do that know ``fsGroup``: here they are root's."""
-    command = ("kubectl", "get", "pv", "--watch", "-o", r'jsonpath={.spec.hostPath.path}{"\n"}')
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as watch:
-
-        def give() -> None:
-            for line in watch.stdout or ():
-                with contextlib.suppress(FileNotFoundError):
-                    os.chown(line.strip(), USER, USER)
-
-        giver = threading.Thread(target=give)
-        giver.start()
-        try:
-            yield
-        finally:
-            watch.terminate()
-            giver.join()
 
 
 @pytest.fixture(scope="module")
@@ -75,8 +50,7 @@ def first_steps(blank: None, spaces: list[str]) -> Iterator[int]:
     """
     spaces.append(SPACE)
     install, kill, rest = shown("install.md", "helm install").partition("kubectl delete pod")
-    with owned_volumes():
-        type_in(install)
+    type_in(install)
     killed = e2e.until("a ready pod leads", settled)
     type_in(kill + rest)
     yield killed["term"]
@@ -89,9 +63,8 @@ def test_without_helm(blank: None) -> None:
     apply, delete = "kubectl apply -k manifests/", "kubectl delete -k manifests/"
     assert apply in page
     assert delete in page
-    with owned_volumes():
-        type_in(apply)
-        e2e.settle()
+    type_in(apply)
+    e2e.settle()
     type_in(delete)
     assert e2e.all_objects(e2e.MINE) == set()
 

@@ -1,7 +1,7 @@
 """A real Kubernetes cluster that may be broken: kubectl, helm, the faults, and one scenario at a time.
 
-The cluster comes from KUBECONFIG, its faults from the program that LEADERLEASE_CLUSTER names: ``build CONTEXT TAG
---target T``, ``node kill|start|partition|heal NAME``, ``api stop|start``.
+The cluster comes from KUBECONFIG, its faults from the program that E2E_DRIVER names: ``build CONTEXT TAG --target T``,
+``node kill|start|partition|heal NAME``, ``api stop|start``. hack/cluster sets both.
 """
 
 import contextlib
@@ -23,7 +23,9 @@ from support.e2e_journal import Journal, Line, boottime_ms
 
 ROOT = Path(__file__).parents[2]
 CHART = ROOT / "charts" / "leaderlease"
-CLUSTER_VARIABLE = "LEADERLEASE_CLUSTER"
+DRIVER_VARIABLE = "E2E_DRIVER"
+CONSENT = "leaderlease-tests-may-break-this-cluster"
+"""A ConfigMap in kube-system. Without it, KUBECONFIG may name somebody's real cluster by accident."""
 NAMESPACE = "leaderlease-system"
 RELEASE = "leaderlease"
 QUORUM = "statefulset/leaderlease-node"
@@ -52,11 +54,21 @@ T = TypeVar("T")
 
 def missing() -> str:
     """Say what this machine lacks for these tests; empty if it has all."""
-    if not os.environ.get(CLUSTER_VARIABLE):
-        return f"{CLUSTER_VARIABLE} names no program that breaks a cluster"
+    if not os.environ.get(DRIVER_VARIABLE):
+        return f"{DRIVER_VARIABLE} names no program that breaks a cluster"
     if not os.environ.get("KUBECONFIG"):
         return "KUBECONFIG names no cluster"
     return next((f"no {tool}" for tool in ("kubectl", "helm") if not shutil.which(tool)), "")
+
+
+def refusal() -> str:
+    """Say why the cluster of KUBECONFIG must not be broken; empty if it may."""
+    if get("configmap", CONSENT, "-n", "kube-system"):
+        return ""
+    return (
+        "these tests delete namespaces and kill pods, and the cluster of KUBECONFIG is not marked as disposable; "
+        f"if it is disposable, run: kubectl create configmap {CONSENT} -n kube-system"
+    )
 
 
 def run(*command: str, stdin: str = "", timeout_s: float = COMMAND_TIMEOUT_S, is_checked: bool = True) -> str:
@@ -109,25 +121,7 @@ def sleep_until(at_ms: float) -> None:
 
 def fault(*arguments: str) -> None:
     """Have the cluster program do something."""
-    run(os.environ[CLUSTER_VARIABLE], *arguments, timeout_s=600)
-    if arguments[:2] == ("node", "start"):
-        steady_bridges()
-
-
-def steady_bridges() -> None:
-    """Give the bridges of pods that live in network namespaces of this machine addresses of their own.
-
-    A bridge without one takes the lowest of its ports. When that pod goes, the address changes, and no other pod of
-    its node reaches its gateway until it asks again: seconds without a network, which no scenario names.
-    """
-    for line in run("ip", "netns", "list").splitlines() if shutil.which("ip") else ():
-        inside = ("ip", "netns", "exec", line.split()[0])
-        found = run(*inside, "ip", "-json", "link", "show", "type", "bridge", is_checked=False)
-        # Namespaces of other tests go meanwhile, and then this is a complaint.
-        for link in json.loads(found) if found.startswith("[") else ():
-            # A bridge that has lost all its ports has the address zero, which no pod can reach.
-            address = link["address"].replace("00:00:00:00:00:00", "02:00:00:00:00:01")
-            run(*inside, "ip", "link", "set", link["ifname"], "address", address, is_checked=False)
+    run(os.environ[DRIVER_VARIABLE], *arguments, timeout_s=600)
 
 
 @contextlib.contextmanager
@@ -191,10 +185,8 @@ def build_images(source: Path = ROOT, tag: str = TAG) -> None:
 
 def values(chart: Path = CHART) -> dict[str, Any]:
     """Return the values of every installation: the images that every Kubernetes node has, and no long waits."""
-    node: dict[str, Any] = {
-        "persistence": {"fixOwner": True},
-        "minReadySeconds": 1,
-    }  # the volumes are directories of root's
+    # Volumes here ignore fsGroup. They would work without fixOwner, but so its init container is tested, too.
+    node: dict[str, Any] = {"persistence": {"fixOwner": True}, "minReadySeconds": 1}
     tag = TAG if chart == CHART else PREVIOUS_TAG
     if chart == CHART:
         node["replaceAfterSeconds"] = 10  # 0.1.0 has no such value
@@ -492,4 +484,6 @@ def objects(
 
 if __name__ == "__main__":
     # Before the first test, whose time limit is not meant for that: on a new machine the base is made first.
+    if problem := missing() or refusal():
+        raise SystemExit(problem)
     build_images()

@@ -1,6 +1,6 @@
 """What the API server's audit log says about ServiceAccounts, and what a chart's rules allow them.
 
-The log comes from LEADERLEASE_AUDIT_LOG: one JSON event of level Metadata a line, of every request.
+The log comes from E2E_AUDIT_LOG: one JSON event of level Metadata a line, of every request.
 """
 
 import itertools
@@ -17,7 +17,7 @@ import yaml
 
 from support import e2e
 
-LOG_VARIABLE = "LEADERLEASE_AUDIT_LOG"
+LOG_VARIABLE = "E2E_AUDIT_LOG"
 LOG_LAG_S = 30.0
 READS = frozenset({"get", "list", "watch"})
 CREATED = 201

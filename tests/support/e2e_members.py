@@ -64,13 +64,17 @@ def cordoned(hosts: list[str]) -> Iterator[None]:
 
 
 def spread_members() -> None:
-    """Give each member its own host. Pods that were pending may all have gone to the first host that came back."""
+    """Give each member its own host. A volume cannot move, so a member that shares a host is replaced.
+
+    The chart's defaults do not ensure that: on hosts without zone labels, the scheduler ignores both constraints.
+    """
     pods = e2e.get("pods", "-n", e2e.NAMESPACE, "-l", e2e.QUORUM_LABELS)
     staying = {pod["spec"]["nodeName"]: pod for pod in pods}
     free = [host for host in e2e.nodes() if host not in staying]
     for pod, target in zip([pod for pod in pods if pod not in staying.values()], free, strict=False):
+        name, before = pod["metadata"]["name"], healthy_uids()
+        print(f"{name} shares {pod['spec']['nodeName']} with another member, and is replaced on {target}")
         with cordoned([host for host in e2e.nodes() if host != target]):
-            e2e.kubectl("delete", "pod", pod["metadata"]["name"], "-n", e2e.NAMESPACE)
-            there = ("-l", e2e.QUORUM_LABELS, f"--field-selector=spec.nodeName={target}")
-            e2e.until("the member has moved", lambda there=there: e2e.get("pods", "-n", e2e.NAMESPACE, *there))
-        e2e.settle()
+            lose_disks(int(name.rpartition("-")[2]))
+            e2e.until("the member is replaced", lambda before=before: healthy_uids() - before, poll_s=POLL_S)
+            e2e.settle()

@@ -18,11 +18,10 @@ FAST = "fast"
 
 HOW_TO_ENABLE: Mapping[str, str] = {
     "process": "run as root, with iproute2, iptables, util-linux, strace, faketime, systemd and prometheus installed",
-    "chart": "install Helm",
-    "apiserver": "needs Helm and a real kube-apiserver and etcd: name their folder in KUBEBUILDER_ASSETS, "
-    "or put both on PATH",
-    "e2e": "needs a Kubernetes cluster that may be broken: set KUBECONFIG, and LEADERLEASE_CLUSTER for the faults",
-    "certmanager": "needs a kube-apiserver and cert-manager's controllers: install Go and run tests/certmanager/build",
+    "chart": "needs Helm on PATH, which make chart installs with micromamba, mamba or conda",
+    "apiserver": "needs Helm, kube-apiserver and etcd on PATH, which make apiserver installs with micromamba",
+    "e2e": "needs a Kubernetes cluster that may be broken, which make e2e starts as root",
+    "certmanager": "needs a kube-apiserver and cert-manager's controllers, which make certmanager builds with Go",
     "model": "needs the TLA+ model checker: install a Java runtime and run spec/fetch-tla2tools",
     "compat": "needs git and the commits of the earlier releases: use a full clone, or run git fetch --unshallow",
     "thorough": "needs nothing but minutes",

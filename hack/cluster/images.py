@@ -1,0 +1,69 @@
+"""Container images, built without a registry. They are kept in the cache, apart from the user's own."""
+
+import shutil
+from pathlib import Path
+from typing import Final
+
+from cluster import programs
+from cluster.shell import INSTALL_TIMEOUT_S, run
+
+PAUSE: Final = "localhost/pause:1"
+BASE: Final = "localhost/python-base:bookworm"
+BASE_RECIPE: Final = ("--variant=minbase", "--include=python3,python3-venv,ca-certificates,tini", "bookworm")
+TRUSTED: Final = "/etc/ssl/certs/ca-certificates.crt"
+"""A build trusts the same CAs as this machine, so that it reaches the same package index."""
+
+
+def _buildah(*arguments: str | Path) -> str:
+    store = programs.cache() / "images"
+    where = ("--root", store / "root", "--runroot", store / "run")
+    return run("buildah", *where, *arguments, timeout_s=INSTALL_TIMEOUT_S).strip()
+
+
+def _from_folder(root: Path, name: str, *settings: str) -> None:
+    container = _buildah("from", "scratch")
+    _buildah("copy", "--quiet", container, root, "/")
+    _buildah("config", *settings, container)
+    _buildah("commit", "--quiet", "--rm", container, name)
+    shutil.rmtree(root)
+
+
+def save(name: str, archive: Path) -> None:
+    """Write an image to a file that containerd can import."""
+    _buildah("push", "--quiet", "--disable-compression", name, f"oci-archive:{archive}:{name}")
+
+
+def pause_archive() -> Path:
+    """Return the file with the image that holds the namespaces of each pod."""
+    entrypoint = '["/catatonit", "-P"]'
+
+    def make(folder: Path) -> None:
+        (folder / "root").mkdir(parents=True)
+        shutil.copy(programs.unpacked() / "catatonit", folder / "root")
+        _from_folder(folder / "root", PAUSE, "--entrypoint", entrypoint)
+        save(PAUSE, folder / "pause.tar")
+
+    return programs.cached("images/pause", entrypoint, make) / "pause.tar"
+
+
+def _make_base(folder: Path) -> None:
+    root = folder / "root"
+    root.mkdir(parents=True)
+    # With mounts of its own, an interrupted debootstrap leaves no /proc or /sys in the cache.
+    run("unshare", "--mount", "debootstrap", *BASE_RECIPE, root, timeout_s=INSTALL_TIMEOUT_S)
+    for downloads in ("var/cache/apt/archives", "var/lib/apt/lists"):
+        shutil.rmtree(root / downloads)
+        (root / downloads / "partial").mkdir(parents=True)
+    _from_folder(root, BASE)
+
+
+def build(context: Path, name: str, *, target: str | None, dockerfile: Path | None) -> None:
+    """Build an image from a Dockerfile. Its argument BASE gets Debian with Python."""
+    programs.cached("images/base", BASE_RECIPE, _make_base)
+    _buildah(
+        *("bud", "--quiet", "--layers", "--network=host", "--isolation=chroot", f"--volume={TRUSTED}:{TRUSTED}:ro"),
+        *(f"--build-arg=BASE={BASE}", f"--tag={name}"),
+        *([f"--target={target}"] if target else []),
+        *([f"--file={dockerfile}"] if dockerfile else []),
+        context,
+    )
