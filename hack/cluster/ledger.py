@@ -49,11 +49,12 @@ def begin(folder: Path) -> None:
     write_json(folder / RECORD, [])
 
 
-def _entries(folder: Path) -> list[tuple[str, str]]:
+def entries(folder: Path) -> list[tuple[str, str]]:
+    """Return the kind and the name of each recorded object, the oldest first."""
     try:
-        entries = [(kind, name) for kind, name in json.loads((folder / RECORD).read_text())]
-        if all(kind in KINDS and isinstance(name, str) and name for kind, name in entries):
-            return entries
+        found = [(kind, name) for kind, name in json.loads((folder / RECORD).read_text())]
+        if all(kind in KINDS and isinstance(name, str) and name for kind, name in found):
+            return found
     except (ValueError, TypeError):
         pass
     raise ClusterError(f"{folder / RECORD} is damaged, so nothing is removed")
@@ -67,7 +68,7 @@ def claim(folder: Path, kind: str, name: str) -> None:
     """
     if KINDS[kind].exists(name):
         raise ClusterError(f"the name of the {kind} {name} is taken")
-    write_json(folder / RECORD, [*_entries(folder), (kind, name)])
+    write_json(folder / RECORD, [*entries(folder), (kind, name)])
 
 
 def remove_all(folder: Path) -> None:
@@ -81,7 +82,7 @@ def remove_all(folder: Path) -> None:
             raise ClusterError(f"{folder} holds no cluster, so nothing is removed")
         folder.rmdir()  # `up` or `down` was killed between the folder and its record
         return
-    for kind, name in reversed(_entries(folder)):
+    for kind, name in reversed(entries(folder)):
         if KINDS[kind].exists(name):
             KINDS[kind].remove(name)
     # The nodes' mounts, which reach into other folders, have ended with their mount namespaces.

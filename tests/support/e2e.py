@@ -39,6 +39,8 @@ IMAGES = {target: f"docker.io/leaderlease/{target}" for target in ("agent", "ope
 TAG = __version__
 """As examples and the chart name them."""
 PREVIOUS_TAG = "previous"
+MOVABLE = "movable"
+"""The storage class for volumes that follow their pod. Those of the default class are bound to a host."""
 WHOLE = ("Node", "Deployment", "StatefulSet", "LeaderQuorum")
 """What is as it should be between two scenarios."""
 INSTALL_TIMEOUT_S = 300.0

@@ -1,0 +1,63 @@
+"""CI runs every level: ``.ci/run`` with programs on PATH that only note how they were called."""
+
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from support.levels import HOW_TO_ENABLE
+from support.waiting import PATIENCE_S
+
+SCRIPT = Path(__file__).parents[2] / ".ci" / "run"
+NEEDED = (
+    "python3",
+    "git",
+    "ip",
+    "iptables",
+    "unshare",
+    "strace",
+    "faketime",
+    "systemd-socket-activate",
+    "promtool",
+    "java",
+)
+ONLY_NIGHTLY = {"nightly", "certmanager"}
+MAKE = """#!/bin/sh
+printf '%s\\n' "$@" >>"$CALLS"
+[ "$*" != "-s nightly-parts" ] || echo sim cluster
+for word; do [ "$word" != "$FAILING" ] || exit 2; done
+"""
+
+pytestmark = pytest.mark.skipif(not SCRIPT.exists(), reason="the source distribution has no .ci/run")
+
+
+def _run_ci(folder: Path, *arguments: str, failing: str = "") -> tuple[int, set[str]]:
+    """Return the exit code, and every argument that was given to make."""
+    programs = {**dict.fromkeys(NEEDED, "#!/bin/sh\necho 1\n"), "make": MAKE}
+    for name, text in {**programs, "apt-get": "#!/bin/sh\nexit 1\n", "sudo": "#!/bin/sh\nexit 1\n"}.items():
+        (folder / name).write_text(text)
+        (folder / name).chmod(0o755)
+    environ = {"PATH": f"{folder}:/usr/bin:/bin", "CALLS": str(folder / "calls"), "FAILING": failing}
+    command = [str(shutil.which("bash")), str(SCRIPT), *arguments]
+    done = subprocess.run(command, env=environ, capture_output=True, text=True, timeout=PATIENCE_S)
+    assert (folder / "calls").exists(), done.stdout + done.stderr
+    return done.returncode, set((folder / "calls").read_text().splitlines())
+
+
+def test_ci_runs_every_level(tmp_path: Path) -> None:
+    """A new level fails here until .ci/run names it."""
+    code, targets = _run_ci(tmp_path)
+    assert code == 0
+    assert {"test", "lint", *HOW_TO_ENABLE} - targets == ONLY_NIGHTLY
+
+
+@pytest.mark.parametrize("level", ["test", "chart", "apiserver", "e2e"])
+def test_ci_fails_if_a_level_fails_or_cannot_start(tmp_path: Path, level: str) -> None:
+    assert _run_ci(tmp_path, failing=level)[0] == 1
+
+
+def test_the_nightly_run_has_every_part_and_fails_with_one(tmp_path: Path) -> None:
+    code, targets = _run_ci(tmp_path, "nightly", failing="nightly-sim")
+    assert code == 1
+    assert {"nightly-sim", "nightly-cluster"} <= targets

@@ -1,0 +1,144 @@
+"""What the driver of the test cluster decides and refuses, without root and without a cluster."""
+
+import json
+import socket
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from cluster import cgroups, control_plane, ledger, lifecycle, network, programs, volumes
+from cluster.layout import Cluster
+from cluster.shell import ClusterError
+from support import e2e
+
+
+def _drive(folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
+    command = [sys.executable, str(control_plane.DRIVER), "--folder", str(folder), *arguments]
+    return subprocess.run(command, capture_output=True, text=True, timeout=e2e.COMMAND_TIMEOUT_S)
+
+
+def _claim(storage_class: str, host: str = "", **spec: str) -> dict[str, Any]:
+    annotations = {volumes.SELECTED_NODE: host} if host else {}
+    size = {"resources": {"requests": {"storage": "1Gi"}}, "accessModes": ["ReadWriteOnce"]}
+    return {
+        "metadata": {"namespace": "shop", "name": "data", "uid": "u1", "annotations": annotations},
+        "spec": {"storageClassName": storage_class, **size, **spec},
+    }
+
+
+def test_cgroup_v2_is_refused_by_name(tmp_path: Path) -> None:
+    (tmp_path / "cgroup.controllers").touch()
+    with pytest.raises(ClusterError, match="uses cgroup v2"):
+        cgroups.require_v1(tmp_path)
+
+
+def test_down_without_a_cluster_succeeds(tmp_path: Path) -> None:
+    assert _drive(tmp_path / "none", "down").returncode == 0
+
+
+def test_a_folder_of_somebody_else_is_neither_used_nor_removed(tmp_path: Path) -> None:
+    (tmp_path / "thesis").touch()
+    with pytest.raises(ClusterError, match="is taken"):
+        ledger.begin(tmp_path)
+    done = _drive(tmp_path, "down")
+    assert (done.returncode, "holds no cluster" in done.stderr) == (1, True)
+    assert [path.name for path in tmp_path.iterdir()] == ["thesis"]
+
+
+def test_a_second_cluster_in_one_folder_is_refused(tmp_path: Path) -> None:
+    ledger.begin(tmp_path / "cluster")
+    with pytest.raises(ClusterError, match="make cluster-down"):
+        ledger.begin(tmp_path / "cluster")
+
+
+@pytest.mark.parametrize("record", ["", "7", '[["planet", "earth"]]', '[["cgroup", ""]]'])
+def test_a_damaged_record_removes_nothing(tmp_path: Path, record: str) -> None:
+    (tmp_path / ledger.RECORD).write_text(record)
+    with pytest.raises(ClusterError, match="is damaged"):
+        ledger.remove_all(tmp_path)
+    assert (tmp_path / ledger.RECORD).exists()
+
+
+def test_down_keeps_a_mount_point_in_use_and_the_target_of_a_link(tmp_path: Path) -> None:
+    folder, used, unused = tmp_path / "cluster", tmp_path / "used", tmp_path / "unused"
+    ledger.begin(folder)
+    for point in (used, unused):
+        ledger.claim(folder, "mount point", str(point))
+        point.mkdir()
+    (used / "file").touch()
+    (folder / "link").symlink_to(used)
+    ledger.remove_all(folder)
+    assert sorted(tmp_path.rglob("*")) == [used, used / "file"]
+
+
+def test_a_port_in_use_is_refused() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        port = server.getsockname()[1]
+        with pytest.raises(ClusterError, match=f"127.0.0.1:{port} is taken"):
+            network.require_free_port("127.0.0.1", port)
+
+
+def test_a_fault_needs_a_complete_cluster_and_one_of_its_nodes(tmp_path: Path) -> None:
+    folder = tmp_path / "cluster"
+    assert "no cluster is up" in _drive(folder, "node", "kill", "node-1").stderr
+    ledger.begin(folder)
+    assert "is incomplete" in _drive(folder, "node", "kill", "node-1").stderr
+    Cluster(folder, name="unused", version="1.34", size=2).save()
+    assert "the nodes are node-1, node-2" in _drive(folder, "node", "kill", "node-3").stderr
+
+
+def test_a_cluster_of_another_version_is_neither_used_nor_removed(tmp_path: Path) -> None:
+    folder = tmp_path / "cluster"
+    ledger.begin(folder)
+    Cluster(folder, name="unused", version="1.34", size=3).save()
+    with pytest.raises(ClusterError, match=r"1\.34 is up, not 1\.29"), lifecycle.borrowed(folder, "1.29", 3):
+        pass
+    assert Cluster.load(folder).version == "1.34"
+
+
+def test_an_installation_is_repeated_until_it_is_complete(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv(programs.CACHE_VARIABLE, str(tmp_path))
+
+    def fail(folder: Path) -> None:
+        (folder / "half").mkdir(parents=True)
+        raise ClusterError("no network")
+
+    with pytest.raises(ClusterError, match="no network"):
+        programs.cached("tool", "1.0", fail)
+    folder = programs.cached("tool", "1.0", Path.mkdir)
+    assert not (folder / "half").exists()
+    assert programs.cached("tool", "1.0", fail) == folder
+    assert programs.cached("tool", "2.0", Path.mkdir) != folder
+
+
+def test_a_machine_without_conda_is_told_what_to_install(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv(programs.CACHE_VARIABLE, str(tmp_path))
+    monkeypatch.setenv("PATH", str(tmp_path))
+    done = _drive(tmp_path / "cluster", "with-helm", "true")
+    assert (done.returncode, "install micromamba" in done.stderr) == (1, True)
+
+
+def test_a_volume_is_bound_to_the_host_of_its_first_pod(tmp_path: Path) -> None:
+    assert volumes.volume_for(_claim(volumes.LOCAL), tmp_path) is None
+    volume = volumes.volume_for(_claim(volumes.LOCAL, "node-2"), tmp_path)
+    assert volume is not None
+    (term,) = volume["spec"]["nodeAffinity"]["required"]["nodeSelectorTerms"]
+    assert term["matchExpressions"] == [{"key": "kubernetes.io/hostname", "operator": "In", "values": ["node-2"]}]
+
+
+def test_a_movable_volume_needs_no_pod_and_has_no_host(tmp_path: Path) -> None:
+    volume = volumes.volume_for(_claim(volumes.MOVABLE), tmp_path)
+    assert volume is not None
+    assert "nodeAffinity" not in json.dumps(volume)
+
+
+@pytest.mark.parametrize("claim", [_claim("fast", "node-1"), _claim(volumes.MOVABLE, volumeName="bound")])
+def test_a_bound_claim_or_one_of_another_class_gets_no_volume(tmp_path: Path, claim: dict[str, Any]) -> None:
+    assert volumes.volume_for(claim, tmp_path) is None
+
+
+def test_the_tests_ask_for_the_mark_that_the_driver_sets() -> None:
+    assert e2e.CONSENT == lifecycle.CONSENT
