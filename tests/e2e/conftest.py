@@ -17,6 +17,7 @@ from support.e2e_findings import findings
 from support.e2e_members import spread_members
 from support.e2e_report import Report
 from support.e2e_turns import Turn, once
+from support.e2e_work import Work
 from support.levels import require
 
 SCENARIO_TIMEOUT_S = 300
@@ -118,10 +119,19 @@ def space(request: pytest.FixtureRequest, installed: None, spaces: list[str]) ->
     if _is_alone(request.node):
         spread_members()  # It may break a host, which must cost only one member.
     name = request.node.name.removeprefix("test_").replace("_", "-").split("[")[0][:40].strip("-")
-    spaces.append(f"e2e-{name}-{int(time.time()) % 100_000}")
+    # Two cases of one scenario may begin in the same second.
+    spaces.append(f"e2e-{name}-{time.time_ns() // 1_000 % 1_000_000}")
     with e2e.namespace(spaces[-1]) as made:
         yield made
     e2e.settle()
+
+
+@pytest.fixture
+def work(space: str, tmp_path: Path) -> Iterator[Work]:
+    """Return an application that logs its work; afterwards that log is checked."""
+    made = Work(space, tmp_path / "work")
+    yield made
+    made.check()
 
 
 @pytest.fixture

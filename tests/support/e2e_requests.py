@@ -1,4 +1,4 @@
-"""Asks a Service for a new connection every 20 ms and writes down what came of it. Runs in a pod, alone."""
+"""Asks a Service for a new connection every 50 ms and writes down what came of it. Runs in a pod, alone."""
 
 import http.client
 import json
@@ -9,16 +9,17 @@ import threading
 import time
 from pathlib import Path
 
-PERIOD_S = 0.02
+PERIOD_S = 0.05
 TIMEOUT_S = 1.0
-HOST = os.environ["SERVICE"]
+SERVICE = os.environ["SERVICE"]
+"""host:port"""
 JOURNAL = Path(os.environ["JOURNAL"]) / "requests.jsonl"
 
 
 def ask(journal: int) -> None:
     """Make one request over a connection of its own."""
     at = time.clock_gettime_ns(time.CLOCK_BOOTTIME) / 1e6
-    connection = http.client.HTTPConnection(HOST, 8080, timeout=TIMEOUT_S)
+    connection = http.client.HTTPConnection(SERVICE, timeout=TIMEOUT_S)
     try:
         connection.request("GET", "/")
         answer = connection.getresponse()

@@ -1,0 +1,73 @@
+"""Pods that should not lead, or that need a setting: slow, relabelled, copied, or on the sidecar's port."""
+
+import pytest
+import yaml
+
+from support import e2e
+from support.e2e_work import SERVICE, Caller, Work
+
+pytestmark = pytest.mark.e2e
+
+ROLE = "leaderlease.dev/role"
+
+
+def roles(work: Work) -> dict[str, str]:
+    """Return the role labels of the namespace, by pod."""
+    pods = e2e.get("pods", "-n", work.space, "-l", ROLE) or ()
+    return {pod["metadata"]["name"]: pod["metadata"]["labels"][ROLE] for pod in pods}
+
+
+def test_slow_starter_gives_way(work: Work) -> None:
+    """It was elected when no pod was ready."""
+    work.declare()
+    e2e.apply(work.pod("slow", work.template({"START_S": 600})))
+    e2e.until("the slow pod holds the lease", lambda: work.status().get("holder"))
+    e2e.apply(work.pod("quick", work.template()))
+    job = work.next_job()
+    assert (job.pod, job.term) == ("quick", 2)
+
+
+def test_relabelled_leader(work: Work) -> None:
+    """It stops working and loses the requests. Without the label for injection, it also loses its role."""
+    work.declare(leaderService=SERVICE)
+    job = work.start(work.template())
+    caller = Caller(work.space, work.folder)
+    work.kubectl("label", "pod", job.pod, "app=quarantine", "--overwrite")
+    after = work.next_job(after=job)
+    assert caller.wait_steady() == after.pod != job.pod
+    e2e.until("it is a standby", lambda: roles(work)[job.pod] == "standby")
+    work.kubectl("label", "pod", after.pod, "leaderlease.dev/inject-")
+    third = work.next_job(after=after)
+    assert caller.wait_steady() == third.pod
+    assert third.pod not in (job.pod, after.pod)
+    e2e.until(
+        "only the leader has that role", lambda: [p for p, r in roles(work).items() if r == "leader"] == [third.pod]
+    )
+    assert after.pod not in roles(work)
+
+
+def test_debug_copies(work: Work) -> None:
+    """They start and never lead, although the lease admits every pod and is free for a while."""
+    work.declare(candidates={})
+    job = work.start(work.template(), replicas=1)
+    for name, options in {"plain": (), "annotated": ("--keep-annotations",)}.items():
+        work.kubectl("debug", job.pod, f"--copy-to={name}", *options, "--container=app", "--", "sleep", "600")
+    work.kubectl("wait", "pod/plain", "pod/annotated", "--for=condition=Ready", "--timeout=60s")
+    work.kubectl("delete", "pod", job.pod, "--wait=false")
+    assert work.next_job(after=job).term == job.term + 1
+
+
+@pytest.mark.parametrize("port", [4040, pytest.param(4041, marks=pytest.mark.nightly)])
+def test_application_on_our_port(work: Work, port: int) -> None:
+    """The refusal names the annotation that moves the sidecar. With it, the application leads and serves."""
+    work.declare(leaderService={**SERVICE, "ports": [{"name": "http", "port": 80, "targetPort": port}]})
+    container = {
+        "ports": [{"containerPort": port}],
+        "readinessProbe": {"tcpSocket": {"port": port}, "periodSeconds": 1},
+    }
+    pod = work.pod("refused", work.template({"PORT": port}, **container))
+    refusal = e2e.kubectl("create", "-f", "-", stdin=yaml.safe_dump(pod), is_checked=False)
+    assert str(port) in refusal
+    assert "leaderlease.dev/port" in refusal or "leaderlease.dev/pod-port" in refusal
+    job = work.start(work.template({"PORT": port}, {"port": "5050"}, **container), replicas=1)
+    assert Caller(work.space, work.folder).wait_steady() == job.pod

@@ -1,0 +1,231 @@
+"""Judges a scenario as its users would: by the application's log of its work, and by requests. Never by the sidecar."""
+
+import contextlib
+import json
+import os
+import signal
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from support import e2e
+from support.e2e_journal import boottime_ms
+
+SUPPORT = Path(__file__).parent
+IMAGE = {"image": f"{e2e.IMAGES['agent']}:{e2e.TAG}", "imagePullPolicy": "Never"}
+COMMAND = ["python3", "-u", "/app/app.py"]
+PROBE = {"httpGet": {"path": "/healthz", "port": 8080}, "periodSeconds": 1}
+SERVICE = {"name": "app-leader", "ports": [{"name": "http", "port": 80, "targetPort": 8080}]}
+STEADY_REQUESTS = 30
+"""So many answers in a row show that the Service has settled."""
+Json = dict[str, Any]
+
+
+def _shared(folder: Path) -> Json:
+    """Make a folder that pods can write to, and return its volume."""
+    folder.mkdir(exist_ok=True)
+    folder.chmod(0o777)
+    return {"name": "journal", "hostPath": {"path": str(folder), "type": "Directory"}}
+
+
+def _lines(path: Path) -> list[Json]:
+    """Return the complete lines of a log."""
+    return [json.loads(line) for line in path.read_text().split("\n")[:-1]] if path.exists() else []
+
+
+@dataclass(frozen=True, slots=True)
+class Job:
+    """One piece of work. Times are CLOCK_BOOTTIME; ``ended_ms`` is 0 while it runs, or if its process was killed."""
+
+    pod: str
+    uid: str
+    term: int
+    began_ms: float
+    ended_ms: float = 0.0
+    led_to_the_end: bool = False
+
+
+def overlap_ms(jobs: list[Job]) -> float:
+    """Return the longest time in which two jobs ran; they are in order of their beginnings."""
+    longest, busy_until = 0.0, 0.0
+    for job in jobs:
+        longest = max(longest, min(busy_until, job.ended_ms or busy_until) - job.began_ms)
+        busy_until = max(busy_until, job.ended_ms)
+    return longest
+
+
+class Work:
+    """The lease ``app`` of a namespace, and pods that run ``e2e_worker``."""
+
+    def __init__(self, space: str, folder: Path) -> None:
+        self.space = space
+        self.folder = folder
+        self._volume = _shared(folder)
+
+    def kubectl(self, *arguments: str) -> str:
+        """Run kubectl in the namespace."""
+        return e2e.kubectl("-n", self.space, *arguments)
+
+    def body(self, api_version: str, kind: str, name: str = "app", **fields: Any) -> Json:
+        """Return an object of the namespace."""
+        return {"apiVersion": api_version, "kind": kind, "metadata": {"name": name, "namespace": self.space}, **fields}
+
+    def declare(self, duration: str = "3s", **spec: Any) -> None:
+        """Apply the LeaderLease and the program."""
+        spec = {"leaseDuration": duration, "candidates": {"podSelector": {"matchLabels": {"app": "app"}}}, **spec}
+        e2e.apply(
+            self.body("v1", "ServiceAccount"),
+            self.body("v1", "ConfigMap", data={"app.py": (SUPPORT / "e2e_worker.py").read_text()}),
+            self.body("leaderlease.dev/v1alpha1", "LeaderLease", spec=spec),
+        )
+
+    def template(
+        self, env: Mapping[str, object] | None = None, annotations: Mapping[str, str] | None = None, **container: Any
+    ) -> Json:
+        """Return a pod template. ``annotations`` lack our prefix; ``container`` replaces fields of the container."""
+        fields = {"POD_NAME": "metadata.name", "POD_UID": "metadata.uid"}
+        variables = [
+            *({"name": key, "value": str(value)} for key, value in {"JOURNAL": "/journal", **(env or {})}.items()),
+            *({"name": key, "valueFrom": {"fieldRef": {"fieldPath": path}}} for key, path in fields.items()),
+        ]
+        mounts = [{"name": "app", "mountPath": "/app"}, {"name": "journal", "mountPath": "/journal"}]
+        app = {"name": "app", **IMAGE, "command": COMMAND, "env": variables, "volumeMounts": mounts}
+        return {
+            "metadata": {
+                "labels": {"app": "app", "leaderlease.dev/inject": "app"},
+                "annotations": {f"leaderlease.dev/{key}": value for key, value in (annotations or {}).items()},
+            },
+            "spec": {
+                "serviceAccountName": "app",
+                "containers": [{**app, "readinessProbe": PROBE, **container}],
+                "volumes": [{"name": "app", "configMap": {"name": "app"}}, self._volume],
+            },
+        }
+
+    def pod(self, name: str, template: Json) -> Json:
+        """Return a single pod."""
+        body = self.body("v1", "Pod", name, spec=template["spec"])
+        body["metadata"] |= template["metadata"]
+        return body
+
+    def apply(self, template: Json, replicas: int = 2, kind: str = "Deployment", **spec: Any) -> None:
+        """Apply a Deployment or a StatefulSet."""
+        spec = {"replicas": replicas, "selector": {"matchLabels": {"app": "app"}}, "template": template, **spec}
+        e2e.apply(self.body("apps/v1", kind, spec=spec))
+
+    def start(self, template: Json, replicas: int = 2, kind: str = "Deployment", **spec: Any) -> Job:
+        """Apply, wait until all pods are ready, and return a job of the leader."""
+        self.apply(template, replicas, kind, **spec)
+        self.wait_ready(replicas)
+        return self.next_job()
+
+    def pods(self) -> list[Json]:
+        """Return the pods of the application, also those that terminate."""
+        return list(e2e.get("pods", "-n", self.space, "-l", "app=app") or ())
+
+    def wait_ready(self, replicas: int) -> None:
+        """Wait until there are exactly so many pods, and all are ready."""
+
+        def are_ready() -> bool:
+            found = [
+                e2e.says_ready(pod["status"]) and "deletionTimestamp" not in pod["metadata"] for pod in self.pods()
+            ]
+            return found == [True] * replicas
+
+        e2e.until(f"{replicas} pods are ready", are_ready, poll_s=0.5)
+
+    def status(self) -> Json:
+        """Return the status of the LeaderLease."""
+        return dict(e2e.get("ll", "app", "-n", self.space).get("status") or {})
+
+    def jobs(self) -> list[Job]:
+        """Return all jobs, in order of their beginnings."""
+        lines = (Job(**line) for path in self.folder.glob("*.work") for line in _lines(path))
+        return sorted({(job.uid, job.began_ms): job for job in lines}.values(), key=lambda job: job.began_ms)
+
+    def next_job(self, *, after: Job | None = None, since_ms: float = 0.0) -> Job:
+        """Wait for the first job of a later term than ``after``; without it, for one from ``since_ms`` or now on."""
+        term, since_ms = (after.term, 0.0) if after is not None else (0, since_ms or boottime_ms())
+        return e2e.until(
+            "a job begins", lambda: next((j for j in self.jobs() if j.term > term and j.began_ms > since_ms), None)
+        )  # type: ignore[return-value]
+
+    def kill(self, job: Job) -> float:
+        """Send SIGKILL to the application of a job, and not to its sidecar; return when."""
+        pids = []
+        for pid in e2e.processes_of(job.uid):
+            with contextlib.suppress(OSError):
+                if COMMAND[-1].encode() in Path(f"/proc/{pid}/cmdline").read_bytes():
+                    pids.append(pid)
+        assert pids, f"no application runs in {job.pod}"
+        killed_ms = boottime_ms()
+        for pid in pids:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+        return killed_ms
+
+    def check(self) -> None:
+        """Assert that work was done, by one pod at a time, under terms that never fell."""
+        jobs = self.jobs()
+        assert jobs, "nobody ever worked"
+        assert overlap_ms(jobs) == 0, "two pods worked at the same time"
+        assert [job.term for job in jobs] == sorted(job.term for job in jobs)
+
+
+class Caller:
+    """A pod that sends 20 requests a second, each on a new connection, without retries. Only 200 is a success."""
+
+    def __init__(self, space: str, folder: Path, service: str = "app-leader:80") -> None:
+        self._log = folder / "requests.jsonl"
+        name, _, port = service.partition(":")
+        variables = {"SERVICE": f"{name}.{space}.svc.cluster.local.:{port}", "JOURNAL": "/journal"}
+        container = {
+            "name": "caller",
+            **IMAGE,
+            "command": ["python3", "-u", "-c", (SUPPORT / "e2e_requests.py").read_text()],
+            "env": [{"name": key, "value": str(value)} for key, value in variables.items()],
+            "resources": {"requests": {"cpu": "100m"}},
+            "volumeMounts": [{"name": "journal", "mountPath": "/journal"}],
+        }
+        metadata = {"name": "caller", "namespace": space, "labels": {"app": "caller"}}
+        spec = {"terminationGracePeriodSeconds": 1, "containers": [container], "volumes": [_shared(folder)]}
+        # A name that is asked for too early stays unknown for as long as DNS caches it.
+        e2e.until(f"Service {name} exists", lambda: e2e.get("service", name, "-n", space))
+        e2e.until("pods can be created", lambda: e2e.get("serviceaccount", "default", "-n", space))
+        e2e.apply({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
+        self.wait_steady()
+
+    def answers(self, since_ms: float) -> list[str]:
+        """Return the bodies of the answers, in the order of the requests; empty for a failure."""
+        return [one["who"] for one in sorted(_lines(self._log), key=lambda one: one["at"]) if one["at"] > since_ms]
+
+    def wait_steady(self) -> str:
+        """Wait until requests from now on succeed steadily; return the last answer."""
+        now_ms = boottime_ms()
+
+        def last() -> str:
+            latest = self.answers(now_ms)[-STEADY_REQUESTS:]
+            return latest[-1] if len(latest) == STEADY_REQUESTS and all(latest) else ""
+
+        return e2e.until("the Service answers steadily", last, poll_s=0.25)
+
+    def failed(self, since_ms: float) -> int:
+        """Wait until the Service has settled, and return how many requests failed since then."""
+        self.wait_steady()
+        return self.answers(since_ms).count("")
+
+
+def example(name: str, space: str) -> list[Json]:
+    """Return the objects of a file in examples/, for a namespace."""
+    bodies = list(yaml.safe_load_all((e2e.ROOT / "examples" / name).read_text()))
+    for body in bodies:
+        body["metadata"]["namespace"] = space
+    return bodies
+
+
+def load() -> float:
+    """Return the machine's load average of the last minute, which belongs to every figure."""
+    return round(os.getloadavg()[0], 1)

@@ -1,0 +1,93 @@
+"""An application that logs its work, and answers requests only as leader. Runs in a pod, alone.
+
+It never releases. It begins a job only if its sidecar's file promises ``NEED_S``, and finishes it after SIGTERM.
+``/healthz`` fails from SIGTERM on.
+"""
+
+import http.server
+import json
+import os
+import signal
+import threading
+import time
+from pathlib import Path
+
+JOB_S = float(os.environ.get("JOB_S", "0.05"))
+NEED_S = float(os.environ.get("NEED_S", JOB_S + 0.3))
+JOBS = float(os.environ.get("JOBS", "inf"))
+"""It exits after this many."""
+START_S = float(os.environ.get("START_S", "0"))
+RESTART_S = 600.0
+"""A restarted container stays out of the way, so that a failover cannot be mistaken for a restart."""
+POLL_S = float(os.environ.get("POLL_S", "0.02"))
+PORT = int(os.environ.get("PORT", "8080"))
+POD, UID = os.environ["POD_NAME"], os.environ["POD_UID"]
+LOG = Path(os.environ["JOURNAL"]) / f"{UID}.work"
+
+is_ending = False
+
+
+def boottime_ms() -> float:
+    """Read the clock that all pods of the one machine share."""
+    return time.clock_gettime_ns(time.CLOCK_BOOTTIME) / 1e6
+
+
+def term(need_s: float = 0.0) -> int:
+    """Return the term if this pod may work for that long; otherwise 0."""
+    try:
+        state = json.loads(Path(os.environ["LEADERLEASE_FILE"]).read_text())
+    except (OSError, ValueError):
+        return 0
+    return (
+        state["term"] if state["is_leader"] and boottime_ms() + need_s * 1000 < state["valid_until_boottime_ms"] else 0
+    )
+
+
+class Answer(http.server.BaseHTTPRequestHandler):
+    """Says who answers."""
+
+    def do_GET(self) -> None:
+        """Answer 200 or 503."""
+        is_good = not is_ending if self.path == "/healthz" else term() > 0
+        self.send_response(200 if is_good else 503)
+        self.send_header("Content-Length", str(len(POD)))
+        self.end_headers()
+        self.wfile.write(POD.encode())
+
+    def log_message(self, *_arguments: object) -> None:
+        """Say nothing."""
+
+
+class Server(http.server.ThreadingHTTPServer):
+    """Takes as many connections at once as come."""
+
+    request_queue_size = 128
+
+
+def end(*_: object) -> None:
+    """Begin no more jobs."""
+    global is_ending
+    is_ending = True
+
+
+def main() -> None:
+    """Start, then work until SIGTERM."""
+    signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
+    time.sleep(RESTART_S if LOG.exists() else START_S)
+    signal.signal(signal.SIGTERM, end)
+    with LOG.open("a", buffering=1) as log:
+        threading.Thread(target=Server(("", PORT), Answer).serve_forever, daemon=True).start()
+        done = 0
+        while not is_ending and done < JOBS:
+            if not (mine := term(NEED_S)):
+                time.sleep(POLL_S)
+                continue
+            job = {"pod": POD, "uid": UID, "term": mine, "began_ms": boottime_ms()}
+            log.write(json.dumps(job) + "\n")
+            time.sleep(JOB_S)
+            log.write(json.dumps({**job, "ended_ms": boottime_ms(), "led_to_the_end": term() == mine}) + "\n")
+            done += 1
+
+
+if __name__ == "__main__":
+    main()
