@@ -1,6 +1,7 @@
 """A new authority by `helm upgrade`, at a real API server: trusted before it signs, and the old one as long after."""
 
 import base64
+import json
 import time
 from typing import Any
 
@@ -57,9 +58,17 @@ class Release:
         what = (f"leaderlease-{kind}-ca", f"leaderlease.dev/{name}={value}")
         kubectl(self._api, "annotate", "secret", "-n", NAMESPACE, "--overwrite", *what)
 
+    def forge(self, kind: str, name: str, value: str) -> None:
+        """Change an annotation of the chart as if Helm had written it. Helm 4 refuses a field that kubectl owns."""
+        secret = f"leaderlease-{kind}-ca"
+        owners = self._api.request("GET", f"/api/v1/namespaces/{NAMESPACE}/secrets/{secret}")["metadata"]
+        self.annotate(kind, name, value)
+        patch = json.dumps({"metadata": {"managedFields": owners["managedFields"]}})
+        kubectl(self._api, "patch", "secret", "-n", NAMESPACE, secret, "--type=merge", "-p", patch)
+
     def let_overlap_pass(self, kind: str) -> None:
         """Have the overlap begin earlier."""
-        self.annotate(kind, "since", str(int(time.time()) - OVERLAP_S - 1))
+        self.forge(kind, "since", str(int(time.time()) - OVERLAP_S - 1))
 
 
 def is_signed(leaf: x509.Certificate, authority: x509.Certificate) -> bool:
@@ -116,7 +125,7 @@ def test_an_authority_is_replaced_with_an_overlap(release: Release) -> None:
 def test_an_authority_that_ends_is_replaced_by_itself(release: Release) -> None:
     """When it would end before what it signs; the API server trusts both authorities of the webhook meanwhile."""
     [old], first = release.trusted("webhook"), release.leaves()
-    release.annotate("webhook", "ends-at", str(int(time.time()) + 300 * 86_400))
+    release.forge("webhook", "ends-at", str(int(time.time()) + 300 * 86_400))
     release.upgrade()
     [kept, new] = release.bundle()
     assert (kept, release.leaves()) == (old, first)

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 import yaml
 
-from support.apiserver import ApiServer
+from support.apiserver import ApiError, ApiServer
 from support.helm import CHART, NAMESPACE, Helm, kubectl, pick, read
 
 pytestmark = pytest.mark.apiserver
@@ -75,10 +75,20 @@ def test_an_upgrade_leaves_the_size_to_the_operator(helm: Helm, api: ApiServer) 
     assert yaml.safe_load(get("configmap", "operator")["data"]["quorum.yaml"])["spec"]["replicas"] == 1
 
 
-def test_release_name_that_begins_with_a_digit_is_installed(helm: Helm, api: ApiServer) -> None:
-    """Current versions of Kubernetes accept such names for Services."""
+def test_release_name_that_begins_with_a_digit_is_installed_where_a_service_may_have_it(
+    helm: Helm, api: ApiServer
+) -> None:
+    """Kubernetes accepts such names since 1.36. Before that, the chart refuses them with the value that helps."""
     kubectl(api, "create", "namespace", "digit")
-    helm.upgrade(api, "1st", "digit", {**VALUES, "quorum": {"name": "digit"}, "operator": {"replicas": 0}})
+    values = {**VALUES, "quorum": {"name": "digit"}, "operator": {"replicas": 0}}
+    service = {"metadata": {"name": "1st"}, "spec": {"ports": [{"port": 80}]}}
+    try:
+        api.request("POST", "/api/v1/namespaces/digit/services?dryRun=All", service)
+    except ApiError:
+        with pytest.raises(AssertionError, match="set fullnameOverride"):
+            helm.upgrade(api, "1st", "digit", values)
+    else:
+        assert "STATUS: deployed" in helm.upgrade(api, "1st", "digit", values)
 
 
 @pytest.mark.parametrize(
