@@ -27,9 +27,9 @@ def events(reason: str) -> set[str]:
 
 
 def lose_disks(*ordinals: int) -> None:
-    """Delete the claims and pods of nodes."""
+    """Delete the claims and pods of nodes. Do not wait: new ones take the names at once, and kubectl may miss that."""
     names = [name for i in ordinals for name in (f"pvc/data-leaderlease-node-{i}", f"pod/leaderlease-node-{i}")]
-    e2e.kubectl("delete", *names, "-n", e2e.NAMESPACE, "--grace-period=0", "--force")
+    e2e.kubectl("delete", *names, "-n", e2e.NAMESPACE, "--grace-period=0", "--force", "--wait=false")
 
 
 def scale_by_hand(replicas: int) -> None:
