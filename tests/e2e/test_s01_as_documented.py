@@ -47,10 +47,7 @@ def blank(installed: None) -> Iterator[None]:
 
 @pytest.fixture(scope="module")
 def first_steps(blank: None, spaces: list[str]) -> Iterator[int]:
-    """From `helm install` until a leader was killed; yields its term.
-
-    That may be above 1: a first holder whose application starts late hands over to a pod that is ready.
-    """
+    """From `helm install` until a leader was killed; yields its term."""
     spaces.append(SPACE)
     install, kill, rest = shown("install.md", "helm install").partition("kubectl delete pod")
     type_in(install)
