@@ -1,5 +1,6 @@
 """In which order nodes restart, where they run, and what their LeaderQuorum says of it."""
 
+from types import SimpleNamespace
 from typing import Any
 
 import msgspec
@@ -11,6 +12,7 @@ from leaderlease.controller.nodes import (
     NodePod,
     NodeSet,
     Restart,
+    confirm_restart,
     crowded,
     failures_tolerated,
     next_restart,
@@ -80,6 +82,28 @@ def test_a_restart_never_costs_the_majority(seen: NodeSet, quorum: QuorumView, p
     """Whatever Kubernetes would do: two of three are there at each moment."""
     found = next_restart(seen, quorum, NOW_S)
     assert (found.pod.name if found.pod else "", found.is_free) == (pod, is_free)
+
+
+@pytest.mark.parametrize(
+    ("reached", "ready_s", "waits_for"),
+    [
+        ({"node-1": "node-0 node-2", "node-2": "node-0 node-1"}, NOW_S - 10, ""),
+        ({"node-1": "node-0", "node-2": "node-0"}, 1.0, "node-1 would not reach a majority"),
+        ({"node-1": "node-0 node-2", "node-2": "node-0"}, 1.0, "node-2 would not reach a majority"),
+        ({"node-2": "node-0 node-1"}, NOW_S - 10, "node-1 does not answer"),
+        ({}, NOW_S - 61, ""),
+    ],
+)
+def test_the_last_node_restarts_when_the_others_reach_each_other(
+    reached: dict[str, str], ready_s: float, waits_for: str
+) -> None:
+    seen = nodes(node(0), node(1, "new", ready_s=ready_s), node(2, "new"))
+    statuses = [
+        SimpleNamespace(name=name, peers=[(peer, peer, peer in peers, 1.0) for peer in NAMES if peer != name])
+        for name, peers in reached.items()
+    ]
+    found = confirm_restart(seen.pods[0], seen, view(), statuses, NOW_S)
+    assert (found.pod is None, waits_for in found.why) == (bool(waits_for), True)
 
 
 def test_five_nodes_go_on_without_a_lost_disk() -> None:

@@ -27,6 +27,7 @@ from leaderlease.controller.nodes import (
     NodeSet,
     Restart,
     config_map,
+    confirm_restart,
     next_restart,
     node_set_of,
 )
@@ -139,7 +140,7 @@ class Installation:
         view = link.view if link is not None else QuorumView()
         before = self.nodes, self.restart
         self.nodes = await self._find()
-        self.restart = next_restart(self.nodes, view, time.time()) if self.nodes is not None else Restart()
+        self.restart = await self._next_restart(link, view)
         if before != (self.nodes, self.restart):
             self._on_change()
         pod = self.restart.pod
@@ -162,6 +163,15 @@ class Installation:
             await self._resize(link, body, self.nodes)
         if self._compact_threshold and self._leadership.is_held and view.is_available and not self.progress:
             await self._compact(link, body, self.nodes)
+
+    async def _next_restart(self, link: QuorumLink | None, view: QuorumView) -> Restart:
+        nodes = self.nodes
+        if nodes is None:
+            return Restart()
+        restart = next_restart(nodes, view, time.time())
+        if restart.pod is None or restart.is_free or link is None:
+            return restart
+        return confirm_restart(restart.pod, nodes, view, await link.statuses(), time.time())
 
     async def _compact(self, link: QuorumLink, body: Json, nodes: NodeSet) -> None:
         report = await link.quorum.members()

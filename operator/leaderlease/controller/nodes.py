@@ -4,6 +4,8 @@ Rule 1: a restart never costs the majority. The remaining members must form one,
         ready. Kubernetes itself would delete the highest outdated pod of a parallel StatefulSet regardless of the
         others.
 Rule 2: pods that do not run or do not vote restart first. That costs nothing, and they may need the new version.
+Rule 3: the remaining members must reach each other. A restarted pod has a new address, and two of them can each find
+        the other's old one in a DNS cache, while the third still sees both as healthy.
 """
 
 import datetime
@@ -15,6 +17,7 @@ import msgspec
 
 from leaderlease.controller.quorum_view import QuorumView
 from leaderlease.controller.resource import GROUP, Json, Kind
+from leaderlease.wire.session import NodeStatus
 
 STATEFUL_SET: Final = Kind("StatefulSet", "apps", "v1", "statefulsets")
 CONFIG_MAP: Final = Kind("ConfigMap", "", "v1", "configmaps")
@@ -25,6 +28,8 @@ KEY_CLUSTERS: Final = "clusters"
 ANNOTATION_UPDATE: Final = f"{GROUP}/update-from"
 """On the StatefulSet: the operator restarts its pods for a new revision, from this ordinal on."""
 LABEL_REVISION: Final = "controller-revision-hash"
+DNS_CACHE_MAX_S: Final = 60.0
+"""How long after a restart the operator waits for a member that does not answer at its name."""
 NOT_A_MEMBER: Final = 78
 """Exit code of a node whose disk does not belong to a member."""
 
@@ -172,6 +177,22 @@ def next_restart(nodes: NodeSet, view: QuorumView, now_s: float) -> Restart:
     pod = nodes.old[-1]
     if nodes.replicas > 1 and len(healthy - {pod.name}) <= view.total // 2:
         return Restart(why=f"without {pod.name}, the quorum would lose its majority", is_stuck=True)
+    return Restart(pod)
+
+
+def confirm_restart(
+    pod: NodePod, nodes: NodeSet, view: QuorumView, statuses: Iterable[NodeStatus], now_s: float
+) -> Restart:
+    """Return the restart of a voting pod if the others keep a majority without it, by their own reports (rule 3)."""
+    reports = {status.name: status for status in statuses}
+    healthy = {member.name for member in view.members if member.health == "Healthy"}
+    for other in (one for one in nodes.pods if one.name in healthy - {pod.name}):
+        status = reports.get(other.name)
+        if status is None:
+            if other not in nodes.old and now_s < other.ready_s + DNS_CACHE_MAX_S:
+                return Restart(why=f"{other.name} does not answer at its DNS name yet")
+        elif 1 + sum(is_up and name != pod.name for name, _, is_up, _ in status.peers) <= view.total // 2:
+            return Restart(why=f"without {pod.name}, {other.name} would not reach a majority yet")
     return Restart(pod)
 
 

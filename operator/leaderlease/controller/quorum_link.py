@@ -354,9 +354,16 @@ class QuorumLink:
             return view
         return msgspec.structs.replace(view, learners=learners_of(report), floor=report.floor or 0)
 
-    async def _with_members(self, view: QuorumView) -> QuorumView:
+    async def statuses(self) -> list[NodeStatus]:
+        """Ask each member at its own address, and return the answers."""
+        return [one for one in (await self._ask_members(self.view)).values() if isinstance(one, NodeStatus)]
+
+    async def _ask_members(self, view: QuorumView) -> dict[str, NodeStatus | LeaderLeaseError]:
         endpoints = member_endpoints(self.endpoints, self._stateful_set, view)
-        answers = await leaderlease.connect(endpoints, **self._options).status_all(timeout=POLL_TIMEOUT_S)
+        return await leaderlease.connect(endpoints, **self._options).status_all(timeout=POLL_TIMEOUT_S)
+
+    async def _with_members(self, view: QuorumView) -> QuorumView:
+        answers = await self._ask_members(view)
         known = {one.member: one for one in answers.values() if isinstance(one, NodeStatus)}
         members = []
         for member in view.members:
