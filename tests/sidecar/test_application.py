@@ -228,6 +228,38 @@ def test_the_lock_of_a_replaced_file_proves_nothing(
     second.until_leader()
 
 
+def test_a_lock_file_that_a_restart_creates_again_proves_nothing(
+    sidecars: Sidecars, applications: Callable[..., Application], tmp_path: Path
+) -> None:
+    lock = tmp_path / "app.lock"
+    first, _ = _pair(sidecars, "deleted", "--lock-file", str(lock))
+    applications().start(lock)
+    _has_recorded(first, "is_locked")
+    lock.unlink()
+    first.kill()
+    assert first.start().until_leader()["term"] == 1
+
+
+def test_a_closed_drain_port_is_no_proof_while_the_application_holds_the_lock(
+    sidecars: Sidecars, nodes: LocalQuorum, applications: Callable[..., Application], tmp_path: Path
+) -> None:
+    lock, application = tmp_path / "app.lock", applications()
+    options = ("--lock-file", str(lock), "--drain", f"tcp://127.0.0.1:{application.port}", "--drain-timeout", "1")
+    first, _ = _pair(sidecars, "graceful", *options)
+    application.start(lock)
+    _has_recorded(first, "is_locked")
+    application.close_port()
+    until("the port is closed", lambda: not is_listening(application.port))
+    assert first.stop() == 0
+    assert _holder(nodes, "graceful") == "pod-a"
+
+
+def test_the_address_of_a_service_in_the_variable_of_the_port_is_ignored(sidecars: Sidecars) -> None:
+    sidecar = sidecars.make("pod-a", "linked", *LONG)
+    sidecar.variables["LEADERLEASE_APP_PORT"] = "tcp://10.96.0.7:80"
+    assert sidecar.start().until_leader()["term"] == 1
+
+
 # --- a copy of the pod -------------------------------------------------------------------------------------------
 
 

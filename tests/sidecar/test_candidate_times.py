@@ -173,6 +173,28 @@ async def test_a_standby_whose_application_has_died_ranks_as_unready(
     assert [one.is_unready for _, one in quorum.log if isinstance(one, wire.AcquireRequest)] == ranks_as_unready
 
 
+@pytest.mark.parametrize(
+    ("seen", "returns", "states"),
+    [
+        ((PortSeen(True), PortSeen(False)), None, ["leading", "stepping_down"]),
+        ((LockSeen(True), LockSeen(False)), None, ["leading", "stepping_down"]),
+        ((PortSeen(True), PortSeen(False)), PortSeen(True), ["leading", "leading"]),
+    ],
+)
+async def test_a_sole_candidate_whose_application_stays_down_steps_down_again(
+    quorum: FakeQuorum, tmp_path: Path, seen: tuple[Any, ...], returns: Any, states: list[str]
+) -> None:
+    async with living(quorum, tmp_path) as life:
+        for event in seen:
+            life.candidate.handle(event)
+        await asyncio.sleep(4)
+        before = life.view.state
+        if returns is not None:
+            life.candidate.handle(returns)
+        await asyncio.sleep(3)
+        assert [before, life.view.state] == states
+
+
 async def test_an_application_that_listens_only_as_leader_stays_a_ready_candidate(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:

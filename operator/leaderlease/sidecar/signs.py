@@ -72,6 +72,7 @@ async def watch_port(port: int, report: Callable[[bool], None]) -> None:
         else:
             is_failing = False
             if is_open != was_open:
+                log.info("the application's port %d is %s", port, "open" if is_open else "not open")
                 was_open = is_open
                 report(is_open)
         await asyncio.sleep(POLL_S)
@@ -80,12 +81,18 @@ async def watch_port(port: int, report: Callable[[bool], None]) -> None:
 class LockFile:
     """The file that the application's processes lock for as long as they live.
 
+    Attributes:
+        is_new: This process has created the file.
+        is_held: The application holds the lock.
+
     Raises:
         ConfigError: The file cannot be created.
     """
 
     def __init__(self, path: Path) -> None:
         self._path = path
+        self.is_new = not os.access(path, os.F_OK)
+        self.is_held = False
         try:
             self._handle = self._open()
         except OSError as error:
@@ -104,8 +111,11 @@ class LockFile:
             try:
                 fcntl.flock(self._handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError:
+                log.info("the application holds the lock file")
+                self.is_held = True
                 report(True)
                 await self._acquire()
+                self.is_held = False
             try:
                 # If the file was replaced, the application may hold the new one, and this lock proves nothing.
                 if self._is_current():

@@ -10,6 +10,8 @@ Rule 6: an inherited nonce continues only under its own term. Otherwise its leas
         promised more than the record says.
 Rule 7: proof counts only if ``leader.json`` stops reporting the term in the same turn. Otherwise the application, or
         its next process, can read the term there again.
+Rule 8: a candidate whose application seems to be down is elected if no other waits. It steps down again unless the
+        application returns soon, because nodes never take a lease from a holder.
 
 | Event                   | LEADING              | STOPPING             | RESUMING             | ABANDONED |
 |-------------------------|----------------------|----------------------|----------------------|-----------|
@@ -32,6 +34,11 @@ from leaderlease.sidecar.lease.state import Application, Around, Phase, State, T
 
 Step = tuple[State, tuple[Effect, ...]]
 
+START_MS: Final = 5_000.0
+START_AS_LEADER_MS: Final = 60_000.0
+"""The waits of rule 8. The second is for an application that listens only as leader, and starts after the grant."""
+
+STILL_DOWN: Final = "the application has not returned since it crashed"
 PORT_CLOSED: Final = "the application has closed its port"
 LOCK_FREED: Final = "the application has ended: no process holds its lock file"
 RELEASED: Final = "the application released it"
@@ -46,7 +53,7 @@ def step(state: State, event: events.Event, around: Around) -> Step:
         case events.Inherited():
             return _inherit(state, event, around), ()
         case events.Granted(term):
-            return _resume(state, term, around) if state.phase is Phase.RESUMING else _begin(state, term)
+            return _resume(state, term, around) if state.phase is Phase.RESUMING else _begin(state, term, around)
         case events.NotResumed(reason):
             return _give_up(state, reason) if state.phase is Phase.RESUMING else (state, ())
         case events.Renewed():
@@ -94,11 +101,20 @@ def _inherit(state: State, found: events.Inherited, around: Around) -> State:
     )
 
 
-def _begin(state: State, term: Term) -> Step:
+def _begin(state: State, term: Term, around: Around) -> Step:
     if not state.application.wants_lease:
         return state, (Release(term, ""),)
     # A new grant also proves that an abandoned term has ended.
-    return State(phase=Phase.LEADING, term=term, application=state.application), (Save(), Announce("elected"))
+    start_by_ms = math.inf if term.is_permanent else around.now_ms + _time_to_start_ms(state.application)
+    state = State(phase=Phase.LEADING, term=term, application=state.application, start_by_ms=start_by_ms)
+    return state, (Save(), Announce("elected"))
+
+
+def _time_to_start_ms(application: Application) -> float:
+    """Return how long a new holder waits for an application that seems to be down (rule 8)."""
+    if application.is_ready:
+        return math.inf
+    return START_MS if application.is_lock_missing or application.listens_as_standby else START_AS_LEADER_MS
 
 
 def _resume(state: State, term: Term, around: Around) -> Step:
@@ -218,6 +234,8 @@ def _prove(state: State, reason: str, around: Around) -> Step:
 
 
 def _check_time(state: State, around: Around) -> Step:
+    if state.phase is Phase.LEADING and not state.application.is_ready and around.now_ms >= state.start_by_ms:
+        return _step_down(state, "", STILL_DOWN, around)
     is_proven = state.has_proof and not around.is_in_file
     if not is_proven and around.now_ms < due_ms(state):
         if state.phase is Phase.ABANDONED and around.latest_term > _term(state).number:
