@@ -38,7 +38,10 @@ def install_crds(server: ApiServer) -> None:
     """Apply every CRD and wait until it is served."""
     path = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
     for file in CRDS:
-        server.apply(yaml.safe_load(file.read_text()), path)
+        definition = yaml.safe_load(file.read_text())
+        if server.get("/version")["minor"] == "29":
+            definition["spec"]["versions"][0].pop("selectableFields", None)
+        server.apply(definition, path)
 
     def are_served() -> bool:
         found = server.request("GET", path)["items"]

@@ -48,7 +48,7 @@ def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServer]:
     server = ApiServer(tmp_path_factory.mktemp("apiserver"))
     try:
         server.start()
-        kubectl(server, "apply", "--server-side", "-f", str(ROOT / "manifests" / "crd"))
+        kubectl(server, "apply", "--validate=warn", "-f", str(ROOT / "manifests" / "crd"))
         kubectl(server, "apply", "-f", "-", stdin=yaml.safe_dump_all(map(_others, OTHERS)))
         for name in (NAMESPACE, "shop", "billing"):
             kubectl(server, "create", "namespace", name)

@@ -50,7 +50,9 @@ def test_deleted_during_a_job(
     )
     assert last.began_ms == job.began_ms
     assert last.ended_ms <= after.began_ms
-    assert last.led_to_the_end or "drain" not in annotations
+    if "drain" in annotations:
+        # A failed health check ends the reports of leadership, but not the renewals.
+        assert last.led_to_the_end is ("health-http" not in annotations)
 
 
 @repeated(5)

@@ -52,7 +52,7 @@ def test_debug_copies(work: Work) -> None:
     job = work.start(work.template(), replicas=1)
     for name, options in {"plain": (), "annotated": ("--keep-annotations",)}.items():
         work.kubectl("debug", job.pod, f"--copy-to={name}", *options, "--container=app", "--", "sleep", "600")
-    work.kubectl("wait", "pod/plain", "pod/annotated", "--for=condition=Ready", "--timeout=60s")
+    work.kubectl("wait", "pod/plain", "pod/annotated", "--for=jsonpath={.status.phase}=Running", "--timeout=60s")
     work.kubectl("delete", "pod", job.pod, "--wait=false")
     assert work.next_job(after=job).term == job.term + 1
 

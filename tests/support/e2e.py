@@ -263,7 +263,7 @@ def settle(timeout_s: float = SETTLE_TIMEOUT_S) -> None:
     until("all is as it should be", is_whole, timeout_s)
 
 
-def wait_restarted(timeout_s: float = 2 * SETTLE_TIMEOUT_S) -> None:
+def wait_restarted(timeout_s: float = SETTLE_TIMEOUT_S) -> None:
     """Wait until every node of the quorum has the present template and is ready; the operator restarts them."""
     until("all nodes were restarted", lambda: _is_whole(get(*QUORUM.split("/"), "-n", NAMESPACE)), timeout_s)
 

@@ -23,7 +23,7 @@ POLL_S: Final = 0.2
 TABLES: Final = (Path("/proc/net/tcp"), Path("/proc/net/tcp6"))
 LISTEN: Final = b"0A"
 READ_BYTES: Final = 128
-"""Less than one line. For a larger read, the kernel goes on to search the connections of the whole host."""
+"""Less than one line. For a larger read, the kernel also searches the connections of the whole host."""
 TERMINATING: Final = "terminating"
 """The file in the state directory that the pod's ``preStop`` hook creates."""
 
@@ -63,7 +63,7 @@ async def watch_port(port: int, report: Callable[[bool], None]) -> None:
     is_failing = False
     while True:
         try:
-            # The table is no snapshot: a listener is skipped if an earlier one closes during the read.
+            # Read twice: a listener is skipped if an earlier one closes during the read.
             is_open = is_listening(port) or (was_open is not False and is_listening(port))
         except (OSError, ValueError) as error:
             if not is_failing:

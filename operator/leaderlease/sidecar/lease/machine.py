@@ -167,7 +167,7 @@ def _check_port(state: State, is_open: bool, around: Around) -> Step:
         return _remember(state)
     if state.term.has_lock_delay or state.phase is Phase.RESUMING:
         return _abandon(state, PORT_CLOSED)
-    # A closed port is no proof that the work has ended.
+    # A closed port does not prove that the work has ended.
     return _step_down(state, "", PORT_CLOSED, around) if state.phase is Phase.LEADING else (state, ())
 
 
