@@ -15,6 +15,7 @@ import pytest
 from support import e2e
 from support.e2e_findings import findings
 from support.e2e_members import spread_members
+from support.e2e_recovery import wait_recovered
 from support.e2e_report import Report
 from support.e2e_turns import Turn, once
 from support.e2e_work import Work
@@ -124,6 +125,13 @@ def space(request: pytest.FixtureRequest, installed: None, spaces: list[str]) ->
     with e2e.namespace(spaces[-1]) as made:
         yield made
     e2e.settle()
+
+
+@pytest.fixture
+def stops_api_server(space: str) -> Iterator[None]:
+    """Let the cluster recover from the outage before the next scenario begins."""
+    yield
+    wait_recovered()
 
 
 @pytest.fixture

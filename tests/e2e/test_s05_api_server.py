@@ -19,6 +19,7 @@ CONVERGE_S = 5.0
 SERVICE = {"name": "app-leader", "ports": [{"name": "http", "port": 80, "targetPort": 8080}]}
 
 
+@pytest.mark.usefixtures("stops_api_server")
 def test_api_server_away(deploy: Deploy, report: Report) -> None:
     """Renewals go on; a standby takes over; status, Service and Events show it after the return."""
     app = deploy(3.0, spec={"leaderService": SERVICE})

@@ -230,6 +230,7 @@ def summary(wounds: list[Wound]) -> dict[str, dict[str, float]]:
 @pytest.mark.alone
 @pytest.mark.longer
 @pytest.mark.timeout(SECONDS + 600)
+@pytest.mark.usefixtures("stops_api_server")
 def test_random_faults(space: str, deploy: Deploy, tmp_path: Path, report: Report) -> None:
     """Nobody believes at the same time, terms only rise, and after each fault every lease is held."""
     print(f"E2E_SEED={SEED}")

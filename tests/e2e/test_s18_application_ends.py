@@ -77,6 +77,7 @@ def test_killed_with_a_probe(work: Work, report: Report, trials: int) -> None:
 
 @pytest.mark.alone
 @repeated(5)
+@pytest.mark.usefixtures("stops_api_server")
 def test_killed_without_api_server(work: Work, report: Report, trials: int) -> None:
     """The sidecar needs no operator to notice it."""
     work.declare()
