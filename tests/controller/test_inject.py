@@ -6,7 +6,7 @@ import pytest
 
 from leaderlease.controller.injection.inject import Injection, inject, patch, stand_by
 from leaderlease.controller.resource import sidecar_state
-from leaderlease.sidecar.config import PORT_API
+from leaderlease.parsing.sidecar import PORT_API
 from support.pods import CA, INJECTION, Pod, flags, make, sidecar, variables
 
 # --- what is put in ------------------------------------------------------------------------------------------

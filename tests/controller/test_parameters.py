@@ -5,10 +5,10 @@ import pytest
 from leaderlease.cli.sidecar import configure
 from leaderlease.cli.sidecar import sidecar as sidecar_command
 from leaderlease.controller.injection.inject import inject
-from leaderlease.controller.injection.parameters import SUCCESSORS, check_defaults, read_parameters
+from leaderlease.controller.injection.parameters import check_defaults, read_parameters
 from leaderlease.controller.injection.sizing import quantity
 from leaderlease.errors import ConfigError
-from leaderlease.sidecar.config import PREFERENCES as SIDECAR_PREFERENCES
+from leaderlease.parsing.sidecar import SUCCESSOR_PREFERENCES
 from support.pods import INJECTION, Pod, flags, make, sidecar
 from support.refusals import refused
 
@@ -78,10 +78,8 @@ def test_sidecar_takes_its_settings() -> None:
     assert config.preference == "lowest-ordinal"
 
 
-def test_preferences_are_those_of_the_sidecar() -> None:
-    """The two packages do not know each other; this keeps them together."""
-    assert SUCCESSORS == SIDECAR_PREFERENCES
-    for preference in SIDECAR_PREFERENCES:
+def test_each_successor_preference_reaches_the_sidecar() -> None:
+    for preference in SUCCESSOR_PREFERENCES:
         assert flags(inject(make(successor_preference=preference), INJECTION))["--successor-preference"] == [preference]
 
 

@@ -13,7 +13,8 @@ import pytest
 
 import leaderlease.blocking
 from leaderlease.local.quorum import LocalQuorum
-from leaderlease.sidecar.signs import TERMINATING, is_listening
+from leaderlease.parsing.sidecar import FILE_TERMINATING
+from leaderlease.sidecar.signs import is_listening
 from support.application import Application
 from support.sidecars import Sidecar, Sidecars
 from support.waiting import until
@@ -106,7 +107,7 @@ def test_a_terminating_pod_with_drain_keeps_its_lease_until_the_application_ends
     application = applications().start()
     options = ("--drain", f"tcp://127.0.0.1:{application.port}", "--max-remaining", "0.5", "--step-down-grace", "2")
     first, second = _pair(sidecars, "terminating", *options)
-    (first.state / TERMINATING).touch()
+    (first.state / FILE_TERMINATING).touch()
     first.ask("POST", "/v1/leases/terminating/step-down")
     over_s = time.monotonic() + 3
     until("the grace period is over", lambda: time.monotonic() > over_s or second.is_leader())

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Final
 
 from leaderlease.errors import ConfigError
+from leaderlease.parsing.sidecar import FILE_TERMINATING
 
 POLL_S: Final = 0.2
 """How often the sidecar looks at the port, at a lock that is free, and for the file ``terminating``."""
@@ -24,8 +25,6 @@ TABLES: Final = (Path("/proc/net/tcp"), Path("/proc/net/tcp6"))
 LISTEN: Final = b"0A"
 READ_BYTES: Final = 128
 """Less than one line. For a larger read, the kernel also searches the connections of the whole host."""
-TERMINATING: Final = "terminating"
-"""The file in the state directory that the pod's ``preStop`` hook creates."""
 
 log = logging.getLogger(__name__)
 
@@ -155,7 +154,7 @@ class LockFile:
 
 async def watch_termination(state_dir: Path, report: Callable[[], None]) -> None:
     """Report once that the pod is being deleted. A native sidecar gets SIGTERM only after its application has ended."""
-    path = state_dir / TERMINATING
+    path = state_dir / FILE_TERMINATING
     # The hook also runs before a restart of this container.
     with contextlib.suppress(OSError):
         path.unlink()

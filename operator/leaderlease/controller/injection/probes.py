@@ -10,9 +10,9 @@ import msgspec
 
 from leaderlease.controller.injection.istio import original_probe
 from leaderlease.controller.resource import Json, application_container, containers_of
+from leaderlease.parsing.hosts import PORT_MAX
 from leaderlease.parsing.workloads import value_at
 
-PORT_MAX: Final = 65_535
 LEASE_PATHS: Final = ("/leader", "/v1/leases", "/v1/events")
 OTHER_PATHS: Final = ("/", "/livez", "/readyz", "/metrics")
 """The paths of the sidecar that an application may have, too."""

@@ -1,0 +1,20 @@
+"""The names and bounds that the sidecar shares with injection, which configures it."""
+
+from typing import Final
+
+PORT_API: Final = 4040
+LEASES_MAX: Final = 64
+"""Maximum number of leases per sidecar."""
+SUCCESSOR_PREFERENCES: Final = ("none", "newest-replicaset", "lowest-ordinal")
+SECONDS_MAX: Final = 3_600.0
+STALE_AFTER_MIN_S: Final = 0.5
+MAX_REMAINING_MIN_S: Final = 0.5
+"""The sidecar renews a deadline that ``--max-remaining`` limits five times within it, so at most every 100 ms."""
+HEALTH_PERIOD_MIN_S: Final = 0.05
+HEALTH_TIMEOUT_MIN_S: Final = 0.01
+THRESHOLD_MAX: Final = 100
+"""Maximum number of health checks in a row that a verdict can require."""
+FILE_TERMINATING: Final = "terminating"
+"""The file in the state directory that the pod's ``preStop`` hook creates."""
+VARIABLE_POD_LABEL: Final = "LEADERLEASE_POD_LABEL"
+"""Injection sets this variable to the pod's label. It is empty in a copy that ``kubectl debug`` has made."""
