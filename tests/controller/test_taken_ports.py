@@ -28,13 +28,18 @@ def test_declared_port_is_refused_until_the_annotation_is_set(port: int, key: st
     assert outcome(probed(None, [port], port="5050")) == ("127.0.0.1:5050", ":5051", "")
 
 
-def test_local_api_makes_way_for_a_probed_port() -> None:
-    """The kubelet cannot reach the local API, so the probe is meant for the application."""
-    pod = probed({"tcpSocket": {"port": 4040}}, [14040])
+def test_probe_of_the_local_port_gets_a_warning_and_moves_nothing() -> None:
+    """An application can listen on its pod's address, and have ``localhost:4040`` for the sidecar in its code."""
+    pod = probed({"tcpSocket": {"port": 4040}})
     local, public, warning = outcome(pod)
-    assert (local, public) == ("127.0.0.1:14041", ":4041")
+    assert (local, public) == ("127.0.0.1:4040", ":4041")
     assert "leaderlease.dev/port" in warning
-    assert {"name": "LEADERLEASE_URL", "value": f"http://{local}"} in pod["spec"]["containers"][0]["env"]
+    assert {"name": "LEADERLEASE_URL", "value": "http://127.0.0.1:4040"} in pod["spec"]["containers"][0]["env"]
+
+
+def test_probed_port_is_watched_when_the_annotation_has_moved_the_sidecar() -> None:
+    pod = probed({"tcpSocket": {"port": 4040}}, port="5050")
+    assert outcome(pod) == ("127.0.0.1:5050", ":5051", "")
     assert variables(pod)["LEADERLEASE_APP_PORT"] == "4040"
 
 
@@ -46,9 +51,10 @@ def test_local_api_makes_way_for_a_probed_port() -> None:
         {"httpGet": {"port": 4041, "scheme": "HTTPS"}},
     ],
 )
-def test_pod_port_makes_way_for_a_probe_that_the_sidecar_cannot_answer(probe: Any) -> None:
+def test_probe_that_the_sidecar_cannot_answer_gets_a_warning_and_moves_nothing(probe: Any) -> None:
     local, public, warning = outcome(probed(probe))
-    assert (local, public) == ("127.0.0.1:4040", ":14040")
+    assert (local, public) == ("127.0.0.1:4040", ":4041")
+    assert "cannot answer" in warning
     assert "leaderlease.dev/pod-port" in warning
 
 
@@ -65,6 +71,5 @@ def test_probe_that_may_be_meant_for_the_sidecar_keeps_the_ports(probe: Any) -> 
     assert outcome(probed(probe, pod_port="4041"))[2] == ""
 
 
-def test_port_of_an_annotation_never_moves() -> None:
-    """An application can listen on the pod's address while the sidecar has the same port on 127.0.0.1."""
+def test_port_of_an_annotation_gets_no_warning() -> None:
     assert outcome(probed({"tcpSocket": {"port": 4040}}, port="4040")) == ("127.0.0.1:4040", ":4041", "")
