@@ -2,6 +2,8 @@
 
 import asyncio
 
+import pytest
+
 from leaderlease.controller.queue import BACKOFF_FIRST_S, BACKOFF_MAX_S, Queue
 
 
@@ -117,3 +119,14 @@ async def test_a_routine_look_is_no_backlog() -> None:
     assert len(queue) == 2
     queue.stop()
     assert len(queue) == 0
+
+
+@pytest.mark.parametrize("delays_s", [(3_600, 0), (0, 3_600)])
+async def test_the_earlier_of_two_delays_counts(delays_s: tuple[float, float]) -> None:
+    """The periodic check of a taken Service name must not delay a handover that is due sooner."""
+    queue: Queue[str] = Queue()
+    for delay_s in delays_s:
+        queue.add_later("a", delay_s, is_routine=True)
+    await settle()
+    assert len(queue) == 1
+    queue.stop()

@@ -61,18 +61,24 @@ class Queue(Generic[Key]):
             self._wake.set()
 
     def add_later(self, key: Key, delay_s: float, *, is_routine: bool = False) -> None:
-        """Add a key after a delay, unless it is already queued or scheduled.
+        """Add a key after a delay, unless it is already queued, or scheduled for an earlier time.
 
         Args:
             key: The key.
             delay_s: The pause.
             is_routine: This is a periodic check, not a retry after a failure.
         """
-        if key in self._delayed or key in self._dirty:
+        loop, scheduled = asyncio.get_running_loop(), self._delayed.get(key)
+        at_s = loop.time() + delay_s
+        if key in self._dirty or (scheduled is not None and scheduled.when() <= at_s):
             return
-        if is_routine:
+        if scheduled is not None:
+            scheduled.cancel()
+        if not is_routine:
+            self._routine.discard(key)
+        elif scheduled is None:
             self._routine.add(key)
-        self._delayed[key] = asyncio.get_running_loop().call_later(delay_s, self._due, key)
+        self._delayed[key] = loop.call_at(at_s, self._due, key)
 
     def _due(self, key: Key) -> None:
         self._delayed.pop(key, None)
