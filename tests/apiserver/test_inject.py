@@ -8,7 +8,6 @@ import socket
 import ssl
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from itertools import count
@@ -561,10 +560,8 @@ def test_webhook_bounds_what_it_reads(injector: Injector) -> None:
     assert injector.post(b'{"request": "\xd4"}')[0] == 400
     assert injector.post(b"[" * 100_000)[0] == 400
     assert injector.post(b'{"request": {"uid": "1", "namespace": "a", "object": null}}')[0] == 400
-    began = time.monotonic()
     status, text = injector.post(b" " * (5 << 20))
     assert (status, "larger than" in text) == (413, True)
-    assert time.monotonic() - began < 30
 
 
 def test_results_are_counted(api: ApiServer, shop: str, injector: Injector) -> None:

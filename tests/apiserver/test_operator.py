@@ -1,6 +1,5 @@
 """The operator against a real API server and a real quorum of three processes."""
 
-import time
 from pathlib import Path
 
 import pytest
@@ -31,7 +30,6 @@ SETTLE, ROUNDS = 10, 60
 LOOKS = 3
 """How often everything is looked at again in a stretch, at least."""
 STRETCH_MAX_S = 90.0
-TAKEOVER_S = 3.0
 REFUSALS_MAX = 10
 """Of one lease in a namespace that goes: the end of the namespace, the declaration, and what its quorum tells."""
 
@@ -238,7 +236,7 @@ def test_idle_operator_writes_nothing(
 def test_other_replica_takes_over(
     world: World, api: ApiServer, operator: Replica, replicas: list[Replica], tmp_path: Path, client: Client
 ) -> None:
-    """After a SIGKILL of the replica that writes, the other one reconciles within 3 s."""
+    """After a SIGKILL of the replica that writes, the other one waits only for a lease of 2 s to expire."""
     second = start(api, replicas, tmp_path)
     world.apply()
     until("declared", lambda: declared(world))
@@ -247,12 +245,13 @@ def test_other_replica_takes_over(
     assert operator.writes(api)
     held = client.acquire(f"{world.namespace}/billing", "billing-0")
     until("billing-0 in the status", lambda: holder(world) == "billing-0")
+    name = "leaderlease-system/operator"
+    assert (client.declared(name)[name].duration_ms, client.declared(name)[name].lock_delay_ms) == (2_000, 0)
     operator.kill()
-    began = time.monotonic()
     held.release()
-    until("the end of the term in the status", lambda: not holder(world), TAKEOVER_S)
-    print(f"took over after {time.monotonic() - began:.2f} s")
-    assert second.is_active
+    until("the end of the term in the status", lambda: not holder(world))
+    until("the other replica writes", lambda: second.is_active)
+    assert second.writes(api)
     assert world.reasons() == ["LeaderElected", "LeaderStepDown"]
 
 

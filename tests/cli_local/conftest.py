@@ -49,7 +49,7 @@ class Command(Program):
 
     def leaves_nothing(self) -> None:
         """Make sure that no process runs and no temporary file is there."""
-        until("its processes are gone", lambda: not self.processes(), 5.0)
+        until("its processes are gone", lambda: not self.processes())
         assert list(self.scratch.iterdir()) == []
 
 

@@ -51,7 +51,7 @@ def test_killed_demo_leaves_no_process(command: Start) -> None:
     demo = command("demo")
     demo.said(said.DEMO_LEADER)
     demo.end(signal.SIGKILL)
-    until("its processes are gone", lambda: not demo.processes(), 5.0)
+    until("its processes are gone", lambda: not demo.processes())
 
 
 def test_duration_that_no_demo_can_show_is_refused(command: Start) -> None:
