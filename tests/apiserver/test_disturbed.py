@@ -146,6 +146,21 @@ def test_a_watch_that_ends_in_an_error_begins_anew(
     assert proxied.process.poll() is None
 
 
+def test_operator_stays_ready_while_its_watches_wait_for_the_api_server(
+    world: World, proxied: Replica, proxy: ApiProxy
+) -> None:
+    """Otherwise the webhook has no endpoints when the API server returns, and the first pods get no sidecar."""
+    world.apply()
+    until("declared", lambda: declared(world))
+    refusal = proxy.refuse(FOR_LONG, 503, lambda method, path: path == GROUP)
+    proxy.send_error(500)
+    until("it has asked for its kinds several times", lambda: refusal.left < FOR_LONG - 3)
+    assert proxied.http("/readyz") == "ok\n"
+    refusal.left = 0
+    world.apply("late")
+    until("the new one is declared", lambda: declared(world, "late"))
+
+
 def test_a_conflict_is_tried_again(world: World, proxied: Replica, proxy: ApiProxy, client: Client) -> None:
     """409 because somebody wrote the same object at the same time: the write is repeated, with pauses."""
     world.pod("billing-0", "10.0.0.10")

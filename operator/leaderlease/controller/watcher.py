@@ -6,6 +6,8 @@ Rule 3: if the API server ends a watch with an error other than 410, kopf contin
         watch ends kopf, and kopf is started again. If this happens repeatedly, the operator exits.
 Rule 4: kopf looks up the kinds once, and never watches one that is added later. So it is started when all definitions
         exist, and ended when one was deleted, because its watches may not notice.
+Rule 5: once the watches have run, an outage of the API server leaves the operator ready. Otherwise the webhook would
+        have no endpoints when the API server returns.
 """
 
 import asyncio
@@ -82,7 +84,8 @@ class Watcher:
         self._on_gap = on_gap
         self._stop, self._end = threading.Event(), threading.Event()
         self.missing = ""
-        """Why the watches are not running; empty while they are (rule 4)."""
+        """What the watches wait for; empty if nothing (rules 4 and 5)."""
+        self._has_run = False
         self._thread = threading.Thread(target=self._run, name="kopf", daemon=True)
 
     @property
@@ -180,10 +183,13 @@ class Watcher:
                 try:
                     missing = await _missing_kinds(api)
                 except ApiError as error:
-                    missing = [f"the API server: {error}"]
-                self.missing = f"waiting for {', '.join(missing)}" if missing else ""
-                if not missing:
-                    return
+                    if not self._has_run:
+                        self.missing = f"waiting for the API server: {error}"
+                else:
+                    self.missing = f"waiting for {', '.join(missing)}" if missing else ""
+                    if not missing:
+                        self._has_run = True
+                        return
                 await asyncio.sleep(RESTART_S)
         finally:
             await api.close()
