@@ -71,6 +71,11 @@ class LeaderFile:
             self._is_failing = False
             self._claims = {one["lease"]: msgspec.convert(one, Claim) for one in leases.values() if one["is_leader"]}
 
+    def retry(self) -> None:
+        """Write the file again if the last attempt failed."""
+        if self._is_failing:
+            self.write()
+
     def remove(self) -> None:
         """Remove the file, because it will no longer be updated."""
         if self._path is None:

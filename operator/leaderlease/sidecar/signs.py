@@ -105,19 +105,21 @@ class LockFile:
         return handle
 
     async def watch(self, report: Callable[[bool], None]) -> None:
-        """Report whether the application holds the lock, until cancelled (rule 2)."""
+        """Report whether the application holds the lock, at the start and after each change (rule 2)."""
+        is_free_reported = False
         while True:
             try:
                 fcntl.flock(self._handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError:
                 log.info("the application holds the lock file")
-                self.is_held = True
+                self.is_held, is_free_reported = True, False
                 report(True)
                 await self._acquire()
                 self.is_held = False
             try:
                 # If the file was replaced, the application may hold the new one, and this lock proves nothing.
-                if self._is_current():
+                if not is_free_reported and self._is_current():
+                    is_free_reported = True
                     report(False)
             finally:
                 fcntl.flock(self._handle, fcntl.LOCK_UN)
