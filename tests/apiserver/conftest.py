@@ -39,7 +39,7 @@ def install_crds(server: ApiServer) -> None:
     path = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
     for file in CRDS:
         definition = yaml.safe_load(file.read_text())
-        if server.get("/version")["minor"] == "29":
+        if server.version < (1, 30):
             definition["spec"]["versions"][0].pop("selectableFields", None)
         server.apply(definition, path)
 

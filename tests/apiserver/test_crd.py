@@ -70,7 +70,7 @@ BAD_LEASES: list[tuple[Any, str | tuple[str, ...]]] = [
     ({"leaseDuration": "-3s"}, ("leaseDuration", '"-3s"')),
     ({"leaseDuration": "1d"}, ("leaseDuration", '"1d"')),
     ({"leaseDuration": "never"}, ("leaseDuration", '"never"')),
-    ({"leaseDuration": "00000000000000003s"}, "may not be more than 16"),
+    ({"leaseDuration": "00000000000000003s"}, "Too long"),
     ({"renewDeadline": "2 s"}, ("renewDeadline", '"2 s"')),
     ({"retryPeriod": "often"}, ("retryPeriod", '"often"')),
     ({"retryPeriod": "1ms"}, ("retryPeriod", "1ms", "10ms")),
@@ -83,7 +83,7 @@ BAD_LEASES: list[tuple[Any, str | tuple[str, ...]]] = [
     ({"mode": "Off"}, 'supported values: "Active", "Paused", "ObserveOnly"'),
     ({"quorum": ""}, ("quorum", '""')),
     ({"quorum": "Main_Quorum"}, ("quorum", '"Main_Quorum"')),
-    ({"quorum": "q" * 64}, "may not be more than 63"),
+    ({"quorum": "q" * 64}, "Too long"),
     ({"preference": {"policy": "Random"}}, 'supported values: "None", "Priority", "Ordinal", "NewestReplicaSet"'),
     ({"preference": {"noFailback": "10m"}}, ("noFailback", "None")),
     ({"preference": {"policy": "Ordinal", "noFailback": "soon"}}, ("noFailback", '"soon"')),
@@ -315,7 +315,7 @@ def test_columns(api: ApiServer, namespace: str) -> None:
 
 
 def test_columns_show_the_status(api: ApiServer, namespace: str) -> None:
-    """A row reads the mirror that the operator wrote, and a list can be narrowed to one quorum."""
+    """A row reads the mirror that the operator wrote. From Kubernetes 1.31, a list can be narrowed to one quorum."""
     path = f"{GROUP}/namespaces/{namespace}/leaderleases"
     api.request("POST", path, lease({"quorum": "eu"}))
     now = "2026-01-01T00:00:00Z"
@@ -324,7 +324,7 @@ def test_columns_show_the_status(api: ApiServer, namespace: str) -> None:
     body = {**lease({}), "status": {**status, "quorum": {"summary": "3/3"}}}
     del body["spec"]
     api.request("PATCH", f"{path}/billing/status?fieldManager=t", body, content="application/apply-patch+yaml")
-    rows = api.request("GET", f"{path}?fieldSelector=spec.quorum%3Deu", accept=TABLE)["rows"]
+    rows = api.request("GET", path, accept=TABLE)["rows"]
     assert [rows[0]["cells"][i] for i in (0, 1, 2, 3, 6, 7)] == [
         "billing",
         "billing-1",
@@ -333,7 +333,9 @@ def test_columns_show_the_status(api: ApiServer, namespace: str) -> None:
         "LeaderElected",
         "3/3",
     ]
-    assert not api.request("GET", f"{path}?fieldSelector=spec.quorum%3Ddefault", accept=TABLE)["rows"]
+    if api.version >= (1, 31):
+        for quorum, count in (("eu", 1), ("default", 0)):
+            assert len(api.request("GET", f"{path}?fieldSelector=spec.quorum%3D{quorum}")["items"]) == count
 
 
 def test_short_names_and_category(api: ApiServer) -> None:

@@ -30,6 +30,8 @@ from support.waiting import until
 GROUP = "/apis/leaderlease.dev/v1alpha1"
 WEBHOOKS = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations"
 QUORUM = "injectors"
+POD_RESOURCES_SINCE = (1, 34)
+"""Earlier API servers drop ``spec.resources`` of a pod."""
 TAKEN_S = 30.0
 """Bound of the wait until a new webhook configuration is in use by the API server, and a new certificate by us."""
 
@@ -405,8 +407,9 @@ def test_pod_with_resources_of_its_own_is_admitted_and_keeps_its_class(
     api: ApiServer, shop: str, app: Any, whole: Any, requests: Any
 ) -> None:
     found = create(api, shop, sized(app, whole))
-    if "resources" not in found["spec"]:
-        pytest.skip("this API server has no pod-level resources")
+    if api.version < POD_RESOURCES_SINCE:
+        assert ("resources" in found["spec"], outcome(found)[0]) == (False, DEFAULT)
+        return
     resources, quality, warning = outcome(found)
     assert quality == "Guaranteed"
     assert requests in (None, resources["requests"])
@@ -416,8 +419,9 @@ def test_pod_with_resources_of_its_own_is_admitted_and_keeps_its_class(
 def test_pod_with_only_limits_of_its_own_keeps_its_class_or_is_told(api: ApiServer, shop: str) -> None:
     """It depends on the version whether the API server fills in the pod's requests before it calls the webhook."""
     found = create(api, shop, sized({}, {"limits": SIZE}))
-    if "resources" not in found["spec"]:
-        pytest.skip("this API server has no pod-level resources")
+    if api.version < POD_RESOURCES_SINCE:
+        assert ("resources" in found["spec"], outcome(found)[0]) == (False, DEFAULT)
+        return
     _, quality, warning = outcome(found)
     assert (quality == "Guaranteed") != ("spec.resources.requests" in warning)
 

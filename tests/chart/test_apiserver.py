@@ -15,7 +15,8 @@ pytestmark = pytest.mark.apiserver
 @pytest.mark.parametrize("title", VALUES)
 def test_a_real_api_server_takes_the_objects(helm: Helm, api: ApiServer, title: str) -> None:
     """A server-side dry run refuses unknown fields, bad names and wrong types; there are none, and no warnings."""
-    told = kubectl(api, "apply", "--dry-run=server", "--validate=strict", "-f", "-", stdin=helm.text(VALUES[title]))
+    text = helm.text(VALUES[title], "--kube-version", "{}.{}.0".format(*api.version))
+    told = kubectl(api, "apply", "--dry-run=server", "--validate=strict", "-f", "-", stdin=text)
     assert told.count("(server dry run)") == len(helm.objects(title)), told
     # The definitions were applied by another way, of which kubectl warns.
     warnings = [line for line in told.splitlines() if "Warning" in line and "last-applied-configuration" not in line]
@@ -43,10 +44,9 @@ def test_a_certificate_that_cert_manager_would_not_take_is_refused(
 
 
 def test_static_manifests_are_taken(helm: Helm, api: ApiServer) -> None:
-    """`kubectl apply -k manifests/` works without Helm."""
-    told = kubectl(
-        api, "apply", "--dry-run=server", "--server-side", "--force-conflicts", "-k", str(ROOT / "manifests")
-    )
+    """`kubectl apply -k manifests/` works without Helm, on Kubernetes 1.29 with the option that the manual names."""
+    options = ["--validate=warn"] if api.version < (1, 30) else ["--server-side", "--force-conflicts"]
+    told = kubectl(api, "apply", "--dry-run=server", *options, "-k", str(ROOT / "manifests"))
     assert "statefulset.apps/leaderlease-node" in told
     assert "cronjob.batch/leaderlease-certificates" in told
 

@@ -71,6 +71,12 @@ class ApiServer:
         process = self.processes.get("kube-apiserver")
         return process is not None and process.is_running
 
+    @property
+    def version(self) -> tuple[int, int]:
+        """Major and minor version of the API server."""
+        found = self.get("/version")
+        return int(found["major"]), int(found["minor"])
+
     def start(self) -> None:
         """Start both and wait until the API server is ready."""
         self._run(
