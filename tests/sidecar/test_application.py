@@ -255,6 +255,33 @@ def test_a_closed_drain_port_is_no_proof_while_the_application_holds_the_lock(
     assert _holder(nodes, "graceful") == "pod-a"
 
 
+def test_sigterm_without_drain_is_no_proof_while_the_application_holds_the_lock(
+    sidecars: Sidecars, nodes: LocalQuorum, applications: Callable[..., Application], tmp_path: Path
+) -> None:
+    lock = tmp_path / "app.lock"
+    first, _ = _pair(sidecars, "alive", "--lock-file", str(lock), "--drain-timeout", "1")
+    applications().start(lock)
+    _has_recorded(first, "is_locked")
+    assert first.stop() == 0
+    assert _holder(nodes, "alive") == "pod-a"
+
+
+@pytest.mark.parametrize("duration", ["10m", "never"])
+def test_a_sidecar_that_shuts_down_releases_when_the_lock_is_freed(
+    sidecars: Sidecars, applications: Callable[..., Application], tmp_path: Path, duration: str
+) -> None:
+    lock = tmp_path / "app.lock"
+    options = ("--lock-file", str(lock), "--drain-timeout", "10m")
+    first, second = _pair(sidecars, f"freed-{duration}", *options, shared=("--duration", duration))
+    application = applications().start(lock)
+    _has_recorded(first, "is_locked")
+    first.process.send_signal(signal.SIGTERM)
+    until("it shuts down", lambda: "shutting down" in first.tail())
+    assert first.is_leader()
+    application.kill()
+    second.until_leader()
+
+
 def test_the_address_of_a_service_in_the_variable_of_the_port_is_ignored(sidecars: Sidecars) -> None:
     sidecar = sidecars.make("pod-a", "linked", *LONG)
     sidecar.variables["LEADERLEASE_APP_PORT"] = "tcp://10.96.0.7:80"

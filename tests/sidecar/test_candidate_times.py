@@ -195,6 +195,41 @@ async def test_a_sole_candidate_whose_application_stays_down_steps_down_again(
         assert [before, life.view.state] == states
 
 
+@pytest.mark.parametrize("sign", [PortSeen, LockSeen])
+@pytest.mark.parametrize(("returns", "promised_ms", "released_ms"), [(False, 3_000, 8_400), (True, 28_370, 29_370)])
+async def test_h23_an_application_that_is_down_at_the_grant_is_promised_little_until_it_returns(
+    quorum: FakeQuorum, tmp_path: Path, sign: Any, returns: bool, promised_ms: int, released_ms: int
+) -> None:
+    """Otherwise nobody works for a whole lease duration after a transfer to a pod that keeps crashing.
+
+    If it stays down, the sidecar steps down at its first pulse after 5 s.
+    """
+    releases = _times(quorum, wire.ReleaseRequest)
+    async with living(quorum, tmp_path) as life:
+        life.candidate.handle(sign(True))
+        life.candidate.handle(sign(False))
+        await asyncio.sleep(1)
+        if returns:
+            life.candidate.handle(sign(True))
+        assert life.view.document().remaining_ms == pytest.approx(promised_ms, abs=1)
+        if returns:
+            life.candidate.step_down("", "asked")
+        await asyncio.sleep(29)
+        assert releases[:1] == [released_ms]
+
+
+async def test_an_application_that_listens_only_as_leader_gets_the_whole_deadline_after_a_crash(
+    quorum: FakeQuorum, tmp_path: Path
+) -> None:
+    """It may open its port only when the deadline covers a job."""
+    async with living(quorum, tmp_path) as life:
+        await life.has_said("elected")
+        life.candidate.handle(PortSeen(True))
+        life.candidate.handle(PortSeen(False))
+        await life.has_said("elected", 2)
+        assert life.view.document().remaining_ms > 29_000
+
+
 async def test_an_application_that_listens_only_as_leader_stays_a_ready_candidate(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
@@ -419,6 +454,21 @@ async def test_h23_a_lower_limit_does_not_shorten_what_the_previous_process_publ
         life.candidate.step_down("", "asked")
         await quorum.received(wire.ReleaseRequest)
         assert elapsed_ms() >= 20_000
+
+
+@pytest.mark.parametrize(("limits_s", "waits_ms"), [((3, 3), 3_000), ((9, 1), 9_000), ((9, 1, 1), 9_000)])
+async def test_h23_after_a_restart_a_handover_waits_for_the_limits_of_the_earlier_processes_and_no_longer(
+    quorum: FakeQuorum, tmp_path: Path, limits_s: tuple[int, ...], waits_ms: int
+) -> None:
+    for limit_s in limits_s[:-1]:
+        async with living(quorum, tmp_path, max_remaining_s=limit_s) as life:
+            await life.has_said("elected")
+    async with living(quorum, tmp_path, max_remaining_s=limits_s[-1]) as life:
+        await life.has_said("elected")
+        assert life.view.document().token == 1
+        life.candidate.step_down("", "asked")
+        await quorum.received(wire.ReleaseRequest)
+        assert elapsed_ms() == waits_ms
 
 
 async def test_h23_a_limit_gives_a_permanent_lock_no_deadline(quorum: FakeQuorum, tmp_path: Path) -> None:

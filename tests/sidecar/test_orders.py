@@ -15,7 +15,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from leaderlease.sidecar.lease import effects, events, machine
-from leaderlease.sidecar.lease.state import Around, Phase, State, Term
+from leaderlease.sidecar.lease.state import Application, Around, Phase, State, Term
 
 VALIDITY, GRACE = 2, 1
 STATES_MAX = 500_000
@@ -24,7 +24,9 @@ STATES_MAX = 500_000
 class Rules(Struct, frozen=True):
     is_permanent: bool = False
     has_lock_delay: bool = False
-    limit: float = math.inf
+    limits: tuple[float, ...] = (math.inf,)
+    """Of ``--max-remaining``. The first process has the first, and each later one any."""
+    is_down_at_grant: bool = False
 
     @property
     def term(self) -> Term:
@@ -33,6 +35,7 @@ class Rules(Struct, frozen=True):
 
 class Record(Struct, frozen=True):
     work: float | None
+    horizon: float
     is_listening: bool
     is_locked: bool
 
@@ -40,7 +43,8 @@ class Record(Struct, frozen=True):
 class World(Struct, frozen=True):
     """One term. The time is always 0: when it passes, every deadline comes closer."""
 
-    sidecar: State | None = State()
+    sidecar: State | None
+    limit: float
     is_granted: bool = False
     validity: float = 0
     record: Record | None = None
@@ -63,10 +67,11 @@ class Violated(Exception):
 def _published(world: World, rules: Rules) -> float:
     if world.sidecar is None or world.sidecar.phase is not Phase.LEADING:
         return 0
-    return world.validity if rules.is_permanent else min(world.validity, rules.limit)
+    limit = machine.limit_ms(world.sidecar, _around(world, None))
+    return world.validity if rules.is_permanent else min(world.validity, limit)
 
 
-def _around(world: World, rules: Rules, event: object) -> Around:
+def _around(world: World, event: object) -> Around:
     is_valid = world.sidecar.is_renewing or isinstance(event, events.Granted)
     return Around(
         now_ms=0,
@@ -74,15 +79,15 @@ def _around(world: World, rules: Rules, event: object) -> Around:
         is_in_file=world.file > 0,
         latest_term=1,
         grace_ms=GRACE,
-        remaining_max_ms=rules.limit,
+        remaining_max_ms=world.limit,
     )
 
 
 def _carry_out(world: World, rules: Rules, effect: object) -> World:
     match effect:
         case effects.Save():
-            seen = world.sidecar.application
-            return replace(world, record=Record(None, seen.is_listening, seen.is_locked))
+            seen, horizon = world.sidecar.application, machine.horizon_ms(world.sidecar, _around(world, None))
+            return replace(world, record=Record(None, horizon, seen.is_listening, seen.is_locked))
         case effects.Mark(work) if world.record is not None:
             return replace(world, record=replace(world.record, work=work))
         case effects.Erase():
@@ -99,7 +104,7 @@ def _carry_out(world: World, rules: Rules, effect: object) -> World:
 def _handle(world: World, rules: Rules, event: object) -> Iterator[World]:
     """Yield the world after the event, and after a kill before each of its effects."""
     before = world.sidecar
-    state, todo = machine.step(before, event, _around(world, rules, event))
+    state, todo = machine.step(before, event, _around(world, event))
     world = replace(world, sidecar=state)
     for effect in todo:
         yield replace(world, sidecar=None)
@@ -138,6 +143,7 @@ def _restart(world: World, rules: Rules) -> Iterator[World]:
     found = events.Inherited(
         term=rules.term,
         work_ms=record.work,
+        horizon_ms=record.horizon,
         identity="me",
         is_listening=record.is_listening,
         is_locked=record.is_locked,
@@ -175,7 +181,8 @@ def _moves(world: World, rules: Rules, *, uses_lock: bool) -> Iterator[tuple[str
     if not world.is_alive and not world.has_consented:
         yield "the application starts", replace(world, is_alive=True, has_lock=uses_lock)
     if world.sidecar is None:
-        yield from (("the sidecar starts", after) for after in _restart(world, rules))
+        for limit in rules.limits:
+            yield from (("the sidecar starts", after) for after in _restart(replace(world, limit=limit), rules))
         return
     yield "the sidecar is killed", replace(world, sidecar=None)
     for before, event in _happenings(world, rules):
@@ -209,7 +216,8 @@ def explore(rules: Rules, *, uses_lock: bool) -> int:
     Raises:
         Violated: With the shortest order of events that breaks the promise.
     """
-    first = World(has_lock=uses_lock)
+    sidecar = State(application=Application(is_lock_missing=rules.is_down_at_grant))
+    first = World(sidecar, rules.limits[0], has_lock=uses_lock)
     paths, waiting, releases = {first: ""}, deque([first]), 0
     while waiting:
         world = waiting.popleft()
@@ -233,11 +241,22 @@ def explore(rules: Rules, *, uses_lock: bool) -> int:
 @pytest.mark.parametrize("uses_lock", [False, True])
 @pytest.mark.parametrize(
     "rules",
-    [Rules(), Rules(limit=1), Rules(has_lock_delay=True), Rules(is_permanent=True, limit=1)],
+    [Rules(), Rules(limits=(1,)), Rules(has_lock_delay=True), Rules(is_permanent=True, limits=(1,))],
     ids=["timed", "limited", "lock delay", "permanent"],
 )
 def test_h23_no_order_of_events_releases_before_a_published_deadline(rules: Rules, uses_lock: bool) -> None:
     assert explore(rules, uses_lock=uses_lock) > 0
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize(
+    "rules", [Rules(limits=(1, math.inf)), Rules(is_down_at_grant=True)], ids=["another limit", "down at the grant"]
+)
+def test_h23_no_change_of_the_limit_releases_before_a_published_deadline(
+    rules: Rules, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(machine, "WHILE_DOWN_MS", 1)
+    assert explore(rules, uses_lock=True) > 0
 
 
 def test_the_search_finds_a_sidecar_that_waits_only_for_the_grace_period(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -32,7 +32,9 @@ def records(directory: Path) -> list[Record]:
 def save(state: StateDir, lease: str, identity: str, nonce: str, number: int, left_ms: float, now: Instant) -> None:
     """Write the record of a term without a lock delay."""
     term = Term(nonce=nonce, number=number, is_permanent=math.isinf(left_ms), has_lock_delay=False)
-    state.save(lease, identity, term=term, application=Application(), remaining_ms=left_ms, now=now)
+    state.save(
+        lease, identity, term=term, application=Application(), remaining_ms=left_ms, horizon_ms=math.inf, now=now
+    )
 
 
 class Boot:
@@ -40,7 +42,7 @@ class Boot:
 
     def __init__(self, client: leaderlease.Client, directory: Path, config: SidecarConfig) -> None:
         self.directory = directory
-        self.view = View(NAME, ME, 10_000, clock, remaining_max_ms=config.max_remaining_s * 1000)
+        self.view = View(NAME, ME, 10_000, clock)
         self.is_file_stuck = False
         self.said: list[tuple[str, bool, bool]] = []
         self.changed = asyncio.Event()

@@ -56,6 +56,7 @@ class Record(msgspec.Struct, frozen=True):
         kind: ``permanent``, ``delayed`` (it may have a lock delay) or ``timed``; empty in records of earlier versions.
         is_listening: The application's port was open.
         is_locked: The application held the file lock.
+        horizon_ms: For how long the published deadlines can outlast the process; None if only the validity limits them.
     """
 
     lease: str
@@ -72,6 +73,7 @@ class Record(msgspec.Struct, frozen=True):
     kind: str = ""
     is_listening: bool = False
     is_locked: bool = False
+    horizon_ms: float | None = None
 
     @property
     def is_permanent(self) -> bool:
@@ -91,7 +93,12 @@ class Record(msgspec.Struct, frozen=True):
             nonce=self.nonce, number=self.term, is_permanent=self.is_permanent, has_lock_delay=self.kind != "timed"
         )
         return Inherited(
-            term=term, work_ms=work_ms, identity=self.identity, is_listening=self.is_listening, is_locked=self.is_locked
+            term=term,
+            work_ms=work_ms,
+            horizon_ms=math.inf if self.horizon_ms is None else self.horizon_ms,
+            identity=self.identity,
+            is_listening=self.is_listening,
+            is_locked=self.is_locked,
         )
 
     def remaining_ms(self, now: Instant) -> float:
@@ -211,7 +218,15 @@ class StateDir:
         return is_this and inode == own and record.boot_id != self._boot_id
 
     def save(
-        self, lease: str, identity: str, *, term: Term, application: Application, remaining_ms: float, now: Instant
+        self,
+        lease: str,
+        identity: str,
+        *,
+        term: Term,
+        application: Application,
+        remaining_ms: float,
+        horizon_ms: float,
+        now: Instant,
     ) -> None:
         """Write the record of a lease that is valid for ``remaining_ms`` (rule 1).
 
@@ -232,6 +247,7 @@ class StateDir:
             kind="permanent" if term.is_permanent else "delayed" if term.has_lock_delay else "timed",
             is_listening=application.is_listening,
             is_locked=application.is_locked,
+            horizon_ms=None if math.isinf(horizon_ms) else horizon_ms,
         )
         self._write(record)
 

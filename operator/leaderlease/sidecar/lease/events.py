@@ -10,12 +10,14 @@ class Inherited(Struct, frozen=True, kw_only=True):
 
     Attributes:
         work_ms: None if that process still led. Otherwise for how long the work may continue; infinity: until proof.
+        horizon_ms: If it still led: no deadline that it published is further away than this.
         identity: Of this sidecar.
         is_listening: As last seen by that process, like ``is_locked``.
     """
 
     term: Term
     work_ms: float | None
+    horizon_ms: float
     identity: str
     is_listening: bool
     is_locked: bool

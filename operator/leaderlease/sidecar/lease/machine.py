@@ -11,7 +11,8 @@ Rule 6: an inherited nonce continues only under its own term. Otherwise its leas
 Rule 7: proof counts only if ``leader.json`` stops reporting the term in the same turn. Otherwise the application, or
         its next process, can read the term there again.
 Rule 8: a candidate whose application seems to be down is elected if no other waits. It steps down again unless the
-        application returns soon, because nodes never take a lease from a holder.
+        application returns soon, because nodes never take a lease from a holder. Until then it publishes only
+        short deadlines, because its release has to wait for them.
 
 | Event                   | LEADING              | STOPPING             | RESUMING             | ABANDONED |
 |-------------------------|----------------------|----------------------|----------------------|-----------|
@@ -37,6 +38,8 @@ Step = tuple[State, tuple[Effect, ...]]
 START_MS: Final = 5_000.0
 START_AS_LEADER_MS: Final = 60_000.0
 """The waits of rule 8. The second is for an application that listens only as leader, and starts after the grant."""
+WHILE_DOWN_MS: Final = 3_000.0
+"""No deadline is further away during the first of these waits."""
 
 STILL_DOWN: Final = "the application has not returned since it crashed"
 PORT_CLOSED: Final = "the application has closed its port"
@@ -85,13 +88,23 @@ def due_ms(state: State) -> float:
     return math.inf if state.application.is_terminating else state.release_at_ms
 
 
+def limit_ms(state: State, around: Around) -> float:
+    """Return how far away a published deadline may be. Within a term, it never falls (rule 8)."""
+    return min(around.remaining_max_ms, WHILE_DOWN_MS if state.awaits_application else math.inf)
+
+
+def horizon_ms(state: State, around: Around) -> float:
+    """Return for how long after the end of this process its deadlines, or those that it inherited, can last."""
+    return max(around.remaining_max_ms, state.inherited_until_ms - around.now_ms)
+
+
 # --- the beginning of a term -------------------------------------------------------------------------------------
 
 
 def _inherit(state: State, found: events.Inherited, around: Around) -> State:
     state = _observe(replace(state, term=found.term), is_listening=found.is_listening, is_locked=found.is_locked)
     if found.work_ms is None:
-        return replace(state, phase=Phase.RESUMING)
+        return replace(state, phase=Phase.RESUMING, inherited_until_ms=around.now_ms + found.horizon_ms)
     return replace(
         state,
         phase=Phase.ABANDONED,
@@ -105,8 +118,14 @@ def _begin(state: State, term: Term, around: Around) -> Step:
     if not state.application.wants_lease:
         return state, (Release(term, ""),)
     # A new grant also proves that an abandoned term has ended.
-    start_by_ms = math.inf if term.is_permanent else around.now_ms + _time_to_start_ms(state.application)
-    state = State(phase=Phase.LEADING, term=term, application=state.application, start_by_ms=start_by_ms)
+    wait_ms = math.inf if term.is_permanent else _time_to_start_ms(state.application)
+    state = State(
+        phase=Phase.LEADING,
+        term=term,
+        application=state.application,
+        start_by_ms=around.now_ms + wait_ms,
+        awaits_application=wait_ms == START_MS,
+    )
     return state, (Save(), Announce("elected"))
 
 
@@ -120,8 +139,8 @@ def _time_to_start_ms(application: Application) -> float:
 def _resume(state: State, term: Term, around: Around) -> Step:
     if term.number != _term(state).number:
         return _idle(state, ""), (Erase(), Announce(), Release(term, ""))
-    # The previous process may have had another limit, so assume that it published the whole validity.
-    state = replace(state, phase=Phase.LEADING, term=term, inherited_until_ms=around.now_ms + around.remaining_ms)
+    until_ms = min(state.inherited_until_ms, around.now_ms + around.remaining_ms)
+    state = replace(state, phase=Phase.LEADING, term=term, inherited_until_ms=until_ms)
     if state.application.is_healthy is False:
         return _check_health(state, "", around)
     return state, (Save(), Announce("elected"))
@@ -183,8 +202,12 @@ def _check_lock(state: State, is_held: bool, around: Around) -> Step:
 
 
 def _remember(state: State) -> Step:
-    """Let the next process know what this one has seen of the application."""
-    return state, (Save(),) if state.phase is Phase.LEADING else ()
+    """Let the next process know what this one has seen of the application. End the short deadlines of rule 8."""
+    if state.phase is not Phase.LEADING:
+        return state, ()
+    if state.awaits_application and state.application.is_ready:
+        return replace(state, awaits_application=False), (Save(), Announce())
+    return state, (Save(),)
 
 
 # --- the end of a term -------------------------------------------------------------------------------------------
@@ -204,7 +227,7 @@ def _last_deadline_ms(state: State, around: Around) -> float:
     if _term(state).is_permanent:
         return math.inf
     # A lost lease has no validity left, although the application was promised some.
-    left_ms = min(around.remaining_ms or math.inf, around.remaining_max_ms)
+    left_ms = min(around.remaining_ms or math.inf, limit_ms(state, around))
     return max(around.now_ms + max(left_ms, around.grace_ms), state.inherited_until_ms)
 
 

@@ -68,6 +68,7 @@ class State(Struct, frozen=True, kw_only=True):
         term: None in the phase ``IDLE``.
         inherited_until_ms: The latest deadline that a previous process can have published for this term.
         start_by_ms: When the sidecar steps down if its application still seems to be down.
+        awaits_application: The application should have been up at the grant, and has not returned since.
         release_at_ms: When the term may be released without proof; infinity for never.
         has_proof: The work has ended. The next event must be ``TimePassed``, which releases or discards the proof.
         is_suspended: A permanent lock is not reported because of its health check, and for no other reason.
@@ -80,6 +81,7 @@ class State(Struct, frozen=True, kw_only=True):
     application: Application = Application()
     inherited_until_ms: float = 0.0
     start_by_ms: float = math.inf
+    awaits_application: bool = False
     release_at_ms: float = math.inf
     has_proof: bool = False
     is_suspended: bool = False
