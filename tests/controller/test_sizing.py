@@ -58,3 +58,34 @@ def test_defaults_of_the_installation_yield_to_a_limit_range() -> None:
 def test_malformed_resources_count_as_none(odd: Any) -> None:
     found = read_parameters(make("billing", {"resources": odd, "containers": [{"name": "app", "resources": odd}]}))
     assert (found.resources, found.warnings) == (DEFAULT_RESOURCES, ())
+
+
+def limited(**item: Any) -> Policies:
+    """Return a LimitRange for containers."""
+    return Policies(({"spec": {"limits": [{"type": "Container", **item}]}},))
+
+
+@pytest.mark.parametrize(
+    ("policies", "cpu", "memory"),
+    [
+        (Policies(), "100m", "64Mi"),
+        (limited(min={"cpu": "150m", "memory": "100Mi"}), "150m", "100Mi"),
+        (limited(max={"cpu": "80m", "memory": "56Mi"}), "80m", "56Mi"),
+    ],
+)
+def test_advice_for_a_guaranteed_pod_fits_the_limit_range(policies: Policies, cpu: str, memory: str) -> None:
+    spec = {"containers": [{"name": "app", "resources": LIMITS}]}
+    [warning] = read_parameters(make("billing", spec), policies=policies).warnings
+    assert f"limits-cpu to {cpu}," in warning
+    assert warning.endswith(f"limits-memory to {memory}")
+    amounts = {"cpu": cpu, "memory": memory}
+    advised = {f"resources_{kind}_{name}": amounts[name] for kind in ("requests", "limits") for name in amounts}
+    assert read_parameters(make("billing", spec, **advised), policies=policies).warnings == ()
+
+
+@pytest.mark.parametrize(
+    ("most", "advice"), [("1", "limits-cpu to 100m"), ("60m", "limits-cpu to 60m"), ("20m", "allow it 100m")]
+)
+def test_advice_for_a_low_cpu_limit_fits_the_limit_range(most: str, advice: str) -> None:
+    [warning] = read_parameters(make(), policies=limited(default={"cpu": "20m"}, max={"cpu": most})).warnings
+    assert advice in warning

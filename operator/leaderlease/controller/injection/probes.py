@@ -69,9 +69,10 @@ def default_app_port(pod: Json, ours: Collection[int]) -> int | None:
     if not name or spec.get("hostNetwork") or (name in LOG_SHIPPERS and len(spec["containers"]) > 1):
         return None
     application = next(one for one in spec["containers"] if one.get("name") == name)
-    foreign = {port for one in containers_of(spec) for port in _declared(one)} - _declared(application)
+    foreign = {port for one in containers_of(spec) for port in declared_ports(one)} - declared_ports(application)
     return next((one.port for one in probes(spec, application) if one.port not in {*ours, *foreign}), None)
 
 
-def _declared(container: Json) -> set[int]:
+def declared_ports(container: Json) -> set[int]:
+    """Return the ports that a container lists."""
     return {one["containerPort"] for one in container.get("ports") or ()}

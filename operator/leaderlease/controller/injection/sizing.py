@@ -10,7 +10,7 @@ Rule 5: a BestEffort pod becomes Burstable, because a sidecar without a request 
 
 import math
 import re
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from fractions import Fraction
 from typing import Any, Final
 
@@ -33,10 +33,8 @@ LIMITS_MIN: Final = {"cpu": 50, "memory": 48 * MIB}
 """With less, a sidecar renews too late or is killed."""
 QUANTITY_CHARS_MAX: Final = 4_300
 """Python refuses to convert a number with more digits."""
-GUARANTEED: Final = (
-    f"the sidecar makes this Guaranteed pod Burstable: set the annotations {GROUP}/resources-requests-cpu and "
-    "resources-limits-cpu to 100m, and resources-requests-memory and resources-limits-memory to 64Mi"
-)
+ALLOW_MORE: Final = "let the LimitRange allow it 100m of CPU and 64Mi of memory"
+LOST_CLASS: Final = "the sidecar makes this Guaranteed pod Burstable"
 
 _QUANTITY = re.compile(r"(\d+(?:\.\d+)?)(m|k|M|G|T|Ki|Mi|Gi|Ti)?\Z")
 _NUMBER = re.compile(r"\d{0,20}\.?\d{1,20}([eE][-+]?\d{1,2})?\Z")
@@ -84,6 +82,11 @@ class _Bounds(msgspec.Struct, frozen=True, kw_only=True):
         # In floating point, as the API server calculates it.
         return self.ratio is not None and (not request or not limit or limit / request * 1_000 > self.ratio)
 
+    def usual_limit(self, name: str) -> int | None:
+        """Return the accepted limit that is nearest to the usual one; None if it is too low for a sidecar."""
+        limit = int(min(max(LIMITS_USUAL[name], self.least), self.limit_most))
+        return limit if limit >= LIMITS_MIN[name] else None
+
     def accepts(self, request: int, limit: int | None) -> bool:
         if not self.least <= request <= min(self.request_most, self.share):
             return False
@@ -119,9 +122,10 @@ def fit(spec: Json, wanted: Json, fixed: Collection[str], policies: Policies) ->
             "this pod only as BestEffort: give all its containers resources"
         ]
     found = {kind: dict(values) for kind, values in wanted.items()}
-    warnings = []
+    warnings, usual = [], {}
     for name in NAMES:
         bounds = _bounds(spec, name, policies, is_demanded=f"limits.{name}" in demanded)
+        usual[name] = bounds.usual_limit(name)
         request, limit = _amount(found, "requests", name) or 0, _amount(found, "limits", name)
         limit = bounds.default if limit is None else limit
         if not bounds.accepts(request, limit):
@@ -131,11 +135,9 @@ def fit(spec: Json, wanted: Json, fixed: Collection[str], policies: Policies) ->
         if name == "cpu" and request == bounds.share == 0:
             warnings.append("the sidecar requests no CPU and can lose leases: raise spec.resources.requests.cpu by 10m")
         if name == "cpu" and limit and limit < LIMITS_MIN[name]:
-            warnings.append(
-                f"the sidecar's CPU limit is {limit}m, so it can lose leases: set the annotation "
-                f"{GROUP}/resources-limits-cpu to {LIMITS_USUAL[name]}m or more"
-            )
-    return found, [*warnings, *_lost_class(spec, found)]
+            advice = f"set the annotation {GROUP}/resources-limits-cpu to {usual[name]}m" if usual[name] else ALLOW_MORE
+            warnings.append(f"the sidecar's CPU limit is {limit}m, so it can lose leases: {advice}")
+    return found, [*warnings, *_lost_class(spec, found, usual)]
 
 
 def _nearest(
@@ -162,7 +164,7 @@ def _nearest(
         raise ConfigError(
             f"annotations {GROUP}/{keys[0]} and {keys[1]}: the sidecar's {name} does not fit "
             f"({', '.join(_allowed(name, bounds))}); it needs a limit of at least {_text(name, LIMITS_MIN[name])} or "
-            "none: set both annotations, or allow more"
+            "none: give both annotations values that fit, or allow more"
         )
     return request, limit
 
@@ -221,16 +223,24 @@ def _demanded(spec: Json, quotas: tuple[Json, ...], quality: str) -> set[str]:
     return found
 
 
-def _lost_class(spec: Json, ours: Json) -> Iterator[str]:
-    """Yield a warning if a Guaranteed pod becomes Burstable (rule 4)."""
+def _lost_class(spec: Json, ours: Json, usual: Mapping[str, int | None]) -> Iterator[str]:
+    """Yield a warning if a Guaranteed pod becomes Burstable (rule 4). ``usual`` has the limits to recommend."""
     if _has_own_resources(spec):
         # Without requests of its own, a pod gets the sum of its containers' requests, or else its limits.
         own = spec["resources"]
         inherited = [name for name in NAMES if _amount(own, "requests", name) is None]
         if _is_guaranteed(own) and any(not _total(spec, "requests", name) for name in inherited):
-            yield "the sidecar makes this Guaranteed pod Burstable: set spec.resources.requests to the pod's limits"
+            yield f"{LOST_CLASS}: set spec.resources.requests to the pod's limits"
     elif all(_is_guaranteed(one.get("resources")) for one in containers_of(spec)) and not _is_guaranteed(ours):
-        yield GUARANTEED
+        cpu, memory = usual["cpu"], usual["memory"]
+        if cpu is None or memory is None:
+            yield f"{LOST_CLASS}: {ALLOW_MORE}"
+        else:
+            yield (
+                f"{LOST_CLASS}: set the annotations {GROUP}/resources-requests-cpu and resources-limits-cpu to "
+                f"{_text('cpu', cpu)}, and resources-requests-memory and resources-limits-memory to "
+                f"{_text('memory', memory)}"
+            )
 
 
 def _is_guaranteed(resources: Any) -> bool:

@@ -1,0 +1,66 @@
+"""Warnings about settings that are valid, but probably not what the pod's owner meant. Pure.
+
+Rule 1: none of them refuses the pod or changes its sidecar: a pod can use ports that it does not declare.
+Rule 2: only an annotation moves the sidecar's ports, because applications have them in their code.
+"""
+
+from collections.abc import Collection, Iterator
+
+from leaderlease.controller.injection.probes import declared_ports, probes
+from leaderlease.controller.resource import (
+    ANNOTATION_DEFAULT_CONTAINER,
+    GROUP,
+    SIDECAR,
+    Json,
+    application_container,
+    containers_of,
+)
+from leaderlease.parsing.workloads import value_at
+
+
+def about_own_ports(spec: Json, asked: Collection[str], port: int, pod_port: int) -> Iterator[str]:
+    """Yield a warning for each default port of the sidecar that the application may need (rule 2)."""
+    probed = [probe for container in containers_of(spec) for probe in probes(spec, container)]
+    # The kubelet cannot reach the local API, which listens on 127.0.0.1.
+    if "port" not in asked and any(probe.port == port for probe in probed):
+        yield (
+            f"the application has a probe on port {port}, which the sidecar uses on 127.0.0.1: set the annotation "
+            f"{GROUP}/port to a free port"
+        )
+    here = [probe for probe in probed if probe.port == pod_port]
+    if not here or "pod-port" in asked or any(probe.asks_for_lease for probe in here):
+        return
+    advice = f"set the annotation {GROUP}/pod-port to a free port"
+    if any(probe.suits_sidecar for probe in here):
+        yield (
+            f"the probe on port {pod_port} reaches the sidecar: {advice} if the application uses {pod_port}, "
+            f"or else to {pod_port}"
+        )
+    else:
+        yield f"the probe on port {pod_port} reaches the sidecar, which cannot answer it: {advice}"
+
+
+def about_watched_port(spec: Json, key: str, port: int | None, ours: Collection[int]) -> Iterator[str]:
+    """Yield a warning if the annotation ``key`` names a port on which the application does not seem to listen."""
+    if port is None:
+        return
+    containers = containers_of(spec)
+    named = {probe.port for one in containers for probe in probes(spec, one)}.union(*map(declared_ports, containers))
+    named -= set(ours)
+    if port in ours:
+        yield f"annotation {GROUP}/{key}: {port} is a port of the sidecar: name a port of the application"
+    elif named and port not in named:
+        yield (
+            f"annotation {GROUP}/{key}: no container declares or probes port {port}: correct the annotation, or "
+            f"declare the port; the pod has {', '.join(map(str, sorted(named)))}"
+        )
+
+
+def about_default_container(pod: Json) -> Iterator[str]:
+    """Yield a warning if the annotation that chooses the application names no container."""
+    name = value_at(pod, ("metadata", "annotations", ANNOTATION_DEFAULT_CONTAINER))
+    if name and name != SIDECAR and all(one.get("name") != name for one in containers_of(pod.get("spec") or {})):
+        yield (
+            f"annotation {ANNOTATION_DEFAULT_CONTAINER}: no container is named {name!r}, so "
+            f"{application_container(pod)!r} counts as the application"
+        )
