@@ -1,5 +1,7 @@
 """The leader's application is deleted during a job, or killed while its sidecar lives."""
 
+import signal
+
 import pytest
 
 from support import e2e
@@ -10,6 +12,7 @@ from support.e2e_work import COMMAND, SERVICE, Caller, Job, Work, load, overlap_
 pytestmark = pytest.mark.e2e
 
 JOB_S = 10
+WITH_LOCK = ["flock", "-s", "$(LEADERLEASE_LOCK_FILE)", *COMMAND]
 FAILING = {"drain": "tcp:8080", "health-http": "8080/healthz", "health-period-seconds": "0.5"}
 """The application fails this check, and its readiness probe, from SIGTERM on."""
 
@@ -98,8 +101,7 @@ def test_killed_without_api_server(work: Work, report: Report, trials: int) -> N
 def test_killed_with_the_lock(work: Work, report: Report, trials: int) -> None:
     """The lease is longer than the scenario waits, so only the lock can free it."""
     work.declare("10m")
-    command = ["flock", "-s", "$(LEADERLEASE_LOCK_FILE)", *COMMAND]
-    work.start(work.template({"POLL_S": 0.002}, command=command))
+    work.start(work.template({"POLL_S": 0.002}, command=WITH_LOCK))
     taken = []
     for trial in range(trials):
         work.wait_ready(2)
@@ -111,3 +113,42 @@ def test_killed_with_the_lock(work: Work, report: Report, trials: int) -> None:
         work.kubectl("delete", "pod", job.pod, "--wait=false")
     name = f"18 application with the lock killed, {trials} times, until another works"
     report.add_trials(name, "ms", taken, bound_p50=50, load=load())
+
+
+@pytest.mark.nightly
+def test_sidecar_stopped_during_a_job(work: Work) -> None:
+    """SIGTERM reaches only the sidecar, as after a failed liveness probe. The lock shows that the job continues."""
+    work.declare("10m")
+    job = work.start(work.template({"JOB_S": JOB_S, "JOBS": 3}, command=WITH_LOCK))
+    work.send(job.uid, "sidecar", signal.SIGTERM)
+    after = work.next_job(after=job)
+    assert after.pod != job.pod
+    assert all(0 < one.ended_ms <= after.began_ms for one in work.jobs() if one.uid == job.uid)
+
+
+@pytest.mark.nightly
+def test_killed_after_a_restart_of_its_sidecar(work: Work) -> None:
+    """The lease is longer than the scenario waits, so the limit must outlive the restart."""
+    work.declare("10m")
+    job = work.start(work.template(annotations={"max-remaining-seconds": "3"}))
+    killed_ms = work.send(job.uid, "sidecar", signal.SIGKILL)
+    resumed = work.next_job(since_ms=killed_ms + 3_000)
+    assert (resumed.pod, resumed.term) == (job.pod, job.term)
+    work.kill(job)
+    assert work.next_job(after=job).pod != job.pod
+
+
+@pytest.mark.nightly
+def test_lease_leaves_a_dead_standby(work: Work) -> None:
+    """The standby is elected because no other pod waits. The lease is longer than the scenario waits."""
+    work.declare("10m")
+    e2e.apply(work.pod("first", work.template()))
+    job = work.next_job()
+    e2e.apply(work.pod("dead", work.template()))
+    work.wait_ready(2)
+    work.send(e2e.get("pod", "dead", "-n", work.space)["metadata"]["uid"], COMMAND[-1], signal.SIGKILL)
+    work.kubectl("wait", "pod/dead", "--for=condition=Ready=false", "--timeout=60s")
+    work.kubectl("delete", "pod", "first", "--wait=false")
+    e2e.until("the dead pod holds the lease", lambda: work.status().get("holder", {}).get("podName") == "dead")
+    e2e.apply(work.pod("third", work.template()))
+    assert work.next_job(after=job).pod == "third"

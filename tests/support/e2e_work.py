@@ -155,17 +155,21 @@ class Work:
 
     def kill(self, job: Job) -> float:
         """Send SIGKILL to the application of a job, and not to its sidecar; return when."""
+        return self.send(job.uid, COMMAND[-1], signal.SIGKILL)
+
+    def send(self, uid: str, word: str, number: int) -> float:
+        """Send a signal to the processes of a pod that have this argument; return when."""
         pids = []
-        for pid in e2e.processes_of(job.uid):
+        for pid in e2e.processes_of(uid):
             with contextlib.suppress(OSError):
-                if COMMAND[-1].encode() in Path(f"/proc/{pid}/cmdline").read_bytes():
+                if word.encode() in Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0"):
                     pids.append(pid)
-        assert pids, f"no application runs in {job.pod}"
-        killed_ms = boottime_ms()
+        assert pids, f"no process of pod {uid} has the argument {word}"
+        sent_ms = boottime_ms()
         for pid in pids:
             with contextlib.suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGKILL)
-        return killed_ms
+                os.kill(pid, number)
+        return sent_ms
 
     def check(self) -> None:
         """Assert that work was done, by one pod at a time, under terms that never fell."""
