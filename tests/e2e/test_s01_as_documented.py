@@ -63,7 +63,9 @@ def test_without_helm(blank: None) -> None:
     apply, delete = "kubectl apply -k manifests/", "kubectl delete -k manifests/"
     assert apply in page
     assert delete in page
-    type_in(apply)
+    is_oldest = json.loads(e2e.kubectl("get", "--raw", "/version"))["minor"] == "29"
+    assert "`--validate=warn`" in page
+    type_in(f"{apply} --validate=warn" if is_oldest else apply)
     e2e.settle()
     type_in(delete)
     assert e2e.all_objects(e2e.MINE) == set()

@@ -103,7 +103,9 @@ def test_unchanged_values_keep_the_size() -> None:
     assert manifest["spec"]["replicas"] == 3
     for _ in range(2):
         e2e.install()
-        e2e.kubectl("apply", "--server-side", "--force-conflicts", "-f", "-", stdin=yaml.safe_dump(manifest))
+        # As Helm: Helm 4 refuses to change fields that another manager has taken.
+        options = ("--server-side", "--force-conflicts", "--field-manager=helm")
+        e2e.kubectl("apply", *options, "-f", "-", stdin=yaml.safe_dump(manifest))
         assert stateful_set()["spec"]["replicas"] == 5
     e2e.kubectl("delete", "pods", *WHERE, "-l", e2e.OPERATOR_LABELS)
     until_members(5)
