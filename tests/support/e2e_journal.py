@@ -140,7 +140,10 @@ class Journal:
             Violation: Two pods believed at one instant, or terms did not rise.
         """
         self.read()
-        events, _ = self._events()
+        # A lease can change hands between the reads of two files. After a second read, all is complete up to here.
+        until_ms = max((line.at for line in self.lines), default=0.0)
+        self.read()
+        events = [event for event in self._events()[0] if event.at_ms <= until_ms]
         check_belief(events)
         seen: set[tuple[str, str, int]] = set()
         grants = []

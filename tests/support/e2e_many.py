@@ -104,7 +104,10 @@ class Crowd:
             Violation: Two nonces believed at one instant, or terms did not rise.
         """
         self.read()
-        history = [event for events in self._events.values() for event in events]
+        # A lease can change hands between the reads of two files. After a second read, all is complete up to here.
+        until_ms = max((events[-1].at_ms for events in self._events.values()), default=0.0)
+        self.read()
+        history = [event for events in self._events.values() for event in events if event.at_ms <= until_ms]
         check_belief(history)
         check_tokens(history)
         return sum(event.kind == "believe" for event in history)

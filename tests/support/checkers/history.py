@@ -56,14 +56,22 @@ def read_history(files: Iterable[Path]) -> list[Event]:
     """Merge files of JSON lines into one history in order of time.
 
     A process that was killed while it wrote leaves half a line at its end; that one is left out.
+    A lease can change hands between the reads of two files. So each file is read again for the stops that were added.
     """
-    events = []
-    for path in files:
-        lines = path.read_text().split("\n")
-        for line in lines[:-1]:
-            fields = json.loads(line)
-            events.append(Event(**{**fields, "kind": Kind(fields["kind"])}))
+    lines = {path: _whole_lines(path) for path in files}
+    added = [line for path, known in lines.items() for line in _whole_lines(path)[len(known) :]]
+    events = [_event(line) for known in lines.values() for line in known]
+    events += [event for event in map(_event, added) if event.kind is Kind.UNBELIEVE]
     return sorted(events, key=lambda event: event.at_ms)
+
+
+def _whole_lines(path: Path) -> list[str]:
+    return path.read_text().split("\n")[:-1]
+
+
+def _event(line: str) -> Event:
+    fields = json.loads(line)
+    return Event(**{**fields, "kind": Kind(fields["kind"])})
 
 
 def by_lease(history: Iterable[Event], *kinds: Kind) -> dict[str, list[Event]]:
