@@ -1,9 +1,13 @@
 """How members find each other, and when they part, over real sockets."""
 
 import asyncio
+import logging
 from dataclasses import dataclass, field
 from typing import Any
 
+import pytest
+
+from leaderlease.node import peers as peers_module
 from leaderlease.node.peer_directory import LEARNER, Directory
 from leaderlease.node.peers import Peers
 from leaderlease.paxos.membership import Configuration, Member
@@ -89,6 +93,28 @@ async def test_a_member_whose_name_is_out_of_date_is_dialled_where_it_came_from(
         for end in ends:
             end.peers.start()
         await until_async(lambda: all(len(end.up) == 2 for end in ends))
+    finally:
+        await part(ends)
+
+
+async def test_a_member_that_does_not_listen_gets_a_warning_only_after_the_start(
+    caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """In a first start, each member closes its port for a moment while it writes its disk."""
+    caplog.set_level(logging.INFO, "leaderlease.peers")
+    monkeypatch.setattr(peers_module, "STARTING_S", 3_600)
+    ends = await members()
+    ends[2].server.close()
+
+    def levels() -> list[int]:
+        return [record.levelno for record in caplog.records if record.getMessage().startswith("node-c at")]
+
+    try:
+        ends[0].peers.start()
+        assert await until_async(levels) == [logging.INFO]
+        monkeypatch.setattr(peers_module, "STARTING_S", 0)
+        await until_async(lambda: len(levels()) > 1)
+        assert levels() == [logging.INFO, logging.WARNING]
     finally:
         await part(ends)
 

@@ -5,6 +5,7 @@ from typing import Final
 
 from leaderlease.errors import ConfigError
 
+REFUSED: Final = "connection refused"
 CLOSED: Final = "the other side closed the connection"
 DISKS_LOST: Final = "disks lost"
 """First words of a blank node's refusal if its cluster has run before. The operator searches for them."""
@@ -13,7 +14,7 @@ DISKS_LOST: Final = "disks lost"
 def reason_of(error: BaseException) -> str:
     """Return what went wrong, without the address, which the caller knows."""
     if isinstance(error, ConnectionRefusedError):
-        return "connection refused"
+        return REFUSED
     if isinstance(error, ConnectionResetError):
         return CLOSED
     if type(error).__name__ == "gaierror":
