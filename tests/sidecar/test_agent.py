@@ -186,7 +186,7 @@ def test_not_leader_before_others_are(sidecars: Sidecars) -> None:
 
 def test_transfer_names_the_next_leader(sidecars: Sidecars) -> None:
     """A standby's API asks the holder to release it in favour of the one that is named, whoever waited first."""
-    options = ("--duration", "30s", "--step-down-grace", "0.2")
+    options = ("--duration", "30s", "--step-down-grace", "0.2", "--max-remaining", "1")
     first = sidecars.start("pod-a", "transfer", *options)
     term = first.until_leader()["term"]
     sidecars.start("pod-b", "transfer", *options).until_state("waiting")

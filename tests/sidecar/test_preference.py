@@ -17,7 +17,7 @@ from support.refusals import names
 from support.sidecars import Sidecar, Sidecars
 from support.waiting import PATIENCE_S, until
 
-GRACE = ("--step-down-grace", "0.1")
+QUICK_HANDOVER = ("--step-down-grace", "0.1", "--max-remaining", "1")
 GIVES_UP_S = 46.0
 """A holder of a lease of 60 s without a declared deadline goes on for longer than this after its last renewal."""
 
@@ -33,7 +33,7 @@ def _declare(endpoints: Sequence[str], lease: str, **fields: Any) -> None:
 def _at(nodes: LocalQuorum, number: int) -> tuple[str, ...]:
     """Return the options of a sidecar whose nearest node is this one."""
     endpoints = nodes.endpoints[number:] + nodes.endpoints[:number]
-    return ("--endpoints", ",".join(endpoints), *GRACE)
+    return ("--endpoints", ",".join(endpoints), *QUICK_HANDOVER)
 
 
 def _waits(sidecar: Sidecar, leader: str) -> None:
