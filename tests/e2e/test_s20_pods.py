@@ -50,7 +50,9 @@ def test_debug_copies(work: Work) -> None:
     """They start and never lead, although the lease admits every pod and is free for a while."""
     work.declare(candidates={})
     job = work.start(work.template(), replicas=1)
-    for name, options in {"plain": (), "annotated": ("--keep-annotations",)}.items():
+    # kubectl 1.29 lacks this option, and always keeps the annotations.
+    keep = [option for option in ("--keep-annotations",) if option in e2e.kubectl("debug", "--help")]
+    for name, options in {"plain": [], "annotated": keep}.items():
         work.kubectl("debug", job.pod, f"--copy-to={name}", *options, "--container=app", "--", "sleep", "600")
     work.kubectl("wait", "pod/plain", "pod/annotated", "--for=jsonpath={.status.phase}=Running", "--timeout=60s")
     work.kubectl("delete", "pod", job.pod, "--wait=false")
