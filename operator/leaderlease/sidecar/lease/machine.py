@@ -1,7 +1,7 @@
 """One lease of a sidecar as a state machine: a state and an event go in, a state and its effects come out.
 
 Rule 1: no other holder begins before a deadline that the sidecar has published, unless the application has released or
-        has provably ended (H23). Proof is the file lock, the drain check, or SIGTERM without a drain check.
+        has provably ended (H23). Proof is the file lock, the drain check, or SIGTERM without either.
 Rule 2: a permanent lock has no deadline. Neither a timer nor the death of the application releases it.
 Rule 3: the death of the application does not shorten a lock delay: such a lease expires.
 Rule 4: a terminating holder keeps renewing until its application has ended.
