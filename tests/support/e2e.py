@@ -390,11 +390,14 @@ def dismiss(name: str) -> None:
 def forget(names: Sequence[str]) -> None:
     """Wait until namespaces that were deleted are gone.
 
+    The caller has no turn, so a scenario of another process may have stopped the API server. No answer means "not yet".
+
     Raises:
         AssertionError: One is still there, so something in it cannot be deleted.
     """
-    for name in names:
-        kubectl("wait", f"namespace/{name}", "--for=delete", "--timeout=120s")
+    asked = ("get", "namespace", *names, "--ignore-not-found", "-o", "name")
+    if names:
+        until(f"{names} are gone", lambda: not kubectl(*asked, is_checked=False), SETTLE_TIMEOUT_S, poll_s=1.0)
 
 
 def deploy(
