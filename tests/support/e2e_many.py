@@ -1,8 +1,6 @@
 """Many leases and many sessions on the cluster, and what their clients wrote down."""
 
 import base64
-import json
-import sys
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -10,7 +8,7 @@ from typing import Any
 
 from support import e2e
 from support.checkers.belief import check_belief
-from support.checkers.history import Event, Kind
+from support.checkers.history import Event, Kind, parse_event
 from support.checkers.terms import check_tokens
 
 PODS = 3
@@ -70,7 +68,7 @@ class Crowd:
             whole = data[: data.rfind(b"\n") + 1]
             self._read[path] = self._read.get(path, 0) + len(whole)
             for line in whole.splitlines():
-                event = _event(line)
+                event = parse_event(line)
                 self._events.setdefault(path, []).append(event)
                 _follow(self._beliefs.setdefault(path, {}), event)
 
@@ -105,7 +103,7 @@ class Crowd:
         """
         self.read()
         # A lease can change hands between the reads of two files. After a second read, all is complete up to here.
-        until_ms = max((events[-1].at_ms for events in self._events.values()), default=0.0)
+        until_ms = max((event.at_ms for events in self._events.values() for event in events), default=0.0)
         self.read()
         history = [event for events in self._events.values() for event in events if event.at_ms <= until_ms]
         check_belief(history)
@@ -114,12 +112,6 @@ class Crowd:
 
     def _leases(self) -> list[str]:
         return [f"{self.namespace}/l{i}" for i in range(LEASES)]
-
-
-def _event(line: bytes) -> Event:
-    fields = json.loads(line)
-    names = {name: sys.intern(fields[name]) for name in ("lease", "nonce")}  # a nonce writes hundreds of lines
-    return Event(**{**fields, **names, "kind": Kind(fields["kind"])})
 
 
 def _follow(beliefs: dict[str, Belief], event: Event) -> None:

@@ -1,6 +1,7 @@
 """What a run recorded: one list of events on one clock, read from the files that the processes appended to."""
 
 import json
+import sys
 from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import StrEnum
@@ -60,8 +61,8 @@ def read_history(files: Iterable[Path]) -> list[Event]:
     """
     lines = {path: _whole_lines(path) for path in files}
     added = [line for path, known in lines.items() for line in _whole_lines(path)[len(known) :]]
-    events = [_event(line) for known in lines.values() for line in known]
-    events += [event for event in map(_event, added) if event.kind is Kind.UNBELIEVE]
+    events = [parse_event(line) for known in lines.values() for line in known]
+    events += [event for event in map(parse_event, added) if event.kind is Kind.UNBELIEVE]
     return sorted(events, key=lambda event: event.at_ms)
 
 
@@ -69,9 +70,11 @@ def _whole_lines(path: Path) -> list[str]:
     return path.read_text().split("\n")[:-1]
 
 
-def _event(line: str) -> Event:
+def parse_event(line: str | bytes) -> Event:
+    """Return the event of one line of JSON."""
     fields = json.loads(line)
-    return Event(**{**fields, "kind": Kind(fields["kind"])})
+    names = {name: sys.intern(fields[name]) for name in ("lease", "nonce") if name in fields}  # repeated in many lines
+    return Event(**{**fields, **names, "kind": Kind(fields["kind"])})
 
 
 def by_lease(history: Iterable[Event], *kinds: Kind) -> dict[str, list[Event]]:
