@@ -4,6 +4,9 @@ Rule 1: the state of the nodes' pods is written only while a majority answers, s
         write.
 """
 
+import zlib
+from collections.abc import Iterator, Sequence
+
 from msgspec.structs import replace
 
 from leaderlease.controller.actions import Action, PatchStatus, Post
@@ -36,6 +39,7 @@ def plan_quorum(
     nodes: NodeSet | None = None,
     restart: Restart = Restart(),  # noqa: B008  frozen
     progress: str = "",
+    problems: Sequence[Condition] = (),
 ) -> list[Action]:
     """Return the actions for a LeaderQuorum; none if its status is up to date.
 
@@ -47,6 +51,7 @@ def plan_quorum(
         nodes: Its pods, where they are known.
         restart: The next step of their update.
         progress: The current step of a resize.
+        problems: Conditions that are present only while they are true. Each gets a warning Event when it appears.
     """
     old = body.get("status") or {}
     progress = _replacing(view) or progress
@@ -56,7 +61,7 @@ def plan_quorum(
     status = {"observedGeneration": generation, **numbers, **_numbers(spec, view, nodes, old, now)}
     if progress:
         status["progress"] = progress
-    status["conditions"] = merge(old.get("conditions") or [], conditions, generation, now)
+    status["conditions"] = merge(old.get("conditions") or [], [*conditions, *problems], generation, now)
     if not _differs(status, old):
         return []
     metadata = body["metadata"]
@@ -74,7 +79,16 @@ def plan_quorum(
         key = "".join(c for c in before.get("lastTransitionTime", "") if c.isdigit()) or "first"
         actions.append(Post(event(body, "MemberLost", "Watch", after["message"], f"{key}.member", now, kind="Warning")))
     actions += map(Post, member_events(body, status, now))
+    actions += _problem_events(body, problems, now)
     return [*actions, PatchStatus(LEADER_QUORUM, "", metadata["name"], metadata["uid"], status)]
+
+
+def _problem_events(body: Json, problems: Sequence[Condition], now: str) -> Iterator[Post]:
+    for problem in problems:
+        if find(body.get("status") or {}, problem.type).get("reason") != problem.reason:
+            # The name of the Event contains the version of the status, so a second try has the same name.
+            key = f"{body['metadata']['resourceVersion']}.{zlib.crc32(problem.type.encode()):08x}"
+            yield Post(event(body, problem.type, "Watch", problem.message, key, now, kind="Warning"))
 
 
 def _differs(status: Json, old: Json) -> bool:

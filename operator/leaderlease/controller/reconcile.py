@@ -12,6 +12,7 @@ from leaderlease.controller.actions import Action, Label, Post
 from leaderlease.controller.apiserver import Api, ApiError
 from leaderlease.controller.apply import NotLeading
 from leaderlease.controller.cache import Cache, Key
+from leaderlease.controller.conditions import Condition
 from leaderlease.controller.handover import Decision, Handover
 from leaderlease.controller.installation import Installation
 from leaderlease.controller.leadership import Leadership
@@ -50,6 +51,9 @@ class Reconciler:
         own_quorum: A LeaderQuorum that is applied where it is missing or different.
         installation: Knows the pods of our own quorum.
         on_pod: Called with namespace and name of a pod whose LeaderLease was deleted.
+
+    Attributes:
+        problems: Functions from the name of a LeaderQuorum to a condition that it has only while something is wrong.
     """
 
     def __init__(
@@ -76,6 +80,7 @@ class Reconciler:
         self._own_quorum = own_quorum
         self._installation = installation
         self._on_pod = on_pod
+        self.problems: list[Callable[[str], Condition | None]] = []
         self._observer = Observer(api, cache, links.get)
         self._handover = Handover(cache.pods, self._ask)
 
@@ -90,7 +95,8 @@ class Reconciler:
         link = self._links.get(name)
         if body is not None and link is not None:
             nodes = self._installation.nodes_of(name)
-            await self._apply(plan_quorum(body, quorum_spec(body), link.settled_view, now_text(), *nodes))
+            problems = [found for check in self.problems if (found := check(name)) is not None]
+            await self._apply(plan_quorum(body, quorum_spec(body), link.settled_view, now_text(), *nodes, problems))
 
     async def _apply_own_quorum(self, name: str) -> None:
         wanted = self._own_quorum
