@@ -9,11 +9,11 @@ from apiserver.conftest import install_crds
 from leaderlease.controller.apiserver import Api, load_configuration
 from leaderlease.controller.apply import Applier
 from leaderlease.controller.cache import Cache
-from leaderlease.controller.plan import Observed, plan
+from leaderlease.controller.observed import Observed
 from leaderlease.controller.resource import ENDPOINT_SLICE, SERVICE, lease_spec
 from support.apiserver import ApiServer
 from support.mirror import World
-from support.observations import SERVICE_SPEC, ended, held, observed, pod
+from support.observations import SERVICE_SPEC, ended, held, observed, plan, pod
 
 SERVICES = "fd00:96::/112"
 LEADER = pod(ip="2001:db8::1", ips=("2001:db8::1", "10.0.0.1"))
@@ -38,7 +38,8 @@ async def test_the_leader_service_has_endpoints(api: ApiServer, tmp_path: Path) 
 
         async def look(seen: Observed) -> Observed:
             for _ in range(2):
-                await applier.run(plan(seen))
+                for action in plan(seen):
+                    await applier.carry_out(action)
                 service = cache.get(SERVICE, "default", "billing-leader")
                 endpoints = cache.get(ENDPOINT_SLICE, "default", "billing-leader-leader")
                 body = world.lease()

@@ -4,9 +4,8 @@ import msgspec
 import pytest
 
 from leaderlease.controller.actions import Post
-from leaderlease.controller.plan import plan
 from leaderlease.controller.quorum_view import Term
-from support.observations import AT_MS, LATER, done, ended, held, holder, observed, of, pod, reasons
+from support.observations import AT_MS, LATER, done, ended, held, holder, observed, of, plan, pod, reasons
 
 
 @pytest.mark.parametrize(

@@ -4,10 +4,10 @@ from typing import Any, cast
 
 import pytest
 
-from leaderlease.controller.apiserver import Api
+from leaderlease.controller.apiserver import Api, ApiError
 from leaderlease.controller.cache import Cache, Key
 from leaderlease.controller.observe import Observer
-from leaderlease.controller.plan import Foreign, Observed
+from leaderlease.controller.observed import Foreign, Observed
 from leaderlease.controller.resource import (
     API_VERSION,
     ENDPOINT_SLICE,
@@ -111,3 +111,39 @@ def test_whoever_waits_is_looked_at_when_a_name_is_free(store: Store) -> None:
         store.asked.clear()
         store.cache.remove(kind, "shop", name, 1_000)
         assert ("shop", "billing") in store.asked
+
+
+OURS = {LABEL_LEASE: "orders", "app.kubernetes.io/managed-by": "leaderlease"}
+ANOTHER = {"kind": "Deployment", "name": "orders", "uid": "1"}
+
+
+@pytest.mark.parametrize(
+    ("labels", "owners", "is_adopted"),
+    [
+        (OURS, [], True),
+        (OURS, [ANOTHER], True),
+        (OURS, [{**ANOTHER, "controller": True}], False),
+        ({**OURS, LABEL_LEASE: "billing"}, [], False),
+        ({LABEL_LEASE: "orders"}, [], False),
+    ],
+    ids=["no owner", "another owner", "another controller", "another lease", "one label only"],
+)
+async def test_only_an_object_with_our_labels_and_no_controller_is_adopted(
+    store: Store, labels: Json, owners: list[Json], is_adopted: bool
+) -> None:
+    """An adopted object is deleted with its LeaderLease, so a user's own Service must never be."""
+    found = store.put(SERVICE, "billing-leader", metadata={"labels": labels, "ownerReferences": owners})
+    seen = await store.observe("orders")
+    assert (seen.service, seen.strays) == (found if is_adopted else Foreign(), ())
+
+
+async def test_refused_read_is_reported_and_nothing_is_assumed(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The object may belong to somebody else."""
+
+    async def refuse(*_: Any) -> None:
+        raise ApiError(403, "forbidden")
+
+    monkeypatch.setattr(store, "get", refuse)
+    seen = await store.observe("orders")
+    assert seen.service == Foreign(is_unread=True)
+    assert {one.target.kind for one in seen.failures} == {"Service", "EndpointSlice", "Lease"}

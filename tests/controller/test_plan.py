@@ -6,7 +6,8 @@ import msgspec
 import pytest
 
 from leaderlease.controller.actions import Apply, Declare, Delete, Label, PatchStatus, Post, Withdraw, covers
-from leaderlease.controller.plan import Foreign, Observed, plan, plan_gone
+from leaderlease.controller.observed import Foreign, Observed
+from leaderlease.controller.plan import plan_gone
 from leaderlease.controller.resource import (
     ANNOTATION_HINT,
     ENDPOINT_SLICE,
@@ -20,7 +21,20 @@ from leaderlease.controller.resource import (
     pod_of,
 )
 from leaderlease.wire.session import Spec
-from support.observations import HEALTHY, SERVICE_SPEC, WORLDS, condition, done, ended, held, observed, of, pod, served
+from support.observations import (
+    HEALTHY,
+    SERVICE_SPEC,
+    WORLDS,
+    condition,
+    done,
+    ended,
+    held,
+    observed,
+    of,
+    plan,
+    pod,
+    served,
+)
 
 # --- nothing to do -------------------------------------------------------------------------------------------
 
@@ -29,7 +43,7 @@ from support.observations import HEALTHY, SERVICE_SPEC, WORLDS, condition, done,
 def test_plan_settles(seen: Observed) -> None:
     """What was planned and done leaves nothing to do, also later: an idle cluster sees no writes."""
     after = done(seen)
-    assert plan(after) == []
+    assert [one for one in plan(after) if not (seen.declare_error and isinstance(one, Declare))] == []
 
 
 def test_server_defaults_are_no_difference() -> None:
@@ -105,11 +119,9 @@ def test_times_follow_the_duration(spec: Any, deadline_ms: int, retry_ms: int) -
     assert (found.renew_deadline_ms, found.retry_period_ms) == (deadline_ms, retry_ms)
 
 
-@pytest.mark.parametrize(
-    "changes", [{"is_declared_known": False}, {"quorum": None}, {"declare_error": "no"}], ids=lambda c: next(iter(c))
-)
+@pytest.mark.parametrize("changes", [{"is_declared_known": False}, {"quorum": None}], ids=lambda c: next(iter(c)))
 def test_nothing_is_declared_blindly(changes: Any) -> None:
-    """Without knowing what is declared, without a quorum and right after a failure, nothing is written there."""
+    """Without knowing what is declared, and without a quorum, nothing is written there."""
     assert of(Declare, plan(observed(declared=None, **changes))) == []
 
 
@@ -130,6 +142,7 @@ def test_declaration_comes_alone() -> None:
     assert [type(action) for action in plan(seen)] == [Declare]
     refused = msgspec.structs.replace(seen, declare_error="too few nodes answer")
     assert condition(refused, "Reconciling") == ("True", "Declaring")
+    assert len(of(Declare, plan(refused))) == 1, "it is still wanted, and the writer decides when to try again"
     assert plan(done(done(seen))) == []
 
 
@@ -249,4 +262,4 @@ def test_mirror_forgets_the_holder() -> None:
         "acquireTime": "2026-01-01T00:00:00.000000Z",
     }
     (after,) = of(LEASE, plan(msgspec.structs.replace(seen, history=ended(), holder_pod=None)))
-    assert after.body["spec"] == {"leaseTransitions": 1, "leaseDurationSeconds": 3}
+    assert after.body["spec"] == {**before.body["spec"], "holderIdentity": None, "acquireTime": None}

@@ -130,3 +130,37 @@ async def test_the_earlier_of_two_delays_counts(delays_s: tuple[float, float]) -
     await settle()
     assert len(queue) == 1
     queue.stop()
+
+
+async def order_of(queue: Queue[str]) -> list[str]:
+    """Return the order in which one worker gets the keys."""
+    keys: list[str] = []
+
+    async def look(key: str) -> None:
+        keys.append(key)
+
+    worker = asyncio.create_task(queue.work(look))
+    await settle()
+    worker.cancel()
+    return keys
+
+
+async def test_tenants_take_turns() -> None:
+    """A failover does not wait until all the new leases of another tenant are declared."""
+    queue: Queue[str] = Queue(lambda key: key[0])
+    for key in ("a1", "a2", "a3", "b1"):
+        queue.add(key, is_urgent=True)
+    assert await order_of(queue) == ["a1", "b1", "a2", "a3"]
+
+
+@pytest.mark.parametrize(("bound_s", "order"), [(3_600, ["a1", "a2", "b1"]), (0, ["a1", "b1", "a2"])])
+async def test_tenant_gives_way_to_others_for_a_bounded_time(
+    monkeypatch: pytest.MonkeyPatch, bound_s: float, order: list[str]
+) -> None:
+    """Otherwise a tenant whose pods keep changing would stop the status of all."""
+    monkeypatch.setattr("leaderlease.controller.queue.GIVE_WAY_MAX_S", bound_s)
+    queue: Queue[str] = Queue(lambda key: key[0])
+    for key in ("a1", "a2", "b1"):
+        queue.add(key, is_urgent=key < "b")
+    assert queue.must_give_way("b1") == bool(bound_s)
+    assert await order_of(queue) == order

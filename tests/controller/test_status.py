@@ -5,8 +5,9 @@ from typing import Any
 import msgspec
 import pytest
 
-from leaderlease.controller.plan import Observed, plan
-from leaderlease.controller.quorum_view import EMPTY, LeaseHistory, Term
+from leaderlease.controller.attempts import Failure, Target
+from leaderlease.controller.observed import Observed
+from leaderlease.controller.quorum_view import EMPTY, LeaseHistory, QuorumView, Term
 from leaderlease.controller.resource import LEASE
 from support.observations import (
     AT_MS,
@@ -20,6 +21,7 @@ from support.observations import (
     holder,
     observed,
     of,
+    plan,
     pod,
     reasons,
     status,
@@ -186,7 +188,7 @@ def test_node_of_a_pod_that_went_is_kept() -> None:
     assert plan(msgspec.structs.replace(seen, holder_pod=None, pods=())) == []
 
 
-def test_silent_quorum_keeps_what_was_known() -> None:
+def test_operator_that_has_not_read_the_leases_keeps_what_was_known() -> None:
     """Holder and history stay; the conditions say that nobody knows."""
     seen = done(observed(held(), pods=(pod(),)))
     found = status(msgspec.structs.replace(seen, is_history_known=False, history=LeaseHistory()))
@@ -205,3 +207,48 @@ def test_terms_that_were_skipped_are_no_transitions(history: LeaseHistory, expec
     body = {**seen.body, "status": {"term": 5, "transitions": 1}}
     found = status(msgspec.structs.replace(seen, body=body, quorum=msgspec.structs.replace(HEALTHY, floor=900)))
     assert (found["term"], found["transitions"]) == expected
+
+
+@pytest.mark.parametrize("view", [QuorumView(), msgspec.structs.replace(HEALTHY, healthy=1, is_available=False)])
+def test_no_holder_is_named_without_a_majority(view: QuorumView) -> None:
+    """Its lease ends within its duration. Term and history stay, and no node counts as healthy that does not answer."""
+    seen = done(observed(held(), pods=(pod(),)))
+    found = status(msgspec.structs.replace(seen, quorum=view))
+    assert not {"holder", "acquireTime"} & found.keys()
+    assert (found["term"], found["history"]) == (1, seen.body["status"]["history"])
+    assert found["quorum"]["summary"] == f"{view.healthy}/3"
+
+
+def test_term_does_not_fall_when_an_era_begins() -> None:
+    """The new era knows no lease until one is granted."""
+    seen = done(observed(held(term=5)))
+    found = status(msgspec.structs.replace(seen, history=EMPTY, quorum=msgspec.structs.replace(HEALTHY, era=1)))
+    assert found["term"] == 5
+
+
+@pytest.mark.parametrize(
+    ("name", "ready"),
+    [
+        ("nobody asked", ("True", "Declared")),
+        ("released", ("True", "Declared")),
+        ("held", ELECTED),
+        ("no majority", ("False", "NoMajority")),
+        ("declaration failed", ("False", "NotDeclared")),
+        ("name taken", ("False", "NameTaken")),
+    ],
+)
+def test_lease_can_be_ready_without_a_leader(name: str, ready: Any) -> None:
+    """Only the missing leader is excused."""
+    spec = msgspec.structs.replace(WORLDS[name].spec, ready_when="Declared")
+    assert condition(msgspec.structs.replace(WORLDS[name], spec=spec), "Ready") == ready
+
+
+def test_message_about_failed_writes_is_bounded_and_begins_with_traffic() -> None:
+    """The API server refuses a longer message, and the whole status with it."""
+    failures = [Failure(Target("Label", "Pod", "shop", f"pod-{n}"), "Refused", "x" * 9_000) for n in range(100)]
+    failures.append(Failure(Target("Apply", "Service", "shop", "web"), "NoAnswer", "slow"))
+    found = {one["type"]: one for one in status(observed(held(), failures=tuple(failures)))["conditions"]}
+    assert found["Ready"]["message"] == "Service shop/web: slow"
+    assert found["WriteFailed"]["reason"] == "NoAnswer"
+    assert found["WriteFailed"]["message"].endswith("and 81 more, which are in the operator's log")
+    assert len(found["WriteFailed"]["message"]) <= 32_768

@@ -4,9 +4,23 @@ import msgspec
 import pytest
 
 from leaderlease.controller.actions import Delete, Label, PatchStatus
-from leaderlease.controller.plan import Foreign, is_traffic, plan
+from leaderlease.controller.observed import Foreign
+from leaderlease.controller.plan import is_traffic
 from leaderlease.controller.resource import ENDPOINT_SLICE, SERVICE
-from support.observations import HEALTHY, SERVICE_SPEC, condition, done, ended, held, observed, of, pod, served, status
+from support.observations import (
+    HEALTHY,
+    SERVICE_SPEC,
+    condition,
+    done,
+    ended,
+    held,
+    observed,
+    of,
+    plan,
+    pod,
+    served,
+    status,
+)
 
 ROUTED = {"leaderService": SERVICE_SPEC}
 BOTH = pod(ip="10.0.0.1", ips=("10.0.0.1", "2001:db8::1"))

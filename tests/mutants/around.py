@@ -90,7 +90,7 @@ AROUND: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     ("a late answer brings back what is gone", BESIDES, "Cache.put",
      "        if version <= self._deleted.get((kind.name, *key), 0):\n            return\n", "",
      ("controller/test_cache.py::test_answer_that_comes_after_the_deletion_brings_nothing_back",)),
-    ("an empty list is written on every visit", BESIDES, "covers",
+    ("an empty list is written on every visit", BESIDES, "difference",
      "        found = [] if observed is None else observed\n", "        found = observed\n",
      ("controller/test_plan.py::test_slice_of_a_vacant_lease_is_written_once",
       "controller/test_plan.py::test_empty_list_is_the_same_as_none")),

@@ -6,7 +6,9 @@ from typing import Any
 import msgspec
 
 from leaderlease.controller.actions import Action, Apply, Declare, Delete, Label, PatchStatus, Post
-from leaderlease.controller.plan import Foreign, Observed, plan
+from leaderlease.controller.lease_status import plan_status
+from leaderlease.controller.observed import Foreign, Observed
+from leaderlease.controller.plan import plan_writes
 from leaderlease.controller.quorum_view import EMPTY, LeaseHistory, QuorumView, Term
 from leaderlease.controller.resource import SERVICE, Kind, Pod, declaration, lease_spec
 from leaderlease.paxos.lease import Holder
@@ -16,6 +18,13 @@ LATER = "2026-01-01T00:01:00.000Z"
 AT_MS = 1_767_225_600_000
 HEALTHY = QuorumView(is_known=True, error="", healthy=3, total=3, can_lose=1, is_available=True)
 SERVICE_SPEC = {"name": "billing-leader", "ports": [{"name": "http", "port": 80, "targetPort": 8080}]}
+
+
+def plan(seen: Observed) -> list[Action]:
+    """Return the writes and then the status, as the reconciler asks for them; a declaration or new Service is alone."""
+    writes = plan_writes(seen)
+    is_new = seen.service is None and [getattr(one, "kind", None) for one in writes] == [SERVICE] and not seen.failures
+    return writes if seen.must_declare or is_new else [*writes, *plan_status(seen)]
 
 
 def holder(name: str = "billing-0") -> Holder:
@@ -71,7 +80,7 @@ def done(seen: Observed) -> Observed:
     pods = {one.uid: one for one in seen.pods}
     for action in plan(seen):
         match action:
-            case Declare(_, _, spec):
+            case Declare(_, _, spec) if not seen.declare_error:
                 seen = msgspec.structs.replace(seen, declared=spec)
             case Apply(kind, body):
                 field = {"Lease": "lease", "Service": "service", "EndpointSlice": "endpoints"}[kind.name]

@@ -47,6 +47,11 @@ class Replica(Program):
         """It says that it writes."""
         return f"role: {said.WRITES}" in self.http("/readyz?verbose")
 
+    def count(self, metric: str, label: str = "") -> float:
+        """Return the sum of a metric's series that have this text in their labels."""
+        lines = (line for line in self.http("/metrics").splitlines() if line.startswith(f"{metric}{{"))
+        return sum(float(line.split()[-1]) for line in lines if label in line)
+
     def writes(self, api: ApiServer, since: int = 0) -> list[tuple[str, str, int]]:
         """Return its requests that are no reads, from the ``since``th request of the audit log on."""
         return [

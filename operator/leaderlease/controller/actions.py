@@ -1,10 +1,11 @@
 """The actions of a plan. They are values: ``apply`` does the I/O."""
 
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
-from leaderlease.controller.resource import Json, Kind, Pod
+from leaderlease.controller.conditions import is_same_status
+from leaderlease.controller.resource import CHILDREN, LABEL_ROLE, Json, Kind, Pod
 from leaderlease.wire.session import Spec
 
 
@@ -124,19 +125,44 @@ QuorumAction = Declare | Withdraw | ChangeMembers | Compact
 Action = QuorumAction | Apply | Merge | Delete | Evict | Scale | Label | Annotate | Post | PatchStatus
 
 
-def covers(observed: Any, wanted: Any) -> bool:
-    """Return whether an object already has the wanted fields. Fields that the server added are ignored.
+SHARED_LISTS: Final = ("metadata.ownerReferences", "spec.ports")
+"""Lists to which others may add entries."""
 
-    Maps may have extra entries, and lists may not. An empty list equals a missing one, because the server returns it as
-    null or omits it. An empty map does not, because the presence of some fields has a meaning.
+
+def covers(observed: Any, wanted: Any) -> bool:
+    """Return whether an object already has the wanted fields. Fields that the server or others added are ignored."""
+    return difference(observed, wanted) is None
+
+
+def difference(observed: Any, wanted: Any, path: str = "") -> str | None:
+    """Return the path of the first wanted field that an object lacks; None if it has all.
+
+    Maps may have extra entries, and lists other than ``SHARED_LISTS`` may not. An empty list equals a missing one,
+    because the server returns it as null or omits it. An empty map does not, because the presence of some fields has a
+    meaning.
     """
-    if isinstance(wanted, dict):
-        return isinstance(observed, dict) and all(covers(observed.get(key), value) for key, value in wanted.items())
+    if isinstance(wanted, dict) and isinstance(observed, dict):
+        paths = (difference(observed.get(key), value, f"{path}.{key}".lstrip(".")) for key, value in wanted.items())
+        return next((one for one in paths if one is not None), None)
     if isinstance(wanted, list):
         found = [] if observed is None else observed
-        return (
-            isinstance(found, list)
-            and len(found) == len(wanted)
-            and all(covers(a, b) for a, b in zip(found, wanted, strict=True))
-        )
-    return bool(observed == wanted)
+        if not isinstance(found, list):
+            return path
+        if path in SHARED_LISTS:
+            return None if all(any(covers(one, entry) for one in found) for entry in wanted) else path
+        return None if len(found) == len(wanted) and all(map(covers, found, wanted)) else path
+    return None if observed == wanted else path
+
+
+def changed_field(action: Action, answer: Json | None) -> str | None:
+    """Return a field of a child, a pod or a status that the API server has stored differently than it was written."""
+    match action:
+        case Apply(kind, body) if answer is not None and kind in CHILDREN:
+            return difference(answer, body)
+        case Label(_, role) if answer is not None:
+            return difference(answer["metadata"].get("labels") or {}, {LABEL_ROLE: role}, "metadata.labels")
+        case Annotate(_, name, value) if answer is not None:
+            return difference(answer["metadata"].get("annotations") or {}, {name: value}, "metadata.annotations")
+        case PatchStatus() if answer is not None:
+            return None if is_same_status(action.status, answer.get("status") or {}) else "status"
+    return None

@@ -8,7 +8,7 @@ Rule 4: a deleted object needs no write, nor does a new object with its name. Ev
 """
 
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Final
 
 from leaderlease.controller.actions import (
@@ -30,14 +30,15 @@ from leaderlease.controller.actions import (
 )
 from leaderlease.controller.apiserver import CONFLICT, INVALID, NOT_FOUND, Api, ApiError
 from leaderlease.controller.cache import WATCHED, Cache
+from leaderlease.controller.conditions import is_same_status, status_patch
 from leaderlease.controller.nodes import CONFIG_MAP, STATEFUL_SET
 from leaderlease.controller.quorum_link import QuorumLink
 from leaderlease.controller.resource import (
     API_VERSION,
+    CHILDREN,
     EVENT,
     LABEL_LEASE,
     LABEL_ROLE,
-    LEADER_LEASE,
     LEADER_QUORUM,
     POD,
     UNKNOWN_ROLE,
@@ -98,19 +99,17 @@ class Applier:
         self._may_tell = may_tell
         self._instance = instance
 
-    async def run(self, actions: Sequence[Action]) -> None:
-        """Carry out actions in their order.
+    def permits(self, action: Action) -> bool:
+        """Return whether this replica may carry out an action now (rules 1 and 3).
 
         Raises:
-            NotLeading: Another replica writes; the rest was not done.
-            ApiError: The API server refused, or did not answer.
-            LeaderLeaseError: The quorum did not accept a declaration.
+            NotLeading: Another replica writes.
         """
-        for action in actions:
-            if self._may_write() or (self._may_tell() and tells(action)):
-                await self._one(action)
-            elif not self._may_tell():
-                raise NotLeading("another replica is active")
+        if self._may_write():
+            return True
+        if not self._may_tell():
+            raise NotLeading("another replica is active")
+        return tells(action)
 
     async def _ask_quorum(self, action: QuorumAction) -> None:
         link = self._link(action.quorum)
@@ -128,7 +127,13 @@ class Applier:
             case Compact():
                 await link.quorum.compact(timeout=CHANGE_WAIT_S)
 
-    async def _one(self, action: Action) -> None:
+    async def carry_out(self, action: Action) -> Json | None:
+        """Carry out an action that :meth:`permits` allows. Return the written object, as it was stored.
+
+        Raises:
+            ApiError: The API server refused, or did not answer.
+            LeaderLeaseError: The quorum did not accept the request.
+        """
         match action:
             case Declare() | Withdraw() | ChangeMembers() | Compact():
                 await self._ask_quorum(action)
@@ -136,13 +141,9 @@ class Applier:
                 await self._api.scale(STATEFUL_SET, namespace, name, replicas)
                 logger.info("StatefulSet %s: scaled to %d", name, replicas)
             case Apply(kind, body):
-                applied = await self._api.apply(kind, body)
-                if kind in WATCHED:
-                    self._cache.put(kind, applied)
+                return self._store(kind, await self._api.apply(kind, body))
             case Merge(kind, namespace, name, body):
-                merged = await self._api.merge(kind, namespace, name, body)
-                if kind in WATCHED:
-                    self._cache.put(kind, merged)
+                return self._store(kind, await self._api.merge(kind, namespace, name, body))
             case Delete(kind, namespace, name, uid):
                 await self._api.delete(kind, namespace, name, uid)
                 found = self._cache.get(kind, namespace, name)
@@ -153,21 +154,31 @@ class Applier:
                     self._api.delete(POD, namespace, name, uid) if is_free else self._api.evict(namespace, name, uid)
                 )
             case Label(pod, role):
-                await self._mark(pod, {"labels": {LABEL_ROLE: role}})
+                return await self._mark(pod, {"labels": {LABEL_ROLE: role}})
             case Annotate(pod, name, value):
-                await self._mark(pod, {"annotations": {name: value}})
+                return await self._mark(pod, {"annotations": {name: value}})
             case Post(body):
                 await self._post(body)
             case PatchStatus():
-                await self._patch_status(action)
+                return await self._patch_status(action)
+        return None
 
-    async def _mark(self, pod: Pod, changes: Json) -> None:
+    def _store(self, kind: Kind, answer: Json) -> Json:
+        # No watch would report the deletion of a child whose label a policy has removed.
+        if kind in WATCHED and (kind not in CHILDREN or LABEL_LEASE in (answer["metadata"].get("labels") or {})):
+            self._cache.put(kind, answer)
+        return answer
+
+    async def _mark(self, pod: Pod, changes: Json) -> Json | None:
         body = {"metadata": {"uid": pod.uid, **changes}}
         try:
-            self._cache.put_answer(await self._api.merge(POD, pod.namespace, pod.name, body))
+            answer = await self._api.merge(POD, pod.namespace, pod.name, body)
         except ApiError as error:
             if not await self._is_gone(error, POD, pod.namespace, pod.name, pod.uid):
                 raise
+            return None
+        self._cache.put_answer(answer)
+        return answer
 
     async def _post(self, body: Json) -> None:
         try:
@@ -177,7 +188,7 @@ class Applier:
             if error.status not in (CONFLICT, NOT_FOUND):
                 raise
 
-    async def _patch_status(self, action: PatchStatus) -> None:
+    async def _patch_status(self, action: PatchStatus) -> Json | None:
         metadata = {"name": action.name, "uid": action.uid}
         if action.namespace:
             metadata["namespace"] = action.namespace
@@ -185,12 +196,29 @@ class Applier:
             metadata["resourceVersion"] = action.version
         body = {"apiVersion": API_VERSION, "kind": action.kind.name, "metadata": metadata, "status": action.status}
         try:
-            self._cache.put(action.kind, await self._api.apply(action.kind, body, "status"))
+            return self._store(action.kind, await self._apply_status(action, body))
         except ApiError as error:
             if not await self._is_gone(error, action.kind, action.namespace, action.name, action.uid):
                 raise
             # The object was deleted. If it was recreated, its own watch event triggers a reconcile.
             logger.info("%s/%s: deleted before its status was written", action.namespace, action.name)
+            return None
+
+    async def _apply_status(self, action: PatchStatus, body: Json) -> Json:
+        """Apply a status, and patch it if fields remain that another manager shares, such as a restore tool."""
+        try:
+            found = await self._api.apply(action.kind, body, "status")
+        except ApiError as error:
+            # Together with such fields, the status may be invalid.
+            cached = self._cache.get(action.kind, action.namespace, action.name)
+            if error.status != INVALID or cached is None or cached["metadata"]["resourceVersion"] != action.version:
+                raise
+            found = cached
+        if is_same_status(action.status, old := found.get("status") or {}):
+            return found
+        version = {"resourceVersion": found["metadata"]["resourceVersion"]}
+        patch = {"metadata": version, "status": status_patch(action.status, old)}
+        return await self._api.merge(action.kind, action.namespace, f"{action.name}/status", patch)
 
     async def _is_gone(self, error: ApiError, kind: Kind, namespace: str, name: str, uid: str) -> bool:
         """Return whether a refusal means that the object with this uid is not there any more (rule 4)."""
@@ -204,27 +232,3 @@ class Applier:
         elif found is not None:
             self._cache.put(kind, found)
         return found is None or found["metadata"]["uid"] != uid
-
-
-async def find_child(api: Api, cache: Cache, kind: Kind, namespace: str, name: str) -> Json | None:
-    """Return an object that a lease wants to own. On a cache miss, ask the API server: others may own it.
-
-    Raises:
-        ApiError: The request to the API server failed.
-    """
-    found = cache.get(kind, namespace, name)
-    return found if found is not None else await api.get(kind, namespace, name)
-
-
-def owner_of(body: Json) -> tuple[str, str]:
-    """Return name and uid of the LeaderLease that an object is labelled and owned by; empty without one."""
-    metadata = body["metadata"]
-    if LABEL_LEASE not in (metadata.get("labels") or {}):
-        return "", ""
-    owners = metadata.get("ownerReferences") or ()
-    return next(((owner["name"], owner["uid"]) for owner in owners if owner["kind"] == LEADER_LEASE.name), ("", ""))
-
-
-def owner_uid(body: Json) -> str:
-    """Return the uid of :func:`owner_of`."""
-    return owner_of(body)[1]

@@ -107,6 +107,11 @@ class Cache:
         """Return a pod by its name."""
         return self._pods.get(namespace, {}).get(name)
 
+    def uids(self, namespace: str) -> list[str]:
+        """Return the uids of the LeaderLeases and pods of a namespace."""
+        leases = (self._objects[LEADER_LEASE.name][namespace, name] for name in self._names.get(namespace, ()))
+        return [*(entry.body["metadata"]["uid"] for entry in leases), *(pod.uid for pod in self.pods(namespace))]
+
     def children(self, key: Key) -> list[tuple[Kind, Json]]:
         """Return all objects that carry the label of this LeaderLease."""
         found = ((kind, self.get(kind, key[0], name)) for kind, name in self._children.get(key, ()))

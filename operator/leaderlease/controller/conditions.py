@@ -1,12 +1,29 @@
 """Kubernetes status conditions: a status, a machine-readable reason, and a message."""
 
 from collections.abc import Iterable, Sequence
+from typing import Final
 
 import msgspec
 
 from leaderlease.controller.resource import Json
 
 TRUE, FALSE, UNKNOWN = "True", "False", "Unknown"
+
+READY: Final = "Ready"
+LEADER_ELECTED: Final = "LeaderElected"
+QUORUM_AVAILABLE: Final = "QuorumAvailable"
+RECONCILING: Final = "Reconciling"
+STALLED: Final = "Stalled"
+LEADER_NOT_READY: Final = "LeaderNotReady"
+WRITE_FAILED: Final = "WriteFailed"
+"""This condition and the previous three are present only while they are true."""
+OWN_TYPES: Final = frozenset(
+    (
+        *(READY, LEADER_ELECTED, QUORUM_AVAILABLE, RECONCILING, STALLED, LEADER_NOT_READY, WRITE_FAILED),
+        *("Available", "MembershipSettled", "UnknownMember", "AcceptorAmnesia", "Spread", "NodesUpdated"),
+    )
+)
+"""The conditions that the operator writes, of LeaderLeases and LeaderQuorums. Others may add further ones."""
 
 
 class Condition(msgspec.Struct, frozen=True):
@@ -50,3 +67,24 @@ def find(status: Json, kind: str) -> Json:
     """Return one condition of a status; empty if it has none."""
     found: Json = next((c for c in status.get("conditions") or () if c["type"] == kind), {})
     return found
+
+
+def is_same_status(status: Json, old: Json, ignored: str = "") -> bool:
+    """Return whether two statuses are equal, except for one field and for the conditions of others."""
+
+    def ours(one: Json) -> Json:
+        conditions = {c["type"]: c for c in one.get("conditions") or () if c["type"] in OWN_TYPES}
+        return {**one, "conditions": conditions, ignored: None}
+
+    return ours(status) == ours(old)
+
+
+def status_patch(status: Json, old: Json) -> Json:
+    """Return the merge patch that turns an old status into a new one, and keeps the conditions of others."""
+    others = [one for one in old.get("conditions") or () if one["type"] not in OWN_TYPES]
+    return _replacing({**status, "conditions": [*status["conditions"], *others]}, old)
+
+
+def _replacing(new: Json, old: Json) -> Json:
+    nested = {key: _replacing(new[key], old[key]) for key in new.keys() & old.keys() if isinstance(new[key], dict)}
+    return {**dict.fromkeys(old), **new, **nested}

@@ -22,7 +22,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from leaderlease.controller.plan import Observed
+from leaderlease.controller.observed import Observed
 from leaderlease.controller.resource import Json, Pod, is_admitted
 
 STARTING_S: Final = 0.5
@@ -126,8 +126,7 @@ def decide(seen: Observed, pods: Iterable[Pod], known: Known, *, now_s: float, u
 
     def next_name() -> str:
         admitted = (one for one in pods if is_admitted(seen.wanted, one))
-        history = (seen.body.get("status") or {}).get("history") or ()
-        found = successor(pod, admitted, seen.body["metadata"]["name"], history, unix_s)
+        found = successor(pod, admitted, seen.body["metadata"]["name"], seen.terms, unix_s)
         return found.name if found is not None else ""
 
     others = tuple(one for one in known.dismissed if one[0] != pod.uid)

@@ -119,6 +119,8 @@ def events(body: Json, history: list[Json], pods: dict[str, Pod], now: str) -> I
     """
     status = body.get("status") or {}
     seen_term, old = status.get("term"), status.get("history") or []
+    if seen_term is not None and old:
+        seen_term = min(seen_term, max(entry["term"] for entry in old))  # somebody may have raised it
     grants = {entry["term"]: entry.get("grant") for entry in history}
     if any(entry.get("grant") and grants.get(entry["term"], entry["grant"]) != entry["grant"] for entry in old):
         seen_term, old = 0, []

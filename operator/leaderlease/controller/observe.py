@@ -2,6 +2,8 @@
 
 Rule 1: an object belongs to the LeaderLease whose uid its owner reference names, while that LeaderLease exists.
 Rule 2: if several want the same free name, the oldest gets it, so that two reconciliations do not compete.
+Rule 3: an object with our labels for this lease and no other controller is adopted: a backup drops or changes owners.
+Rule 4: a read that fails is reported like a failed write, and the rest is observed without it.
 """
 
 import time
@@ -11,15 +13,18 @@ from typing import Final
 import msgspec
 
 from leaderlease.controller.apiserver import Api, ApiError
-from leaderlease.controller.apply import find_child, owner_of, owner_uid
+from leaderlease.controller.attempts import NO_ANSWER, READ, REFUSED, Failure, Target
 from leaderlease.controller.cache import Cache, Entry, Key
-from leaderlease.controller.plan import Child, Foreign, Observed, slice_name
+from leaderlease.controller.observed import Child, Foreign, Observed, slice_name
 from leaderlease.controller.quorum_link import QuorumLink
 from leaderlease.controller.quorum_view import EMPTY, timestamp
 from leaderlease.controller.resource import (
     ENDPOINT_SLICE,
+    LABEL_LEASE,
+    LABEL_MANAGED,
     LEADER_LEASE,
     LEASE,
+    MANAGED_BY,
     POD,
     SERVICE,
     Json,
@@ -60,7 +65,6 @@ class Observer:
         """Return the input of a plan about a LeaderLease.
 
         Raises:
-            ApiError: A request was necessary, and the API server did not answer.
             ConfigError: A duration that the schema should have refused.
         """
         namespace, name = key
@@ -80,19 +84,22 @@ class Observer:
         )
         if seen.must_declare:
             return seen  # the plan will only declare, so it needs no other objects
-        wanted, strays = await self._children(key, entry, spec)
+        failures: list[Failure] = []
+        wanted, strays = await self._children(key, entry, spec, failures)
+        holder_pod = await self._holder_pod(namespace, seen.history.holder, failures)
         return msgspec.structs.replace(
             seen,
             pods=tuple(pod for pod in pods if self._cache.owner_of(pod) == name),
-            holder_pod=await self._holder_pod(namespace, seen.history.holder),
+            holder_pod=holder_pod,
             lease=wanted[LEASE, name],
             service=_child(wanted, SERVICE),
             endpoints=_child(wanted, ENDPOINT_SLICE),
             strays=strays,
+            failures=tuple(failures),
         )
 
     async def _children(
-        self, key: Key, entry: Entry, spec: LeaseSpec
+        self, key: Key, entry: Entry, spec: LeaseSpec, failures: list[Failure]
     ) -> tuple[dict[tuple[Kind, str], Child], tuple[tuple[Kind, Json], ...]]:
         """Return the present state of the wanted objects, and our objects that are no longer wanted."""
         namespace, name = key
@@ -103,30 +110,36 @@ class Observer:
             wanted |= {(SERVICE, service.name): None, (ENDPOINT_SLICE, slice_name(service)): None}
         strays = []
         for kind, child in wanted:
-            found = await find_child(self._api, self._cache, kind, namespace, child)
-            if found is not None and owner_uid(found) == uid:
-                wanted[kind, child] = found
+            try:
+                # The watch reports only objects with our label, and others may have the name.
+                found = self._cache.get(kind, namespace, child) or await self._api.get(kind, namespace, child)
+                is_ours = found is not None and (_owner_of(found)[1] == uid or _is_adoptable(found, name))
+                first = await self._owner(namespace, found) if found is not None else ""
+            except ApiError as error:
+                failures.append(_unread(kind, namespace, child, error))
+                wanted[kind, child] = Foreign(is_unread=True)
                 continue
             if found is None:
                 first = self._cache.claimant(namespace, service.name) if service is not None else ""
                 if kind is not LEASE and first not in ("", name):
                     wanted[kind, child] = Foreign(first)
-                continue
-            first = await self._owner(namespace, found)
-            wanted[kind, child] = Foreign(first)
-            if owner_uid(found) and not first:  # its owner is deleted: delete it, then create ours
-                strays.append((kind, found))
+            elif is_ours and (not first or _owner_of(found)[1] == uid):
+                wanted[kind, child] = found
+            else:
+                wanted[kind, child] = Foreign(first)
+                if LABEL_LEASE in _labels(found) and _owner_of(found)[1] and not first:
+                    strays.append((kind, found))  # its owner is deleted: delete it, then create ours
         if spec.mode != "ObserveOnly":
             strays += [
                 (kind, body)
                 for kind, body in self._cache.children(key)
-                if (kind, body["metadata"]["name"]) not in wanted and owner_uid(body) == uid
+                if (kind, body["metadata"]["name"]) not in wanted and _owner_of(body)[1] == uid
             ]
         return wanted, tuple(strays)
 
     async def _owner(self, namespace: str, child: Json) -> str:
         """Return the name of the LeaderLease that an object belongs to; empty if there is none (rule 1)."""
-        name, uid = owner_of(child)
+        name, uid = _owner_of(child)
         if not uid:
             return ""
         found = self._cache.get(LEADER_LEASE, namespace, name)
@@ -135,7 +148,7 @@ class Observer:
             found = await self._api.get(LEADER_LEASE, namespace, name)
         return name if found is not None and found["metadata"]["uid"] == uid else ""
 
-    async def _holder_pod(self, namespace: str, holder: Holder | None) -> Pod | None:
+    async def _holder_pod(self, namespace: str, holder: Holder | None, failures: list[Failure]) -> Pod | None:
         """Find the holder's pod: by its uid, or by its name if the holder reported no uid."""
         if holder is None:
             return None
@@ -148,7 +161,11 @@ class Observer:
         if holder.nonce not in self._fetched or self._fetched[holder.nonce][1] <= time.monotonic():
             if len(self._fetched) >= FETCHED_MAX:
                 self._fetched.clear()
-            body = await self._get_pod(namespace, holder.name)
+            try:
+                body = await self._get_pod(namespace, holder.name)
+            except ApiError as error:
+                failures.append(_unread(POD, namespace, holder.name, error))
+                return self._fetched[holder.nonce][0] if holder.nonce in self._fetched else None
             if body is None or body["metadata"]["uid"] != holder.pod_uid:
                 return None
             found = pod_of(body)
@@ -168,3 +185,24 @@ class Observer:
 
 def _child(wanted: dict[tuple[Kind, str], Child], kind: Kind) -> Child:
     return next((child for (one, _), child in wanted.items() if one is kind), None)
+
+
+def _unread(kind: Kind, namespace: str, name: str, error: ApiError) -> Failure:
+    return Failure(Target(READ, kind.name, namespace, name), REFUSED if error.status else NO_ANSWER, str(error))
+
+
+def _labels(body: Json) -> Json:
+    return body["metadata"].get("labels") or {}
+
+
+def _owner_of(body: Json) -> tuple[str, str]:
+    """Return name and uid of the LeaderLease that owns an object; empty without one."""
+    owners = body["metadata"].get("ownerReferences") or ()
+    return next(((owner["name"], owner["uid"]) for owner in owners if owner["kind"] == LEADER_LEASE.name), ("", ""))
+
+
+def _is_adoptable(body: Json, lease: str) -> bool:
+    """Return whether an object has our labels for a lease, and no controller of another kind or name (rule 3)."""
+    controllers = [owner for owner in body["metadata"].get("ownerReferences") or () if owner.get("controller")]
+    is_labelled = (_labels(body).get(LABEL_LEASE), _labels(body).get(LABEL_MANAGED)) == (lease, MANAGED_BY)
+    return is_labelled and all((owner["kind"], owner["name"]) == (LEADER_LEASE.name, lease) for owner in controllers)

@@ -2,30 +2,64 @@
 
 It deduplicates keys, serves urgent ones first, and retries failures with backoff. Only one worker at a time processes a
 key.
+
+Rule 1: tenants take turns, so a tenant with many keys does not delay one with few.
+Rule 2: the urgent keys of other tenants come first for a bounded time only.
 """
 
 import asyncio
 import random
-from collections import deque
+import time
 from collections.abc import Awaitable, Callable, Hashable
 from typing import Final, Generic, TypeVar
 
 BACKOFF_FIRST_S: Final = 0.2
 BACKOFF_MAX_S: Final = 30.0
 """Bounds of the pause after a failure of a key; doubles with each consecutive failure; jittered."""
+GIVE_WAY_MAX_S: Final = 2.0
+"""The bound of rule 2."""
 
 Key = TypeVar("Key", bound=Hashable)
+QueueKey = tuple[str, str, str]
+"""The operator's keys: (``lease``, ``quorum``, ``nodes``, ``pod`` or ``role``, namespace, name)."""
+
+
+class _Tenant(Generic[Key]):
+    """The keys of one tenant that wait or are being processed.
+
+    Attributes:
+        since_s: Since when it has had such keys.
+        dirty: The keys to process, in the order in which they were added.
+        urgent: The urgent ones among them, in the order in which they became urgent.
+    """
+
+    def __init__(self) -> None:
+        self.since_s = time.monotonic()
+        self.dirty: dict[Key, None] = {}
+        self.urgent: dict[Key, None] = {}
+        self.busy: set[Key] = set()
+
+    @property
+    def has_waited(self) -> bool:
+        """It no longer gives way to other tenants (rule 2)."""
+        return time.monotonic() >= self.since_s + GIVE_WAY_MAX_S
+
+    def first(self, *, is_urgent: bool) -> Key | None:
+        """Return the next key for a worker; None if there is none."""
+        return next((key for key in (self.urgent if is_urgent else self.dirty) if key not in self.busy), None)
 
 
 class Queue(Generic[Key]):
-    """A set of dirty keys, handed to workers in the order in which they became dirty, the urgent ones before all."""
+    """A set of dirty keys. Those of one tenant are handed out in their order, the urgent ones before all.
 
-    def __init__(self) -> None:
-        self._ready: deque[Key] = deque()
-        self._urgent: dict[Key, None] = {}
-        """Changed keys in the order in which they became urgent, including those being processed."""
-        self._dirty: set[Key] = set()
-        self._busy: set[Key] = set()
+    Args:
+        tenant_of: Returns the tenant of a key.
+    """
+
+    def __init__(self, tenant_of: Callable[[Key], str] = lambda key: "") -> None:
+        self._tenant_of = tenant_of
+        self._tenants: dict[str, _Tenant[Key]] = {}
+        """In the order of their turns."""
         self._failures: dict[Key, int] = {}
         self._delayed: dict[Key, asyncio.TimerHandle] = {}
         self._routine: set[Key] = set()
@@ -33,32 +67,31 @@ class Queue(Generic[Key]):
         self._wake = asyncio.Event()
 
     def __len__(self) -> int:
-        return len(self._dirty) + len(self._delayed) - len(self._routine)
+        return sum(len(tenant.dirty) for tenant in self._tenants.values()) + len(self._delayed) - len(self._routine)
 
-    @property
-    def is_urgent_waiting(self) -> bool:
-        """An urgent key waits for a worker."""
-        return any(key not in self._busy for key in self._urgent)
+    def must_give_way(self, key: Key) -> bool:
+        """Return whether the worker of a key should leave what is not urgent, because an urgent key waits."""
+        own = self._tenants.get(self._tenant_of(key))
+        tenants = [own] if own is not None and own.has_waited else self._tenants.values()
+        return any(tenant.first(is_urgent=True) is not None for tenant in tenants)
 
     def add(self, key: Key, *, is_urgent: bool = False) -> None:
         """Add a key, to be processed now; this ends a pause of its backoff.
 
         Args:
             key: The key.
-            is_urgent: It comes before all keys that are not urgent, however long those have waited.
+            is_urgent: It comes before the keys that are not urgent.
         """
         handle = self._delayed.pop(key, None)
         self._routine.discard(key)
         if handle is not None:
             handle.cancel()
+        name = self._tenant_of(key)
+        tenant = self._tenants.get(name) or self._tenants.setdefault(name, _Tenant())
+        tenant.dirty[key] = None
         if is_urgent:
-            self._urgent[key] = None
-        if key in self._dirty:
-            return
-        self._dirty.add(key)
-        if key not in self._busy:
-            self._ready.append(key)
-            self._wake.set()
+            tenant.urgent[key] = None
+        self._wake.set()
 
     def add_later(self, key: Key, delay_s: float, *, is_routine: bool = False) -> None:
         """Add a key after a delay, unless it is already queued, or scheduled for an earlier time.
@@ -69,8 +102,8 @@ class Queue(Generic[Key]):
             is_routine: This is a periodic check, not a retry after a failure.
         """
         loop, scheduled = asyncio.get_running_loop(), self._delayed.get(key)
-        at_s = loop.time() + delay_s
-        if key in self._dirty or (scheduled is not None and scheduled.when() <= at_s):
+        at_s, tenant = loop.time() + delay_s, self._tenants.get(self._tenant_of(key))
+        if (tenant is not None and key in tenant.dirty) or (scheduled is not None and scheduled.when() <= at_s):
             return
         if scheduled is not None:
             scheduled.cancel()
@@ -91,31 +124,34 @@ class Queue(Generic[Key]):
             look: Processes a key. Returns None on success, otherwise the shortest pause in seconds before the next try.
         """
         while True:
-            while not self._ready:
+            while (key := self._next()) is None:
                 self._wake.clear()
                 await self._wake.wait()
-            key = self._take()
-            self._dirty.discard(key)
-            self._busy.add(key)
+            name = self._tenant_of(key)
+            tenant = self._tenants[name] = self._tenants.pop(name)  # its next turn comes last (rule 1)
+            del tenant.dirty[key]
+            tenant.urgent.pop(key, None)
+            tenant.busy.add(key)
             try:
                 pause_s = await look(key)
             finally:
-                self._busy.discard(key)
-            if key in self._dirty:
-                self._ready.append(key)
-                self._wake.set()
+                tenant.busy.discard(key)
+            if not tenant.dirty and not tenant.busy:
+                del self._tenants[name]
             if pause_s is None:
                 self._failures.pop(key, None)
             else:
                 self.add_later(key, max(pause_s, self._backoff_s(key)))
 
-    def _take(self) -> Key:
-        for key in self._urgent:
-            if key not in self._busy:
-                del self._urgent[key]
-                self._ready.remove(key)
+    def _next(self) -> Key | None:
+        other = None
+        for tenant in self._tenants.values():
+            if (key := tenant.first(is_urgent=True)) is not None:
                 return key
-        return self._ready.popleft()
+            if (key := tenant.first(is_urgent=False)) is not None and tenant.has_waited:
+                return key
+            other = key if other is None else other
+        return other
 
     def _backoff_s(self, key: Key) -> float:
         failures = self._failures.get(key, 0)
@@ -129,6 +165,6 @@ class Queue(Generic[Key]):
             handle.cancel()
         self._delayed.clear()
         self._routine.clear()
-        self._dirty.clear()
-        self._urgent.clear()
-        self._ready.clear()
+        for tenant in self._tenants.values():
+            tenant.dirty.clear()
+            tenant.urgent.clear()

@@ -1,40 +1,49 @@
-"""Reconciles one object: observe, plan, apply.
+"""Reconciles one object: observe, plan, write.
 
 Rule 1: for all changed leases, the writes that traffic and candidates wait for come first. Reports of the changes
         follow when nothing urgent is left: the loss of a host moves 200 leases at a time.
+Rule 2: a holder is asked to step down before anything is written to the API server.
+Rule 3: the status is written when no other write is due, whether those have succeeded or not.
+Rule 4: a LeaderLease shows the failed writes for itself and its pods. The operator's LeaderQuorum shows those that no
+        LeaderLease can show, such as a refused status.
 """
 
 import logging
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
-from leaderlease.controller.actions import Action, Label, Post
-from leaderlease.controller.apiserver import Api, ApiError
-from leaderlease.controller.apply import NotLeading
+from msgspec.structs import replace
+
+from leaderlease.controller.actions import Action, Label, PatchStatus, Post
+from leaderlease.controller.apiserver import Api
+from leaderlease.controller.attempts import READ, Failure, Target, target_of
 from leaderlease.controller.cache import Cache, Key
 from leaderlease.controller.conditions import Condition
+from leaderlease.controller.failures import failed_condition
 from leaderlease.controller.handover import Decision, Handover
 from leaderlease.controller.installation import Installation
 from leaderlease.controller.leadership import Leadership
+from leaderlease.controller.lease_status import plan_status, refused_status_event
 from leaderlease.controller.observe import FETCHED_S, Observer, now_text
+from leaderlease.controller.observed import Foreign, Observed
 from leaderlease.controller.own_quorum import find_owner_uid, is_of_another, plan_own_quorum
-from leaderlease.controller.plan import Foreign, Observed, is_traffic, plan, plan_gone
-from leaderlease.controller.queue import Queue
+from leaderlease.controller.plan import is_traffic, plan_gone, plan_writes
+from leaderlease.controller.queue import Queue, QueueKey
 from leaderlease.controller.quorum_link import QuorumLink
 from leaderlease.controller.quorum_plan import plan_quorum
 from leaderlease.controller.resource import LEADER_LEASE, LEADER_QUORUM, POD, SOURCE, Json, pod_of, quorum_spec
+from leaderlease.controller.writer import Writer
 from leaderlease.errors import LeaderLeaseError
 
-PASSES_MAX: Final = 4
-"""Plans in a row for one object: a declaration and a new Service change the input of the next plan."""
+PASSES_MAX: Final = 6
+"""Plans in a row for one object: a declaration, a new Service and an adoption change the input of the next plan."""
 TAKEN_RETRY_S: Final = 30.0
 """How often a foreign object with a wanted name is checked: no watch reports its deletion."""
+RETRY_S: Final = 2.0
+"""Pause after a read or a request to step down has failed."""
 NOBODY_LEADS: Final = "the quorum of the operator has no majority, so nothing can be declared"
 
 logger = logging.getLogger("leaderlease.operator.reconcile")
-
-QueueKey = tuple[str, str, str]
-"""(``lease``, ``quorum``, ``pod`` or ``role``, namespace, name)."""
 
 
 class Reconciler:
@@ -45,9 +54,10 @@ class Reconciler:
         cache: The copies of its objects.
         links: Quorums by name.
         leadership: Whether this replica writes.
-        apply: Carries out actions.
+        writer: Carries out actions.
         queue: Gets the keys to process again (rule 1).
         namespace: The operator's namespace.
+        lease_quorum: The name of the operator's LeaderQuorum (rule 4).
         own_quorum: A LeaderQuorum that is applied where it is missing or different.
         installation: Knows the pods of our own quorum.
         on_pod: Called with namespace and name of a pod whose LeaderLease was deleted.
@@ -62,10 +72,11 @@ class Reconciler:
         cache: Cache,
         links: dict[str, QuorumLink],
         leadership: Leadership,
-        apply: Callable[[Sequence[Action]], Awaitable[None]],
+        writer: Writer,
         queue: Queue[QueueKey],
         *,
         namespace: str,
+        lease_quorum: str,
         own_quorum: Json | None,
         installation: Installation,
         on_pod: Callable[[str, str], None],
@@ -74,84 +85,139 @@ class Reconciler:
         self._cache = cache
         self._links = links
         self._leadership = leadership
-        self._apply = apply
+        self._writer = writer
         self._queue = queue
         self._namespace = namespace
+        self._quorum_key = ("quorum", "", lease_quorum)
         self._own_quorum = own_quorum
         self._installation = installation
         self._on_pod = on_pod
-        self.problems: list[Callable[[str], Condition | None]] = []
+        self.problems: list[Callable[[str], Condition | None]] = [self._failed_condition]
         self._observer = Observer(api, cache, links.get)
         self._handover = Handover(cache.pods, self._ask)
+        writer.on_change = self._on_failures
+
+    # --- quorums ---------------------------------------------------------------------------------------------
 
     async def reconcile_quorum(self, name: str) -> None:
         """Reconcile a LeaderQuorum.
 
         Raises:
-            LeaderLeaseError: A write failed, or another replica writes.
+            LeaderLeaseError: A read failed, or another replica writes.
         """
-        await self._apply_own_quorum(name)
-        body = self._cache.get(LEADER_QUORUM, "", name)
-        link = self._links.get(name)
-        if body is not None and link is not None:
-            nodes = self._installation.nodes_of(name)
-            problems = [found for check in self.problems if (found := check(name)) is not None]
-            await self._apply(plan_quorum(body, quorum_spec(body), link.settled_view, now_text(), *nodes, problems))
+        subject: QueueKey = ("quorum", "", name)
+        actions: list[Action] = []
+        try:
+            actions += await self._plan_own_quorum(name)
+            await self._write(subject, actions)
+        finally:
+            body, link = self._cache.get(LEADER_QUORUM, "", name), self._links.get(name)
+            self._writer.keep(subject, [*map(target_of, actions), _status_of(LEADER_QUORUM.name, "", name)])
+            if body is not None and link is not None:
+                nodes = self._installation.nodes_of(name)
+                problems = [found for check in self.problems if (found := check(name)) is not None]
+                reports = plan_quorum(body, quorum_spec(body), link.settled_view, now_text(), *nodes, problems)
+                await self._write(subject, reports)
+                actions += reports
+            self._writer.keep(subject, map(target_of, actions))
+        await self._writer.repeat_events(subject)
 
-    async def _apply_own_quorum(self, name: str) -> None:
+    async def _plan_own_quorum(self, name: str) -> list[Action]:
         wanted = self._own_quorum
         if wanted is None or wanted["metadata"]["name"] != name or not self._leadership.is_held:
-            return
+            return []
         found = self._cache.get(LEADER_QUORUM, "", name)
         link = self._links.get(name)
         if link is not None and list(link.endpoints) == wanted["spec"].get("endpoints"):
             wanted = {**wanted, "spec": {**wanted["spec"], "endpoints": list(link.member_endpoints)}}
-        if plan_own_quorum(wanted, found, ""):
-            await self._apply(plan_own_quorum(wanted, found, await find_owner_uid(self._api, wanted)))
+        if not plan_own_quorum(wanted, found, ""):
+            return []
+        return plan_own_quorum(wanted, found, await find_owner_uid(self._api, wanted))
+
+    # --- leases ----------------------------------------------------------------------------------------------
 
     async def reconcile_lease(self, key: Key) -> float | None:
         """Reconcile a LeaderLease. Return None when done, otherwise the seconds until the next attempt.
 
         Raises:
-            LeaderLeaseError: A write failed, or another replica writes.
+            LeaderLeaseError: Its spec cannot be read, or another replica writes.
         """
-        entry = self._cache.lease(key)
-        if entry is None or "deletionTimestamp" in entry.body["metadata"]:
-            await self._reconcile_gone(key)
-            return None
-        if entry.spec is None:
-            raise LeaderLeaseError(f"spec cannot be read; does the CRD have the version of the operator? {entry.error}")
-        name = "/".join(key)
+        subject: QueueKey = ("lease", *key)
+        status = _status_of(LEADER_LEASE.name, *key)
+        for passes in range(1, PASSES_MAX + 1):
+            entry = self._cache.lease(key)
+            if entry is None or "deletionTimestamp" in entry.body["metadata"]:
+                await self._reconcile_gone(key)
+                return None
+            if entry.spec is None:
+                problem = f"spec cannot be read; does the CRD have the version of the operator? {entry.error}"
+                raise LeaderLeaseError(problem)
+            actions = self._plan_withdrawals(key, entry.spec.quorum)
+            if is_of_another(self._cache.get(LEADER_QUORUM, "", entry.spec.quorum), self._namespace):
+                self._writer.keep(subject, map(target_of, actions))
+                await self._write(subject, actions)
+                return None
+            seen = await self._observer.observe(key, entry, entry.spec, self._declare_error(subject))
+            seen = replace(seen, failures=(*seen.failures, *self._writer.failures(subject)))
+            if not seen.must_declare:
+                await self._follow(key, seen)
+            actions += plan_writes(seen)
+            self._writer.keep(subject, [*map(target_of, actions), status])
+            due = [action for action in actions if self._writer.is_due(subject, action)]
+            if not due or passes == PASSES_MAX:
+                break
+            await self._write(subject, [action for action in due if is_traffic(action)])
+            if not await self._report(subject, [action for action in due if not is_traffic(action)]):
+                return None
+        if not seen.must_declare:
+            await self._write_status(subject, seen, actions)
+        return 0.0 if due else None
+
+    def _plan_withdrawals(self, key: Key, quorum: str) -> list[Action]:
+        """Return the withdrawals from the quorums that a LeaderLease no longer names."""
+        name, actions = "/".join(key), []
         for link in self._links.values():
             declared = (link.declared or {}).get(name)
-            if link.name != entry.spec.quorum and declared is not None and declared.source == SOURCE:
-                await self._apply(plan_gone(link.name, name, declared, ()))
-        if is_of_another(self._cache.get(LEADER_QUORUM, "", entry.spec.quorum), self._namespace):
-            return None
-        error, pause_s = "" if self._leadership.is_held else NOBODY_LEADS, None
-        for _ in range(PASSES_MAX):
-            entry = self._cache.lease(key)
-            if entry is None or entry.spec is None:
-                return 0.0
-            seen = await self._observer.observe(key, entry, entry.spec, error)
-            if isinstance(seen.service, Foreign) or isinstance(seen.endpoints, Foreign):
-                self._queue.add_later(("lease", *key), TAKEN_RETRY_S, is_routine=True)
-            actions = plan(seen)
-            if not actions:
-                await self._follow(key, seen)
-                return pause_s
-            first = [action for action in actions if is_traffic(action)]
-            try:
-                await self._apply(first)
-                if not await self._tell([action for action in actions if not is_traffic(action)]):
-                    self._queue.add(("lease", *key))
-                    return None
-            except (ApiError, NotLeading):
-                raise
-            except LeaderLeaseError as refusal:
-                # The status reports the error. The declaration is tried again later.
-                error, pause_s = str(refusal), 0.0
-        return pause_s
+            if link.name != quorum and declared is not None and declared.source == SOURCE:
+                actions += plan_gone(link.name, name, declared, ())
+        return actions
+
+    def _declare_error(self, subject: QueueKey) -> str:
+        if not self._leadership.is_held:
+            return NOBODY_LEADS
+        return next((one.message for one in self._writer.failures(subject) if one.target.verb == "Declare"), "")
+
+    async def _write_status(self, subject: QueueKey, seen: Observed, writes: Sequence[Action]) -> None:
+        unread = [one for one in seen.failures if one.target.verb == READ]
+        if unread or isinstance(seen.service, Foreign) or isinstance(seen.endpoints, Foreign):
+            self._queue.add_later(subject, RETRY_S if unread else TAKEN_RETRY_S, is_routine=not unread)
+        await self._writer.repeat_events(subject)
+        reports = plan_status(replace(seen, failures=(*unread, *self._shown_on(subject))))
+        self._writer.keep(subject, map(target_of, (*writes, *reports)))
+        if not await self._report(subject, reports):
+            return
+        for failure in self._writer.failures(subject):
+            if failure.target.verb == PatchStatus.__name__:
+                await self._writer.write(subject, refused_status_event(seen, failure))
+
+    async def _reconcile_gone(self, key: Key) -> None:
+        namespace, name = key
+        subject: QueueKey = ("lease", *key)
+        pods = tuple(pod for pod in self._cache.pods(namespace) if name in pod.injected)
+        for pod in pods:
+            self._on_pod(namespace, pod.name)
+        actions: list[Action] = []
+        for link in self._links.values():
+            actions += plan_gone(link.name, "/".join(key), (link.declared or {}).get("/".join(key)), pods)
+        self._writer.keep(subject, map(target_of, actions))
+        self._writer.drop_events(subject)
+        if not any(self._writer.is_due(subject, action) for action in actions):
+            return
+        found = await self._api.get(LEADER_LEASE, namespace, name)
+        if found is not None and "deletionTimestamp" not in found["metadata"]:
+            self._cache.put(LEADER_LEASE, found)
+            return
+        await self._write(subject, actions)
 
     async def reconcile_role(self, namespace: str, name: str) -> None:
         """Remove the role label of a pod if no LeaderLease maintains it.
@@ -159,22 +225,30 @@ class Reconciler:
         Raises:
             LeaderLeaseError: A request failed, or another replica writes.
         """
+        actions: list[Action] = []
         body = await self._api.get(POD, namespace, name) if self._cache.pod(namespace, name) is None else None
         if (watched := self._cache.pod(namespace, name)) is not None:
             if self._cache.is_orphan(watched):
-                await self._apply([Label(watched, None)])
+                actions.append(Label(watched, None))
         elif body is not None and (pod := pod_of(body)).role:
             # Another installation may watch other pods.
             entry = self._cache.lease((namespace, self._cache.owner_of(pod)))
             quorum = entry.spec.quorum if entry is not None and entry.spec is not None else ""
             if not is_of_another(self._cache.get(LEADER_QUORUM, "", quorum), self._namespace):
-                await self._apply([Label(pod, None)])
+                actions.append(Label(pod, None))
+        self._writer.keep(("role", namespace, name), map(target_of, actions))
+        await self._write(("role", namespace, name), actions)
 
     async def _follow(self, key: Key, seen: Observed) -> None:
         """Ask the holder to step down if its pod should not lead, and schedule the next check."""
         if not self._leadership.is_held:
             return
-        pause_s, pod = await self._handover.check(seen), seen.holder_pod
+        try:
+            pause_s = await self._handover.check(seen)
+        except LeaderLeaseError as error:
+            logger.warning("%s: its holder cannot be asked to step down: %s", seen.name, error)
+            pause_s = RETRY_S
+        pod = seen.holder_pod
         if pod is not None and seen.spec.leader_service is not None and self._cache.pod(key[0], pod.name) is None:
             # No watch reports this pod, and the EndpointSlice must follow its readiness.
             pause_s = min(pause_s or FETCHED_S, FETCHED_S)
@@ -188,30 +262,51 @@ class Reconciler:
             successor = decision.successor or "any candidate"
             logger.info("%s: its holder %s and was asked to step down for %s", name, decision.reason, successor)
 
-    async def _tell(self, actions: Sequence[Action]) -> bool:
+    # --- writes ----------------------------------------------------------------------------------------------
+
+    async def _write(self, subject: QueueKey, actions: Sequence[Action]) -> None:
+        for action in actions:
+            await self._writer.write(subject, action)
+
+    async def _report(self, subject: QueueKey, actions: Sequence[Action]) -> bool:
         """Carry out the reports of a change; return False if the traffic of another lease comes first (rule 1)."""
         is_between = False
         for action in actions:
             # Never stop between an Event and the status write that marks it as reported.
-            if self._queue.is_urgent_waiting and not is_between:
+            if self._queue.must_give_way(subject) and not is_between:
+                self._queue.add(subject)
                 return False
-            await self._apply([action])
+            await self._writer.write(subject, action)
             is_between = isinstance(action, Post)
         return True
 
-    async def _reconcile_gone(self, key: Key) -> None:
-        namespace, name = key
-        pods = tuple(pod for pod in self._cache.pods(namespace) if name in pod.injected)
-        for pod in pods:
-            self._on_pod(namespace, pod.name)
-        for link in list(self._links.values()):
-            actions = plan_gone(
-                link.name, f"{namespace}/{name}", (link.declared or {}).get(f"{namespace}/{name}"), pods
-            )
-            if not actions:
-                continue
-            found = await self._api.get(LEADER_LEASE, namespace, name)
-            if found is not None and "deletionTimestamp" not in found["metadata"]:
-                self._cache.put(LEADER_LEASE, found)
-                return
-            await self._apply(actions)
+    def _showing(self, subject: QueueKey) -> QueueKey:
+        """Return the object whose status shows the failures of a subject (rule 4)."""
+        kind, namespace, name = subject
+        if kind == "pod":
+            pod = self._cache.pod(namespace, name)
+            kind, name = "lease", self._cache.owner_of(pod) if pod is not None else ""
+        if kind == "quorum" or (kind == "lease" and self._cache.lease((namespace, name)) is not None):
+            return (kind, namespace, name)
+        return self._quorum_key
+
+    def _shown_on(self, key: QueueKey) -> Iterator[Failure]:
+        for subject in sorted(one for one in self._writer.failing() if key[1] in ("", one[1])):
+            showing = self._showing(subject)
+            for failure in self._writer.failures(subject):
+                if failure.target.verb != PatchStatus.__name__:
+                    if showing == key:
+                        yield failure
+                elif key == self._quorum_key and subject != key:
+                    yield failure
+
+    def _failed_condition(self, quorum: str) -> Condition | None:
+        return failed_condition(self._shown_on(("quorum", "", quorum)))
+
+    def _on_failures(self, subject: QueueKey) -> None:
+        for key in (self._showing(subject), self._quorum_key):
+            self._queue.add(key)
+
+
+def _status_of(kind: str, namespace: str, name: str) -> Target:
+    return Target(PatchStatus.__name__, kind, namespace, name)

@@ -53,6 +53,7 @@ MESH_PROXIES: Final = frozenset(
 )
 """Containers that service meshes and similar tools add to a pod, some of them before the application."""
 LABEL_MANAGED: Final = "app.kubernetes.io/managed-by"
+MANAGED_BY: Final = "leaderlease"
 ANNOTATION_HINT: Final = f"{GROUP}/hint"
 HINT: Final = (
     "A copy of the quorum's decisions, which may be stale. Nothing reads it back, and changing it does not change the "
@@ -354,6 +355,7 @@ class LeaseSpec(msgspec.Struct, frozen=True, rename="camel"):
     candidates: Candidates = Candidates()
     preference: Preference = Preference()
     leader_service: LeaderService | None = None
+    ready_when: str = "LeaderElected"
 
 
 class QuorumSpec(msgspec.Struct, frozen=True, rename="camel"):

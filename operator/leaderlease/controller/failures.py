@@ -1,0 +1,44 @@
+"""The condition that quotes failed writes. Pure."""
+
+from collections.abc import Iterable
+from typing import Final
+
+from leaderlease.controller.actions import Delete, PatchStatus
+from leaderlease.controller.attempts import DECLARATION, READ, Failure
+from leaderlease.controller.conditions import TRUE, WRITE_FAILED, Condition
+from leaderlease.controller.resource import ENDPOINT_SLICE, EVENT, POD, SERVICE
+
+QUOTES_MAX: Final = 20
+QUOTE_CHARS_MAX: Final = 1_000
+"""Bounds of the message, which may have 32,768 characters."""
+
+
+def stops_traffic(failure: Failure) -> bool:
+    """Return whether requests may miss the leader because of this failure."""
+    verb, kind = failure.target.verb, failure.target.kind
+    return (verb, kind) == (READ, POD.name) or (kind in (SERVICE.name, ENDPOINT_SLICE.name) and verb != Delete.__name__)
+
+
+def failed_condition(failures: Iterable[Failure]) -> Condition | None:
+    """Return the condition; None without failures. Its reason is that of the first one, traffic first.
+
+    Of the Events of one namespace, only the oldest is quoted: a new Event must not change the status.
+    """
+    failures = list(failures)
+    events = {one.target.namespace: one for one in reversed(failures) if one.target.kind == EVENT.name}
+    others = [one for one in failures if one.target.kind != EVENT.name]
+    quoted = sorted(others, key=lambda one: (not stops_traffic(one), _quote(one)))
+    quoted += sorted(events.values(), key=_quote)
+    if not quoted:
+        return None
+    quotes = [_quote(one) for one in quoted[:QUOTES_MAX]]
+    if len(quoted) > QUOTES_MAX:
+        quotes.append(f"and {len(quoted) - QUOTES_MAX} more, which are in the operator's log")
+    return Condition(WRITE_FAILED, TRUE, quoted[0].reason, "; ".join(quotes))
+
+
+def _quote(failure: Failure) -> str:
+    target = failure.target
+    name = target.name if target.kind == DECLARATION or not target.namespace else f"{target.namespace}/{target.name}"
+    part = "status of " if target.verb == PatchStatus.__name__ else ""
+    return f"{part}{target.kind} {name}: {failure.message}"[:QUOTE_CHARS_MAX]

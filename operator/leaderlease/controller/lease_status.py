@@ -1,0 +1,201 @@
+"""Plans the status of one LeaderLease, and the Events about it. Pure.
+
+Rule 1: the status names a holder only while the quorum does. The history keeps the last one.
+Rule 2: a change in the number of healthy nodes alone does not cause a write: otherwise each lost node would rewrite
+        every lease.
+Rule 3: every failed write is quoted. Only one that keeps requests from the leader makes the LeaderLease not ready.
+"""
+
+from leaderlease.controller.actions import Action, PatchStatus, Post
+from leaderlease.controller.attempts import Failure
+from leaderlease.controller.conditions import (
+    FALSE,
+    LEADER_ELECTED,
+    LEADER_NOT_READY,
+    QUORUM_AVAILABLE,
+    READY,
+    RECONCILING,
+    STALLED,
+    TRUE,
+    UNKNOWN,
+    WRITE_FAILED,
+    Condition,
+    find,
+    is_same_status,
+    merge,
+)
+from leaderlease.controller.failures import failed_condition, stops_traffic
+from leaderlease.controller.history import event, events, holder_of, transitions
+from leaderlease.controller.observed import Foreign, Observed, slice_name
+from leaderlease.controller.quorum_view import QuorumView
+from leaderlease.controller.resource import LEADER_LEASE, Json, is_admitted
+from leaderlease.parsing.times import format_duration
+
+
+def plan_status(seen: Observed) -> list[Action]:
+    """Return the Events, and then the status, which says that they were reported; nothing if it is up to date."""
+    status, old = _status(seen), seen.body.get("status") or {}
+    if is_same_status(status, old, ignored="quorum"):
+        return []
+    pods = {pod.name: pod for pod in (*seen.pods, *((seen.holder_pod,) if seen.holder_pod else ()))}
+    actions: list[Action] = [Post(one) for one in events(seen.body, status["history"], pods, seen.now)]
+    if (failed := find(status, WRITE_FAILED)) and not find(old, WRITE_FAILED):
+        actions.append(_failed_event(seen, failed["message"], "failed"))
+    metadata = seen.body["metadata"]
+    where = (metadata["namespace"], metadata["name"], metadata["uid"])
+    return [*actions, PatchStatus(LEADER_LEASE, *where, status, metadata.get("resourceVersion", ""))]
+
+
+def refused_status_event(seen: Observed, failure: Failure) -> Post:
+    """Return the Event about a status that cannot be written, and so cannot say that itself."""
+    return _failed_event(seen, f"the status is out of date: {failure.message}", "status")
+
+
+def _failed_event(seen: Observed, note: str, key: str) -> Post:
+    # With the version of the object in its name, a second try has the same name.
+    key = f"{seen.body['metadata'].get('resourceVersion', '0')}.{key}"
+    return Post(event(seen.body, WRITE_FAILED, "Write", note, key, seen.now, kind="Warning"))
+
+
+def _status(seen: Observed) -> Json:
+    old = seen.body.get("status") or {}
+    generation = seen.body["metadata"].get("generation", 1)
+    is_declared = seen.is_declared_known and seen.declared == seen.wanted
+    if not seen.is_quorum_available:
+        # Nothing can be declared now, and a standby replica may not know the latest declaration.
+        is_declared = old.get("observedGeneration") == generation
+    status: Json = {"observedGeneration": generation if is_declared else old.get("observedGeneration", 0)}
+    if seen.is_quorum_available:
+        # A compaction and a new era drop a vacant lease together with its term.
+        is_dropped = not seen.history.term and 0 < old.get("term", 0) <= seen.floor
+        status["term"] = old["term"] if is_dropped else seen.history.term
+        status["transitions"] = transitions(seen.history, old, seen.floor)
+        status["history"] = seen.terms
+        holder = holder_of(seen.history, seen.holder_pod, old.get("holder") or {})
+        if holder is not None:
+            status["holder"] = holder
+            if acquired := seen.latest.get("acquireTime"):
+                status["acquireTime"] = acquired
+    else:
+        # An operator that has just started has not read the leases of an available quorum yet.
+        is_unread = seen.quorum is not None and seen.quorum.is_available
+        kept = ("term", "transitions", *(("holder", "acquireTime") if is_unread else ()))
+        status |= {key: old[key] for key in kept if key in old}
+        status["history"] = old.get("history") or []
+    view = seen.quorum
+    if view is not None and view.is_known:
+        status["quorum"] = {**view.counts, "summary": view.summary}
+    elif "quorum" in old:
+        total = old["quorum"].get("total", 0)
+        status["quorum"] = {**QuorumView(total=total).counts, "summary": f"0/{total}"}
+    conditions = _conditions(seen, is_declared)
+    status["conditions"] = merge(old.get("conditions") or [], conditions, generation, seen.now)
+    return status
+
+
+def _conditions(seen: Observed, is_declared: bool) -> list[Condition]:
+    quorum, elected, stalled = _quorum_condition(seen), _elected_condition(seen), _stalled_condition(seen)
+    if stalled is not None:
+        ready = Condition(READY, FALSE, stalled.reason, stalled.message)
+    elif quorum.status != TRUE:
+        ready = Condition(READY, quorum.status, quorum.reason, quorum.message)
+    elif not is_declared:
+        ready = Condition(READY, FALSE, "NotDeclared", seen.declare_error or "the quorum has not stored this spec yet")
+    elif (traffic := failed_condition(filter(stops_traffic, seen.failures))) is not None:
+        ready = Condition(READY, FALSE, WRITE_FAILED, traffic.message)
+    elif elected.status == FALSE and seen.spec.ready_when == "Declared":
+        ready = Condition(READY, TRUE, "Declared", f"the quorum has stored this spec; {elected.message}")
+    else:
+        ready = Condition(READY, elected.status, elected.reason, elected.message)
+    found = [ready, elected, quorum]
+    if not is_declared and stalled is None:
+        found.append(Condition(RECONCILING, TRUE, "Declaring", ready.message))
+    if stalled is not None:
+        found.append(stalled)
+    if (failed := failed_condition(seen.failures)) is not None:
+        found.append(failed)
+    pod = seen.holder_pod
+    if seen.is_quorum_available and pod is not None and not pod.is_ready and not pod.is_terminating:
+        found.append(Condition(LEADER_NOT_READY, TRUE, "PodNotReady", f"{pod.name} leads, but its pod is not ready"))
+    return found
+
+
+def _quorum_condition(seen: Observed) -> Condition:
+    view, name = seen.quorum, seen.spec.quorum
+    if view is None:
+        message = f"there is no LeaderQuorum {name!r}, and the operator has no --quorum of this name"
+        return Condition(QUORUM_AVAILABLE, FALSE, "QuorumNotFound", message)
+    if not view.is_known:
+        if view.is_lost:
+            message = f"the nodes of quorum {name!r} have lost their data: see LeaderQuorum {name!r}"
+            return Condition(QUORUM_AVAILABLE, FALSE, "DisksLost", message)
+        return Condition(QUORUM_AVAILABLE, FALSE, "Unreachable", f"no node of quorum {name!r} answers")
+    if not view.is_available:
+        message = f"too few nodes of quorum {name!r} answer: no lease is granted or renewed until more do"
+        return Condition(QUORUM_AVAILABLE, FALSE, "NoMajority", message)
+    if not seen.is_history_known:
+        return Condition(
+            QUORUM_AVAILABLE, UNKNOWN, "NotReadYet", f"the operator has not read the leases of quorum {name!r} yet"
+        )
+    return Condition(QUORUM_AVAILABLE, TRUE, "MajorityAnswers", f"a majority of quorum {name!r} answers")
+
+
+def _elected_condition(seen: Observed) -> Condition:
+    if not seen.is_quorum_available:
+        message = "the quorum does not answer, so the leader is unknown"
+        return Condition(LEADER_ELECTED, UNKNOWN, "QuorumNotAvailable", message)
+    history = seen.history
+    if history.holder is not None:
+        return Condition(LEADER_ELECTED, TRUE, "LeaderElected", f"{history.holder.name} leads, term {history.term}")
+    if seen.spec.mode != "Active":
+        return Condition(
+            LEADER_ELECTED, FALSE, seen.spec.mode, f"no leader: mode {seen.spec.mode} admits no new holder"
+        )
+    if refused := _refused(seen):
+        return Condition(LEADER_ELECTED, FALSE, "NotAdmitted", refused)
+    if not history.terms:
+        return Condition(LEADER_ELECTED, FALSE, "NoCandidate", "no candidate has requested this lease yet")
+    reason = seen.latest.get("reason", "")
+    how = {"Released": "was released", "Expired": "expired", "Revoked": "was revoked"}.get(reason, "ended")
+    message = f"term {history.term} {how}, and no candidate has acquired the lease since"
+    if reason == "Expired" and seen.wanted.lock_delay_ms:
+        message += f"; lockDelay {format_duration(seen.wanted.lock_delay_ms)} may not have passed yet"
+    return Condition(LEADER_ELECTED, FALSE, "NoLeader", message)
+
+
+def _refused(seen: Observed) -> str:
+    """Return why the nodes refuse all candidate pods; empty if they admit one, or if there are none."""
+    asking = [pod for pod in seen.pods if seen.body["metadata"]["name"] in pod.injected and not pod.is_over]
+    if any(is_admitted(seen.wanted, pod) for pod in asking):
+        return ""
+    selected = [pod for pod in asking if seen.wanted.pods is None or pod.uid in seen.wanted.pods]
+    if selected:
+        names = ", ".join(sorted({pod.account for pod in selected}))
+        return f"the candidates run as ServiceAccount {names}, which candidates.serviceAccountNames does not list"
+    name = min((pod.name for pod in asking), default="")
+    return f"{name} is a candidate, but candidates.podSelector does not match its labels" if name else ""
+
+
+def _stalled_condition(seen: Observed) -> Condition | None:
+    """Return the condition for a problem that needs manual intervention; None if there is none."""
+    if seen.quorum is None:
+        found = _quorum_condition(seen)
+        return Condition(STALLED, TRUE, found.reason, found.message)
+    service = seen.spec.leader_service
+    if service is None:
+        return None
+    for child, kind, name in (
+        (seen.service, "Service", service.name),
+        (seen.endpoints, "EndpointSlice", slice_name(service)),
+    ):
+        if isinstance(child, Foreign) and not child.is_unread:
+            message = (
+                f"{kind} {name!r} exists but does not belong to this LeaderLease: delete it, or choose another name"
+            )
+            if child.owner:
+                message = (
+                    f"{kind} {name!r} belongs to LeaderLease {child.owner!r}, which used this name first: "
+                    "choose another name"
+                )
+            return Condition(STALLED, TRUE, "NameTaken", f"{message} in leaderService.name")
+    return None

@@ -1,0 +1,300 @@
+"""Each write for a LeaderLease meets each obstacle: the rest follows the leader, the status says why, all converges."""
+
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from typing import Any
+
+import pytest
+
+from leaderlease.controller.manager import WORKERS
+from leaderlease.local.quorum import LocalQuorum
+from support.admission import REFUSAL, Admission, Request, change, refuse, resource_of
+from support.apiserver import ApiServer
+from support.mirror import GROUP, QUORUM, SERVICE, World, start
+from support.operators import Replica, condition
+from support.tenant import MERGE, Tenant, write_failure
+from support.waiting import PATIENCE_S, until
+from support.writes import DELETION, MANAGER, MUTATION, POLICY, QUOTA, RESTORE, STRAYS, TENANT, meeting
+
+pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(300)]
+
+CHILDREN = ("service", "slice", "mirror")
+KINDS = {"service": "Service", "slice": "EndpointSlice", "mirror": "Lease", "roles": "Pod", "events": "Event"}
+COUNTED = {
+    "service": "services",
+    "slice": "count/endpointslices.discovery.k8s.io",
+    "mirror": "count/leases.coordination.k8s.io",
+}
+MUTATIONS = {
+    "service": ("/spec/ports/0/targetPort", 9),
+    "slice": ("/endpoints", []),
+    "mirror": ("/spec/holderIdentity", "thief"),
+    "roles": ("/metadata/labels/leaderlease.dev~1role", "thief"),
+    "events": ("/metadata/labels", {"team": "shop"}),
+    "status": ("/status/term", 99),
+}
+EDITS: dict[str, dict[str, Any]] = {
+    "service": {"spec": {"ports": [{"name": "http", "port": 81}]}, "metadata": {"ownerReferences": None}},
+    "slice": {"endpoints": [{"addresses": ["10.9.9.9"]}], "metadata": {"labels": {"leaderlease.dev/lease": None}}},
+    "mirror": {"spec": {"holderIdentity": "thief"}},
+    "roles": {"metadata": {"labels": {"leaderlease.dev/role": "thief"}}},
+    "status": {"status": {"holder": {"identity": "thief", "podName": "thief", "nodeName": "elsewhere"}}},
+}
+
+
+@pytest.fixture(scope="module")
+def admission(api: ApiServer) -> Iterator[Admission]:
+    """The cluster's policy engine."""
+    with Admission(api) as found:
+        yield found
+
+
+@pytest.fixture(scope="module")
+def operator(api: ApiServer, quorum: LocalQuorum, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Replica]:
+    """One replica for all tests: no obstacle may leave a trace in it."""
+    replica = start(api, [], tmp_path_factory.mktemp("obstacles"))
+    try:
+        until("it writes", lambda: replica.is_active)
+        yield replica
+        assert "Traceback" not in replica.log.read_text()
+    finally:
+        replica.stop()
+
+
+@pytest.fixture
+def tenant(api: ApiServer, namespace: str, quorum: LocalQuorum, operator: Replica) -> Iterator[Tenant]:
+    """Two pods, and no LeaderLease yet."""
+    with Tenant(api, namespace).running(quorum.endpoints) as found:
+        yield found
+
+
+@pytest.fixture
+def led(tenant: Tenant) -> Tenant:
+    """The LeaderLease has a leader, and every copy follows it."""
+    tenant.create()
+    tenant.elect()
+    tenant.until_followed(timeout_s=PATIENCE_S)
+    return tenant
+
+
+def writes_of(world: World, *copies: str) -> Callable[[Request], bool]:
+    """Match the writes of these rows in one namespace."""
+    resources = {TENANT[copy].resource for copy in copies}
+    return lambda request: request.get("namespace") == world.namespace and resource_of(request) in resources
+
+
+def until_quoted(tenant: Tenant, copy: str, *words: str) -> None:
+    """Wait until a condition names the object and has these words. A status cannot report its own failure."""
+    if copy == "status":
+        path, name = f"{GROUP}/leaderquorums/{QUORUM}", f"status of LeaderLease {tenant.namespace}/billing"
+        until(name, lambda: all(word in write_failure(tenant.api.get(path)) for word in (name, *words)))
+        until("an Event says so", lambda: any("status is out of date" in one["note"] for one in tenant.events()))
+        return
+    words = (f"{KINDS[copy]} {tenant.namespace}/", *words)
+    until(f"the status has {words}", lambda: all(word in tenant.problem() for word in words))
+    is_traffic = copy in ("service", "slice")
+    assert condition(tenant.lease(), "Ready") == (("False", "WriteFailed") if is_traffic else ("True", "LeaderElected"))
+
+
+@pytest.mark.parametrize("copy", meeting(TENANT, QUOTA))
+def test_quota_is_used_up(tenant: Tenant, operator: Replica, copy: str) -> None:
+    """The test writes the quota's status, as its controller would."""
+    quotas, none = f"/api/v1/namespaces/{tenant.namespace}/resourcequotas", {COUNTED[copy]: "0"}
+    tenant.api.request("POST", quotas, {"metadata": {"name": "tenant"}, "spec": {"hard": none}})
+    tenant.api.request("PATCH", f"{quotas}/tenant/status", {"status": {"hard": none, "used": none}}, content=MERGE)
+    tenant.create()
+    for _ in range(2):
+        tenant.elect()
+        tenant.until_followed(without=[copy])
+    until_quoted(tenant, copy, "Refused", "exceeded quota: tenant")
+    until("an Event warns", lambda: "WriteFailed" in tenant.reasons())
+    tenant.api.request("DELETE", f"{quotas}/tenant")
+    tenant.until_converged(operator)
+
+
+@pytest.mark.parametrize("copy", meeting(TENANT, POLICY))
+def test_policy_refuses(led: Tenant, operator: Replica, admission: Admission, copy: str) -> None:
+    """Refused Events are posted later, although the status has moved on."""
+    with admission.applying(refuse, writes_of(led, copy)):
+        if copy == "service":
+            led.delete_copy(copy)  # a new leader does not change it
+        led.elect()
+        led.until_followed(without=[copy])
+        until_quoted(led, copy, "Refused", REFUSAL)
+    led.until_converged(operator)
+    until("the quorum has no problem", lambda: not write_failure(led.api.get(f"{GROUP}/leaderquorums/{QUORUM}")))
+
+
+@pytest.mark.parametrize("copy", meeting(TENANT, MUTATION))
+def test_policy_changes_our_field(led: Tenant, operator: Replica, admission: Admission, copy: str) -> None:
+    """An Event is never compared, so a changed one is no problem."""
+    path, value = MUTATIONS[copy]
+    with admission.applying(change({"op": "add", "path": path, "value": value}), writes_of(led, copy)) as changed:
+        if copy == "service":
+            led.delete_copy(copy)
+        led.elect()
+        led.until_followed(without=[copy] if copy != "events" else [])
+        if copy != "events":
+            until_quoted(led, copy, "ChangedByPolicy")
+        assert changed
+    led.elect()
+    led.until_converged(operator)
+
+
+@pytest.mark.parametrize("copy", meeting(TENANT, MANAGER))
+def test_another_manager_changes_our_field(led: Tenant, operator: Replica, copy: str) -> None:
+    """It is set back, and nothing of the other's value remains when the lease is vacant."""
+    led.patch(copy, EDITS[copy])
+    led.until_followed()
+    led.elect()
+    led.until_followed()
+    led.patch(copy, EDITS[copy])
+    led.release()
+    led.until_converged(operator)
+    assert [one["port"] for one in led.api.get(led.path("service"))["spec"]["ports"]] == [80]
+    assert "holder" not in led.status()
+
+
+@pytest.mark.parametrize("copy", meeting(TENANT, DELETION))
+def test_object_is_deleted(led: Tenant, operator: Replica, copy: str) -> None:
+    """A child is created again. Events expire, so they are not."""
+    if copy == "events":
+        led.api.request("DELETE", f"/apis/events.k8s.io/v1/namespaces/{led.namespace}/events")
+    else:
+        led.delete_copy(copy)
+    led.elect()
+    led.until_followed()
+    led.until_converged(operator)
+
+
+@pytest.mark.parametrize("owner_uid", ["", "0" * 32], ids=["without its owner", "with an earlier owner"])
+@pytest.mark.parametrize("copy", meeting(TENANT, RESTORE))
+def test_object_is_restored(led: Tenant, operator: Replica, copy: str, owner_uid: str) -> None:
+    """It is adopted, not replaced. The restore tool now shares each field, and old values must go nevertheless."""
+    restored = CHILDREN if copy == "status" else (copy,)
+    backups, status = {one: led.api.get(led.path(one)) for one in restored}, led.status()
+    led.release()
+    led.delete()
+    until("the roles are removed", lambda: not led.role("billing-0") and not led.role("billing-1"))
+    for one in CHILDREN:
+        led.delete_copy(one)
+    for one, backup in backups.items():
+        led.restore(one, backup, owner_uid=owner_uid)
+    uids = [led.api.get(led.path(one))["metadata"]["uid"] for one in restored]
+    led.create()
+    if copy == "status":
+        led.patch("status", {"status": status})
+    led.until_followed()
+    led.elect()
+    led.until_followed()
+    assert [led.api.get(led.path(one))["metadata"]["uid"] for one in restored] == uids
+    for ports in ([{"name": "admin", "port": 90}], SERVICE["ports"]):
+        led.create(leaderService={**SERVICE, "ports": ports})
+        wanted = [one["port"] for one in ports]
+        until("the ports follow", lambda wanted=wanted: service_ports(led) == wanted)
+    led.until_converged(operator)
+
+
+def service_ports(tenant: Tenant) -> list[int]:
+    """Return the ports of the leader Service."""
+    return sorted(one["port"] for one in tenant.api.get(tenant.path("service"))["spec"]["ports"])
+
+
+@pytest.mark.parametrize("copy", meeting(STRAYS, POLICY))
+def test_policy_refuses_a_deletion(led: Tenant, operator: Replica, admission: Admission, copy: str) -> None:
+    """An object that is no longer wanted stays, and the LeaderLease stays ready."""
+    stray = led.api.get(led.path(copy))
+    stray["metadata"]["name"] = "earlier"
+    is_write = writes_of(led, copy)
+    with admission.applying(refuse, lambda request: is_write(request) and request["operation"] == "DELETE"):
+        led.restore(copy, stray, owner_uid=led.lease()["metadata"]["uid"])
+        led.elect()
+        led.until_followed()
+        until("it is quoted", lambda: REFUSAL in led.problem())
+        assert condition(led.lease(), "Ready") == ("True", "LeaderElected")
+    led.until_converged(operator)
+    assert led.api.get(f"{led.path(copy).rpartition('/')[0]}/earlier") is None
+
+
+def test_fields_of_others_are_kept_and_cause_no_write(led: Tenant, operator: Replica, admission: Admission) -> None:
+    """A label, an owner, a port, a field of the Lease and a condition, from other managers and from a policy."""
+    owner = {"apiVersion": "v1", "kind": "ConfigMap", "name": "inventory", "uid": "1"}
+    for copy in CHILDREN:
+        owners = led.api.get(led.path(copy))["metadata"]["ownerReferences"]
+        led.patch(copy, {"metadata": {"ownerReferences": [owner, *owners]}})
+    ports = led.api.get(led.path("service"))["spec"]["ports"]
+    led.patch("service", {"spec": {"ports": [{"name": "metrics", "port": 79}, *ports]}})
+    led.patch("mirror", {"spec": {"renewTime": "2026-01-01T00:00:00.000000Z"}})
+    audited = {**led.status()["conditions"][0], "type": "Audited"}
+    led.patch("status", {"status": {"conditions": [audited, *led.status()["conditions"]]}})
+    label = change({"op": "add", "path": "/metadata/labels/team", "value": "shop"})
+    with admission.applying(label, writes_of(led, *CHILDREN, "roles")):
+        led.elect()
+        led.until_followed()
+        led.until_converged(operator)
+    assert service_ports(led) == [79, 80]
+    assert condition(led.lease(), "Audited")[0] == "True"
+    assert all(owner in led.api.get(led.path(copy))["metadata"]["ownerReferences"] for copy in CHILDREN)
+
+
+def test_manager_that_keeps_undoing_a_write_is_reported(led: Tenant, operator: Replica) -> None:
+    """The operator slows down instead of fighting, and the other copies follow the leader."""
+
+    def is_reported() -> bool:
+        if led.mirror().get("holderIdentity") != "thief":
+            led.patch("mirror", EDITS["mirror"])
+        return "ChangedByAnother: Lease" in led.problem()
+
+    until("the fight is reported", is_reported)
+    led.elect()
+    led.until_followed()
+
+
+def test_unready_leader_is_replaced_while_every_write_is_refused(led: Tenant, admission: Admission) -> None:
+    """A handover needs no write."""
+    with admission.applying(refuse, writes_of(led, *TENANT)):
+        led.delete_copy("service")
+        exited = {"name": "app", "image": "app", "imageID": "", "restartCount": 1, "ready": False}
+        status = {"conditions": [{"type": "Ready", "status": "False"}], "containerStatuses": [exited]}
+        led.api.request("PATCH", f"{led.path('roles')}/status", {"status": status}, content=MERGE)
+        until("it is asked to step down", led.held.step_down_requested.is_set)
+
+
+def test_webhook_that_hangs_delays_neither_the_status_nor_another_tenant(
+    led: Tenant, operator: Replica, admission: Admission, quorum: LocalQuorum
+) -> None:
+    """The tenant has more leases than the operator has workers, and the API server holds each of their writes."""
+    led.api.request("POST", "/api/v1/namespaces", {"metadata": {"name": f"{led.namespace}-other"}})
+    with ExitStack() as stack:
+        other = stack.enter_context(Tenant(led.api, f"{led.namespace}-other").running(quorum.endpoints))
+        with admission.holding(writes_of(led, *CHILDREN, "roles", "events")) as held:
+            for number in range(3 * WORKERS):
+                led.apply(f"lease-{number}", leaderService={**SERVICE, "name": f"lease-{number}"})
+            until("writes are held", lambda: held)
+            other.create()
+            other.elect()
+            other.until_followed()
+            led.elect()
+            until("the status names the problem", lambda: "NoAnswer: EndpointSlice" in led.problem())
+            assert led.behind() == ["slice", "mirror", "roles", "events"]
+        led.until_converged(operator)
+
+
+def test_recreated_namespace_is_served_at_once(led: Tenant, quorum: LocalQuorum, operator: Replica) -> None:
+    """The test does the work of the namespace controller."""
+    api, path = led.api, f"/api/v1/namespaces/{led.namespace}"
+    api.request("DELETE", path)
+    led.delete_copy("service")
+    until("a write is refused", lambda: operator.count("leaderlease_reconcile_total", 'result="ending"'))
+    led.release()
+    led.delete()
+    for copy in CHILDREN:
+        led.delete_copy(copy)
+    api.request("DELETE", f"{path}/pods?gracePeriodSeconds=0")
+    api.request("PUT", f"{path}/finalize", {**api.get(path), "spec": {"finalizers": []}})
+    api.request("POST", "/api/v1/namespaces", {"metadata": {"name": led.namespace}})
+    with Tenant(api, led.namespace).running(quorum.endpoints) as again:
+        again.create()
+        until("the Service is created", lambda: api.get(again.path("service")), timeout_s=15)
+        again.elect()
+        again.until_followed()

@@ -1,0 +1,75 @@
+"""When a write is tried again, and when it counts as failed."""
+
+from leaderlease.controller import attempts
+from leaderlease.controller.actions import Apply, Evict, Label, PatchStatus, Post
+from leaderlease.controller.attempts import after_conflict, after_failure, after_success, is_due
+from leaderlease.controller.resource import LEADER_LEASE, LEASE
+from support.observations import pod
+
+
+def mirror(holder: str, version: str = "1") -> Apply:
+    """Return a write of the mirror Lease."""
+    return Apply(LEASE, {"metadata": {"name": "billing", "resourceVersion": version}, "spec": {"holder": holder}})
+
+
+def status(since: str) -> PatchStatus:
+    """Return a status as it is planned at one time."""
+    conditions = [{"type": "Ready", "lastTransitionTime": since}]
+    return PatchStatus(LEADER_LEASE, "shop", "billing", "uid", {"conditions": conditions}, since)
+
+
+def test_pause_doubles_up_to_a_bound() -> None:
+    """A write that is refused for ever costs four requests a minute."""
+    known, pauses = None, []
+    for _ in range(9):
+        known = after_failure(known, mirror("a"), 100.0, attempts.REFUSED, "no")
+        pauses.append(known.due_s - 100.0)
+    assert pauses == [0.25, 0.5, 1, 2, 4, 8, 15, 15, 15]
+    assert not is_due(known, mirror("a"), 114.9)
+    assert is_due(known, mirror("a"), 115.0)
+
+
+def test_only_new_content_ends_a_pause() -> None:
+    """Another version or time of the plan is not new content."""
+    known = after_failure(None, mirror("a"), 0.0, attempts.REFUSED, "no")
+    assert is_due(known, mirror("b"), 0.0)
+    assert not is_due(known, mirror("a", "2"), 0.0)
+    assert not is_due(after_failure(None, status("1"), 0.0, attempts.REFUSED, "no"), status("2"), 0.0)
+
+
+def test_write_that_is_undone_again_and_again_counts_as_failed() -> None:
+    """It stays failed when the leader changes, until a write has stayed."""
+    known, reasons = None, []
+    for holder in "aaaab":
+        known = after_success(known, mirror(holder), 0.0)
+        reasons.append(known.reason)
+    assert reasons == ["", "", "", attempts.UNDONE, attempts.UNDONE]
+    assert not is_due(known, mirror("b"), 0.4)
+    assert after_success(known, mirror("b"), 0.5 + attempts.CALM_S).reason == ""
+
+
+def test_changing_leaders_and_repeated_evictions_are_no_fight() -> None:
+    """A disruption budget lets an eviction wait without an error."""
+    for actions in ([mirror(holder) for holder in "ababab"], [Evict("shop", "a", "uid")] * 6):
+        known = None
+        for action in actions:
+            known = after_success(known, action, 0.0)
+        assert (known.reason, known.due_s) == ("", 0.0)
+
+
+def test_conflict_is_reported_only_if_it_keeps_happening() -> None:
+    """Until then, it is tried again at once."""
+    known = None
+    for _ in range(attempts.REPEATS_MAX):
+        known = after_conflict(known, status("1"), 0.0, "modified")
+        assert (known.reason, is_due(known, status("1"), 0.0)) == ("", True)
+    known = after_conflict(known, status("1"), 0.0, "modified")
+    assert (known.reason, is_due(known, status("1"), 0.0)) == (attempts.UNDONE, False)
+
+
+def test_event_and_label_are_not_repeated_for_a_plan_that_is_behind() -> None:
+    """A newer version of the pod that lacks the label needs the write again."""
+    post, label = Post({"metadata": {"name": "one"}}), Label(pod(), "leader")
+    assert not is_due(after_success(None, post, 0.0), post, 1.0)
+    assert not is_due(after_success(None, label, 0.0), label, 1.0)
+    assert is_due(after_success(None, label, 0.0), Label(pod(version="2"), "leader"), 1.0)

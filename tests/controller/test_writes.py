@@ -1,0 +1,34 @@
+"""Every kind of write has a row in the matrix of obstacles."""
+
+import typing
+from pathlib import Path
+
+import yaml
+
+from leaderlease.controller.actions import Action, QuorumAction
+from support.writes import INSTALLATION, STRAYS, TENANT
+
+ROWS = [*TENANT.values(), *STRAYS.values(), *INSTALLATION.values()]
+MANIFEST = Path(__file__).parents[2] / "manifests" / "install.yaml"
+NEVER_REQUESTED = {("endpointslices/restricted", "create")}
+"""OpenShift checks this permission when an EndpointSlice is written."""
+
+
+def test_every_write_that_the_operators_roles_allow_has_a_row() -> None:
+    """A new kind of write needs a new permission. If this fails, add it to ``support/writes.py``."""
+    objects = [one for one in yaml.safe_load_all(MANIFEST.read_text()) if one and one["kind"].endswith("Role")]
+    roles = [one for one in objects if one["metadata"]["labels"].get("app.kubernetes.io/component") == "operator"]
+    allowed = {
+        (resource, verb)
+        for role in roles
+        for rule in role["rules"]
+        for resource in rule.get("resources", ())
+        for verb in set(rule["verbs"]) - {"get", "list", "watch"}
+    }
+    assert allowed - NEVER_REQUESTED == {(row.resource, verb) for row in ROWS for verb in row.verbs}
+
+
+def test_every_action_at_the_api_server_has_a_row() -> None:
+    """This also finds a new write that needs no new permission."""
+    actions = set(typing.get_args(Action)) - set(typing.get_args(QuorumAction))
+    assert {one.__name__ for one in actions} == {name for row in ROWS for name in row.actions}

@@ -1,0 +1,63 @@
+"""The matrix of the operator's writes, and of the obstacles that each can meet.
+
+``apiserver/test_obstacles.py`` runs the rows of a tenant, and ``test_obstacles_nodes.py`` those of the installation.
+"""
+
+from typing import NamedTuple
+
+QUOTA, POLICY, MUTATION = "quota", "policy", "mutation"
+MANAGER, DELETION, RESTORE = "another manager", "deletion", "restore"
+ALL = (QUOTA, POLICY, MUTATION, MANAGER, DELETION, RESTORE)
+
+
+class Row(NamedTuple):
+    """One kind of write.
+
+    Attributes:
+        resource: As a role names it.
+        verbs: The verbs of a role that it needs.
+        actions: The classes of the operator's actions.
+        obstacles: Those that exist for it: a quota limits only creations, and nobody can change a deletion.
+    """
+
+    resource: str
+    verbs: tuple[str, ...]
+    actions: tuple[str, ...]
+    obstacles: tuple[str, ...]
+
+
+_CHILD = (("create", "patch"), ("Apply", "Merge"), ALL)
+TENANT = {
+    "service": Row("services", *_CHILD),
+    "slice": Row("endpointslices", *_CHILD),
+    "mirror": Row("leases", *_CHILD),
+    "roles": Row("pods", ("patch",), ("Label",), (POLICY, MUTATION, MANAGER)),
+    "events": Row("events", ("create",), ("Post",), (POLICY, MUTATION, DELETION)),  # quotas do not count Events
+    "status": Row("leaderleases/status", ("patch",), ("PatchStatus",), (POLICY, MUTATION, MANAGER, RESTORE)),
+}
+STRAYS = {
+    "service": Row("services", ("delete",), ("Delete",), (POLICY,)),
+    "slice": Row("endpointslices", ("delete",), ("Delete",), (POLICY,)),
+    "mirror": Row("leases", ("delete",), ("Delete",), (POLICY,)),
+}
+INSTALLATION = {
+    "quorum": Row(
+        "leaderquorums", ("create", "patch"), ("Apply", "Merge"), (POLICY, MUTATION, MANAGER, DELETION, RESTORE)
+    ),
+    "quorum status": Row("leaderquorums/status", ("patch",), ("PatchStatus",), (POLICY, MUTATION, MANAGER)),
+    "clusters": Row("configmaps", ("create", "patch"), ("Apply",), ALL),
+    "scale": Row("statefulsets/scale", ("patch",), ("Scale",), (POLICY, MUTATION, MANAGER)),
+    "eviction": Row("pods/eviction", ("create",), ("Evict",), (POLICY,)),
+    "restart": Row("pods", ("delete",), ("Evict",), (POLICY,)),
+    "authorities": Row("pods", ("patch",), ("Annotate",), (POLICY, MUTATION, MANAGER)),
+}
+
+
+def cells(rows: dict[str, Row], *obstacles: str) -> list[tuple[str, str]]:
+    """Return the pairs of a row and one of these obstacles."""
+    return [(name, one) for name, row in rows.items() for one in row.obstacles if one in obstacles]
+
+
+def meeting(rows: dict[str, Row], obstacle: str) -> list[str]:
+    """Return the rows that can meet an obstacle."""
+    return [name for name, _ in cells(rows, obstacle)]
