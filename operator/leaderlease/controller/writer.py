@@ -137,16 +137,17 @@ class Writer:
         for action in actions:
             target = target_of(action)
             self._required.setdefault(subject, set()).add(target)
+            is_due = self.is_due(subject, action)
             if not isinstance(action, QuorumAction):
                 await self.write(subject, action)
-            elif self.is_due(subject, action):
+            elif is_due:
                 await self._start(subject, action, None)  # a change of members takes long, and has its own timeout
             known = self._known.get(subject, {}).get(target)
             if isinstance(action, Post):
                 continue
             if target in self._waiting.get(subject, ()):
                 raise WriteFailed(f"{target.kind} {target.name}: {UNANSWERED}")
-            if known is not None and known.failed:
+            if known is not None and (known.failed or (known.reason and not is_due)):
                 raise WriteFailed(known.message or f"{target.kind} {target.name} was changed at the same time")
 
     async def conclude(self, subject: QueueKey) -> None:
