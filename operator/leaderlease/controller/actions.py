@@ -5,7 +5,7 @@ from typing import Any, Final
 import msgspec
 
 from leaderlease.controller.conditions import is_same_status
-from leaderlease.controller.resource import CHILDREN, LABEL_ROLE, Json, Kind, Pod
+from leaderlease.controller.resource import LABEL_ROLE, LEADER_QUORUM, Json, Kind, Pod
 from leaderlease.wire.session import Spec
 
 
@@ -155,9 +155,14 @@ def difference(observed: Any, wanted: Any, path: str = "") -> str | None:
 
 
 def changed_field(action: Action, answer: Json | None) -> str | None:
-    """Return a field of a child, a pod or a status that the API server has stored differently than it was written."""
+    """Return a field that the API server has stored differently than it was written."""
     match action:
-        case Apply(kind, body) if answer is not None and kind in CHILDREN:
+        case Apply(kind, body) if answer is not None:
+            wanted = {**body, "metadata": without(body["metadata"], "resourceVersion")}
+            if kind is LEADER_QUORUM:  # the endpoints of others stay until a ``Merge`` replaces the list
+                wanted["spec"] = without(body["spec"], "endpoints")
+            return difference(answer, wanted)
+        case Merge(kind, _, _, body) if answer is not None and kind is LEADER_QUORUM:
             return difference(answer, body)
         case Label(_, role) if answer is not None:
             return difference(answer["metadata"].get("labels") or {}, {LABEL_ROLE: role}, "metadata.labels")
@@ -166,3 +171,8 @@ def changed_field(action: Action, answer: Json | None) -> str | None:
         case PatchStatus() if answer is not None:
             return None if is_same_status(action.status, answer.get("status") or {}) else "status"
     return None
+
+
+def without(fields: Json, name: str) -> Json:
+    """Return a map without one of its keys."""
+    return {key: value for key, value in fields.items() if key != name}

@@ -27,8 +27,9 @@ from leaderlease.controller.actions import (
     Post,
     Scale,
     Withdraw,
+    without,
 )
-from leaderlease.controller.resource import EVENT, LEADER_QUORUM, POD, Json
+from leaderlease.controller.resource import EVENT, LEADER_QUORUM, POD
 
 PAUSE_FIRST_S: Final = 0.25
 PAUSE_MAX_S: Final = 15.0
@@ -125,11 +126,11 @@ def _content(action: Action) -> object:
     """Return what an action wants, without the versions and times that differ between two plans."""
     match action:
         case Apply() | Merge():
-            return {**action.body, "metadata": _without(action.body.get("metadata") or {}, "resourceVersion")}
+            return {**action.body, "metadata": without(action.body.get("metadata") or {}, "resourceVersion")}
         case PatchStatus():
-            conditions = [_without(one, "lastTransitionTime") for one in action.status.get("conditions") or ()]
+            conditions = [without(one, "lastTransitionTime") for one in action.status.get("conditions") or ()]
             # The count of transitions is computed from the stored status, so it moves if somebody changes that.
-            return action.uid, {**_without(action.status, "transitions"), "conditions": conditions}
+            return action.uid, {**without(action.status, "transitions"), "conditions": conditions}
         case Label():
             return action.pod.uid, action.role
         case Annotate():
@@ -138,10 +139,6 @@ def _content(action: Action) -> object:
             return None  # its name identifies it
         case _:
             return action
-
-
-def _without(fields: Json, name: str) -> Json:
-    return {key: value for key, value in fields.items() if key != name}
 
 
 def is_due(known: Attempts | None, action: Action, now_s: float) -> bool:
