@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 from leaderlease.client.blocking import Client
+from leaderlease.controller.cache import WATCHED
 from support import messages as said
 from support.apiproxy import ApiProxy, Seen
 from support.apiserver import ApiServer
@@ -152,9 +153,9 @@ def test_operator_stays_ready_while_its_watches_wait_for_the_api_server(
     """Otherwise the webhook has no endpoints when the API server returns, and the first pods get no sidecar."""
     world.apply()
     until("declared", lambda: declared(world))
-    refusal = proxy.refuse(FOR_LONG, 503, lambda method, path: path == GROUP)
+    refusal = proxy.refuse(FOR_LONG, 503, lambda method, path: method == "GET")
     proxy.send_error(500)
-    until("it has asked for its kinds several times", lambda: refusal.left < FOR_LONG - 3)
+    until("each watch has asked several times", lambda: refusal.left < FOR_LONG - 3 * len(WATCHED))
     assert proxied.http("/readyz") == "ok\n"
     refusal.left = 0
     world.apply("late")
@@ -332,6 +333,7 @@ def test_an_api_server_that_is_away_is_not_stormed(
             lease = client.acquire(f"{world.namespace}/billing", "billing-0")
         until("it knows", lambda: said.API_SILENT in proxied.http("/readyz?verbose"))
         until("it has asked some times", lambda: counted(proxied, "none") > 3)
+        assert proxied.http("/readyz") == "ok\n"
         unanswered, took_s = counted(proxied, "none"), time.monotonic() - began
     finally:
         api.start_api()

@@ -17,7 +17,7 @@ import yaml
 from leaderlease.controller.apiserver import Api, ApiError, load_configuration
 from leaderlease.controller.injection.webhook import Webhook, WebhookSettings
 from leaderlease.controller.resource import LEADER_LEASE
-from leaderlease.controller.watcher import session
+from leaderlease.controller.watches import session
 from leaderlease.errors import ConfigError, conceal
 
 SECRET = "hunter2hunter2"

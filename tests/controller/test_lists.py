@@ -1,0 +1,47 @@
+"""What the operator knows and says about namespaces, and objects that it cannot store."""
+
+from typing import Any, cast
+
+from leaderlease.controller.cache import Cache
+from leaderlease.controller.lists import NAMES_MAX, Lists, unreadable_condition
+from leaderlease.controller.resource import POD
+from leaderlease.controller.settings import Settings
+
+EVENT_NOTE_BYTES_MAX = 1024
+
+
+def lists_of(cache: Cache, *namespaces: str) -> Lists:
+    settings = Settings(quorums={}, namespace="system", lease_quorum="q", identity="a", watch_namespaces=namespaces)
+    hooks: Any = dict.fromkeys(("on_listed", "on_quorums", "on_problem", "on_gap", "is_active"), lambda *_: None)
+    return Lists(cast(Any, None), cache, settings, **hooks)
+
+
+def empty_cache() -> Cache:
+    return Cache(lambda key, is_urgent: None, lambda name: None)
+
+
+def test_readable_namespaces_give_no_condition() -> None:
+    assert unreadable_condition({}) is None
+
+
+def test_condition_of_many_namespaces_fits_into_an_event() -> None:
+    found = unreadable_condition({f"{number:063}": "x" * 5_000 for number in range(100)})
+    assert found is not None
+    assert f"and {100 - NAMES_MAX} more" in found.message
+    assert len(found.message) <= EVENT_NOTE_BYTES_MAX
+
+
+def test_only_a_namespace_outside_the_watched_ones_is_called_unwatched() -> None:
+    assert "does not watch namespace other" in lists_of(empty_cache(), "shop").why_unserved("other")
+    assert lists_of(empty_cache(), "shop").why_unserved("shop") == ""
+    assert lists_of(empty_cache()).why_unserved("other") == ""
+
+
+def test_pod_that_cannot_be_read_does_not_keep_others_out_of_the_cache() -> None:
+    def pod(name: str, **status: Any) -> dict[str, Any]:
+        return {"metadata": {"namespace": "shop", "name": name, "uid": name, "resourceVersion": "1"}, "status": status}
+
+    cache = empty_cache()
+    cache.put(POD, pod("deleted"))
+    lists_of(cache).store(POD, [pod("first"), pod("odd", conditions=[{}]), pod("last")], 2, "")
+    assert [one.name for one in cache.all_pods()] == ["first", "last"]

@@ -1,0 +1,28 @@
+"""The operator's process before it has reached an API server."""
+
+import signal
+import sys
+from pathlib import Path
+
+import pytest
+
+from controller.test_connection import kubeconfig
+from support.program import Program, free_ports
+from support.waiting import until
+
+
+@pytest.mark.parametrize("signals", [[signal.SIGTERM], [signal.SIGINT, signal.SIGTERM]], ids=["one", "two"])
+def test_signals_before_the_first_list_end_it_cleanly(tmp_path: Path, signals: list[signal.Signals]) -> None:
+    (closed,) = free_ports(1)
+    path = kubeconfig(tmp_path / "kubeconfig", {"server": f"https://127.0.0.1:{closed}"})
+    operator = Program("operator", tmp_path / "operator.log")
+    operator.launch([sys.executable, "-m", "leaderlease", "operator", "--kubeconfig", path, "--listen-http", ""])
+    try:
+        until("a list has failed", lambda: "cannot be listed" in operator.output)
+        for number in signals:
+            operator.signal(number)
+        assert operator.exit_code() == 0, operator.output
+    finally:
+        operator.kill()
+    assert "Traceback" not in operator.output
+    assert operator.tail(1).endswith("stopped")
