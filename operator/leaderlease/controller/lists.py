@@ -149,7 +149,7 @@ class Lists:
             scope.wanted.set()
 
     def doubt(self, namespace: str) -> None:
-        """List a watched namespace again soon, because one of its watches was refused."""
+        """List a watched namespace again soon, because one of its watches has failed."""
         if namespace:
             self._namespaces[namespace].wanted.set()
 

@@ -15,6 +15,7 @@ Rule 6: the watches of a namespace that cannot be listed send no requests until 
 
 import asyncio
 import base64
+import contextlib
 import logging
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -107,13 +108,21 @@ async def session(configuration: client.Configuration, *outer: aiohttp.ClientMid
     return kopf.AiohttpSession(server=url._replace(netloc=address).geturl(), aiohttp_session=made)
 
 
+class _Failures(msgspec.Struct):
+    """Consecutive failures of one watch."""
+
+    count: int = 0
+    last_s: float = 0.0
+    is_logged: bool = False
+
+
 class Watches:
     """Supervises kopf's requests.
 
     Args:
         on_list: Gets kind, objects, resourceVersion and namespace of each list (rule 3).
         on_gap: Called when a watch has listed again, because it may have missed events.
-        on_refusal: Called with the namespace of a watch at the first of consecutive refusals.
+        on_error: Called with the namespace of a watch at the first of consecutive errors.
         on_problem: Called when the answer of ``problem`` changes.
         until_readable: Waits while a namespace cannot be listed (rule 6).
     """
@@ -123,13 +132,13 @@ class Watches:
         *,
         on_list: Callable[[Kind, list[Json], int, str], None],
         on_gap: Callable[[], None],
-        on_refusal: Callable[[str], None],
+        on_error: Callable[[str], None],
         on_problem: Callable[[], None],
         until_readable: Callable[[str], Awaitable[None]],
     ) -> None:
         self._on_list = on_list
         self._on_gap = on_gap
-        self._on_refusal = on_refusal
+        self._on_error = on_error
         self._on_problem = on_problem
         self._until_readable = until_readable
         self._are_kinds_found = False
@@ -138,8 +147,7 @@ class Watches:
         self._listed: set[Watch] = set()
         self._refusals: dict[Watch, str] = {}
         """The reported watches, each with its error."""
-        self._failures: dict[Watch, tuple[int, float]] = {}
-        """The number of consecutive failures of a watch, and the time of the last one."""
+        self._failures: dict[Watch, _Failures] = {}
 
     def check(self) -> str:
         """Return ``ok``, or the kinds that the watches wait for (rule 5)."""
@@ -224,20 +232,19 @@ class Watches:
     async def _events(self, watch: Watch, content: aiohttp.StreamReader) -> AsyncIterator[bytes]:
         """Yield the lines of a watch up to its first error (rule 1)."""
         began_s = time.monotonic()
-        while line := await content.readline(max_line_length=EVENT_BYTES_MAX):
-            if (error := _error_of(line)) is not None:
-                is_routine = error.get("code") == HTTPStatus.GONE
-                await asyncio.sleep(backoff_s(self._count(watch, "" if is_routine else str(error.get("message")))))
-                yield _GONE
-                return
-            yield line
+        with contextlib.suppress(aiohttp.ClientPayloadError, aiohttp.ClientConnectionError):
+            while line := await content.readline(max_line_length=EVENT_BYTES_MAX):
+                if (error := _error_of(line)) is not None:
+                    why = "" if error.get("code") == HTTPStatus.GONE else str(error.get("message"))
+                    await asyncio.sleep(backoff_s(self._count(watch, why)))
+                    yield _GONE
+                    return
+                yield line
         if time.monotonic() - began_s < SHORT_S:
             await asyncio.sleep(backoff_s(self._count(watch, "")))
 
     async def _refuse(self, watch: Watch, why: str) -> NoReturn:
         failures = self._count(watch, why)
-        if failures == 1:
-            self._on_refusal(watch[1])
         if failures >= REFUSALS_REPORTED and self._refusals.get(watch) != why:
             self._refusals[watch] = why
             self._on_problem()
@@ -250,14 +257,15 @@ class Watches:
 
     def _count(self, watch: Watch, why: str) -> int:
         """Count a failure, and return the number of consecutive ones (rule 2). Without a reason, log nothing."""
-        failures, last_s = self._failures.get(watch, (0, 0.0))
-        now_s = time.monotonic()
-        failures = failures + 1 if now_s - last_s < STEADY_S else 1
-        self._failures[watch] = (failures, now_s)
-        if why:
-            level = logging.WARNING if failures == 1 else logging.DEBUG
-            logger.log(level, "the watch of %s failed, and is retried: %s", _name(watch), why)
-        return failures
+        failures, now_s = self._failures.get(watch), time.monotonic()
+        if failures is None or now_s - failures.last_s >= STEADY_S:
+            failures = self._failures[watch] = _Failures()
+        failures.count, failures.last_s = failures.count + 1, now_s
+        if why and not failures.is_logged:
+            failures.is_logged = True
+            logger.warning("the watch of %s failed, and is retried: %s", _name(watch), why)
+            self._on_error(watch[1])
+        return failures.count
 
 
 def _name(watch: Watch) -> str:
