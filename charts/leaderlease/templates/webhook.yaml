@@ -64,6 +64,17 @@ webhooks:
     rules:
       - {apiGroups: [apps], apiVersions: [v1], resources: [statefulsets], operations: [UPDATE], scope: Namespaced}
     clientConfig: {{- include "leaderlease.webhookClient" . | nindent 6 }}
+  {{- if .Values.operator.watchNamespaces }}
+  # Warns about a LeaderLease in a namespace that the operator does not serve. It changes and refuses nothing.
+  - name: namespaces.leaderlease.dev
+    admissionReviewVersions: [v1]
+    sideEffects: None
+    failurePolicy: Ignore
+    timeoutSeconds: {{ .Values.webhook.timeoutSeconds }}
+    rules:
+      - {apiGroups: [leaderlease.dev], apiVersions: [v1alpha1], resources: [leaderleases], operations: [CREATE, UPDATE], scope: Namespaced}
+    clientConfig: {{- include "leaderlease.webhookClient" . | nindent 6 }}
+  {{- end }}
 {{- end }}
 {{- define "leaderlease.webhookClient" -}}
 service: {name: {{ include "leaderlease.fullname" . }}-webhook, namespace: {{ .Release.Namespace }}, path: /mutate, port: 443}

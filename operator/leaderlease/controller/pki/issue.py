@@ -34,6 +34,7 @@ WEBHOOKS: Final = Kind(
 )
 REPLICAS_WEBHOOK_NAME: Final = "replicas.leaderlease.dev"
 WEBHOOK_NAME: Final = "inject.leaderlease.dev"
+WEBHOOK_NAMES: Final = (WEBHOOK_NAME, REPLICAS_WEBHOOK_NAME, "namespaces.leaderlease.dev")
 ANNOTATION_ROTATE: Final = f"{GROUP}/rotate"
 """Annotation that people set on the Secret of a CA: each new text asks for a new CA."""
 ANNOTATION_ROTATED: Final = f"{GROUP}/rotated"
@@ -194,7 +195,7 @@ def plan_certificates(
 def plan_webhook(name: str, found: Json, ca: bytes) -> list[Action]:
     """Return the patch that makes the API server trust the webhook; none if it does already."""
     bundle = base64.b64encode(ca).decode()
-    ours = [one for one in found.get("webhooks") or () if one["name"] in (WEBHOOK_NAME, REPLICAS_WEBHOOK_NAME)]
+    ours = [one for one in found.get("webhooks") or () if one["name"] in WEBHOOK_NAMES]
     if all((one.get("clientConfig") or {}).get("caBundle") == bundle for one in ours):
         return []
     entries = [{"name": one["name"], "clientConfig": {"caBundle": bundle}} for one in ours]
