@@ -17,7 +17,9 @@ from leaderlease.controller.nodes import (
     failures_tolerated,
     next_restart,
     node_set_of,
+    without_scale_owners,
 )
+from leaderlease.controller.pod_trouble import STARTED_S
 from leaderlease.controller.quorum_plan import plan_quorum
 from leaderlease.controller.quorum_view import Member, QuorumView
 from leaderlease.controller.resource import Json, quorum_spec
@@ -116,6 +118,47 @@ def test_five_nodes_go_on_without_a_lost_disk() -> None:
     assert found.pod.name == "node-4"
 
 
+FIVE = tuple(f"node-{i}" for i in range(5))
+STARTED = {"ready_s": 0.0, "started_s": NOW_S - STARTED_S}
+
+
+@pytest.mark.parametrize(
+    ("seen", "quorum", "pod"),
+    [
+        (nodes(node(0), node(1, **DOWN), node(2, "new", **DOWN)), view("node-1", "node-2"), ""),
+        (nodes(node(0), node(1, **DOWN), node(2, "new", ready_s=0.0, started_s=NOW_S - 1)), QuorumView(), ""),
+        (nodes(node(0, **DOWN), node(1, **DOWN), node(2, "new", **STARTED)), QuorumView(), "node-1"),
+        (nodes(node(0, "new"), node(1, "new"), node(2, **DOWN)), view("node-2"), "node-2"),
+        (nodes(node(0, "new", **DOWN), node(1, "new", **STARTED), node(2, **DOWN)), QuorumView(), "node-2"),
+        (
+            nodes(*map(node, range(4)), node(4, "new", is_disk_lost=True, **DOWN), replicas=5),
+            view("node-4", names=FIVE),
+            "",
+        ),
+        (
+            nodes(node(0, **DOWN), *map(node, range(1, 4)), node(4, "new", **STARTED), replicas=5),
+            view("node-0", "node-4", names=FIVE),
+            "",
+        ),
+    ],
+    ids=[
+        *("an old pod crashes as well", "the new pod runs between two crashes", "the update repairs all pods"),
+        *("a rollback", "a rollback without a majority", "the new version refuses the disk", "the new pod never votes"),
+    ],
+)
+def test_update_continues_only_after_a_pod_has_worked_with_it(seen: NodeSet, quorum: QuorumView, pod: str) -> None:
+    found = next_restart(seen, quorum, NOW_S)
+    assert (found.pod.name if found.pod else "") == pod
+    assert pod or seen.pods[-1].name in found.why
+
+
+def test_only_scalers_lose_their_ownership() -> None:
+    helm, scaler = {"manager": "helm"}, {"manager": "kubectl", "subresource": "scale"}
+    for entries, kept in (([helm], None), ([], None), ([helm, scaler], [helm]), ([scaler], [{}])):
+        patch = without_scale_owners({"metadata": {"resourceVersion": "7", "managedFields": entries}})
+        assert patch == (kept and {"metadata": {"resourceVersion": "7", "managedFields": kept}})
+
+
 def body(**spec: Any) -> Json:
     """Return a StatefulSet as the chart makes it."""
     return {
@@ -161,7 +204,7 @@ class Quorum:
     """A LeaderQuorum whose status is what the plans wanted."""
 
     def __init__(self) -> None:
-        metadata = {"name": "default", "uid": "11111111-2", "generation": 1}
+        metadata = {"name": "default", "uid": "11111111-2", "generation": 1, "resourceVersion": "1"}
         self.body: Json = {"kind": "LeaderQuorum", "metadata": metadata, "spec": {"endpoints": ["a:1"]}}
 
     def check(self, quorum: QuorumView, seen: NodeSet | None, restart: Restart = Restart()) -> list[str]:  # noqa: B008
@@ -204,6 +247,7 @@ def test_lost_disks_name_the_way_out() -> None:
     assert quorum.check(lost, WHOLE) == ["QuorumLost", "status"]
     assert quorum.condition("Available") == ("False", "DisksLost")
     assert "leaderlease help disks" in find(quorum.body["status"], "Available")["message"]
+    assert "kubectl annotate --overwrite" in find(quorum.body["status"], "Available")["message"]
 
 
 def test_one_lost_disk_is_told() -> None:
@@ -232,6 +276,54 @@ def test_pods_are_told() -> None:
     stuck = nodes(node(0, "new", is_disk_lost=True, **DOWN), node(1), node(2))
     quorum.check(view("node-0"), stuck, next_restart(stuck, view("node-0"), NOW_S))
     assert quorum.condition("NodesUpdated") == ("False", "Waiting")
+
+
+def test_update_is_complete_only_when_its_last_pod_is_ready() -> None:
+    quorum = Quorum()
+    quorum.check(view(), nodes(node(0), node(1, "new"), node(2, "new")))
+    failing = nodes(node(0, "new", trouble="exits with code 1: no", **DOWN), *WHOLE.pods[1:])
+    quorum.check(view("node-0"), nodes(*WHOLE.pods[1:]))
+    assert quorum.condition("NodesUpdated") == ("False", "Updating")
+    assert quorum.check(view("node-0"), failing) == ["NodeFailing", "status"]
+    assert find(quorum.body["status"], "NodesUpdated")["message"] == "node-0 exits with code 1: no"
+    assert quorum.check(view("node-0"), None) == [], "a replica that has not read the pods keeps the condition"
+    quorum.check(view(), WHOLE)
+    assert not find(quorum.body["status"], "NodeFailing")
+    quorum.check(view("node-0"), failing)
+    assert quorum.condition("NodesUpdated") == ("True", "AsWanted"), "a later failure is not an update"
+
+
+@pytest.mark.parametrize(
+    ("release", "command"),
+    [
+        ("mine", "helm upgrade mine charts/leaderlease -n ops --reuse-values --set node.persistence.fixOwner=true"),
+        ("", "kubectl -n ops patch statefulset node --patch-file manifests/fix-owner.yaml"),
+    ],
+)
+def test_unwritable_volume_is_reported_without_a_quorum(release: str, command: str) -> None:
+    trouble = "exits with code 74: leaderlease: /data: cannot be used: Permission denied. Mount it read-write"
+    seen = nodes(*(node(i, "new", trouble=trouble, **DOWN) for i in range(3)))
+    quorum = Quorum()
+    seen = msgspec.structs.replace(seen, namespace="ops", release=release)
+    assert quorum.check(QuorumView(), seen) == ["NodeFailing", "status"]
+    assert quorum.condition("NodeFailing") == ("True", "VolumeNotWritable")
+    assert find(quorum.body["status"], "NodeFailing")["message"].endswith(command)
+
+
+def test_shared_host_gets_one_event() -> None:
+    quorum = Quorum()
+    quorum.check(view(), WHOLE)
+    shared = nodes(*WHOLE.pods[:2], node(2, "new", host="host-0"))
+    assert quorum.check(view(), shared) == ["SharedHost", "status"]
+    assert quorum.check(view(), msgspec.structs.replace(shared, rebalance_note="no free host")) == ["status"]
+    assert "no free host" in find(quorum.body["status"], "Spread")["message"]
+
+
+def test_quorum_without_a_majority_tolerates_no_host_failure() -> None:
+    quorum = Quorum()
+    quorum.check(view(), WHOLE)
+    quorum.check(view("node-0", "node-1"), WHOLE)
+    assert quorum.body["status"]["failuresTolerated"] == 0
 
 
 def test_a_stateful_set_that_was_scaled_is_told() -> None:

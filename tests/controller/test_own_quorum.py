@@ -48,6 +48,22 @@ def test_a_quorum_that_says_something_else_is_applied() -> None:
     assert len(plan_own_quorum(WANTED, found, "u-1")) == 1
 
 
+@pytest.mark.parametrize(("uids", "writes"), [((), 1), (("stale",), 1), (("u-1",), 0), (("other", "u-1"), 0)])
+def test_a_quorum_without_its_owner_is_adopted(uids: tuple[str, ...], writes: int) -> None:
+    owners = [{**WANTED["metadata"]["ownerReferences"][0], "uid": uid} for uid in uids]
+    found = {**WANTED, "metadata": {"name": "default", "resourceVersion": "1", "ownerReferences": owners}}
+    assert len(plan_own_quorum(WANTED, found, "u-1")) == writes
+
+
+def test_a_quorum_keeps_its_owner_while_the_owner_cannot_be_read() -> None:
+    owner = {**WANTED["metadata"]["ownerReferences"][0], "uid": "u-1"}
+    metadata = {"name": "default", "resourceVersion": "1", "ownerReferences": [owner, {"kind": "Other", "name": "x"}]}
+    wanted = {**WANTED, "metadata": {**WANTED["metadata"], "labels": {"a": "b"}}}
+    [action] = plan_own_quorum(wanted, {**WANTED, "metadata": metadata}, "")
+    assert isinstance(action, Apply)
+    assert action.body["metadata"]["ownerReferences"] == [owner]
+
+
 def test_a_scaled_quorum_keeps_its_size_until_the_installation_changes_it() -> None:
     """Other changes are applied with the size that it has, and only to the version that has that size."""
 

@@ -1,8 +1,9 @@
-"""Manages the nodes of the operator's own quorum: resizes and restarts them, and prevents a second bootstrap.
+"""Manages the nodes of the operator's own quorum: resizes, restarts and moves them; prevents a second bootstrap.
 
 Rule 1: a ConfigMap lists every cluster that has run, and nodes with empty disks never bootstrap a listed cluster. The
         operator adds entries only while the quorum works, so it does not undo an administrator's edit during an outage.
 Rule 2: the same ConfigMap records that an administrator has given up a cluster (``recovery``).
+Rule 3: each step of a check fails alone, and no step depends on an Event. The next check tries again.
 """
 
 import asyncio
@@ -11,12 +12,15 @@ import logging
 import math
 import time
 import zlib
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from typing import Final
 
-from leaderlease.controller.actions import Action, Apply, ChangeMembers, Compact, Evict, Post, Scale
+from msgspec.structs import replace
+
+from leaderlease.controller.actions import Action, ChangeMembers, Compact, Evict, Merge, Post, Scale
 from leaderlease.controller.apiserver import Api
 from leaderlease.controller.compaction import is_compaction_due
+from leaderlease.controller.config_maps import own_data, plan_config_map
 from leaderlease.controller.history import event
 from leaderlease.controller.leadership import Leadership
 from leaderlease.controller.nodes import (
@@ -26,15 +30,18 @@ from leaderlease.controller.nodes import (
     SUFFIX_PEERS,
     NodeSet,
     Restart,
-    config_map,
     confirm_restart,
+    failures_tolerated,
     next_restart,
     node_set_of,
+    without_scale_owners,
 )
 from leaderlease.controller.observe import now_text
-from leaderlease.controller.own_quorum import find_owner_uid
+from leaderlease.controller.own_quorum import find_owner_uid, owners_for
 from leaderlease.controller.quorum_link import QuorumLink
 from leaderlease.controller.quorum_view import QuorumView
+from leaderlease.controller.rebalance import is_calm
+from leaderlease.controller.rebalancer import Rebalancer
 from leaderlease.controller.recovery import KEY_ERA, plan_recovery, remember
 from leaderlease.controller.resize import KEY_PEERS, Step, node_environment, plan_resize, plan_restore
 from leaderlease.controller.resource import POD, Json, quorum_spec
@@ -101,6 +108,8 @@ class Installation:
         self._longest_ms = longest_ms
         self._compact_threshold = compact_threshold
         self._compacted_at = -math.inf
+        self._rebalancer = Rebalancer(api)
+        self._evicted_uid = ""
         self._wake = asyncio.Event()
         self.nodes: NodeSet | None = None
         self.restart = Restart()
@@ -109,6 +118,14 @@ class Installation:
     def nodes_of(self, quorum: str) -> tuple[NodeSet | None, Restart, str]:
         """Return the known pods of a quorum; none if it is not our own."""
         return (self.nodes, self.restart, self.progress) if quorum == self._quorum else (None, Restart(), "")
+
+    def gauges(self) -> dict[str, tuple[str, float]]:
+        """Return name -> (help, value); empty unless this replica is active and knows the pods."""
+        link = self._link()
+        if self.nodes is None or link is None or not self._leadership.is_held:
+            return {}
+        text = "Further host failures that the operator's own quorum tolerates in the worst case."
+        return {"leaderlease_host_failures_tolerated": (text, float(failures_tolerated(self.nodes, link.view)))}
 
     def wake(self) -> None:
         """Trigger a check now: this replica has become the leader, or the LeaderQuorum has changed."""
@@ -119,10 +136,7 @@ class Installation:
         while True:
             self._wake.clear()
             if self._name and self._leadership.may_tell():
-                try:
-                    await self.check()
-                except LeaderLeaseError as error:
-                    logger.warning("the operator cannot manage the nodes: %s", error)
+                await self.check()
             else:
                 self.nodes, self.restart, self.progress = None, Restart(), ""
             is_busy = self.progress or (self.nodes is not None and self.nodes.old)
@@ -131,47 +145,88 @@ class Installation:
                     await self._wake.wait()
 
     async def check(self) -> None:
-        """Run one check: record the cluster, restart the next pod, resize, and compact.
-
-        Raises:
-            LeaderLeaseError: The API server refused, or another replica writes.
-        """
+        """Run one check: restart the next pod, record the cluster, resize, move a node, and compact (rule 3)."""
         link = self._link()
         view = link.view if link is not None else QuorumView()
-        before = self.nodes, self.restart
-        self.nodes = await self._find()
-        self.restart = await self._next_restart(link, view)
-        if before != (self.nodes, self.restart):
-            self._on_change()
-        pod = self.restart.pod
-        if pod is not None:
-            logger.info("restarting %s for the new revision of StatefulSet %s", pod.name, self._name)
-            # The disruption budget of a quorum that was scaled to one node allows no eviction.
-            is_free = self.restart.is_free or (view.is_available and view.total == 1)
-            await self._apply([Evict(self._namespace, pod.name, pod.uid, is_free)])
+        nodes: NodeSet | None = None
+        pods: list[Json] = []
+        with _step("read the nodes' pods"):
+            seen, pods = await self._find()
+            self._show(seen, await self._next_restart(seen, link, view))
+            nodes = seen
+        if nodes is not None:
+            nodes = await self._restart(nodes, view)
         body = self._body()
-        if body is not None and not view.is_available and self.nodes is not None:
-            await self._recover(body, view, self.nodes)
+        if body is not None and not view.is_available and nodes is not None:
+            with _step("begin a new era"):
+                await self._recover(body, view, nodes)
         if self._leadership.is_held and view.is_available and view.epoch:
-            found = await self._data()
-            wanted = remember(found, view, self._longest_ms())
-            if wanted is not None:
-                await self._write(wanted)
-        if link is None or body is None or pod is not None or self.nodes is None:
+            with _step("record the cluster"):
+                found = await self._config_map(SUFFIX_CLUSTERS)
+                data = remember(own_data(found), view, self._longest_ms()) or own_data(found)
+                await self._write(SUFFIX_CLUSTERS, found, data)
+        if link is None or body is None or nodes is None:
             return
-        if self.nodes.is_resizable:
-            await self._resize(link, body, self.nodes)
-        if self._compact_threshold and self._leadership.is_held and view.is_available and not self.progress:
-            await self._compact(link, body, self.nodes)
+        if nodes.is_resizable:
+            with _step("resize the quorum"):
+                await self._resize(link, body, nodes)
+        if not self._leadership.is_held or not view.is_available or self.progress or self.restart.pod is not None:
+            return
+        if self._compact_threshold:
+            with _step("compact the quorum"):
+                await self._compact(link, body, nodes)
+        if nodes.is_rebalanced and is_calm(nodes, link.view, time.time()):
+            with _step("move a node to a free host"):
+                await self._rebalance(link, body, nodes, pods)
 
-    async def _next_restart(self, link: QuorumLink | None, view: QuorumView) -> Restart:
-        nodes = self.nodes
+    def _show(self, nodes: NodeSet | None, restart: Restart) -> None:
+        if nodes is not None and nodes.is_rebalanced:
+            nodes = replace(nodes, rebalance_note=self._rebalancer.note)
+        if (nodes, restart) != (self.nodes, self.restart):
+            self.nodes, self.restart = nodes, restart
+            self._on_change()
+
+    async def _next_restart(self, nodes: NodeSet | None, link: QuorumLink | None, view: QuorumView) -> Restart:
         if nodes is None:
             return Restart()
         restart = next_restart(nodes, view, time.time())
-        if restart.pod is None or restart.is_free or link is None:
-            return restart
-        return confirm_restart(restart.pod, nodes, view, await link.statuses(), time.time())
+        if restart.pod is not None and not restart.is_free and link is not None:
+            restart = confirm_restart(restart.pod, nodes, view, await link.statuses(), time.time())
+        if restart.pod is not None and restart.pod.uid == self._evicted_uid:
+            why = f"a PodDisruptionBudget or a policy refuses the eviction of {restart.pod.name}"
+            return replace(restart, why=why, is_stuck=True)
+        return restart
+
+    async def _restart(self, nodes: NodeSet, view: QuorumView) -> NodeSet:
+        """Evict the next pod of an update. Return the pods for the later steps, which must not count on that one."""
+        pod = self.restart.pod
+        if pod is None:
+            return nodes
+        if pod.uid != self._evicted_uid:
+            logger.info("restarting %s for the new revision of StatefulSet %s", pod.name, self._name)
+        self._evicted_uid = pod.uid
+        # The disruption budget of a quorum that was scaled to one node allows no eviction.
+        is_free = self.restart.is_free or (view.is_available and view.total == 1)
+        with _step(f"restart {pod.name}"):
+            await self._apply([Evict(self._namespace, pod.name, pod.uid, is_free)])
+        pods = tuple(replace(one, is_terminating=True) if one == pod else one for one in nodes.pods)
+        return replace(nodes, pods=pods)
+
+    async def _rebalance(self, link: QuorumLink, body: Json, nodes: NodeSet, pods: Sequence[Json]) -> None:
+        move = await self._rebalancer.next_move(nodes, pods, time.time())
+        self._show(nodes, self.restart)
+        pod = move.pod
+        if pod is None or confirm_restart(pod, nodes, link.view, await link.statuses(), time.time()).pod is None:
+            return
+        await self._apply([Evict(self._namespace, pod.name, pod.uid)])
+        # The answer does not say whether the disruption budget has allowed the eviction.
+        _, after = await self._find()
+        if any(one["metadata"]["uid"] == pod.uid and "deletionTimestamp" not in one["metadata"] for one in after):
+            return
+        self._rebalancer.attempts = move.attempts
+        note = f"{pod.name} was evicted, so that it leaves the shared host {pod.host}"
+        logger.info("%s", note)
+        await self._post(event(body, "NodeMoved", "Rebalance", note, f"{pod.uid}.moved", now_text()))
 
     async def _compact(self, link: QuorumLink, body: Json, nodes: NodeSet) -> None:
         report = await link.quorum.members()
@@ -180,24 +235,28 @@ class Installation:
             await self._apply([Compact(self._quorum)])
             note = f"the quorum was compacted, because {report.vacant} leases had no holder"
             key = f"{report.cluster[:8]}.{report.epoch}.compacted"
-            await self._apply([Post(event(body, "QuorumCompacted", "Compact", note, key, now_text()))])
+            await self._post(event(body, "QuorumCompacted", "Compact", note, key, now_text()))
 
     async def _resize(self, link: QuorumLink, body: Json, nodes: NodeSet) -> None:
         """Take one step towards ``spec.replicas``. The peers are written first: a new pod must be among them."""
-        environment = await self._data(SUFFIX_PEERS)
-        recorded = len(split_list(environment.get(KEY_PEERS, "")))
+        found = await self._config_map(SUFFIX_PEERS)
+        recorded = len(split_list(own_data(found).get(KEY_PEERS, "")))
         if self._leadership.is_held and link.view.is_available:
             report = await link.quorum.members()
             step = plan_resize(quorum_spec(body).replicas, nodes, report, link.view.epoch)
         else:
             step = plan_restore(nodes, recorded, link.view)
-        if step.pods is not None and environment != node_environment(nodes, step.pods):
-            await self._write(node_environment(nodes, step.pods), SUFFIX_PEERS)
-        if step.pods is not None and step.pods != nodes.replicas:
-            await self._apply([Scale(self._namespace, self._name, step.pods)])
-            self.wake()
-            if step.pods == recorded:
-                await self._apply([Post(_scale_undone(body, nodes, recorded))])
+        if step.pods is not None:
+            known = recorded
+            with _step("write the list of peers"):
+                await self._write(SUFFIX_PEERS, found, node_environment(nodes, step.pods))
+                known = step.pods
+            if step.pods != nodes.replicas and step.pods <= max(known, nodes.replicas):
+                with _step(f"scale StatefulSet {self._name}"):
+                    await self._apply([Scale(self._namespace, self._name, step.pods)])
+                    self.wake()
+                    if step.pods == recorded:
+                        await self._post(_scale_undone(body, nodes, recorded))
         await self._change_members(step)
 
     async def _change_members(self, step: Step) -> None:
@@ -218,40 +277,58 @@ class Installation:
             self.progress = progress
             self._on_change()
 
-    async def _find(self) -> NodeSet | None:
+    async def _find(self) -> tuple[NodeSet | None, list[Json]]:
+        """Return the StatefulSet and the bodies of its pods, and release the ownership of its replicas."""
         body = await self._api.get(STATEFUL_SET, self._namespace, self._name)
         if body is None:
-            return None
+            return None, []
+        if (patch := without_scale_owners(body)) is not None:
+            with _step("release the ownership of spec.replicas"):
+                await self._apply([Merge(STATEFUL_SET, self._namespace, self._name, patch)])
         labels = body["spec"]["selector"].get("matchLabels") or {}
         pods, _ = await self._api.list(POD, self._namespace, ",".join(f"{k}={v}" for k, v in labels.items()))
-        return node_set_of(body, pods)
+        return node_set_of(body, pods, time.time()), pods
 
     async def _recover(self, body: Json, view: QuorumView, nodes: NodeSet) -> None:
         """Start a new era if an administrator has given up the cluster (rule 2)."""
-        found = plan_recovery(body["metadata"].get("annotations") or {}, await self._data(), view, nodes.pods)
+        clusters = await self._config_map(SUFFIX_CLUSTERS)
+        found = plan_recovery(body["metadata"].get("annotations") or {}, own_data(clusters), view, nodes.pods)
         if found.refusal:
             key = f"{zlib.crc32(found.refusal.encode()):08x}.refused"
-            note = found.refusal
-            await self._apply([Post(event(body, "GiveUpRefused", "Recover", note, key, now_text(), kind="Warning"))])
+            await self._post(event(body, "GiveUpRefused", "Recover", found.refusal, key, now_text(), kind="Warning"))
         if found.data is not None:
             logger.warning("%s: the cluster is given up, and era %s begins", self._quorum, found.data[KEY_ERA])
             note = f"the cluster is given up: era {found.data[KEY_ERA]} begins when its longest lease has ended"
             key = f"{found.data[KEY_ERA]}.era"
-            await self._write(found.data)
-            await self._apply([Post(event(body, "QuorumGivenUp", "Recover", note, key, now_text(), kind="Warning"))])
+            await self._write(SUFFIX_CLUSTERS, clusters, found.data)
+            await self._post(event(body, "QuorumGivenUp", "Recover", note, key, now_text(), kind="Warning"))
             found = plan_recovery({}, found.data, view, nodes.pods)
-        await self._apply([Evict(self._namespace, pod.name, pod.uid, True) for pod in found.pods])
+        for pod in found.pods:
+            with _step(f"restart {pod.name}"):
+                await self._apply([Evict(self._namespace, pod.name, pod.uid, True)])
 
-    async def _data(self, suffix: str = SUFFIX_CLUSTERS) -> dict[str, str]:
-        """Return the data of a ConfigMap that nodes read before they start."""
-        found = await self._api.get(CONFIG_MAP, self._namespace, self._name + suffix)
-        return (found or {}).get("data") or {}
+    async def _config_map(self, suffix: str) -> Json | None:
+        return await self._api.get(CONFIG_MAP, self._namespace, self._name + suffix)
 
-    async def _write(self, data: dict[str, str], suffix: str = SUFFIX_CLUSTERS) -> None:
-        owners = []
-        for owner in (self._own_quorum or {}).get("metadata", {}).get("ownerReferences") or ():
-            owners.append({**owner, "uid": await find_owner_uid(self._api, self._own_quorum or {})})
-        await self._apply([Apply(CONFIG_MAP, config_map(self._name + suffix, self._namespace, data, owners))])
+    async def _write(self, suffix: str, found: Json | None, data: dict[str, str]) -> None:
+        """Bring a ConfigMap up to date, if it is not."""
+        named = self._own_quorum or {}
+        owners = owners_for(named, found, await find_owner_uid(self._api, named, is_required=found is None))
+        if actions := plan_config_map(found, data, name=self._name + suffix, namespace=self._namespace, owners=owners):
+            await self._apply(actions)
+
+    async def _post(self, body: Json) -> None:
+        with _step(f"post the Event {body['reason']}"):
+            await self._apply([Post(body)])
+
+
+@contextlib.contextmanager
+def _step(what: str) -> Iterator[None]:
+    """Log the failure of a step, and continue after it (rule 3)."""
+    try:
+        yield
+    except LeaderLeaseError as error:
+        logger.warning("the operator cannot %s: %s", what, error)
 
 
 def _scale_undone(body: Json, nodes: NodeSet, replicas: int) -> Json:

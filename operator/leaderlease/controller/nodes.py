@@ -6,15 +6,18 @@ Rule 1: a restart never costs the majority. The remaining members must form one,
 Rule 2: pods that do not run or do not vote restart first. That costs nothing, and they may need the new version.
 Rule 3: the remaining members must reach each other. A restarted pod has a new address, and two of them can each find
         the other's old one in a DNS cache, while the third still sees both as healthy.
+Rule 4: an update stops at the first pod that does not work with the new revision. Until one does, rule 2 does not apply
+        either: an outdated pod may recover, and its replacement may never start.
 """
 
-import datetime
+import math
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 import msgspec
 
+from leaderlease.controller.pod_trouble import STARTED_S, seconds, trouble_of
 from leaderlease.controller.quorum_view import QuorumView
 from leaderlease.controller.resource import GROUP, Json, Kind
 from leaderlease.wire.session import NodeStatus
@@ -27,6 +30,8 @@ SUFFIX_PEERS: Final = "-peers"
 KEY_CLUSTERS: Final = "clusters"
 ANNOTATION_UPDATE: Final = f"{GROUP}/update-from"
 """On the StatefulSet: the operator restarts its pods for a new revision, from this ordinal on."""
+ANNOTATION_REBALANCE: Final = f"{GROUP}/rebalance"
+"""On the StatefulSet: ``true`` lets the operator move nodes away from a shared host."""
 LABEL_REVISION: Final = "controller-revision-hash"
 DNS_CACHE_MAX_S: Final = 60.0
 """How long after a restart the operator waits for a member that does not answer at its name."""
@@ -43,6 +48,9 @@ class NodePod(msgspec.Struct, frozen=True):
         is_running: Its container runs.
         ready_s: When it became ready, in Unix seconds; 0 while it is not.
         is_disk_lost: The node exited because its disk does not belong to a member.
+        started_s: When its container started, in Unix seconds; 0 while it does not run.
+        trouble: Why it fails, as words that follow its name; empty if it is ready, its disk is lost, or no cause is
+            known.
     """
 
     name: str
@@ -53,6 +61,8 @@ class NodePod(msgspec.Struct, frozen=True):
     ready_s: float
     is_terminating: bool
     is_disk_lost: bool
+    started_s: float = 0.0
+    trouble: str = ""
 
     @property
     def ordinal(self) -> int:
@@ -70,6 +80,10 @@ class NodeSet(msgspec.Struct, frozen=True):
         steady_s: How long a pod must be ready before the next one restarts.
         domain: What follows the name of a pod in its DNS name.
         is_resizable: Its pods read their peers from the ConfigMap that the operator writes.
+        namespace: Its namespace.
+        release: The Helm release that installed it; empty if Helm did not.
+        is_rebalanced: The operator may move its pods away from a shared host.
+        rebalance_note: What the operator does about a shared host, or why it does nothing; empty if not known.
     """
 
     name: str
@@ -80,6 +94,10 @@ class NodeSet(msgspec.Struct, frozen=True):
     pods: tuple[NodePod, ...] = ()
     domain: str = ""
     is_resizable: bool = False
+    namespace: str = ""
+    release: str = ""
+    is_rebalanced: bool = False
+    rebalance_note: str = ""
 
     @property
     def old(self) -> tuple[NodePod, ...]:
@@ -104,10 +122,11 @@ class Restart(msgspec.Struct, frozen=True):
     is_stuck: bool = False
 
 
-def node_set_of(body: Mapping[str, Any], pods: Iterable[Mapping[str, Any]]) -> NodeSet:
-    """Read a StatefulSet and its pods."""
+def node_set_of(body: Mapping[str, Any], pods: Iterable[Mapping[str, Any]], now_s: float = math.inf) -> NodeSet:
+    """Read a StatefulSet and its pods. With ``now_s``, in Unix seconds, a pod that is still starting has no trouble."""
     metadata, spec, status = body["metadata"], body["spec"], body.get("status") or {}
-    asked = (metadata.get("annotations") or {}).get(ANNOTATION_UPDATE, "")
+    annotations = metadata.get("annotations") or {}
+    asked = annotations.get(ANNOTATION_UPDATE, "")
     is_ours = asked.isdigit() and (spec.get("updateStrategy") or {}).get("type") == "OnDelete"
     # The revision is unknown until the StatefulSet controller has seen the newest template.
     is_seen = status.get("observedGeneration", 0) >= metadata.get("generation", 0)
@@ -120,9 +139,12 @@ def node_set_of(body: Mapping[str, Any], pods: Iterable[Mapping[str, Any]]) -> N
         revision=status.get("updateRevision", ""),
         update_from=int(asked) if is_ours and is_seen and status.get("updateRevision") else None,
         steady_s=spec.get("minReadySeconds", 0),
-        pods=tuple(sorted(map(_pod, owned), key=lambda one: one.ordinal)),
+        pods=tuple(sorted((_pod(one, now_s) for one in owned), key=lambda one: one.ordinal)),
         domain=f"{spec.get('serviceName')}.{metadata.get('namespace')}.svc",
         is_resizable=metadata["name"] + SUFFIX_PEERS in sources,
+        namespace=metadata.get("namespace", ""),
+        release=annotations.get("meta.helm.sh/release-name", ""),
+        is_rebalanced=is_seen and annotations.get(ANNOTATION_REBALANCE) == "true",
     )
 
 
@@ -130,26 +152,27 @@ def _is_owned(pod: Mapping[str, Any], uid: str) -> bool:
     return any(owner["uid"] == uid for owner in pod["metadata"].get("ownerReferences") or ())
 
 
-def _pod(body: Mapping[str, Any]) -> NodePod:
+def _pod(body: Mapping[str, Any], now_s: float) -> NodePod:
     metadata, status = body["metadata"], body.get("status") or {}
     containers = status.get("containerStatuses") or ()
     states = [state for one in containers for state in (one.get("state"), one.get("lastState")) if state]
     ready = next((c for c in status.get("conditions") or () if c["type"] == "Ready" and c["status"] == "True"), None)
+    running = [one["state"]["running"] for one in containers if "running" in (one.get("state") or {})]
+    is_disk_lost = ready is None and any(
+        (one.get("terminated") or {}).get("exitCode") == NOT_A_MEMBER for one in states
+    )
     return NodePod(
         name=metadata["name"],
         uid=metadata["uid"],
         host=(body.get("spec") or {}).get("nodeName") or "",
         revision=(metadata.get("labels") or {}).get(LABEL_REVISION, ""),
-        is_running=bool(containers) and all("running" in (one.get("state") or {}) for one in containers),
-        ready_s=_seconds(ready["lastTransitionTime"]) if ready is not None else 0.0,
+        is_running=bool(containers) and len(running) == len(containers),
+        ready_s=seconds(ready["lastTransitionTime"]) if ready is not None else 0.0,
         is_terminating="deletionTimestamp" in metadata,
-        is_disk_lost=ready is None
-        and any((one.get("terminated") or {}).get("exitCode") == NOT_A_MEMBER for one in states),
+        is_disk_lost=is_disk_lost,
+        started_s=max((seconds(one.get("startedAt")) for one in running), default=0.0),
+        trouble=trouble_of(status, now_s) if ready is None and not is_disk_lost else "",
     )
-
-
-def _seconds(text: str) -> float:
-    return datetime.datetime.fromisoformat(text).timestamp()
 
 
 def next_restart(nodes: NodeSet, view: QuorumView, now_s: float) -> Restart:
@@ -167,17 +190,37 @@ def next_restart(nodes: NodeSet, view: QuorumView, now_s: float) -> Restart:
         return Restart(why=f"{', '.join(going) or 'a pod'} is being replaced")
     healthy = {member.name for member in view.members if member.health == "Healthy"} if view.is_available else set()
     useless = [pod for pod in nodes.old if not pod.is_running or (view.is_available and pod.name not in healthy)]
+    updated = [pod for pod in nodes.pods if pod.revision == nodes.revision]
+    is_proven = any(_works(pod, view, now_s) for pod in updated)
+    if updated and not is_proven:
+        # A pod that has restarted out of turn did not vote before, so the update is not the cause of its lost disk.
+        suspects = [pod for pod in updated if not pod.is_disk_lost or pod.ordinal > nodes.old[-1].ordinal]
+        if suspects:
+            return Restart(why=why_not_ready(suspects[-1]))
     if useless:
         return Restart(useless[-1], is_free=True)
     # A member that has lost its disk never becomes ready. The majority check below accounts for it.
-    for pod in nodes.pods:
-        is_steady = pod.ready_s and (pod in nodes.old or now_s >= pod.ready_s + nodes.steady_s)
-        if not is_steady and not pod.is_disk_lost:
-            return Restart(why=f"{pod.name} is not ready, or has not been for {nodes.steady_s} s yet")
+    for pod in reversed(nodes.pods):
+        if not pod.ready_s and not pod.is_disk_lost:
+            return Restart(why=why_not_ready(pod))
+        if pod.ready_s and pod not in nodes.old and now_s < pod.ready_s + nodes.steady_s:
+            return Restart(why=f"{pod.name} has not been ready for {nodes.steady_s} s yet")
     pod = nodes.old[-1]
     if nodes.replicas > 1 and len(healthy - {pod.name}) <= view.total // 2:
         return Restart(why=f"without {pod.name}, the quorum would lose its majority", is_stuck=True)
     return Restart(pod)
+
+
+def _works(pod: NodePod, view: QuorumView, now_s: float) -> bool:
+    """Return whether a pod shows that its revision works. Without a majority, no pod can be ready."""
+    return bool(pod.ready_s) or (not view.is_available and pod.is_running and now_s >= pod.started_s + STARTED_S)
+
+
+def why_not_ready(pod: NodePod) -> str:
+    """Name a pod that is not ready, with the cause if it is known."""
+    if pod.is_disk_lost:
+        return f"{pod.name} exits with code {NOT_A_MEMBER}, because it cannot use its disk"
+    return f"{pod.name} {pod.trouble or 'is not ready'}"
 
 
 def confirm_restart(
@@ -215,11 +258,15 @@ def crowded(nodes: NodeSet) -> tuple[str, tuple[str, ...]]:
     return (host, tuple(pod.name for pod in nodes.pods if pod.host == host)) if members > 1 else ("", ())
 
 
-def config_map(name: str, namespace: str, data: Mapping[str, str], owners: list[Json]) -> Json:
-    """Return a ConfigMap that nodes read before they start."""
-    return {
-        "apiVersion": CONFIG_MAP.api_version,
-        "kind": CONFIG_MAP.name,
-        "metadata": {"name": name, "namespace": namespace, "ownerReferences": owners},
-        "data": dict(data),
-    }
+def without_scale_owners(body: Json) -> Json | None:
+    """Return a patch after which no scaler owns a StatefulSet's replicas; None if none does.
+
+    A server-side apply with another number, such as a rollback by Helm 4, would fail with a conflict.
+    """
+    metadata = body["metadata"]
+    entries = metadata.get("managedFields") or []
+    kept = [entry for entry in entries if entry.get("subresource") != "scale"]
+    if kept == entries:
+        return None
+    # The API server ignores an empty list.
+    return {"metadata": {"resourceVersion": metadata["resourceVersion"], "managedFields": kept or [{}]}}

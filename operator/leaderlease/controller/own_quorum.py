@@ -7,8 +7,12 @@ Rule 2: it is owned by the operator's ClusterRole, so that it is deleted with th
 Rule 3: a LeaderQuorum that is labelled with another operator's namespace is that operator's, and so are its leases:
         two installations leave each other alone.
 Rule 4: ``spec.replicas`` is applied only when the installation changes it, so that ``kubectl scale`` is not undone.
+Rule 5: one that lacks its owner, for example after a restore from a backup, is adopted.
+Rule 6: without a majority, a missing one is created, so that its status can say why the nodes do not start. It gets its
+        ``clusterUID``, which can never be changed, only when they work.
 """
 
+import logging
 from pathlib import Path
 from typing import Final
 
@@ -26,6 +30,8 @@ ANNOTATION_REPLICAS: Final = "leaderlease.dev/installed-replicas"
 """On a LeaderQuorum: the replicas that the installation asked for last."""
 BYTES_MAX: Final = 64 << 10
 """Maximum size of the file."""
+
+logger = logging.getLogger("leaderlease.operator.nodes")
 
 
 def read_own_quorum(path: Path) -> Json:
@@ -60,7 +66,7 @@ def plan_own_quorum(wanted: Json, found: Json | None, owner_uid: str) -> list[Ac
     Args:
         wanted: From :func:`read_own_quorum`.
         found: The present object.
-        owner_uid: The uid for its only owner reference; empty if it has none.
+        owner_uid: The uid for its only owner reference; empty if it has none, or if the uid is not known.
     """
     labels = wanted["metadata"].get("labels") or {}
     annotations = wanted["metadata"].get("annotations") or {}
@@ -74,11 +80,10 @@ def plan_own_quorum(wanted: Json, found: Json | None, owner_uid: str) -> list[Ac
         and covers(applied, annotations)
         and covers(found.get("spec"), wanted["spec"])
         and covers(found["metadata"].get("labels") or {}, labels)
+        and is_owned(found, owner_uid)
     ):
         return []
-    body = {**wanted, "metadata": {**wanted["metadata"]}}
-    owners = [{**owner, "uid": owner_uid} for owner in wanted["metadata"].get("ownerReferences") or () if owner_uid]
-    body["metadata"]["ownerReferences"] = owners
+    body = {**wanted, "metadata": {**wanted["metadata"], "ownerReferences": owners_for(wanted, found, owner_uid)}}
     endpoints = wanted["spec"].get("endpoints")
     if found is None or found["spec"].get("endpoints") == endpoints:
         return [Apply(LEADER_QUORUM, body)]
@@ -89,18 +94,56 @@ def plan_own_quorum(wanted: Json, found: Json | None, owner_uid: str) -> list[Ac
     ]
 
 
-async def find_owner_uid(api: Api, wanted: Json) -> str:
-    """Return the uid of the ClusterRole that is to own the LeaderQuorum; empty where none is named.
+async def own_quorum_actions(api: Api, wanted: Json, found: Json | None, *, is_leading: bool) -> list[Action]:
+    """Look up the owner, and plan. Unless this replica leads, only a missing LeaderQuorum is created (rule 6).
 
     Raises:
-        ApiError: The API server did not answer.
-        LeaderLeaseError: There is no such ClusterRole.
+        LeaderLeaseError: The LeaderQuorum is missing, and its owner cannot be found.
     """
-    owners = wanted["metadata"].get("ownerReferences") or ()
+    if not is_leading:
+        if found is not None:
+            return []
+        wanted = {**wanted, "spec": {key: value for key, value in wanted["spec"].items() if key != "clusterUID"}}
+    return plan_own_quorum(wanted, found, await find_owner_uid(api, wanted, is_required=found is None))
+
+
+def is_owned(found: Json, owner_uid: str) -> bool:
+    """Return whether an object has this owner, among any others (rule 5). True if the uid is empty."""
+    return not owner_uid or any(owner["uid"] == owner_uid for owner in found["metadata"].get("ownerReferences") or ())
+
+
+def owners_for(wanted: Json, found: Json | None, owner_uid: str) -> list[Json]:
+    """Return the owner references to apply. Without a uid, the present object keeps the one that it has."""
+    named = wanted.get("metadata", {}).get("ownerReferences") or ()
+    if owner_uid:
+        return [{**owner, "uid": owner_uid} for owner in named]
+    names = {(owner["kind"], owner["name"]) for owner in named}
+    present = (found or {}).get("metadata", {}).get("ownerReferences") or ()
+    return [owner for owner in present if (owner["kind"], owner["name"]) in names]
+
+
+async def find_owner_uid(api: Api, wanted: Json, *, is_required: bool) -> str:
+    """Return the uid of the ClusterRole that owns the installation's objects; empty where none is named.
+
+    Args:
+        api: The API server.
+        wanted: From :func:`read_own_quorum`.
+        is_required: Raise if the uid cannot be read. A new object without an owner would outlive an uninstall.
+
+    Raises:
+        LeaderLeaseError: The uid is required, and the API server refused or has no such ClusterRole.
+    """
+    owners = wanted.get("metadata", {}).get("ownerReferences") or ()
     if not owners:
         return ""
     name = owners[0]["name"]
-    found = await api.get(CLUSTER_ROLE, "", name)
-    if found is None:
-        raise LeaderLeaseError(f"ClusterRole {name!r}, which must own the LeaderQuorum, does not exist")
+    try:
+        found = await api.get(CLUSTER_ROLE, "", name)
+        if found is None:
+            raise LeaderLeaseError(f"ClusterRole {name!r}, which must own the LeaderQuorum, does not exist")
+    except LeaderLeaseError as error:
+        if is_required:
+            raise
+        logger.warning("the owner of the installation's objects is not known: %s", error)
+        return ""
     return str(found["metadata"]["uid"])

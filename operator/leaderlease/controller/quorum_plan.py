@@ -1,7 +1,7 @@
 """Plans the actions for one LeaderQuorum: its status, and the Events about it. Pure.
 
 Rule 1: the state of the nodes' pods is written only while a majority answers, so that the loss of the majority is one
-        write.
+        write. The exception is the cause of a failing pod, which may be the reason for that loss.
 """
 
 import zlib
@@ -13,7 +13,8 @@ from leaderlease.controller.actions import Action, PatchStatus, Post
 from leaderlease.controller.conditions import FALSE, TRUE, UNKNOWN, Condition, find, merge
 from leaderlease.controller.history import event
 from leaderlease.controller.member_status import member_entries, member_events
-from leaderlease.controller.nodes import NodeSet, Restart, crowded, failures_tolerated
+from leaderlease.controller.nodes import NodeSet, Restart, crowded, failures_tolerated, why_not_ready
+from leaderlease.controller.pod_trouble import NOT_WRITABLE
 from leaderlease.controller.quorum_view import QuorumView
 from leaderlease.controller.resource import GROUP, LEADER_QUORUM, Json, QuorumSpec
 from leaderlease.node.config import cluster_of
@@ -25,6 +26,7 @@ ACCEPTOR_AMNESIA = "AcceptorAmnesia"
 """Earlier name of ``UNKNOWN_MEMBER``, which is kept for programs that read it."""
 SPREAD = "Spread"
 NODES_UPDATED = "NodesUpdated"
+NODE_FAILING = "NodeFailing"
 DISK_LOST = "DiskLost"
 STARTING = "Starting"
 """The reason for a quorum that has never been available. It causes no QuorumLost or QuorumRestored Event."""
@@ -56,6 +58,7 @@ def plan_quorum(
     old = body.get("status") or {}
     progress = _replacing(view) or progress
     numbers, of_pods = _pods(nodes, restart, view, old)
+    problems = [*_failing(nodes, old), *problems]
     conditions = [_available(view, old, body["metadata"]["name"]), _settled(spec, view, nodes, progress), *of_pods]
     generation = body["metadata"].get("generation", 1)
     status = {"observedGeneration": generation, **numbers, **_numbers(spec, view, nodes, old, now)}
@@ -79,6 +82,10 @@ def plan_quorum(
         key = "".join(c for c in before.get("lastTransitionTime", "") if c.isdigit()) or "first"
         actions.append(Post(event(body, "MemberLost", "Watch", after["message"], f"{key}.member", now, kind="Warning")))
     actions += map(Post, member_events(body, status, now))
+    before, after = find(old, SPREAD), find(status, SPREAD)
+    if before.get("status") != FALSE and after.get("status") == FALSE:
+        key = "".join(c for c in before.get("lastTransitionTime", "") if c.isdigit()) or "first"
+        actions.append(Post(event(body, "SharedHost", "Watch", after["message"], f"{key}.host", now, kind="Warning")))
     actions += _problem_events(body, problems, now)
     return [*actions, PatchStatus(LEADER_QUORUM, "", metadata["name"], metadata["uid"], status)]
 
@@ -98,6 +105,23 @@ def _differs(status: Json, old: Json) -> bool:
     }
 
 
+def _failing(nodes: NodeSet | None, old: Json) -> list[Condition]:
+    """Return the condition for pods that cannot run, if there are any. A lost disk has its own condition."""
+    if nodes is None:
+        return [_again(before)] if (before := find(old, NODE_FAILING)) else []
+    pods = [pod for pod in nodes.pods if pod.trouble and not pod.is_terminating]
+    if names := ", ".join(pod.name for pod in pods if NOT_WRITABLE in pod.trouble):
+        command = f"kubectl -n {nodes.namespace} patch statefulset {nodes.name} --patch-file manifests/fix-owner.yaml"
+        if nodes.release:
+            command = (
+                f"helm upgrade {nodes.release} charts/leaderlease -n {nodes.namespace} --reuse-values "
+                "--set node.persistence.fixOwner=true"
+            )
+        message = f"{names}: Permission denied on the volume, which probably ignores fsGroup. To fix it: {command}"
+        return [Condition(NODE_FAILING, TRUE, "VolumeNotWritable", message)]
+    return [Condition(NODE_FAILING, TRUE, "CannotRun", "; ".join(map(why_not_ready, pods)))] if pods else []
+
+
 def _pods(nodes: NodeSet | None, restart: Restart, view: QuorumView, old: Json) -> tuple[Json, list[Condition]]:
     """Return the fields and conditions that the pods add to a status; unchanged while there is no majority (rule 1)."""
     before = {kind: find(old, kind) for kind in (ACCEPTOR_AMNESIA, SPREAD, NODES_UPDATED)}
@@ -107,10 +131,11 @@ def _pods(nodes: NodeSet | None, restart: Restart, view: QuorumView, old: Json) 
     members = [replace(unknown, type=kind) for kind in (UNKNOWN_MEMBER, ACCEPTOR_AMNESIA)]
     if nodes is None or not view.is_available:
         kept = [_again(before[kind]) for kind in (SPREAD, NODES_UPDATED) if before[kind]]
-        return {key: old[key] for key in ("failuresTolerated",) if key in old}, [*members, *kept]
+        numbers = {key: old[key] if view.is_available else 0 for key in ("failuresTolerated",) if key in old}
+        return numbers, [*members, *kept]
     conditions = [*members, _spread(nodes)]
     if nodes.update_from is not None:
-        conditions.append(_updated(nodes, restart))
+        conditions.append(_updated(nodes, restart, was_updating=before[NODES_UPDATED].get("status") == FALSE))
     return {"failuresTolerated": failures_tolerated(nodes, view)}, conditions
 
 
@@ -122,20 +147,22 @@ def _spread(nodes: NodeSet) -> Condition:
     host, names = crowded(nodes)
     if not names:
         return Condition(SPREAD, TRUE, "HostEach", "each node runs on a different host")
-    message = (
-        f"{', '.join(names)} are on host {host} and fail with it: as soon as another host has room, delete pod "
-        f"{names[-1]}"
-    )
-    return Condition(SPREAD, FALSE, "SharedHost", message)
+    advice = nodes.rebalance_note or f"as soon as another host has room, delete pod {names[-1]}"
+    message = f"{', '.join(names)} are on host {host} and fail with it: {advice}"
+    return Condition(SPREAD, FALSE, "SharedHost", f"{message} (see `leaderlease help LeaderLeaseSharedHost`)")
 
 
-def _updated(nodes: NodeSet, restart: Restart) -> Condition:
-    if not nodes.old:
-        return Condition(NODES_UPDATED, TRUE, "AsWanted", "every node runs the current template")
-    names = ", ".join(pod.name for pod in nodes.old)
-    if restart.is_stuck:
-        return Condition(NODES_UPDATED, FALSE, "Waiting", f"{names} must restart, but {restart.why}")
-    return Condition(NODES_UPDATED, FALSE, "Updating", f"{names} must restart, one at a time")
+def _updated(nodes: NodeSet, restart: Restart, *, was_updating: bool = False) -> Condition:
+    """Return the state of the update. It is complete when the last pod is ready, not when that pod is created."""
+    if nodes.old:
+        names = ", ".join(pod.name for pod in nodes.old)
+        message = f"{names} must restart, but {restart.why}" if restart.why else f"{names} must restart, one at a time"
+        return Condition(NODES_UPDATED, FALSE, "Waiting" if restart.is_stuck else "Updating", message)
+    unready = [pod for pod in nodes.pods if pod.revision == nodes.revision and not pod.ready_s and not pod.is_disk_lost]
+    if was_updating and (unready or len(nodes.pods) < nodes.replicas):
+        why = why_not_ready(unready[-1]) if unready else "a pod is being replaced"
+        return Condition(NODES_UPDATED, FALSE, "Updating", why)
+    return Condition(NODES_UPDATED, TRUE, "AsWanted", "every node runs the current template")
 
 
 def _numbers(spec: QuorumSpec, view: QuorumView, nodes: NodeSet | None, old: Json, now: str) -> Json:
@@ -160,7 +187,7 @@ def _available(view: QuorumView, old: Json, name: str) -> Condition:
         cluster = old.get("clusterUID", view.cluster)
         message = (
             f"too many disks are lost, and cluster {cluster} does not start again by itself, because old holders may "
-            "still work. To continue with the same leases: kubectl annotate leaderquorum "
+            "still work. To continue with the same leases: kubectl annotate --overwrite leaderquorum "
             f"{name} {GROUP}/give-up={cluster} (see `leaderlease help disks`)"
         )
         return Condition(AVAILABLE, FALSE, "DisksLost", message)

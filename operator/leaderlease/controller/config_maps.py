@@ -1,0 +1,38 @@
+"""Plans the writes to the two ConfigMaps that nodes read before they start. Pure.
+
+Rule 1: the operator compares and writes only its own keys. Others may add keys, labels, annotations and owners.
+Rule 2: a ConfigMap that lacks its owner, for example after a restore from a backup, is adopted.
+"""
+
+from collections.abc import Mapping
+from typing import Final
+
+from leaderlease.controller.actions import Action, Apply, Merge
+from leaderlease.controller.nodes import CONFIG_MAP, KEY_CLUSTERS
+from leaderlease.controller.own_quorum import is_owned
+from leaderlease.controller.recovery import KEY_ERA, KEY_LOCKS_ENDED, KEY_LONGEST, KEY_RESTART
+from leaderlease.controller.resize import KEY_ENDPOINTS, KEY_PEERS
+from leaderlease.controller.resource import Json
+
+OWN_KEYS: Final = (KEY_CLUSTERS, KEY_ERA, KEY_LOCKS_ENDED, KEY_LONGEST, KEY_RESTART, KEY_ENDPOINTS, KEY_PEERS)
+
+
+def own_data(found: Json | None) -> dict[str, str]:
+    """Return the operator's keys of a ConfigMap; empty if it does not exist."""
+    return {key: value for key, value in ((found or {}).get("data") or {}).items() if key in OWN_KEYS}
+
+
+def plan_config_map(
+    found: Json | None, data: Mapping[str, str], *, name: str, namespace: str, owners: list[Json]
+) -> list[Action]:
+    """Return the actions after which a ConfigMap has these owners, and exactly these of the operator's keys."""
+    present = own_data(found)
+    actions: list[Action] = []
+    if found is None or not data.items() <= present.items() or not all(is_owned(found, one["uid"]) for one in owners):
+        metadata = {"name": name, "namespace": namespace, "ownerReferences": owners}
+        body = {"apiVersion": CONFIG_MAP.api_version, "kind": CONFIG_MAP.name, "metadata": metadata, "data": dict(data)}
+        actions.append(Apply(CONFIG_MAP, body))
+    if obsolete := sorted(present.keys() - data.keys()):
+        # An apply does not remove a key that another field manager has written, such as a backup tool.
+        actions.append(Merge(CONFIG_MAP, namespace, name, {"data": dict.fromkeys(obsolete)}))
+    return actions

@@ -1,0 +1,68 @@
+"""The hosts on which a pod and its volumes may run, as far as labels and taints decide that. Pure.
+
+The scheduler also checks resources and other pods, so it may still refuse one of these hosts.
+"""
+
+from collections.abc import Iterable, Sequence
+
+from leaderlease.controller.resource import Json
+
+
+def claims_of(pod_spec: Json) -> list[str]:
+    """Return the names of a pod's volume claims."""
+    volumes = pod_spec.get("volumes") or ()
+    return [one["persistentVolumeClaim"]["claimName"] for one in volumes if "persistentVolumeClaim" in one]
+
+
+def hosts_for(pod_spec: Json, volumes: Sequence[Json], hosts: Iterable[Json]) -> frozenset[str]:
+    """Return the names of the Kubernetes nodes that accept this pod now, and that reach these PersistentVolumes."""
+    affinity = (pod_spec.get("affinity") or {}).get("nodeAffinity") or {}
+    selectors = [affinity.get("requiredDuringSchedulingIgnoredDuringExecution")]
+    selectors += [(volume["spec"].get("nodeAffinity") or {}).get("required") for volume in volumes]
+    return frozenset(
+        host["metadata"]["name"]
+        for host in hosts
+        if _accepts(host, pod_spec) and all(_is_selected(host, selector) for selector in selectors if selector)
+    )
+
+
+def _accepts(host: Json, pod_spec: Json) -> bool:
+    spec, conditions = host.get("spec") or {}, (host.get("status") or {}).get("conditions") or ()
+    taints = [taint for taint in spec.get("taints") or () if taint["effect"] != "PreferNoSchedule"]
+    return (
+        any(one["type"] == "Ready" and one["status"] == "True" for one in conditions)
+        and not spec.get("unschedulable")
+        and (pod_spec.get("nodeSelector") or {}).items() <= (host["metadata"].get("labels") or {}).items()
+        and all(any(_tolerates(one, taint) for one in pod_spec.get("tolerations") or ()) for taint in taints)
+    )
+
+
+def _tolerates(toleration: Json, taint: Json) -> bool:
+    return (
+        toleration.get("effect", "") in ("", taint["effect"])
+        and toleration.get("key", "") in ("", taint["key"])
+        and (toleration.get("operator") == "Exists" or toleration.get("value", "") == taint.get("value", ""))
+    )
+
+
+def _is_selected(host: Json, selector: Json) -> bool:
+    labels, fields = host["metadata"].get("labels") or {}, {"metadata.name": host["metadata"]["name"]}
+    return any(
+        bool(term)
+        and all(_matches(labels, one) for one in term.get("matchExpressions") or ())
+        and all(_matches(fields, one) for one in term.get("matchFields") or ())
+        for term in selector.get("nodeSelectorTerms") or ()
+    )
+
+
+def _matches(labels: Json, requirement: Json) -> bool:
+    value, values, operator = labels.get(requirement["key"]), requirement.get("values") or (), requirement["operator"]
+    if operator in ("In", "NotIn"):
+        return (value in values) == (operator == "In")
+    if operator in ("Exists", "DoesNotExist"):
+        return (value is not None) == (operator == "Exists")
+    try:
+        difference = int(value or "") - int(values[0])
+    except ValueError:
+        return False
+    return difference > 0 if operator == "Gt" else difference < 0

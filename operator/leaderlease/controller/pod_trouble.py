@@ -1,0 +1,57 @@
+"""Why the pod of a node does not run, from its status. Pure.
+
+Rule 1: the text stays the same while the kubelet retries, so that it causes no further status writes.
+Rule 2: what also happens at a normal start is not trouble.
+"""
+
+import datetime
+from collections.abc import Mapping
+from typing import Any, Final
+
+STARTED_S: Final = 10.0
+"""A container that has run for this long has started."""
+SCHEDULED_S: Final = 15.0
+"""How long a pod may wait for a host. At a normal start, it waits for its volume."""
+DETAIL_CHARS_MAX: Final = 300
+NOT_WRITABLE: Final = "cannot be used: Permission denied"
+"""What a node prints if its user may not write to the data directory."""
+_PULL_ERRORS: Final = ("ErrImagePull", "ImagePullBackOff")
+_TRANSIENT: Final = ("", "ContainerCreating", "PodInitializing", "CrashLoopBackOff")
+
+
+def seconds(text: str | None) -> float:
+    """Return a timestamp of Kubernetes in Unix seconds; 0 if there is none."""
+    return datetime.datetime.fromisoformat(text).timestamp() if text else 0.0
+
+
+def trouble_of(status: Mapping[str, Any], now_s: float) -> str:
+    """Return why a pod that is not ready fails, as words that follow its name; empty if no cause is known."""
+    for condition in status.get("conditions") or ():
+        if condition.get("reason") == "Unschedulable":
+            is_late = now_s >= seconds(condition.get("lastTransitionTime")) + SCHEDULED_S
+            return f"cannot be scheduled: {_detail(condition)}" if is_late else ""
+    containers = (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ()))
+    return next(filter(None, (_container_trouble(one, now_s) for one in containers)), "")
+
+
+def _container_trouble(container: Mapping[str, Any], now_s: float) -> str:
+    state = container.get("state") or {}
+    waiting = state.get("waiting") or {}
+    reason = waiting.get("reason", "")
+    if reason in _PULL_ERRORS:
+        return f"cannot pull image {container.get('image')} (ImagePullBackOff)"
+    if reason not in _TRANSIENT:
+        return f"cannot start ({reason}): {_detail(waiting)}"
+    if "running" in state and now_s >= seconds(state["running"].get("startedAt")) + STARTED_S:
+        return ""
+    ended = state.get("terminated") or (container.get("lastState") or {}).get("terminated") or {}
+    # The reason is Unknown after a restart of the host.
+    if not ended.get("exitCode") or ended.get("reason") == "Unknown":
+        return ""
+    return f"exits with code {ended['exitCode']}: {_detail(ended)}"
+
+
+def _detail(state: Mapping[str, Any]) -> str:
+    """Return the last line of a message, where a log has the error."""
+    lines = (state.get("message") or state.get("reason") or "").strip().splitlines()
+    return lines[-1][:DETAIL_CHARS_MAX].rstrip(".") if lines else "no message"

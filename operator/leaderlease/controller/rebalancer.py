@@ -1,0 +1,70 @@
+"""Reads hosts and volumes for ``rebalance``, and remembers its attempts."""
+
+import math
+from collections.abc import Sequence
+from typing import Final
+
+from leaderlease.controller.apiserver import Api, ApiError
+from leaderlease.controller.nodes import NodeSet
+from leaderlease.controller.placement import claims_of, hosts_for
+from leaderlease.controller.rebalance import Attempts, Move, plan_move, shared_pairs, still_failed
+from leaderlease.controller.resource import Json, Kind
+
+HOST: Final = Kind("Node", "", "v1", "nodes", is_namespaced=False)
+CLAIM: Final = Kind("PersistentVolumeClaim", "", "v1", "persistentvolumeclaims")
+VOLUME: Final = Kind("PersistentVolume", "", "v1", "persistentvolumes", is_namespaced=False)
+PAUSE_PER_HOST_S: Final = 0.5
+"""Pause between two lists of the hosts, for each host: the list of a large cluster is expensive."""
+
+
+class Rebalancer:
+    """Finds the next move of a calm quorum.
+
+    Attributes:
+        attempts: The moves that have not helped. The caller stores those of a move that it has begun.
+        note: The note of the last plan; empty while no nodes share a host.
+    """
+
+    def __init__(self, api: Api) -> None:
+        self._api = api
+        self._next_list_s = -math.inf
+        self.attempts = Attempts()
+        self.note = ""
+
+    async def next_move(self, nodes: NodeSet, pods: Sequence[Json], now_s: float) -> Move:
+        """Return the next step. Hosts and volumes are read only while nodes share a host.
+
+        Args:
+            nodes: The StatefulSet.
+            pods: Its pods, as the API server has them.
+            now_s: Unix seconds.
+        """
+        self.attempts = still_failed(self.attempts, nodes)
+        if not shared_pairs(nodes):
+            move = Move("")
+        elif now_s < self._next_list_s:
+            move = Move(self.note)
+        else:
+            try:
+                hosts, _ = await self._api.list(HOST)
+                self._next_list_s = now_s + PAUSE_PER_HOST_S * len(hosts)
+                reach = {pod["metadata"]["name"]: await self._reach(pod, hosts) for pod in pods}
+                move = plan_move(nodes, reach, self.attempts, now_s)
+            except ApiError as error:
+                move = Move(f"the operator cannot look for a free host: {error}")
+        self.note = move.note
+        return move
+
+    async def _reach(self, pod: Json, hosts: Sequence[Json]) -> frozenset[str]:
+        """Return the hosts to which a pod can move. Without a persistent volume, it would lose its data."""
+        volumes = []
+        for name in claims_of(pod["spec"]):
+            claim = await self._api.get(CLAIM, pod["metadata"]["namespace"], name)
+            # A claim that is being deleted disappears with its pod.
+            is_kept = claim is not None and "deletionTimestamp" not in claim["metadata"]
+            bound = claim["spec"].get("volumeName") if claim is not None and is_kept else None
+            volume = await self._api.get(VOLUME, "", bound) if bound else None
+            if volume is None:
+                return frozenset()
+            volumes.append(volume)
+        return hosts_for(pod["spec"], volumes, hosts) if volumes else frozenset()

@@ -1,0 +1,196 @@
+"""The operator manages its own nodes while writes are refused, and while others touch its objects."""
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from leaderlease.local.quorum import LocalQuorum
+from support.apiserver import ApiServer
+from support.mirror import GROUP
+from support.operators import Replica, condition
+from support.stateful_set import MERGE, Controller
+from support.waiting import until
+
+RBAC = "/apis/rbac.authorization.k8s.io/v1"
+WRITTEN = ("configmaps", "events", "pods/eviction", "statefulsets/scale", "statefulsets", "leaderquorums")
+
+pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(300)]
+
+
+class Site:
+    """An installation whose quorum, namespace, ClusterRole and user have one name."""
+
+    def __init__(self, api: ApiServer, name: str, home: Path, endpoints: list[str]) -> None:
+        self.api, self.name, self._home, self._endpoints = api, name, home, endpoints
+        self.quorum = f"{GROUP}/leaderquorums/{name}"
+        self.nodes = f"/apis/apps/v1/namespaces/{name}/statefulsets/node"
+        self.maps = f"/api/v1/namespaces/{name}/configmaps"
+        self.controller = Controller(api, name)
+        self.replicas: list[Replica] = []
+        self.owner = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole", "name": name}
+        self.owner_uid = self.refuse()
+        binding = {**self.owner, "kind": "ClusterRoleBinding", "metadata": {"name": name}}
+        binding |= {"roleRef": {"kind": "ClusterRole", "name": name}, "subjects": [{"kind": "User", "name": name}]}
+        del binding["name"]
+        api.apply(binding, f"{RBAC}/clusterrolebindings")
+
+    def refuse(self, *resources: str) -> str:
+        """Permit everything except writes to these resources; return the uid of the ClusterRole."""
+        allowed = ["leaderquorums/status", "pods", *(one for one in WRITTEN if one not in resources)]
+        rules = [
+            {"apiGroups": ["*"], "resources": ["*"], "verbs": ["get", "list", "watch"]},
+            {"apiGroups": ["*"], "resources": allowed, "verbs": ["*"]},
+        ]
+        role = {"apiVersion": self.owner["apiVersion"], "kind": "ClusterRole", "metadata": {"name": self.name}}
+        return str(self.api.apply({**role, "rules": rules}, f"{RBAC}/clusterroles")["metadata"]["uid"])
+
+    def wanted(self, **metadata: Any) -> dict[str, Any]:
+        """Return the LeaderQuorum."""
+        body = {"apiVersion": "leaderlease.dev/v1alpha1", "kind": "LeaderQuorum"}
+        return {**body, "metadata": {"name": self.name, **metadata}, "spec": {"endpoints": self._endpoints}}
+
+    def start(self, **spec: Any) -> None:
+        """Start the operator."""
+        path, wanted = self._home / "quorum.yaml", self.wanted(ownerReferences=[self.owner])
+        path.write_text(yaml.safe_dump({**wanted, "spec": {**wanted["spec"], **spec}}))
+        options = ["--lease-quorum", self.name, "--quorum", f"{self.name}={','.join(self._endpoints)}"]
+        options += ["--nodes", "node", "--namespace", self.name, "--own-quorum", str(path)]
+        kubeconfig = self.api.write_kubeconfig(self._home / "kubeconfig", self.name)
+        self.replicas.append(Replica(self.api, self._home, self.name, options, kubeconfig))
+
+    def make_resizable(self, replicas: int) -> None:
+        """Apply the StatefulSet's replicas and its source of peers, as Helm 4 does."""
+        container = {"name": "node", "envFrom": [{"configMapRef": {"name": "node-peers"}}]}
+        spec = {"replicas": replicas, "template": {"spec": {"containers": [container]}}}
+        body = {"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "node"}, "spec": spec}
+        found = self.api.request(
+            "PATCH", f"{self.nodes}?fieldManager=helm", body, content="application/apply-patch+yaml"
+        )
+        self.patch(f"{self.nodes}/status", {"status": {"observedGeneration": found["metadata"]["generation"]}})
+
+    def patch(self, path: str, body: dict[str, Any]) -> None:
+        """Merge a patch into an object."""
+        self.api.request("PATCH", path, body, content=MERGE)
+
+    def is_adopted(self, path: str) -> bool:
+        """Return whether the ClusterRole owns an object."""
+        owners = (self.api.get(path) or {}).get("metadata", {}).get("ownerReferences", ())
+        return self.owner_uid in {one["uid"] for one in owners}
+
+    def requests(self, since: int) -> list[tuple[str, str]]:
+        """Return verb and resource of the operator's requests."""
+        entries = [one for one in self.api.audit()[since:] if one["user"]["username"] == self.name]
+        return [(one["verb"], one.get("objectRef", {}).get("resource", "")) for one in entries]
+
+    def check_again(self) -> None:
+        """Trigger a check through a foreign annotation, and wait until that check has begun."""
+        since = len(self.api.audit())
+        self.patch(self.quorum, {"metadata": {"annotations": {"example.com/seen": str(since)}}})
+        until("a check has begun", lambda: ("get", "statefulsets") in self.requests(since))
+
+
+@pytest.fixture(scope="module")
+def members(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
+    """The processes of the nodes."""
+    with LocalQuorum(tmp_path_factory.mktemp("members"), auto_declare=False) as found:
+        yield found
+
+
+def run(site: Site) -> Iterator[Site]:
+    """Run the pods' controller for one test, and stop the operator afterwards."""
+    site.controller.start()
+    yield site
+    for replica in site.replicas:
+        replica.stop()
+    site.controller.stop()
+
+
+@pytest.fixture
+def site(api: ApiServer, namespace: str, members: LocalQuorum, tmp_path: Path) -> Iterator[Site]:
+    """An installation whose operator has not started."""
+    yield from run(Site(api, namespace, tmp_path, members.endpoints))
+
+
+@pytest.fixture
+def site_without_nodes(api: ApiServer, namespace: str, tmp_path: Path) -> Iterator[Site]:
+    """An installation whose nodes have exited."""
+    with LocalQuorum(tmp_path / "members", size=1) as found:
+        endpoints = found.endpoints
+    yield from run(Site(api, namespace, tmp_path, endpoints))
+
+
+def test_restored_objects_are_adopted_and_then_left_alone(api: ApiServer, site: Site) -> None:
+    site.make_resizable(3)
+    stale = {"ownerReferences": [{**site.owner, "uid": "stale"}], "labels": {"restored": "yes"}}
+    api.apply(site.wanted(**stale), f"{GROUP}/leaderquorums", "backup")
+    for name, metadata, data in (("node-clusters", {}, {"restart": "none"}), ("node-peers", stale, {})):
+        body = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, **metadata}}
+        api.apply({**body, "data": {"theirs": "x", **data}}, site.maps, "backup")
+    site.start()
+    for path in (site.quorum, f"{site.maps}/node-clusters", f"{site.maps}/node-peers"):
+        until(f"{path} is adopted", lambda path=path: site.is_adopted(path))
+    until("the obsolete key is removed", lambda: "restart" not in api.get(f"{site.maps}/node-clusters")["data"])
+    site.check_again()
+    since = len(api.audit())
+    for _ in range(3):
+        site.check_again()
+    assert ("patch", "configmaps") not in site.requests(since)
+    assert [api.get(f"{site.maps}/node-{name}")["data"]["theirs"] for name in ("clusters", "peers")] == ["x", "x"]
+    assert api.get(site.quorum)["metadata"]["labels"] == {"restored": "yes"}
+
+
+def test_refused_eviction_and_event_block_neither_records_nor_scaling(api: ApiServer, site: Site) -> None:
+    site.refuse("pods/eviction", "events")
+    site.make_resizable(3)
+    site.controller.revision = "two"
+    site.patch(f"{site.nodes}/status", {"status": {"updateRevision": "two"}})
+    site.start()
+    for name in ("clusters", "peers"):
+        until(f"the {name} are recorded", lambda name=name: api.get(f"{site.maps}/node-{name}"))
+    until("the refusal is reported", lambda: "refuses the eviction of node-2" in str(api.get(site.quorum)))
+    site.patch(f"{site.nodes}/scale", {"spec": {"replicas": 5}})
+    until("the scaling is undone", lambda: api.get(site.nodes)["spec"]["replicas"] == 3)
+    site.refuse()
+    site.patch(
+        f"{site.nodes}/status", {"status": {"observedGeneration": api.get(site.nodes)["metadata"]["generation"]}}
+    )
+    until("the update completes", lambda: site.controller.revisions() == ["two"] * 3)
+
+
+def test_refused_config_maps_and_spec_block_neither_status_nor_shrinking(api: ApiServer, site: Site) -> None:
+    api.apply(site.wanted(), f"{GROUP}/leaderquorums")
+    site.refuse("configmaps", "leaderquorums")
+    site.make_resizable(3)
+    site.patch(f"{site.nodes}/scale", {"spec": {"replicas": 5}})
+    site.start()
+    until("the status is written", lambda: condition(api.get(site.quorum), "Available")[0] == "True")
+    until("the scaling is undone", lambda: api.get(site.nodes)["spec"]["replicas"] == 3)
+    assert not site.is_adopted(site.quorum)
+
+
+def test_server_side_apply_of_other_replicas_has_no_conflict_with_the_operator(api: ApiServer, site: Site) -> None:
+    site.make_resizable(3)
+    site.start()
+    until("the peers are recorded", lambda: api.get(f"{site.maps}/node-peers"))
+    site.patch(site.quorum, {"spec": {"replicas": 5}})
+
+    def is_scaled_and_released() -> bool:
+        found = api.get(site.nodes)
+        return found["spec"]["replicas"] == 5 and "'subresource': 'scale'" not in str(found["metadata"])
+
+    until("the operator has scaled it", is_scaled_and_released)
+    site.make_resizable(3)  # raises at a conflict
+
+
+def test_unwritable_volume_is_reported_although_no_quorum_ever_ran(api: ApiServer, site_without_nodes: Site) -> None:
+    site = site_without_nodes
+    ended = {"exitCode": 74, "message": "leaderlease: /data: cannot be used: Permission denied. Mount it"}
+    container = {"name": "node", "image": "node", "imageID": "", "restartCount": 1, "ready": False}
+    status = {"conditions": [], "containerStatuses": [{**container, "state": {"terminated": ended}}]}
+    site.patch(f"/api/v1/namespaces/{site.name}/pods/node-0/status", {"status": status})
+    site.start(clusterUID="11111111-2222-4333-8444-555555555555")
+    until("the cause is named", lambda: condition(api.get(site.quorum), "NodeFailing") == ("True", "VolumeNotWritable"))
+    assert "clusterUID" not in api.get(site.quorum)["spec"]

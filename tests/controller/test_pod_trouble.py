@@ -1,0 +1,56 @@
+"""Why a node's pod does not run, from what a kubelet reports."""
+
+import errno
+import os
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from leaderlease.controller.pod_trouble import NOT_WRITABLE, SCHEDULED_S, STARTED_S, seconds, trouble_of
+from leaderlease.storage.directory import explain
+
+THEN = "2026-01-01T00:00:00Z"
+CRASH = {"terminated": {"exitCode": 2, "reason": "Error", "message": "starting\nleaderlease: bad option.\n"}}
+CRASHED = "exits with code 2: leaderlease: bad option"
+RUNNING = {"running": {"startedAt": THEN}}
+NO_IMAGE = "cannot pull image agent:x (ImagePullBackOff)"
+
+
+def waiting(reason: str, message: str = "") -> dict[str, Any]:
+    """Return the state of a container that waits."""
+    return {"waiting": {"reason": reason, "message": message}}
+
+
+@pytest.mark.parametrize("key", ["containerStatuses", "initContainerStatuses"])
+@pytest.mark.parametrize(
+    ("state", "last", "age_s", "expected"),
+    [
+        (CRASH, {}, 0, CRASHED),
+        (waiting("CrashLoopBackOff", "back-off 20s"), CRASH, 0, CRASHED),
+        (RUNNING, CRASH, 1, CRASHED),
+        (RUNNING, CRASH, STARTED_S, ""),
+        (RUNNING, {"terminated": {"exitCode": 255, "reason": "Unknown"}}, 1, ""),
+        ({"terminated": {"exitCode": 0}}, CRASH, 0, ""),
+        ({"terminated": {"exitCode": 137, "reason": "OOMKilled"}}, {}, 0, "exits with code 137: OOMKilled"),
+        (waiting("ContainerCreating"), {}, 0, ""),
+        (waiting("ErrImagePull", "rpc error"), {}, 0, NO_IMAGE),
+        (waiting("ImagePullBackOff", "Back-off"), {}, 0, NO_IMAGE),
+        (waiting("InvalidImageName", "no"), {}, 0, "cannot start (InvalidImageName): no"),
+    ],
+)
+def test_cause_is_the_same_in_each_phase_of_a_retry(
+    key: str, state: Any, last: Any, age_s: float, expected: str
+) -> None:
+    status = {key: [{"image": "agent:x", "state": state, "lastState": last}]}
+    assert trouble_of(status, seconds(THEN) + age_s) == expected
+
+
+def test_pod_may_wait_briefly_for_a_host() -> None:
+    status = {"conditions": [{"reason": "Unschedulable", "message": "0/3 nodes", "lastTransitionTime": THEN}]}
+    assert trouble_of(status, seconds(THEN) + 1) == ""
+    assert trouble_of(status, seconds(THEN) + SCHEDULED_S) == "cannot be scheduled: 0/3 nodes"
+
+
+def test_operator_knows_the_words_of_a_node_that_may_not_write() -> None:
+    assert NOT_WRITABLE in str(explain(Path("/data"), PermissionError(errno.EACCES, os.strerror(errno.EACCES))))
