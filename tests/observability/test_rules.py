@@ -85,8 +85,10 @@ def test_alert_says_what_people_need(rule: dict[str, Any]) -> None:
     """
     assert rule["labels"]["severity"] in ("critical", "warning", "info")
     assert set(rule["annotations"]) == {"summary", "description", "runbook", "runbook_url"}
-    pod = "sts/leaderlease-node" if "Operator" in rule["alert"] else "deploy/leaderlease-operator"
+    pod = "leaderlease-node-$i" if "Operator" in rule["alert"] else "deploy/leaderlease-operator"
     command = f"kubectl -n leaderlease-system exec {pod} -- leaderlease help {rule['alert']}"
+    if "Operator" in rule["alert"]:
+        command = f"for i in 0 1 2; do {command} && break; done"
     assert rule["annotations"]["runbook"] == command
     assert rule["annotations"]["runbook_url"] == f"RUNBOOKS/{rule['alert'].removeprefix(PREFIX)}.md"
     assert rule["alert"].startswith(PREFIX)

@@ -105,6 +105,10 @@ CASES = [
                                              **nodes("quorum_available", "1x40")},
           "one node alone never could": {**nodes("can_lose", "0x40"), **nodes("acceptors_total", "1x40"),
                                          **nodes("quorum_available", "1x40")}}),
+    Case("SharedHost", "17m", QUORUM, "The loss of one host would stop quorum default.",
+         {**nodes("host_failures_tolerated", "0x80"), **nodes("can_lose", "1x80")},
+         {"the operator moves a node": {**nodes("host_failures_tolerated", "0x8 1x80"), **nodes("can_lose", "1x80")},
+          "a member is down": {**nodes("host_failures_tolerated", "0x80"), **nodes("can_lose", "0x80")}}),
     Case("MemberDown", "5m", {**QUORUM, "peer": "node-2"}, "Member node-2 of quorum default is unreachable for all "
     "other nodes.",
          nodes("peer_connected", "0x40", "0x40", labels={**QUORUM, "peer": "node-2"}),

@@ -8,11 +8,17 @@ metadata:
   namespace: {{ $.Release.Namespace }}
   labels: {{- include "leaderlease.labels" $ | nindent 4 }}
     app.kubernetes.io/component: node
-  {{- if include "leaderlease.ordersRestarts" $ }}
+  {{- if $.Values.operator.replicas }}
   annotations:
+    # The operator moves a node away from a shared host, if another host is free and the volume can follow.
+    leaderlease.dev/rebalance: {{ and .rebalance (not (empty .topologySpread.host)) (eq .updateStrategy.type "RollingUpdate") | quote }}
+    {{- if include "leaderlease.ordersRestarts" $ }}
     # The operator restarts the nodes from this ordinal on, one at a time and never at the price of the majority.
     # Kubernetes would not look at the others before it deletes the next one.
     leaderlease.dev/update-from: {{ .updateStrategy.partition | quote }}
+    # Identifies this template for the rollout pod, which may start before the StatefulSet is applied.
+    leaderlease.dev/rollout: {{ include "leaderlease.rollout" $ | quote }}
+    {{- end }}
   {{- end }}
 spec:
   replicas: {{ (include "leaderlease.sizes" $ | fromYaml).pods }}
@@ -28,6 +34,28 @@ spec:
   selector:
     matchLabels: {{- $labels | nindent 6 }}
   template:
+    {{- include "leaderlease.nodePod" $ }}
+  {{- if .persistence.enabled }}
+  persistentVolumeClaimRetentionPolicy: {{- toYaml .persistence.retention | nindent 4 }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+        labels: {{- $labels | nindent 10 }}
+      spec:
+        accessModes: {{- toYaml .persistence.accessModes | nindent 10 }}
+        {{- with .persistence.storageClassName }}
+        storageClassName: {{ . | quote }}
+        {{- end }}
+        resources: {requests: {storage: {{ .persistence.size | quote }}}}
+  {{- end }}
+{{- end }}
+{{- /* Changes whenever the operator has nodes to restart. */}}
+{{- define "leaderlease.rollout" -}}
+{{- print (include "leaderlease.nodePod" .) .Values.node.updateStrategy.partition | sha256sum | trunc 16 -}}
+{{- end -}}
+{{- define "leaderlease.nodePod" -}}
+{{- $labels := printf "%s\napp.kubernetes.io/component: node" (include "leaderlease.selectorLabels" .) }}
+{{- with .Values.node }}
     metadata:
       labels: {{- include "leaderlease.podLabels" (dict "root" $ "more" .podLabels) | nindent 8 }}
         app.kubernetes.io/component: node
@@ -57,8 +85,8 @@ spec:
       {{- with .tolerations }}
       tolerations: {{- toYaml . | nindent 8 }}
       {{- end }}
-      {{- with .affinity }}
-      affinity: {{- toYaml . | nindent 8 }}
+      {{- with include "leaderlease.affinity" (dict "affinity" .affinity "spread" .topologySpread "labels" $labels) }}
+      affinity: {{- . | nindent 8 }}
       {{- end }}
       {{- with include "leaderlease.topologySpread" (dict "spread" .topologySpread "labels" $labels) }}
       topologySpreadConstraints: {{- . | nindent 8 }}
@@ -154,17 +182,5 @@ spec:
         - name: data
           emptyDir: {}
         {{- end }}
-  {{- if .persistence.enabled }}
-  persistentVolumeClaimRetentionPolicy: {{- toYaml .persistence.retention | nindent 4 }}
-  volumeClaimTemplates:
-    - metadata:
-        name: data
-        labels: {{- $labels | nindent 10 }}
-      spec:
-        accessModes: {{- toYaml .persistence.accessModes | nindent 10 }}
-        {{- with .persistence.storageClassName }}
-        storageClassName: {{ . | quote }}
-        {{- end }}
-        resources: {requests: {storage: {{ .persistence.size | quote }}}}
-  {{- end }}
 {{- end }}
+{{- end -}}
