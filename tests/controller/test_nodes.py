@@ -315,7 +315,9 @@ def test_shared_host_gets_one_event() -> None:
     quorum.check(view(), WHOLE)
     shared = nodes(*WHOLE.pods[:2], node(2, "new", host="host-0"))
     assert quorum.check(view(), shared) == ["SharedHost", "status"]
-    assert quorum.check(view(), msgspec.structs.replace(shared, rebalance_note="no free host")) == ["status"]
+    assert quorum.check(view(), msgspec.structs.replace(shared, is_rebalanced=True, rebalance_note="no free host")) == [
+        "status"
+    ]
     assert "no free host" in find(quorum.body["status"], "Spread")["message"]
 
 

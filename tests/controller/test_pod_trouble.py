@@ -27,7 +27,7 @@ def waiting(reason: str, message: str = "") -> dict[str, Any]:
     ("state", "last", "age_s", "expected"),
     [
         (CRASH, {}, 0, CRASHED),
-        (waiting("CrashLoopBackOff", "back-off 20s"), CRASH, 0, CRASHED),
+        (waiting("CrashLoopBackOff", "retry in 20s"), CRASH, 0, CRASHED),
         (RUNNING, CRASH, 1, CRASHED),
         (RUNNING, CRASH, STARTED_S, ""),
         (RUNNING, {"terminated": {"exitCode": 255, "reason": "Unknown"}}, 1, ""),
@@ -35,7 +35,7 @@ def waiting(reason: str, message: str = "") -> dict[str, Any]:
         ({"terminated": {"exitCode": 137, "reason": "OOMKilled"}}, {}, 0, "exits with code 137: OOMKilled"),
         (waiting("ContainerCreating"), {}, 0, ""),
         (waiting("ErrImagePull", "rpc error"), {}, 0, NO_IMAGE),
-        (waiting("ImagePullBackOff", "Back-off"), {}, 0, NO_IMAGE),
+        (waiting("ImagePullBackOff", "retry"), {}, 0, NO_IMAGE),
         (waiting("InvalidImageName", "no"), {}, 0, "cannot start (InvalidImageName): no"),
     ],
 )

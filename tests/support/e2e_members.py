@@ -66,7 +66,7 @@ def cordoned(hosts: list[str]) -> Iterator[None]:
 def spread_members() -> None:
     """Give each member its own host. A volume cannot move, so a member that shares a host is replaced.
 
-    The chart's defaults do not ensure that: on hosts without zone labels, the scheduler ignores both constraints.
+    The chart's defaults only prefer that, and a member may have been created while a host was down.
     """
     pods = e2e.get("pods", "-n", e2e.NAMESPACE, "-l", e2e.QUORUM_LABELS)
     staying = {pod["spec"]["nodeName"]: pod for pod in pods}

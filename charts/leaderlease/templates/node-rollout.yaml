@@ -1,5 +1,5 @@
 {{- include "leaderlease.complete" . }}
-{{- if and (include "leaderlease.ordersRestarts" .) .Values.node.updateStrategy.rolloutPod .Values.rbac.create }}
+{{- if include "leaderlease.hasRolloutPod" . }}
 {{- $name := printf "%s-rollout" (include "leaderlease.fullname" .) }}
 {{- $labels := printf "%s\napp.kubernetes.io/component: rollout" (include "leaderlease.labels" .) }}
 {{- $selector := printf "%s\napp.kubernetes.io/component: rollout" (include "leaderlease.selectorLabels" .) }}

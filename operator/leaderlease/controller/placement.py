@@ -56,7 +56,8 @@ def _is_selected(host: Json, selector: Json) -> bool:
 
 
 def _matches(labels: Json, requirement: Json) -> bool:
-    value, values, operator = labels.get(requirement["key"]), requirement.get("values") or (), requirement["operator"]
+    operator: str = requirement["operator"]
+    value, values = labels.get(requirement["key"]), requirement.get("values") or []
     if operator in ("In", "NotIn"):
         return (value in values) == (operator == "In")
     if operator in ("Exists", "DoesNotExist"):

@@ -147,7 +147,9 @@ def _spread(nodes: NodeSet) -> Condition:
     host, names = crowded(nodes)
     if not names:
         return Condition(SPREAD, TRUE, "HostEach", "each node runs on a different host")
-    advice = nodes.rebalance_note or f"as soon as another host has room, delete pod {names[-1]}"
+    advice = f"as soon as another host has room, delete pod {names[-1]}"
+    if nodes.is_rebalanced:
+        advice = nodes.rebalance_note or "the operator looks for a free host when all nodes are healthy and updated"
     message = f"{', '.join(names)} are on host {host} and fail with it: {advice}"
     return Condition(SPREAD, FALSE, "SharedHost", f"{message} (see `leaderlease help LeaderLeaseSharedHost`)")
 
