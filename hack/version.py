@@ -19,6 +19,7 @@ PLACES: Final = (
     ("README.md", r"^Version "),
     ("README.md", IMAGE),
     ("docs/**/*.md", IMAGE),
+    ("manifests/fix-owner.yaml", IMAGE),
     ("examples/**/*.yaml", IMAGE),
 )
 """Files, and the text that comes before the version in them. Other version numbers name earlier releases."""

@@ -83,6 +83,8 @@ node:
     type: RollingUpdate
     # -- Update only nodes with this ordinal or a higher one, for a canary.
     partition: 0
+    # -- Run a small pod that is ready once the nodes are updated, so that `helm --wait`, `--atomic` and GitOps tools follow an update. Needs rbac.create.
+    rolloutPod: true
   # -- Seconds that a node must be ready before the operator restarts the next one.
   minReadySeconds: 5
   # -- Delay before SIGTERM, in seconds, so that Services can remove the endpoint.
@@ -99,6 +101,8 @@ node:
     host: ScheduleAnyway
     # -- Spread the pods across zones: DoNotSchedule, ScheduleAnyway, or empty for no constraint.
     zone: ScheduleAnyway
+  # -- Let the operator move a node away from a shared host, if another host is free and the volume can follow.
+  rebalance: true
   # -- Resource requests and limits. A CPU limit delays renewals.
   resources:
     requests: {cpu: 100m, memory: 96Mi}

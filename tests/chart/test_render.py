@@ -173,9 +173,10 @@ def test_every_pod_takes_annotations(helm: Helm) -> None:
     pod = {"podAnnotations": {"sidecar.istio.io/inject": "false"}}
     objects = read(helm.text({"node": pod, "operator": pod, "tests": pod, "tls": {"mode": "job", "job": pod}}))
     templates = [pick(objects, kind)["spec"]["template"] for kind in ("StatefulSet", "Deployment", "Job")]
+    templates += [pick(objects, "Deployment", "-rollout")["spec"]["template"]]
     templates += [pick(objects, "CronJob")["spec"]["jobTemplate"]["spec"]["template"], pick(objects, "Pod")]
     assert len(templates) == len(pods(objects))
-    assert [one["metadata"]["annotations"]["sidecar.istio.io/inject"] for one in templates] == ["false"] * 5
+    assert [one["metadata"]["annotations"]["sidecar.istio.io/inject"] for one in templates] == ["false"] * 6
     assert templates[-1]["metadata"]["annotations"]["helm.sh/hook"] == "test"
 
 

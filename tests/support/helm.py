@@ -183,7 +183,9 @@ def helm(tmp_path_factory: pytest.TempPathFactory) -> Helm:
 
 
 def pick(objects: list[dict[str, Any]], kind: str, name: str = "") -> dict[str, Any]:
-    """Return the only object of a kind, or the one whose name ends so."""
+    """Return the only object of a kind, or the one whose name ends so; of several Deployments, the operator."""
+    if kind == "Deployment" and not name and sum(one["kind"] == kind for one in objects) > 1:
+        name = "-operator"
     found = [one for one in objects if one["kind"] == kind and one["metadata"]["name"].endswith(name)]
     assert len(found) == 1, [one["metadata"]["name"] for one in found]
     return found[0]

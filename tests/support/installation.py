@@ -120,7 +120,7 @@ class Installation:
         lines += [f"{node.address} {node.name}.{service}.{namespace}.svc" for node in self.nodes]
         lines += [f"{self.nodes[0].address} {service.removesuffix('-node')}.{namespace}.svc"]
         self.hosts.write_text("\n".join([*lines, ""]))
-        self.operator = self._operator(self._one("Deployment"))
+        self.operator = self._operator(self._one("Deployment", "-operator"))
 
     def start(self) -> None:
         """Start everything, and wait until all is ready."""

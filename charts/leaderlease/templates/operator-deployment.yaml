@@ -51,8 +51,8 @@ spec:
       {{- with .tolerations }}
       tolerations: {{- toYaml . | nindent 8 }}
       {{- end }}
-      {{- with .affinity }}
-      affinity: {{- toYaml . | nindent 8 }}
+      {{- with include "leaderlease.affinity" (dict "affinity" .affinity "spread" .topologySpread "labels" $labels) }}
+      affinity: {{- . | nindent 8 }}
       {{- end }}
       {{- with include "leaderlease.topologySpread" (dict "spread" .topologySpread "labels" $labels) }}
       topologySpreadConstraints: {{- . | nindent 8 }}

@@ -51,7 +51,8 @@ rules:
   - apiGroups: [apps]
     resources: [statefulsets]
     resourceNames: [{{ include "leaderlease.node" . }}]
-    verbs: [get]
+    # With patch, the operator gives up its ownership of spec.replicas, which would make Helm 4 refuse a rollback.
+    verbs: [get, patch]
   - apiGroups: [apps]
     resources: [statefulsets/scale]
     resourceNames: [{{ include "leaderlease.node" . }}]

@@ -64,7 +64,7 @@ def tells(action: Action) -> bool:
     or gives the nodes what they need for that.
     """
     if isinstance(action, Apply):
-        return action.kind == CONFIG_MAP
+        return action.kind in (CONFIG_MAP, LEADER_QUORUM)
     if isinstance(action, Label):
         return action.role == UNKNOWN_ROLE
     return isinstance(action, Post | PatchStatus | Scale) or (isinstance(action, Evict) and action.is_free)

@@ -17,7 +17,7 @@ from leaderlease.controller.handover import Decision, Handover
 from leaderlease.controller.installation import Installation
 from leaderlease.controller.leadership import Leadership
 from leaderlease.controller.observe import FETCHED_S, Observer, now_text
-from leaderlease.controller.own_quorum import find_owner_uid, is_of_another, plan_own_quorum
+from leaderlease.controller.own_quorum import is_of_another, own_quorum_actions
 from leaderlease.controller.plan import Foreign, Observed, is_traffic, plan, plan_gone
 from leaderlease.controller.queue import Queue
 from leaderlease.controller.quorum_link import QuorumLink
@@ -90,7 +90,12 @@ class Reconciler:
         Raises:
             LeaderLeaseError: A write failed, or another replica writes.
         """
-        await self._apply_own_quorum(name)
+        try:
+            await self._apply_own_quorum(name)
+        finally:
+            await self._write_quorum_status(name)
+
+    async def _write_quorum_status(self, name: str) -> None:
         body = self._cache.get(LEADER_QUORUM, "", name)
         link = self._links.get(name)
         if body is not None and link is not None:
@@ -100,14 +105,13 @@ class Reconciler:
 
     async def _apply_own_quorum(self, name: str) -> None:
         wanted = self._own_quorum
-        if wanted is None or wanted["metadata"]["name"] != name or not self._leadership.is_held:
+        if wanted is None or wanted["metadata"]["name"] != name:
             return
         found = self._cache.get(LEADER_QUORUM, "", name)
         link = self._links.get(name)
         if link is not None and list(link.endpoints) == wanted["spec"].get("endpoints"):
             wanted = {**wanted, "spec": {**wanted["spec"], "endpoints": list(link.member_endpoints)}}
-        if plan_own_quorum(wanted, found, ""):
-            await self._apply(plan_own_quorum(wanted, found, await find_owner_uid(self._api, wanted)))
+        await self._apply(await own_quorum_actions(self._api, wanted, found, is_leading=self._leadership.is_held))
 
     async def reconcile_lease(self, key: Key) -> float | None:
         """Reconcile a LeaderLease. Return None when done, otherwise the seconds until the next attempt.
