@@ -26,7 +26,7 @@ from leaderlease.controller.leadership import Leadership
 from leaderlease.controller.lease_status import plan_status, refused_status_event
 from leaderlease.controller.observe import FETCHED_S, Observer, now_text
 from leaderlease.controller.observed import Foreign, Observed
-from leaderlease.controller.own_quorum import find_owner_uid, is_of_another, plan_own_quorum
+from leaderlease.controller.own_quorum import is_of_another, own_quorum_actions
 from leaderlease.controller.plan import is_traffic, plan_gone, plan_writes
 from leaderlease.controller.queue import Queue, QueueKey
 from leaderlease.controller.quorum_link import QuorumLink
@@ -124,15 +124,13 @@ class Reconciler:
 
     async def _plan_own_quorum(self, name: str) -> list[Action]:
         wanted = self._own_quorum
-        if wanted is None or wanted["metadata"]["name"] != name or not self._leadership.is_held:
+        if wanted is None or wanted["metadata"]["name"] != name:
             return []
         found = self._cache.get(LEADER_QUORUM, "", name)
         link = self._links.get(name)
         if link is not None and list(link.endpoints) == wanted["spec"].get("endpoints"):
             wanted = {**wanted, "spec": {**wanted["spec"], "endpoints": list(link.member_endpoints)}}
-        if not plan_own_quorum(wanted, found, ""):
-            return []
-        return plan_own_quorum(wanted, found, await find_owner_uid(self._api, wanted))
+        return await own_quorum_actions(self._api, wanted, found, is_leading=self._leadership.is_held)
 
     # --- leases ----------------------------------------------------------------------------------------------
 
