@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import jwt
+import msgspec
 import pytest
 import trustme
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
@@ -21,7 +22,17 @@ from jwt.algorithms import ECAlgorithm, RSAAlgorithm
 import leaderlease
 from leaderlease.errors import ConfigError
 from leaderlease.local.quorum import LocalQuorum
-from leaderlease.node.engine.auth import ADMIN, Authenticator, Keys, Principal, admission_refusal, encode_keys
+from leaderlease.node.engine.auth import (
+    ADMIN,
+    ISSUER_OVERLAP_S,
+    ISSUERS_MAX,
+    Authenticator,
+    Keys,
+    Principal,
+    admission_refusal,
+    encode_keys,
+    with_previous_issuers,
+)
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.wire import session as wire
 from leaderlease.wire.codec import PEER
@@ -31,6 +42,7 @@ from support.waiting import PATIENCE_S
 from support.wrappers import Runs, next_line
 
 ISSUER = "https://kubernetes.default.svc.cluster.local"
+NEW_ISSUER = "https://issuer.example.com"
 OWN_NAMESPACE, ADMINISTRATOR = said.OWN_NAMESPACE, said.ADMINISTRATOR
 NOW_S = 1_800_000_000.0
 KEY = rsa.generate_private_key(public_exponent=65537, key_size=2048)
@@ -189,8 +201,6 @@ def test_keys_that_verify_nothing_are_refused(body: bytes, why: str) -> None:
 
 def test_what_is_written_can_be_read() -> None:
     """Issuer, audience and keys come back."""
-    import msgspec
-
     keys = msgspec.json.decode(encode_keys(ISSUER, "leaderlease", jwks(k1=KEY)), type=Keys)
     assert (keys.issuer, keys.audience, [key["kid"] for key in keys.jwks["keys"]]) == (ISSUER, "leaderlease", ["k1"])
 
@@ -204,6 +214,38 @@ def test_a_lease_admits_the_service_accounts_and_pods_that_were_declared() -> No
     assert admits(pods=("uid-1",))
     assert not admits(pods=())
     assert admission_refusal(ADMIN, "shop/lock", wire.Spec(3000, pods=())) == ""
+
+
+def after_changes(*issuers: str, key: Any = KEY) -> bytes:
+    """Return the register after the issuer has changed to each of these, one second apart."""
+    body = encode_keys(ISSUER, "leaderlease", jwks(k1=KEY))
+    for second, issuer in enumerate(issuers):
+        new = encode_keys(issuer, "leaderlease", jwks(k1=key))
+        body = with_previous_issuers(new, leaderlease_value(body), NOW_S + second)
+    return body
+
+
+@pytest.mark.parametrize(
+    ("key", "later_s", "is_accepted"),
+    [(KEY, ISSUER_OVERLAP_S - 1, True), (KEY, ISSUER_OVERLAP_S, False), (OTHER, 0, False)],
+    ids=["in time", "too late", "its key was removed"],
+)
+def test_the_previous_issuer_is_accepted_for_a_while(key: Any, later_s: int, is_accepted: bool) -> None:
+    made = authenticator(wall_s=NOW_S + later_s)
+    made._take(Ballot(1, "1", 1), leaderlease_value(after_changes(NEW_ISSUER, NEW_ISSUER, key=key)))
+    assert (made.identify(hello(token(now_s=NOW_S + later_s)), False) == POD) is is_accepted
+
+
+def test_previous_issuers_are_bounded_and_not_repeated() -> None:
+    def issuers(*changes: str) -> list[str]:
+        return msgspec.json.decode(after_changes(*changes), type=Keys).issuers(NOW_S)
+
+    assert issuers("a", "b", "a", "b") == ["b", "a", ISSUER]
+    assert len(issuers(*"abcdefgh")) == 1 + ISSUERS_MAX
+
+
+def test_the_register_has_no_new_field_while_the_issuer_stays() -> None:
+    assert json.loads(after_changes(ISSUER)).keys() == {"issuer", "audience", "jwks"}
 
 
 # --- with real nodes -----------------------------------------------------------------------------------------
@@ -300,6 +342,15 @@ async def test_keys_survive_a_restart_of_every_node(guarded: Guarded) -> None:
     guarded.quorum.wait_ready()
     async with guarded.pod(token(now_s=time.time())) as pod:
         assert await pod.acquire("shop/again", "billing-1", timeout=10)
+
+
+async def test_tokens_of_both_issuers_work_after_the_issuer_has_changed(guarded: Guarded) -> None:
+    async with guarded.admin() as admin:
+        for issuer in (ISSUER, NEW_ISSUER, NEW_ISSUER):
+            await admin.set_keys(issuer, "leaderlease", jwks(k1=KEY))
+    for issuer in (ISSUER, NEW_ISSUER):
+        async with guarded.pod(token(now_s=time.time(), iss=issuer)) as pod:
+            assert (await pod.status()).is_quorum_available
 
 
 def test_members_hear_nobody_without_a_certificate(guarded: Guarded) -> None:

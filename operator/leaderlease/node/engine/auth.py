@@ -7,6 +7,8 @@ Rule 3: a pod can only use leases of its own namespace, under its own name (``pe
         lease says which service accounts and pods it admits.
 Rule 4: every refusal has a reason in one sentence, and is counted.
 Rule 5: nobody sees the nonce of another client, because the nonce is the only proof of a holder (H19).
+Rule 6: when the issuer changes, pods keep their tokens until the kubelet renews them. So the previous issuer stays
+        valid for ``ISSUER_OVERLAP_S``, with the current keys only.
 """
 
 from collections.abc import Callable
@@ -27,6 +29,10 @@ KEYS_BYTES_MAX: Final = 256 << 10
 TOKEN_BYTES_MAX: Final = 16 << 10
 LEEWAY_S: Final = 60
 """How far a node's wall clock may be off when the times of a token are compared."""
+ISSUER_OVERLAP_S: Final = 86_400
+"""How long a previous issuer is accepted: the longest lifetime of a sidecar's token."""
+ISSUERS_MAX: Final = 4
+"""Previous issuers that are remembered."""
 ALGORITHMS: Final = {
     "RSA": ("RS256", "RS384", "RS512"),
     "EC": ("ES256", "ES384", "ES512"),
@@ -56,18 +62,25 @@ class Principal(msgspec.Struct, frozen=True):
 ADMIN: Final = Principal(True)
 
 
-class Keys(msgspec.Struct, frozen=True):
+class Keys(msgspec.Struct, frozen=True, omit_defaults=True):
     """The keys and claims against which tokens are verified.
 
     Attributes:
         issuer: The required ``iss`` claim.
         audience: A value that the ``aud`` claim must contain.
         jwks: The public keys, as a JSON Web Key Set (RFC 7517).
+        previous: Earlier issuers, newest first, each with the wall clock time in seconds until which it is accepted.
+            Nodes of earlier versions ignore this field.
     """
 
     issuer: str
     audience: str
     jwks: dict[str, Any]
+    previous: tuple[tuple[str, int], ...] = ()
+
+    def issuers(self, now_s: float) -> list[str]:
+        """Return the values that the ``iss`` claim may have now."""
+        return [self.issuer, *(issuer for issuer, until_s in self.previous if now_s < until_s)]
 
 
 _encode = msgspec.json.Encoder().encode
@@ -119,7 +132,6 @@ class Authenticator:
                 key,
                 algorithms=list(algorithms),
                 audience=keys.audience,
-                issuer=keys.issuer,
                 options={
                     "require": ["exp", "iss", "aud"],
                     "verify_exp": False,
@@ -132,6 +144,8 @@ class Authenticator:
             # Clients can send anything: an unexpected error of the library is a refusal, too.
             return f"token: {error}"
         now_s = self._wall_s()
+        if claims["iss"] not in keys.issuers(now_s):
+            return f"token: Invalid issuer, this node expects {keys.issuer}"
         if ends_s + LEEWAY_S < now_s:
             return f"token: expired {now_s - ends_s:.0f} s ago"
         if begins_s - LEEWAY_S > now_s:
@@ -185,6 +199,16 @@ def encode_keys(issuer: str, audience: str, jwks: bytes) -> bytes:
     if not all(key.key_id for key in keys):
         raise ConfigError("keys: each key needs a kid")
     return _encode(Keys(issuer, audience, found))
+
+
+def with_previous_issuers(body: bytes, before: Value | None, now_s: float) -> bytes:
+    """Return new content of the register, with the issuers that stay valid after it replaces ``before`` (rule 6)."""
+    if before is None:
+        return body
+    keys, old = _decode(body), _decode(before.body)
+    issuers = ((old.issuer, int(now_s) + ISSUER_OVERLAP_S), *old.previous)
+    previous = tuple((issuer, until_s) for issuer, until_s in issuers if issuer != keys.issuer and now_s < until_s)
+    return _encode(msgspec.structs.replace(keys, previous=previous[:ISSUERS_MAX]))
 
 
 def admission_refusal(principal: Principal, name: str, spec: wire.Spec) -> str:

@@ -39,6 +39,7 @@ class Reading(msgspec.Struct, frozen=True):
         candidates: Candidates at each member, if the lease has a preference.
         served_by: Members that serve its holder.
         is_unsaid: At least one member does not report whether it serves the holder.
+        is_disputed: The lease is not vacant, but a member that answered would admit another holder.
     """
 
     state: ReadState
@@ -50,6 +51,7 @@ class Reading(msgspec.Struct, frozen=True):
     candidates: tuple[tuple[str, CandidateInfo], ...] = ()
     served_by: frozenset[str] = frozenset()
     is_unsaid: bool = False
+    is_disputed: bool = False
 
     @property
     def waiting(self) -> list[CandidateInfo]:
@@ -96,6 +98,20 @@ class Reads:
         number, driver = self._next, self._driver
         self._reads[number] = Read(key, on_read, is_complete, driver.ports.now_ms() + READ_MAX_MS)
         self._ask(number)
+
+    def read_vacancy(self, key: str, on_read: OnRead) -> None:
+        """Read from a majority, and again from all if the others may make the lease vacant.
+
+        A member that has restarted guards expired terms again, so the first majority to answer can be wrong.
+        """
+
+        def on_first(reading: Reading) -> None:
+            if reading.is_disputed and not reading.answered >= self._driver.connected:
+                self.read(key, on_read, is_complete=True)
+            else:
+                on_read(reading)
+
+        self.read(key, on_first)
 
     def _ask(self, number: int) -> None:
         """Ask the members that have not answered; a slow answer is not a refusal (S6)."""
@@ -177,7 +193,8 @@ def evaluate(answers: dict[str, Peeked], quorum: Quorum) -> Reading:
         groups.setdefault(answer.accepted, []).append(member)
         if best is None or answer.accepted > best.accepted:
             best = answer
-    free_in_ms = quorum.free_in_ms({member: _guard_ms(answers, answer) for member, answer in answers.items()})
+    guards = {member: _guard_ms(answers, answer) for member, answer in answers.items()}
+    free_in_ms = quorum.free_in_ms(guards)
     is_vacant = free_in_ms == 0
     answered = frozenset(answers)
     if best is None or not quorum.is_met(answers.keys()):
@@ -187,7 +204,8 @@ def evaluate(answers: dict[str, Peeked], quorum: Quorum) -> Reading:
         if quorum.is_met(members):
             value = answers[members[0]].value
             if all(answers[member].value == value for member in members):
-                return Reading(ReadState.CHOSEN, ballot, value, is_vacant, free_in_ms, answered)
+                disputed = not is_vacant and 0 in guards.values()
+                return Reading(ReadState.CHOSEN, ballot, value, is_vacant, free_in_ms, answered, is_disputed=disputed)
     return Reading(ReadState.IN_TRANSITION, best.accepted, best.value, is_vacant, free_in_ms, answered)
 
 
