@@ -10,7 +10,7 @@ from leaderlease.blocking import connect
 from leaderlease.controller.quorum_link import QuorumLink
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.wire.session import Transition
-from support.waiting import until
+from support.waiting import until, until_async
 
 
 @pytest.fixture(scope="module")
@@ -33,8 +33,8 @@ async def test_one_node_that_knows_no_holder_ends_no_term(quorum: LocalQuorum, k
                 while link.history(name).holder is None:
                     await changed.get()
                 assert link.client is not None
-                link._take(link.client, Transition(1, name, kind, lease.term, None, 1))
-                await asyncio.gather(*link._reads.values())
+                link._histories.take(link.client, Transition(1, name, kind, lease.term, None, 1))
+                await until_async(lambda: link._histories._doubts[name].renewed_s)
                 latest = link.history(name).terms[0]
                 assert (latest.term, latest.holder, latest.reason) == (lease.term, link.history(name).holder, "")
                 assert latest.holder is not None

@@ -1,6 +1,6 @@
 """The connection to a quorum: its decisions, declarations and state, over one session.
 
-Rule 1: transitions come by one watch stream, never by polling. Leases whose changes it may have missed are read again.
+Rule 1: ``lease_histories`` follows the leases. After an outage and in a new era, everything is read again.
 Rule 2: the state of the nodes is read once a second, and reported when two answers in a row agree.
 Rule 3: a quorum without any known member was recreated, and its terms start at 1: the decisions of the previous one are
         dropped. Member uuids show this, because the cluster's uuid belongs to the installation.
@@ -18,21 +18,12 @@ import msgspec
 import leaderlease
 from leaderlease.client.quorum import Quorum
 from leaderlease.client.sdk import Client
-from leaderlease.controller.quorum_view import (
-    EMPTY,
-    LeaseHistory,
-    Member,
-    QuorumView,
-    apply_info,
-    apply_transition,
-    learners_of,
-    view_of,
-)
+from leaderlease.controller.lease_histories import LeaseHistories
+from leaderlease.controller.quorum_view import LeaseHistory, Member, QuorumView, learners_of, view_of
 from leaderlease.controller.resize import member_endpoints
 from leaderlease.errors import ConnectionFailed, LeaderLeaseError, LeaseRefused
-from leaderlease.parsing.names import parse_name
 from leaderlease.wire.reasons import DISKS_LOST
-from leaderlease.wire.session import UNREADY_MAX, NodeStatus, Spec, Transition
+from leaderlease.wire.session import UNREADY_MAX, NodeStatus, Spec
 
 POLL_S: Final = 1.0
 """How often the status of the nodes is polled."""
@@ -42,13 +33,11 @@ MISSES_MAX: Final = 2
 MEMBERS_EVERY: Final = 30
 """Number of polls between two requests to every node for its version and membership."""
 RETRY_S: Final = 1.0
-"""Pause before connecting or watching again."""
+"""Pause before connecting or reading again."""
 REPORT_EVERY_S: Final = 5.0
 """How often unready pods are reported to the nodes, even without a change: a node may have restarted."""
 REPORT_PAUSE_S: Final = 0.05
 """Pause before a change is reported, so that several changes share one report."""
-READS_MAX: Final = 16
-"""Maximum number of concurrent lease reads."""
 
 logger = logging.getLogger("leaderlease.operator.quorum")
 
@@ -78,7 +67,7 @@ class QuorumLink:
         view: Its present state.
         settled_view: The last state on which two consecutive polls agreed.
         declared: What is declared, by lease name; None until it was read.
-        is_history_known: All leases were read.
+        is_history_known: All leases were read since the last outage.
         reads: How often they were read.
         members: Uuids of its members; empty until they are known.
         unready: Returns the uids of the pods that are not ready; None while another replica reports them.
@@ -105,12 +94,13 @@ class QuorumLink:
         self.unready: Callable[[], Iterable[str] | None] = lambda: None
         self._readiness_changed = asyncio.Event()
         self._options = options
-        self._on_lease = on_lease
         self._on_view = on_view
-        self._histories: dict[str, LeaseHistory] = {}
+        self._histories = LeaseHistories(name, lambda lease: lease in (self.declared or ()), on_lease)
+        self._outdated = asyncio.Event()
+        """Set while everything must be read again."""
+        self._floor_of = ("", 0)
+        """The cluster and the epoch whose floor is in the view."""
         self.members: frozenset[str] = frozenset()
-        self._reading = asyncio.Semaphore(READS_MAX)
-        self._reads: dict[str, asyncio.Task[None]] = {}
         self._task: asyncio.Task[None] | None = None
 
     def start(self) -> None:
@@ -119,10 +109,9 @@ class QuorumLink:
 
     async def stop(self) -> None:
         """Disconnect."""
-        tasks = [task for task in (self._task, *self._reads.values()) if task is not None]
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        if self._task is not None:
+            self._task.cancel()
+            await asyncio.gather(self._task, return_exceptions=True)
 
     @property
     def member_endpoints(self) -> tuple[str, ...]:
@@ -136,7 +125,7 @@ class QuorumLink:
 
     def history(self, name: str) -> LeaseHistory:
         """Return the known terms of a lease."""
-        return self._histories.get(name, EMPTY)
+        return self._histories.get(name)
 
     def readiness_changed(self) -> None:
         """Report soon to the nodes which pods are not ready."""
@@ -226,25 +215,46 @@ class QuorumLink:
 
     async def _serve(self, client: Client) -> None:
         """Follow a quorum until it turns out to be recreated. A new client then reads everything again."""
+        self._outdate()
         try:
             async with asyncio.TaskGroup() as group:
-                group.create_task(self._follow(client))
                 group.create_task(self._poll(client))
                 group.create_task(self._report(client))
+                await self._read_declared(client)
+                group.create_task(self._histories.follow(client))
+                group.create_task(self._keep_current(client))
         except* _MadeAnew:
             logger.warning("quorum %s: recreated with new members: terms start at 1 again", self.name)
 
-    async def _follow(self, client: Client) -> None:
+    async def _read_declared(self, client: Client) -> None:
+        """Wait for the declarations, which say which leases matter."""
         while True:
             try:
                 self._know(await client.status())
-                await self._read_all(client)
-                async with contextlib.aclosing(client.watch("")) as transitions:
-                    async for transition in transitions:
-                        self._take(client, transition)
+                self.declared = await client.declared()
             except LeaderLeaseError as error:
-                logger.warning("quorum %s: the watch stopped: %s", self.name, error)
-            await asyncio.sleep(RETRY_S)
+                logger.warning("quorum %s: the declarations cannot be read: %s", self.name, error)
+                await asyncio.sleep(RETRY_S)
+            else:
+                return
+
+    async def _keep_current(self, client: Client) -> None:
+        """Read everything when it is outdated, and compare the leases from time to time in between."""
+        while True:
+            try:
+                await (self._read_all(client) if self._outdated.is_set() else self._histories.compare(client))
+            except LeaderLeaseError as error:
+                logger.debug("quorum %s: the leases cannot be read: %s", self.name, error)
+                await asyncio.sleep(RETRY_S)
+                if not self.is_history_known:
+                    self._outdate()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(self._histories.compare_every_s):
+                    await self._outdated.wait()
+
+    def _outdate(self) -> None:
+        self.is_history_known = False
+        self._outdated.set()
 
     def _know(self, status: NodeStatus) -> None:
         """Record the members (rule 3)."""
@@ -252,57 +262,21 @@ class QuorumLink:
         self.members = frozenset({status.member, *(uid for _, uid, _, _ in status.peers)})
         if before and not before & self.members:
             self._histories.clear()
-            self.is_history_known = False
+            self._outdate()
             raise _MadeAnew
 
     async def _read_all(self, client: Client) -> None:
+        status = await client.status()
+        self._know(status)
+        if not status.is_quorum_available:
+            raise LeaderLeaseError("too few nodes answer")
+        self._outdated.clear()
         self.declared = await client.declared()
-        for info in await client.list():
-            before = self.history(info.name)
-            if before.holder is not None and info.holder is None:
-                self._doubt(client, info.name)
-            else:
-                self._histories[info.name] = apply_info(before, info)
-        self.is_history_known = True
-        self.reads += 1
-        self._on_view(self.name)
-
-    def _take(self, client: Client, transition: Transition) -> None:
-        name = transition.name
-        before = self.history(name)
-        if transition.kind in ("state", "resync") and transition.holder is None and before.holder is not None:
-            # A node that knows no holder may have just started, so a majority is asked before this is reported.
-            self._doubt(client, name)
-            return
-        after = apply_transition(before, transition)
-        # "expired" may come too early and be taken back silently; after a gap the time of the grant is unknown.
-        if transition.kind in ("expired", "resync") or (after.holder and not after.terms[0].acquired_ms):
-            self._doubt(client, name)
-        if after != before:
-            self._histories[name] = after
-            self._on_lease(name)
-
-    def _doubt(self, client: Client, name: str) -> None:
-        if name not in self._reads:
-            task = asyncio.get_running_loop().create_task(self._read(client, name))
-            self._reads[name] = task
-            task.add_done_callback(lambda _: self._reads.pop(name, None))
-
-    async def _read(self, client: Client, name: str) -> None:
-        """Read one lease from a majority."""
-        async with self._reading:
-            try:
-                parse_name(name)
-                info = await client.get(name)
-            except LeaderLeaseError as error:
-                logger.info("quorum %s: %s could not be read again: %s", self.name, name, error)
-                return
-        if info is not None:
-            before = self.history(name)
-            after = apply_info(before, info)
-            if after != before:
-                self._histories[name] = after
-                self._on_lease(name)
+        await self._histories.confirm(client, list(self.declared))
+        if not self._outdated.is_set():
+            self.is_history_known = True
+            self.reads += 1
+            self._on_view(self.name)
 
     async def _poll(self, client: Client) -> None:
         misses, polls, latest = 0, 0, QuorumView()
@@ -345,13 +319,14 @@ class QuorumLink:
     async def _view_of(self, client: Client, status: NodeStatus) -> QuorumView:
         """Describe the quorum. Learners, and the floor of a new epoch, take a second request."""
         view = view_of(status, self.view)
-        if not status.learners and status.epoch in (1, self.view.epoch):
+        if not status.learners and (status.epoch == 1 or self._floor_of == (status.cluster, status.epoch)):
             return view
         try:
             report = await client.quorum.members()
         except LeaseRefused as error:
             logger.info("quorum %s: the members cannot be read: %s", self.name, error)
             return view
+        self._floor_of = (status.cluster, status.epoch)
         return msgspec.structs.replace(view, learners=learners_of(report), floor=report.floor or 0)
 
     async def statuses(self) -> list[NodeStatus]:
@@ -386,6 +361,9 @@ class QuorumLink:
 
     def _see(self, view: QuorumView, *, is_settled: bool) -> None:
         before = self.view.is_available, self.settled_view.shown
+        is_outage = is_settled and self.settled_view.is_available and not view.is_available
+        if is_outage or (self.view.cluster and (view.cluster, view.era) != (self.view.cluster, self.view.era)):
+            self._outdate()
         self.view = view
         if is_settled:
             self.settled_view = view

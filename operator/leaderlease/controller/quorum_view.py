@@ -80,6 +80,11 @@ def apply_info(history: LeaseHistory, info: LeaseInfo) -> LeaseHistory:
     return _held(history, info.term, info.holder, info.acquired_at_ms, "acquired")
 
 
+def end_term(history: LeaseHistory) -> LeaseHistory:
+    """End the present term, if there is one, for an unknown reason."""
+    return _ended(history, history.term, "Unknown", 0) if history.holder is not None else history
+
+
 def _ended(history: LeaseHistory, term: int, reason: str, at_ms: int) -> LeaseHistory:
     if not history.terms or history.term < term:
         return _push(history, Term(term, None, 0, at_ms, reason), "Unknown", 0)
@@ -98,7 +103,7 @@ def _held(history: LeaseHistory, term: int, holder: Holder, acquired_ms: int, ki
     if latest.holder is not None and latest.holder.nonce != holder.nonce:
         # A quorum grants a term once, so this is a new quorum, and the known state belongs to the previous one.
         return LeaseHistory((Term(term, holder, acquired_ms),))
-    # Undo an expiry that one node reported too early: other nodes have renewed the lease.
+    # This also undoes an end: a read can find a lease vacant while its grant is under way.
     known_ms = latest.acquired_ms or acquired_ms
     return LeaseHistory((Term(term, holder, known_ms), *history.terms[1:]))
 

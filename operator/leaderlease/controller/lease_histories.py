@@ -1,0 +1,220 @@
+"""Keeps the histories of a quorum's leases equal to what a majority of its nodes says.
+
+Rule 1: grants, releases and revocations come by one watch stream, and count at once.
+Rule 2: everything else is the opinion of one node. Where it differs from the history, a majority is asked until it
+        gives a clear answer (``doubts``). A decision that arrives meanwhile cancels the read.
+Rule 3: a watch can miss changes without saying so. So the node's list is compared with the histories from time to time.
+Rule 4: at the start and after an outage, the histories count as known only when a majority has confirmed each lease
+        that is declared or held.
+"""
+
+import asyncio
+import contextlib
+import logging
+import time
+from collections.abc import Callable
+from itertools import count
+from typing import Final
+
+from leaderlease.client.sdk import Client
+from leaderlease.controller.doubts import Doubt, again_in_s, resolve, with_expiry
+from leaderlease.controller.quorum_view import EMPTY, LeaseHistory, apply_info, apply_transition
+from leaderlease.errors import ConfigError, LeaderLeaseError, QuorumUnavailable
+from leaderlease.paxos.lease import Holder
+from leaderlease.wire.session import LeaseInfo, Transition
+
+DECISIONS: Final = frozenset(("acquired", "transferred", "released", "revoked"))
+READS_MAX: Final = 16
+"""Maximum number of concurrent lease reads."""
+CONFIRM_ATTEMPTS: Final = 3
+"""Reads of one lease before the confirmation of all fails: one slow answer must not restart it."""
+COMPARE_MIN_S: Final = 3.0
+COMPARE_MAX_S: Final = 60.0
+COMPARE_LEASES_PER_S: Final = 1_000
+"""The pause between two comparisons grows with the number of leases, within these bounds."""
+RETRY_S: Final = 1.0
+"""Pause before watching again."""
+
+logger = logging.getLogger("leaderlease.operator.quorum")
+
+
+class LeaseHistories:
+    """The histories of one quorum.
+
+    Args:
+        quorum: Its name, for the log.
+        is_declared: Whether a lease is declared.
+        on_lease: Called with the name of a lease whose history has changed.
+    """
+
+    def __init__(self, quorum: str, is_declared: Callable[[str], bool], on_lease: Callable[[str], None]) -> None:
+        self._quorum = quorum
+        self._is_declared = is_declared
+        self._on_lease = on_lease
+        self._histories: dict[str, LeaseHistory] = {}
+        self._doubts: dict[str, Doubt] = {}
+        self._reads: dict[str, asyncio.Task[None]] = {}
+        """One task for each doubt."""
+        self._reading = asyncio.Semaphore(READS_MAX)
+
+    @property
+    def compare_every_s(self) -> float:
+        """The pause between two calls of :meth:`compare`."""
+        return min(COMPARE_MAX_S, max(COMPARE_MIN_S, len(self._histories) / COMPARE_LEASES_PER_S))
+
+    def get(self, name: str) -> LeaseHistory:
+        """Return the known terms of a lease."""
+        return self._histories.get(name, EMPTY)
+
+    def clear(self) -> None:
+        """Forget everything, because the quorum was recreated."""
+        self._histories.clear()
+        for name in list(self._doubts):
+            self._settle(name)
+
+    async def follow(self, client: Client) -> None:
+        """Watch all leases until cancelled."""
+        try:
+            while True:
+                try:
+                    async with contextlib.aclosing(client.watch("")) as transitions:
+                        async for transition in transitions:
+                            self.take(client, transition)
+                except LeaderLeaseError as error:
+                    logger.warning("quorum %s: the watch stopped: %s", self._quorum, error)
+                await asyncio.sleep(RETRY_S)
+        finally:
+            reads = list(self._reads.values())
+            for name in list(self._doubts):
+                self._settle(name)
+            await asyncio.gather(*reads, return_exceptions=True)
+
+    def take(self, client: Client, transition: Transition) -> None:
+        """Handle one transition of the watch (rules 1 and 2)."""
+        name, before = transition.name, self.get(transition.name)
+        if transition.kind not in DECISIONS:
+            if self._is_irrelevant(name, transition.holder):
+                self._store(name, apply_transition(before, transition))
+            elif not _agrees(before, transition.term, transition.holder):
+                self._doubt(client, name, transition if transition.holder is None else None)
+            return
+        if transition.kind == "acquired" and transition.term > before.term:
+            before = with_expiry(before, self._doubts.get(name, Doubt()))
+        after = apply_transition(before, transition)
+        if after != self.get(name):
+            self._settle(name)
+            self._store(name, after)
+
+    async def compare(self, client: Client) -> None:
+        """Compare the list of the connected node with the histories, and ask about each difference (rule 3).
+
+        Raises:
+            LeaderLeaseError: The node did not answer.
+        """
+        listed = {info.name: info for info in await client.list()}
+        for name in {*listed, *self._histories} - self._doubts.keys():
+            info, history = listed.get(name), self.get(name)
+            if self._is_irrelevant(name, info.holder if info is not None else None):
+                self._take_listed(name, info)
+            elif history.holder is not None if info is None else not _agrees(history, info.term, info.holder):
+                self._doubt(client, name, None)
+
+    async def confirm(self, client: Client, declared: list[str]) -> None:
+        """Read from a majority each lease that is declared or held (rule 4).
+
+        Raises:
+            LeaderLeaseError: The node or the majority did not answer.
+        """
+        listed = {info.name: info for info in await client.list()}
+        names = iter({*listed, *self._histories, *declared})
+
+        async def work() -> None:
+            for name in names:
+                info = listed.get(name)
+                if self._is_irrelevant(name, info.holder if info is not None else None):
+                    self._take_listed(name, info)
+                else:
+                    await self._confirm_one(client, name, info)
+
+        for outcome in await asyncio.gather(*(work() for _ in range(READS_MAX)), return_exceptions=True):
+            if outcome is not None:
+                raise outcome
+
+    async def _confirm_one(self, client: Client, name: str, listed: LeaseInfo | None) -> None:
+        before = self.get(name)
+        info = await _read_patiently(client, name)
+        if self.get(name) != before:
+            return  # A decision or a later read has overtaken this one.
+        if info is not None and info.state == "in transition" and before == EMPTY:
+            self._take_listed(name, listed)  # One node's opinion is closer than "never held".
+        history, doubt = resolve(self.get(name), Doubt(self._doubts.get(name, Doubt()).end), info, time.monotonic())
+        self._store(name, history)
+        if doubt is not None:
+            self._doubt(client, name, None)
+
+    def _is_irrelevant(self, name: str, holder: Holder | None) -> bool:
+        """Return whether a lease needs no read: there may be very many that are vacant and have no LeaderLease."""
+        return holder is None and self.get(name).holder is None and not self._is_declared(name)
+
+    def _take_listed(self, name: str, info: LeaseInfo | None) -> None:
+        if info is None:
+            self._histories.pop(name, None)
+        else:
+            self._store(name, apply_info(self.get(name), info))
+
+    def _store(self, name: str, history: LeaseHistory) -> None:
+        if history != self.get(name):
+            self._histories[name] = history
+            self._on_lease(name)
+
+    def _settle(self, name: str) -> None:
+        if self._doubts.pop(name, None) is not None:
+            self._reads.pop(name).cancel()
+
+    def _doubt(self, client: Client, name: str, end: Transition | None) -> None:
+        """Begin to ask. A read that is under way is cancelled, because its answer may be older than this doubt."""
+        known = self._doubts.get(name, Doubt()).end
+        is_known_better = known is not None and (end is None or (end.term == known.term and known.kind == "expired"))
+        self._settle(name)
+        self._doubts[name] = Doubt(known if is_known_better else end)
+        self._reads[name] = asyncio.get_running_loop().create_task(self._ask(client, name))
+
+    async def _ask(self, client: Client, name: str) -> None:
+        for attempts in count():
+            info = None
+            try:
+                async with self._reading:
+                    before = self.get(name)
+                    info = await _read(client, name)
+            except LeaderLeaseError as error:
+                logger.debug("quorum %s: %s could not be read: %s", self._quorum, name, error)
+                # The nodes may restart, which begins their timers again.
+                self._doubts[name] = Doubt(self._doubts[name].end)
+            else:
+                if self.get(name) == before:
+                    history, doubt = resolve(before, self._doubts[name], info, time.monotonic())
+                    self._store(name, history)
+                    if doubt is None:
+                        del self._doubts[name], self._reads[name]
+                        return
+                    self._doubts[name] = doubt
+            await asyncio.sleep(again_in_s(info, attempts))
+
+
+def _agrees(history: LeaseHistory, term: int, holder: Holder | None) -> bool:
+    return (history.term, history.holder) == (term, holder)
+
+
+async def _read_patiently(client: Client, name: str) -> LeaseInfo | None:
+    for _ in range(CONFIRM_ATTEMPTS - 1):
+        with contextlib.suppress(QuorumUnavailable):
+            return await _read(client, name)
+    return await _read(client, name)
+
+
+async def _read(client: Client, name: str) -> LeaseInfo | None:
+    """Read one lease from a majority. A name that this version refuses cannot belong to a LeaderLease."""
+    try:
+        return await client.get(name)
+    except ConfigError:
+        return None
