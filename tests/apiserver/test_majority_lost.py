@@ -19,6 +19,7 @@ LEASES = ("billing", "orders", "mail")
 NO_MAJORITY = ("False", "NoMajority")
 OBJECT = re.compile(r"/(leaderleases|leaderquorums|pods|events|endpointslices|services|leases)(/[^/?]+)?")
 
+CLAIMS = "the annotation that names the reporter"
 NAMESPACE = re.compile(r"/namespaces/([^/?]+)/")
 
 pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(300)]
@@ -34,7 +35,8 @@ def written(api: ApiServer, replicas: list[Replica], since: int, namespace: str)
         for verb, path, _ in replica.writes(api, since):
             place, name = NAMESPACE.search(path), OBJECT.search(path)
             if place is None or place[1] in (namespace, "default"):
-                found[f"{verb} {name[0] if name else path}"] += 1
+                is_claim = name is not None and name[1] == "leaderquorums" and "/status" not in path
+                found[CLAIMS if is_claim else f"{verb} {name[0] if name else path}"] += 1
     return found
 
 
@@ -67,10 +69,11 @@ def test_a_lost_majority_is_told_once(api: ApiServer, namespace: str, tmp_path: 
                 print(f"told after {time.monotonic() - began:.1f} s")
                 assert world.addresses() == ["10.0.0.10"], "who led may well lead on"
                 assert [one.http("/readyz") for one in replicas] == ["ok\n"] * 2, "new pods need their webhook"
-                # The other replica, and whatever would repeat itself, has had its time when this has passed, too.
-                until("the standby has looked", lambda: all(looked(one) for one in replicas))
+                until("both have nothing left to do", lambda: all(is_idle(one) for one in replicas))
+                assert sum(reports(one) for one in replicas) == 1
                 found = written(api, replicas, since, namespace)
             print(sum(found.values()), dict(found))
+            assert found.pop(CLAIMS) >= 2, "a claim, and the name of the reporter"
             once = [*(f"/leaderleases/{name}" for name in LEASES), f"/leaderquorums/{QUORUM}", "/pods/billing-0"]
             assert found == {"create /events": 1, **{f"patch {name}": 1 for name in once}}
             for node in nodes.nodes[:2]:
@@ -88,7 +91,11 @@ def ready(world: World) -> set[tuple[str, str]]:
     return {condition(world.lease(name), "Ready") for name in LEASES}
 
 
-def looked(replica: Replica) -> bool:
-    """It may tell that nobody leads, and has nothing left to do."""
-    is_done = "leaderlease_reconcile_queue_depth 0.0" in replica.http("/metrics")
-    return is_done and "reports that the quorum is unavailable" in replica.http("/readyz?verbose")
+def is_idle(replica: Replica) -> bool:
+    """Return whether its queue is empty."""
+    return "leaderlease_reconcile_queue_depth 0.0" in replica.http("/metrics")
+
+
+def reports(replica: Replica) -> bool:
+    """Return whether it is the one that reports the outage."""
+    return "reports that the quorum is unavailable" in replica.http("/readyz?verbose")

@@ -1,17 +1,21 @@
 """Elects the replica that writes: the holder of the operator's own lease in its own quorum.
 
 Rule 1: a replica writes while its lease is valid, computed at each write.
-Rule 2: without a majority nobody can hold the lease, but one replica must report that. The last leader may report it
-        immediately, and other replicas after a pause.
+Rule 2: without a majority nobody can hold the lease, but one replica must report that. ``reporter`` chooses it.
+Rule 3: a valid lease proves that a majority works. While the holder's view of the quorum says otherwise, that view is
+        outdated or comes from an isolated node, and the holder reports nothing.
 """
 
 import asyncio
+import contextlib
 import logging
 from collections.abc import Callable
 from typing import Final
 
 from leaderlease.client.lease import Lease
 from leaderlease.controller.quorum_link import QuorumLink
+from leaderlease.controller.quorum_view import QuorumView
+from leaderlease.controller.reporter import Reporter
 from leaderlease.errors import LeaderLeaseError, LeaseRefused
 from leaderlease.wire.session import Spec
 
@@ -20,8 +24,8 @@ LEASE_DURATION_MS: Final = 2_000
 SOURCE: Final = "operator"
 RETRY_S: Final = 0.5
 """Pause before asking again after a refusal."""
-ORPHAN_PAUSE_S: Final = 2.0
-"""How long a replica that did not lead waits before it reports that the quorum is lost."""
+PERIOD_S: Final = 0.1
+"""How often a replica checks whether it may begin to write."""
 RELEASE_TIMEOUT_S: Final = 2.0
 
 logger = logging.getLogger("leaderlease.operator.leadership")
@@ -34,18 +38,25 @@ class Leadership:
         link: Returns the quorum that grants the lease, or None if there is none yet.
         name: ``namespace/name``.
         identity: The identity of this replica.
-        on_change: Called in the loop when this replica starts or stops leading.
+        on_change: Called in the loop when this replica starts or stops leading, and when it may begin to write.
+        reporter: Chooses the replica that reports an outage.
     """
 
     def __init__(
-        self, link: Callable[[], QuorumLink | None], name: str, identity: str, on_change: Callable[[], None]
+        self,
+        link: Callable[[], QuorumLink | None],
+        name: str,
+        identity: str,
+        on_change: Callable[[], None],
+        reporter: Reporter,
     ) -> None:
         self.name = name
         self._link = link
         self._identity = identity
         self._on_change = on_change
         self._lease: Lease | None = None
-        self._tell_at: float | None = None
+        self._reporter = reporter
+        self._is_announced = False
 
     @property
     def is_held(self) -> bool:
@@ -66,19 +77,45 @@ class Leadership:
 
     def may_tell(self) -> bool:
         """Return whether this replica may write status: it is active, or no replica can be (rule 2)."""
+        link = self._link()
         if self.is_held:
-            return True
-        return self._tell_at is not None and asyncio.get_running_loop().time() >= self._tell_at
+            return link is not None and link.settled_view.is_available and link.is_history_known
+        return bool(self._is_blind()) and self._reporter.is_chosen
+
+    def _is_blind(self) -> bool | None:
+        """Return whether this replica reaches no majority; None until it has tried."""
+        link = self._link()
+        if link is None or link.view == QuorumView():
+            return None
+        return not (self.is_held or link.view.is_available)
 
     async def run(self) -> None:
         """Campaign until cancelled, then release the lease."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._reporter.run(self._is_blind))
+            group.create_task(self._announce())
+            group.create_task(self._campaign())
+
+    async def _announce(self) -> None:
+        while True:
+            was_announced, self._is_announced = self._is_announced, self.may_tell()
+            if self._is_announced and not was_announced:
+                self._on_change()
+            await asyncio.sleep(PERIOD_S)
+
+    async def _campaign(self) -> None:
         try:
             while True:
                 link = self._link()
                 if link is None:
                     await asyncio.sleep(RETRY_S)
                     continue
-                await link.connected.wait()
+                # The link is replaced when the endpoints change, and the old one never connects again.
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(RETRY_S):
+                        await link.connected.wait()
+                if link.client is None:
+                    continue
                 try:
                     await self._hold(link)
                 except LeaseRefused:
@@ -109,6 +146,7 @@ class Leadership:
         lease = await client.acquire(self.name, self._identity)
         self._lease = lease
         logger.info("%s: this replica is active, term %d", self.name, lease.term)
+        self._is_announced = self.may_tell()
         self._on_change()
         waits = [asyncio.ensure_future(event.wait()) for event in (lease.lost, lease.step_down_requested)]
         try:
@@ -122,18 +160,3 @@ class Leadership:
                 self._lease = None
         logger.info("%s: this replica is no longer active: %s", self.name, lease.reason or "released")
         self._on_change()
-
-    def _led_last(self) -> bool:
-        link = self._link()
-        terms = link.history(self.name).terms if link is not None else ()
-        return bool(terms and terms[0].holder is not None and terms[0].holder.name == self._identity)
-
-    def quorum_changed(self, is_available: bool) -> float:
-        """Record whether a majority answers. Returns the seconds after which this replica may report it."""
-        if is_available:
-            self._tell_at = None
-            return 0.0
-        if self._tell_at is None:
-            pause_s = 0.0 if self._led_last() else ORPHAN_PAUSE_S
-            self._tell_at = asyncio.get_running_loop().time() + pause_s
-        return max(0.0, self._tell_at - asyncio.get_running_loop().time())

@@ -1,0 +1,188 @@
+"""Chooses the one replica that reports an outage of the operator's own quorum, which cannot elect it.
+
+A replica that reaches no majority is *blind*. It cannot tell an outage from its own isolation, so it asks the other
+replicas through an annotation of the LeaderQuorum.
+
+Rule 1: a blind replica writes a claim. If the claim is unchanged after ``OBJECTION_S``, the replica replaces it with
+        its name and reports. Both writes are compare-and-swap, so at most one replica succeeds.
+Rule 2: a replica that reaches a majority removes the annotation. That rejects a claim, and stops the reporter.
+Rule 3: the reporter rejects a claim by writing its name again.
+Rule 4: a rejected replica claims again with growing pauses, because the replica that rejected it may have died.
+Rule 5: after an outage of the API server a claim waits longer, because the watches of the others resume late.
+Rule 6: if there is no LeaderQuorum, or the API server refuses the annotation, every blind replica reports after
+        ``OBJECTION_S``. An outage that nobody reports would be worse.
+"""
+
+import asyncio
+import logging
+import math
+import secrets
+import time
+from collections.abc import Callable
+from enum import Enum
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from leaderlease.controller.apiserver import CONFLICT, TOO_MANY, Api, ApiError
+from leaderlease.controller.cache import Cache
+from leaderlease.controller.resource import GROUP, LEADER_QUORUM, Json
+
+OBJECTION_S: Final = 2.0
+"""How long the other replicas have to reject a claim."""
+OBJECTION_LONG_S: Final = 15.0
+"""The same after an outage of the API server."""
+PAUSE_FIRST_S: Final = 4.0
+PAUSE_MAX_S: Final = 16.0
+"""Bounds of the pause between two claims of one replica."""
+PERIOD_S: Final = 0.2
+"""How often the cached annotation is checked."""
+RETRY_S: Final = 1.0
+"""Pause after a write that the API server could not handle."""
+SERVER_ERROR: Final = 500
+CLAIMS: Final = " claims"
+REPORTS: Final = " reports"
+
+logger = logging.getLogger("leaderlease.operator.leadership")
+
+
+class Role(Enum):
+    """The part of a replica in an outage."""
+
+    SILENT = "silent"
+    CLAIMANT = "claimant"
+    REPORTER = "reporter"
+
+
+class Standing(msgspec.Struct, frozen=True, kw_only=True):
+    """The state of one replica. Times are those of a monotonic clock.
+
+    Attributes:
+        due_s: When a silent replica claims, or a claimant begins to report.
+        pause_s: The last pause of rule 4; 0 before the first.
+    """
+
+    role: Role = Role.SILENT
+    due_s: float = -math.inf
+    pause_s: float = 0.0
+
+
+def decide(
+    standing: Standing, found: str, *, name: str, is_blind: bool, now_s: float, objection_s: float = OBJECTION_S
+) -> tuple[Standing, str]:
+    """Return the next state, and the annotation that must be stored before it applies. Pure.
+
+    Args:
+        standing: The present state.
+        found: The present annotation; empty if there is none.
+        name: The unique name of this replica.
+        is_blind: This replica reaches no majority.
+        now_s: The present time.
+        objection_s: How long a new claim waits.
+    """
+    if not is_blind:
+        return Standing(), ""
+    claim, report = name + CLAIMS, name + REPORTS
+    if standing.role is Role.REPORTER and (found == report or found.endswith(CLAIMS)):
+        return standing, report
+    if standing.role is Role.CLAIMANT and found == claim:
+        return (standing, claim) if now_s < standing.due_s else (Standing(role=Role.REPORTER), report)
+    is_first_in_line = standing.role is Role.SILENT and (standing.pause_s or not found.endswith(CLAIMS))
+    if not is_first_in_line:
+        # This replica was rejected, or another one has claimed first.
+        pause_s = min(PAUSE_MAX_S, max(PAUSE_FIRST_S, 2 * standing.pause_s))
+        return Standing(due_s=now_s + pause_s, pause_s=pause_s), found
+    if now_s < standing.due_s:
+        return standing, found
+    return replace(standing, role=Role.CLAIMANT, due_s=now_s + objection_s), claim
+
+
+class Reporter:
+    """Takes part in that choice.
+
+    Args:
+        api: The API server.
+        cache: Has the LeaderQuorum.
+        quorum: Its name.
+        namespace: The operator's namespace. Operators of several namespaces may share a quorum.
+        identity: The identity of this replica.
+    """
+
+    def __init__(self, api: Api, cache: Cache, *, quorum: str, namespace: str, identity: str) -> None:
+        self._api = api
+        self._cache = cache
+        self._quorum = quorum
+        self._annotation = f"reporter.{GROUP}/{namespace}"
+        self._name = f"{identity} ({secrets.token_hex(4)})"
+        self._standing = Standing()
+        self._unopposed_s = math.inf
+        """From this time on, this replica reports without the annotation (rule 6)."""
+        self._retry_s = -math.inf
+        self._unanswered_s = -math.inf
+
+    @property
+    def is_chosen(self) -> bool:
+        """Whether this replica reports the outage."""
+        if time.monotonic() >= self._unopposed_s:
+            return True
+        found = self._found(self._cache.get(LEADER_QUORUM, "", self._quorum))
+        # The cache may already know that another replica has taken over.
+        return self._standing.role is Role.REPORTER and (found == self._name + REPORTS or found.endswith(CLAIMS))
+
+    async def run(self, is_blind: Callable[[], bool | None]) -> None:
+        """Run until cancelled. ``is_blind`` returns None until this replica has tried to reach the quorum."""
+        while True:
+            await asyncio.sleep(PERIOD_S)
+            if (blind := is_blind()) is not None:
+                await self._step(is_blind=blind)
+
+    def _found(self, body: Json | None) -> str:
+        return str(((body or {}).get("metadata", {}).get("annotations") or {}).get(self._annotation, ""))
+
+    async def _step(self, *, is_blind: bool) -> None:
+        body, now_s = self._cache.get(LEADER_QUORUM, "", self._quorum), time.monotonic()
+        if not is_blind:
+            self._standing, self._unopposed_s = Standing(), math.inf
+        if not self._api.is_reachable:
+            self._unanswered_s = now_s
+        if body is None:
+            self._do_without(is_blind=is_blind)
+            return
+        objection_s = max(OBJECTION_S, self._unanswered_s + OBJECTION_LONG_S - now_s)
+        found = self._found(body)
+        standing, wanted = decide(
+            self._standing, found, name=self._name, is_blind=is_blind, now_s=now_s, objection_s=objection_s
+        )
+        if wanted != found and (now_s < self._retry_s or not await self._write(body, wanted)):
+            return
+        if standing.role is Role.REPORTER and self._standing.role is not Role.REPORTER:
+            logger.warning("quorum %s: no replica reaches a majority, and this one reports that", self._quorum)
+        self._standing, self._unopposed_s = standing, math.inf
+
+    def _do_without(self, *, is_blind: bool) -> None:
+        if is_blind:
+            self._unopposed_s = min(self._unopposed_s, time.monotonic() + OBJECTION_S)
+
+    async def _write(self, body: Json, wanted: str) -> bool:
+        """Store the annotation, or remove it; return whether that succeeded."""
+        metadata: Json = {"annotations": {self._annotation: wanted or None}}
+        if wanted:
+            metadata["resourceVersion"] = body["metadata"]["resourceVersion"]
+        try:
+            stored = await self._api.merge(LEADER_QUORUM, "", self._quorum, {"metadata": metadata})
+        except ApiError as error:
+            if error.status in (0, CONFLICT, TOO_MANY) or error.status >= SERVER_ERROR:
+                pause_s = PERIOD_S if error.status == CONFLICT else max(RETRY_S, error.retry_after_s)
+                self._retry_s = time.monotonic() + pause_s
+                return False
+            refusal = str(error)
+        else:
+            self._cache.put(LEADER_QUORUM, stored)
+            if self._found(stored) == wanted:
+                return True
+            refusal = "an admission policy changes it"
+        logger.warning("quorum %s: the annotation %s cannot be written: %s", self._quorum, self._annotation, refusal)
+        self._retry_s = time.monotonic() + PAUSE_MAX_S
+        self._do_without(is_blind=bool(wanted))
+        return False

@@ -1,0 +1,143 @@
+"""Replicas of the operator that reach no node: one writes, and only a real outage is reported."""
+
+import contextlib
+import time
+from collections import Counter
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from leaderlease.client.blocking import connect
+from leaderlease.local.quorum import LocalQuorum
+from support.apiserver import ApiServer
+from support.mirror import GROUP, World, declared, serving, start
+from support.operators import Replica, condition
+from support.relay import Relay
+from support.waiting import until
+
+QUORUM = "blind"
+PATH = f"{GROUP}/leaderquorums/{QUORUM}"
+ELECTED = ("True", "LeaderElected")
+
+pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(300)]
+
+
+class Scene:
+    """A held lease, and replicas that each reach the nodes through a relay."""
+
+    def __init__(self, api: ApiServer, world: World, nodes: LocalQuorum) -> None:
+        self.api = api
+        self.world = world
+        self.nodes = nodes
+        self.replicas: list[Replica] = []
+        self.relays: dict[Replica, Relay] = {}
+        self.since = 0
+
+    def annotation(self) -> str:
+        """Return the claim or the name of the reporter; empty if there is none."""
+        annotations = self.api.get(PATH)["metadata"].get("annotations") or {}
+        return str(annotations.get("reporter.leaderlease.dev/leaderlease-system", ""))
+
+    def writes(self, *replicas: Replica) -> Counter[str]:
+        """Count the successful writes about this scene: ``claim``, or the path."""
+        paths = [
+            path.partition("?")[0]
+            for one in replicas or self.replicas
+            for _, path, code in one.writes(self.api, self.since)
+            if code < 300
+        ]
+        places = (PATH, f"/namespaces/{self.world.namespace}/", "/namespaces/default/")
+        return Counter("claim" if path == PATH else path for path in paths if any(one in path for one in places))
+
+    def reporters(self) -> list[Replica]:
+        """Return the replicas that report an outage."""
+        return [one for one in self.replicas if "reports that the quorum" in one.http("/readyz?verbose")]
+
+    def wait_rejected(self, replica: Replica, claims: int) -> None:
+        """Wait until so many claims of a replica were rejected."""
+        until("it has claimed", lambda: self.writes(replica)["claim"] >= claims, poll_s=0.5)
+        until("the claim was rejected", lambda: not self.annotation())
+
+
+@contextlib.contextmanager
+def staged(api: ApiServer, namespace: str, home: Path, replicas: int) -> Iterator[Scene]:
+    """Yield a scene whose first replica is active, and in which nothing is left to write."""
+    with contextlib.ExitStack() as stack:
+        nodes = stack.enter_context(serving(LocalQuorum(home / "quorum", auto_declare=False), api, QUORUM))
+        scene = Scene(api, World(api, namespace, QUORUM), nodes)
+        for _ in range(replicas):
+            relay = stack.enter_context(Relay(nodes.endpoints))
+            options = ("--quorum", f"{QUORUM}={','.join(relay.endpoints)}", "--watch-namespace", namespace)
+            replica = start(api, scene.replicas, home, *options, quorum=QUORUM)
+            stack.callback(replica.stop)
+            scene.relays[replica] = relay
+            until("the first replica is active", lambda: scene.replicas[0].is_active)
+            until("it is connected", lambda: "quorum: connected" in replica.http("/readyz?verbose"))  # noqa: B023
+        uid = scene.world.pod("billing-0", "10.0.0.10")
+        scene.world.apply(leaseDuration="10m")
+        until("declared", lambda: declared(scene.world))
+        client = stack.enter_context(connect(nodes.endpoints, pod_uid=uid, timeout=1.0))
+        client.acquire(f"{namespace}/billing", "billing-0", timeout=60)
+        until("ready", lambda: condition(scene.world.lease(), "Ready") == ELECTED)
+        until("all members are known", lambda: (api.get(PATH).get("status") or {}).get("summary") == "3/3")
+        scene.since = len(api.audit())
+        yield scene
+
+
+@pytest.mark.parametrize(
+    ("replicas", "blind", "claims"),
+    [
+        pytest.param(2, [1], 2, id="the standby"),
+        pytest.param(2, [0], 2, id="the active replica", marks=pytest.mark.nightly),
+        pytest.param(3, [0, 2], 4, id="two of three, for long", marks=pytest.mark.nightly),
+    ],
+)
+def test_a_replica_that_is_cut_off_reports_nothing(
+    api: ApiServer, namespace: str, tmp_path: Path, replicas: int, blind: list[int], claims: int
+) -> None:
+    with staged(api, namespace, tmp_path, replicas) as scene:
+        cut = [scene.replicas[index] for index in blind]
+        for one in cut:
+            scene.relays[one].cut()
+        for one in cut:
+            scene.wait_rejected(one, claims)
+        for one in cut:
+            scene.relays[one].mend()
+        # The replica that was blind takes over at once, while its view is still that of an outage.
+        for one in scene.replicas:
+            if one not in cut:
+                one.stop()
+        until("a replica is active again", lambda: any(one.is_active for one in cut))
+        scene.world.apply("other")
+        until("it works", lambda: declared(scene.world, "other"))
+        found = scene.writes()
+        print(dict(found))
+        assert [path for path in found if path != "claim" and "/other" not in path] == []
+        assert condition(scene.world.lease(), "Ready") == ELECTED
+
+
+@pytest.mark.nightly
+def test_one_of_three_replicas_reports_an_outage_and_another_takes_over(
+    api: ApiServer, namespace: str, tmp_path: Path
+) -> None:
+    with staged(api, namespace, tmp_path, 3) as scene:
+        began = time.monotonic()
+        for node in scene.nodes.nodes[:2]:
+            scene.nodes.kill(node)
+        until("reported", lambda: condition(scene.world.lease(), "Ready") == ("False", "NoMajority"))
+        print(f"reported after {time.monotonic() - began:.1f} s")
+        (first,) = scene.reporters()
+        others = [one for one in scene.replicas if one is not first]
+        until("the others have claimed", lambda: all(scene.writes(one)["claim"] for one in others), poll_s=0.5)
+        assert scene.writes(*others).keys() == {"claim"}
+        first.kill()
+        began = time.monotonic()
+        scene.nodes.kill(scene.nodes.nodes[2])
+        until("reported again", lambda: condition(scene.world.lease(), "Ready") == ("False", "Unreachable"))
+        print(f"taken over after {time.monotonic() - began:.1f} s")
+        assert len(scene.reporters()) == 1
+        scene.nodes.launch()
+        until("available", lambda: condition(api.get(PATH), "Available")[0] == "True")
+        until("the annotation is removed", lambda: not scene.annotation())
+        print(dict(scene.writes()))

@@ -1,0 +1,97 @@
+"""The choice of the replica that reports an outage."""
+
+import itertools
+
+import pytest
+
+from leaderlease.controller.reporter import OBJECTION_S, PAUSE_FIRST_S, PAUSE_MAX_S, Role, Standing, decide
+
+STEP_S = 0.25
+
+
+class Replicas:
+    """Replicas that take turns at one annotation."""
+
+    def __init__(self, names: str) -> None:
+        self.standings = dict.fromkeys(names, Standing())
+        self.annotation = ""
+        self.now_s = 0.0
+        self.writes = 0
+
+    def run(self, seconds: float, blind: str) -> set[str]:
+        """Let time pass; return the replicas that have reported meanwhile."""
+        reporters = set()
+        for _ in range(int(seconds / STEP_S)):
+            self.now_s += STEP_S
+            for name, standing in self.standings.items():
+                self.standings[name], wanted = decide(
+                    standing, self.annotation, name=name, is_blind=name in blind, now_s=self.now_s
+                )
+                self.writes += wanted != self.annotation
+                self.annotation = wanted
+            reporters |= {name for name, one in self.standings.items() if one.role is Role.REPORTER}
+        return reporters
+
+
+ORDERS = ["".join(order) for order in itertools.permutations("abc")]
+
+
+def test_replicas_that_reach_a_majority_write_nothing() -> None:
+    replicas = Replicas("abc")
+    assert (replicas.run(60, blind=""), replicas.writes) == (set(), 0)
+
+
+@pytest.mark.parametrize("order", ORDERS)
+@pytest.mark.parametrize("blind", ["a", "ab"])
+def test_blind_replicas_never_report_while_one_reaches_a_majority(order: str, blind: str) -> None:
+    replicas = Replicas(order)
+    assert replicas.run(600, blind) == set()
+    assert replicas.writes <= 2 * len(blind) * (600 / PAUSE_MAX_S + 3)
+
+
+@pytest.mark.parametrize("order", ORDERS)
+def test_one_replica_reports_an_outage_soon_and_stays_the_only_one(order: str) -> None:
+    replicas = Replicas(order)
+    assert replicas.run(OBJECTION_S + STEP_S, "abc") == {order[0]}
+    assert replicas.run(600, "abc") == {order[0]}
+
+
+@pytest.mark.parametrize("order", ORDERS)
+def test_one_replica_takes_over_from_a_dead_reporter(order: str) -> None:
+    replicas = Replicas(order)
+    (first,) = replicas.run(100, "abc")
+    del replicas.standings[first]
+    second = replicas.run(PAUSE_MAX_S + 2 * OBJECTION_S, "abc")
+    assert len(second) == 1
+    assert replicas.run(600, "abc") == second
+
+
+def test_an_outage_is_reported_soon_while_another_replica_backs_off() -> None:
+    replicas = Replicas("ab")
+    replicas.run(100, "a")
+    assert len(replicas.run(OBJECTION_S + PAUSE_FIRST_S, "ab")) == 1
+
+
+def test_a_replica_that_reaches_a_majority_stops_the_reporter() -> None:
+    replicas = Replicas("ab")
+    assert replicas.run(10, "ab") == {"a"}
+    replicas.run(STEP_S, "a")
+    assert replicas.run(100, "a") == set()
+
+
+def test_the_annotation_is_removed_after_the_outage() -> None:
+    replicas = Replicas("a")
+    replicas.run(10, "a")
+    assert (replicas.run(1, ""), replicas.annotation) == (set(), "")
+
+
+def test_a_reporter_that_was_replaced_while_paused_stops() -> None:
+    standing, wanted = decide(Standing(role=Role.REPORTER), "b reports", name="a", is_blind=True, now_s=0)
+    assert (standing.role, wanted) == (Role.SILENT, "b reports")
+
+
+@pytest.mark.parametrize("left", ["dead claims", "dead reports", "nonsense"])
+def test_an_annotation_of_nobody_does_not_silence_the_replicas(left: str) -> None:
+    replicas = Replicas("a")
+    replicas.annotation = left
+    assert replicas.run(PAUSE_FIRST_S + OBJECTION_S + 1, "a") == {"a"}
