@@ -1,44 +1,156 @@
-"""Hands the API server's public keys to the quorums, so that nodes verify ServiceAccount tokens without asking it."""
+"""Hands the API server's public keys to the quorums, so that nodes verify ServiceAccount tokens without asking it.
 
+Rule 1: a quorum gets the keys again when keys, issuer or audience have changed.
+Rule 2: it gets them at once after each outage, because a recreated or recovered quorum does not have them.
+Rule 3: a failure is retried with growing pauses, and becomes a condition of the LeaderQuorum if it lasts.
+"""
+
+import asyncio
 import logging
-from collections.abc import Sequence
+import math
+import time
+from collections.abc import Callable, Mapping, Sequence
+from typing import Final
 
 import msgspec
 
-from leaderlease.controller.apiserver import Api
+from leaderlease.controller.apiserver import Api, ApiError
+from leaderlease.controller.conditions import TRUE, Condition
 from leaderlease.controller.quorum_link import QuorumLink
 from leaderlease.errors import LeaderLeaseError
 
+KEYS_EVERY_S: Final = 10.0
+"""How often the API server's issuer and public keys are read."""
+PERIOD_S: Final = 0.2
+"""How often the links are checked for rule 2."""
+RETRY_FIRST_S: Final = 0.5
+"""The first pause after a failure. It doubles up to ``KEYS_EVERY_S``."""
+FAILURES_MAX: Final = 3
+"""Consecutive failures after which a quorum gets the condition."""
+TOKEN_KEYS_STALE: Final = "TokenKeysStale"
+EFFECT: Final = "so the nodes may refuse the tokens of pods"
+
 logger = logging.getLogger("leaderlease.operator.keys")
 
+Handed = dict[str, tuple[str, str, bytes]]
+"""Quorum name -> the issuer, the audience and the keys that it was given."""
 
-Handed = dict[str, tuple[bytes, frozenset[str]]]
-"""Quorum name -> the keys that it was given, and its members at that time: a recreated quorum does not have them."""
+
+class _Discovery(msgspec.Struct):
+    issuer: str
 
 
-async def hand_over_keys(api: Api, links: Sequence[QuorumLink], audience: str, handed: Handed) -> None:
-    """Write the keys to every quorum that this process has not given them to yet.
+async def hand_over_keys(api: Api, links: Sequence[QuorumLink], audience: str, handed: Handed) -> dict[str, Condition]:
+    """Write the keys to every quorum that does not have them (rule 1).
 
     Args:
         api: The API server whose keys they are.
         links: The quorums.
         audience: The audience that tokens must have.
-        handed: The keys already written to each quorum. This function updates it.
+        handed: What each quorum was given. This function updates it.
+
+    Returns:
+        A condition for each quorum that may lack the current keys.
+
+    Raises:
+        ApiError: The API server did not answer.
     """
     try:
-        found = msgspec.json.decode(await api.raw("/.well-known/openid-configuration"))
-        jwks = await api.raw("/openid/v1/jwks")
-    except (LeaderLeaseError, msgspec.DecodeError) as error:
-        logger.warning("the token signing keys of the API server cannot be read: %s", error)
-        return
+        issuer = msgspec.json.decode(await api.raw("/.well-known/openid-configuration"), type=_Discovery).issuer
+        wanted = (issuer, audience, await api.raw("/openid/v1/jwks"))
+    except (ApiError, msgspec.DecodeError) as error:
+        if isinstance(error, ApiError) and not error.status:
+            raise
+        message = f"the API server's token signing keys cannot be read, {EFFECT}: {error}"
+        return {link.name: Condition(TOKEN_KEYS_STALE, TRUE, "Unreadable", message) for link in links}
+    failed = {}
     for link in links:
-        known, members = handed.get(link.name, (b"", link.members))
-        if link.client is None or (known == jwks and members & link.members):
+        if link.client is None or handed.get(link.name) == wanted:
             continue
+        # The write may take effect although it fails.
+        handed.pop(link.name, None)
         try:
-            await link.client.set_keys(found["issuer"], audience, jwks)
+            await link.client.set_keys(*wanted)
         except LeaderLeaseError as error:
-            logger.warning("quorum %s: did not accept the token signing keys: %s", link.name, error)
+            message = f"the quorum did not accept the token signing keys, {EFFECT}: {error}"
+            failed[link.name] = Condition(TOKEN_KEYS_STALE, TRUE, "NotAccepted", message)
         else:
-            handed[link.name] = (jwks, link.members)
-            logger.info("quorum %s: received the token signing keys", link.name)
+            handed[link.name] = wanted
+            logger.info("quorum %s: received the token signing keys of %s", link.name, issuer)
+    return failed
+
+
+class KeyCourier:
+    """Keeps the keys of all quorums current.
+
+    Args:
+        api: The API server.
+        links: Quorums by name.
+        audience: The audience that tokens must have; empty hands over no keys.
+        is_active: Whether this replica writes.
+        on_change: Called with the name of a quorum whose condition has changed.
+    """
+
+    def __init__(
+        self,
+        api: Api,
+        links: Mapping[str, QuorumLink],
+        *,
+        audience: str,
+        is_active: Callable[[], bool],
+        on_change: Callable[[str], None],
+    ) -> None:
+        self._api = api
+        self._links = links
+        self._audience = audience
+        self._is_active = is_active
+        self._on_change = on_change
+        self._handed: Handed = {}
+        self._failures: dict[str, int] = {}
+        self._problems: dict[str, Condition] = {}
+
+    def problem(self, quorum: str) -> Condition | None:
+        """Return the condition of a quorum that may lack the current keys; None if it has them."""
+        return self._problems.get(quorum)
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+        served: set[tuple[QuorumLink, int]] = set()
+        due_s, retry_s = -math.inf, 0.0
+        while True:
+            await asyncio.sleep(PERIOD_S)
+            links = self._reachable()
+            current = {(link, link.reads) for link in links}
+            self._handed = {
+                link.name: self._handed[link.name] for link, _ in current & served if link.name in self._handed
+            }
+            is_due = bool(current - served) or time.monotonic() >= due_s
+            served = current
+            if links and is_due:
+                is_done = await self._hand_over(links)
+                retry_s = 0.0 if is_done else min(KEYS_EVERY_S, max(RETRY_FIRST_S, 2 * retry_s))
+                due_s = time.monotonic() + max(retry_s or KEYS_EVERY_S, self._api.pause_s)
+
+    def _reachable(self) -> list[QuorumLink]:
+        """Return the quorums that can take keys now. The others have a condition of their own."""
+        if not self._audience or not self._is_active():
+            return []
+        return [link for link in self._links.values() if link.view.is_available and link.is_history_known]
+
+    async def _hand_over(self, links: Sequence[QuorumLink]) -> bool:
+        try:
+            failed = await hand_over_keys(self._api, links, self._audience, self._handed)
+        except ApiError as error:
+            logger.warning("the token signing keys of the API server cannot be read: %s", error)
+            return False
+        self._failures = {name: self._failures.get(name, 0) + 1 for name in failed}
+        before, self._problems = self._problems, {}
+        for name, found in failed.items():
+            logger.warning("quorum %s: %s", name, found.message)
+            if self._failures[name] >= FAILURES_MAX:
+                # Keep the first message: an error that varies must not cause a write at each attempt.
+                self._problems[name] = before[name] if name in before and before[name].reason == found.reason else found
+        for name in {*before, *self._problems}:
+            if before.get(name) != self._problems.get(name):
+                self._on_change(name)
+        return not failed
