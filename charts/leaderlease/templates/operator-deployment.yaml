@@ -91,6 +91,7 @@ spec:
             - {name: LEADERLEASE_INJECT_IMAGE, value: {{ include "leaderlease.image" (dict "image" $.Values.images.agent "root" $) | quote }}}
             - {name: LEADERLEASE_INJECT_PULL_POLICY, value: {{ $.Values.images.pullPolicy }}}
             - {name: LEADERLEASE_INJECT_DEFAULTS, value: {{ include "leaderlease.sidecarDefaults" $ | quote }}}
+            - {name: LEADERLEASE_EVICT_MISSED, value: {{ $.Values.webhook.evictMissed | quote }}}
             {{- end }}
             - {name: LEADERLEASE_LOG_LEVEL, value: {{ .logLevel }}}
           ports:

@@ -108,6 +108,12 @@ subjects:
 - apiGroups: [""]
   resources: [pods]
   verbs: [get, list, watch, patch]
+{{- if and .Values.webhook.enabled .Values.webhook.evictMissed }}
+# Pods that have missed their sidecar.
+- apiGroups: [""]
+  resources: [pods/eviction]
+  verbs: [create]
+{{- end }}
 # The webhook fits the resources of a sidecar to them.
 - apiGroups: [""]
   resources: [limitranges, resourcequotas]

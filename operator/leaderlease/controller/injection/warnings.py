@@ -47,9 +47,9 @@ def plan_pod(pod: Pod, existing: Collection[str], *, is_injecting: bool, own_nam
             why = "the webhook was unavailable when the pod was created, or another webhook removed the sidecar"
             why += "; delete the pod, so that its replacement gets one"
         note = f"the pod has the label {LABEL_INJECT} but no sidecar, so it can never lead: {why}"
-        found.append(_post(pod, "InjectionMissed", "Inject", note, "missed", now))
+        found.append(pod_event(pod, "InjectionMissed", "Inject", note, "missed", now))
     if pod.sidecar == "injected" and pod.warning:
-        found.append(_post(pod, "InjectionWarning", "Inject", pod.warning, "warning", now))
+        found.append(pod_event(pod, "InjectionWarning", "Inject", pod.warning, "warning", now))
     missing = sorted(pod.injected - set(existing)) if pod.sidecar in ("injected", "own") else []
     if missing:
         names = ", ".join(f"{pod.namespace}/{name}" for name in missing)
@@ -57,7 +57,9 @@ def plan_pod(pod: Pod, existing: Collection[str], *, is_injecting: bool, own_nam
             f"the pod asks for {names}: this LeaderLease does not exist, so the pod waits; create it, or correct "
             "the label"
         )
-        found.append(_post(pod, "LeaseNotFound", "Elect", note, f"{'.'.join(missing)[:40].rstrip('-.')}.notfound", now))
+        found.append(
+            pod_event(pod, "LeaseNotFound", "Elect", note, f"{'.'.join(missing)[:40].rstrip('-.')}.notfound", now)
+        )
     return found
 
 
@@ -104,7 +106,8 @@ class InjectionWarnings:
                 self._told.add(told)
 
 
-def _post(pod: Pod, reason: str, action: str, note: str, key: str, now: str) -> Post:
+def pod_event(pod: Pod, reason: str, action: str, note: str, key: str, now: str) -> Post:
+    """Return a warning Event about a pod; ``key`` makes its name unique for that pod."""
     metadata = {"name": pod.name, "namespace": pod.namespace, "uid": pod.uid}
     body = event({"kind": POD.name, "metadata": metadata}, reason, action, note, key, now, None, "Warning")
     body["regarding"]["apiVersion"] = POD.api_version

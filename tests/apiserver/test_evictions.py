@@ -1,0 +1,212 @@
+"""Pods that have missed their sidecar, at a real API server. The tests play the controllers that own the pods."""
+
+import base64
+import copy
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import trustme
+
+from leaderlease.local.quorum import LocalQuorum
+from support.apiserver import ApiServer
+from support.mirror import GROUP, World, serving, start
+from support.operators import Replica
+from support.program import free_ports
+from support.waiting import until
+
+QUORUM = "evictions"
+WEBHOOKS = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations"
+MERGE = "application/merge-patch+json"
+
+pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(300)]
+
+
+def configuration(port: int, authority: trustme.CA) -> dict[str, Any]:
+    """Return the chart's webhook, for namespaces with the label ``evictions=tested``."""
+    rule = {"apiGroups": [""], "apiVersions": ["v1"], "resources": ["pods", "pods/eviction"], "operations": ["CREATE"]}
+    webhook = {
+        "name": "inject.leaderlease.dev",
+        "admissionReviewVersions": ["v1"],
+        "sideEffects": "None",
+        "failurePolicy": "Ignore",
+        "objectSelector": {"matchExpressions": [{"key": "leaderlease.dev/inject", "operator": "Exists"}]},
+        "namespaceSelector": {"matchLabels": {"evictions": "tested"}},
+        "rules": [rule],
+        "clientConfig": {
+            "url": f"https://127.0.0.1:{port}/mutate",
+            "caBundle": base64.b64encode(authority.cert_pem.bytes()).decode(),
+        },
+    }
+    return {
+        "apiVersion": "admissionregistration.k8s.io/v1",
+        "kind": "MutatingWebhookConfiguration",
+        "metadata": {"name": QUORUM},
+        "webhooks": [webhook],
+    }
+
+
+@pytest.fixture(scope="module")
+def webhook(api: ApiServer, tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Any]]:
+    """Run an operator that evicts; yield the configuration of its webhook."""
+    home: Path = tmp_path_factory.mktemp("evictions")
+    authority, (port,) = trustme.CA(), free_ports(1)
+    issued = authority.issue_cert("127.0.0.1")
+    issued.cert_chain_pems[0].write_to_path(home / "tls.crt")
+    issued.private_key_pem.write_to_path(home / "tls.key")
+    files = ("--webhook-cert", str(home / "tls.crt"), "--webhook-key", str(home / "tls.key"))
+    replicas: list[Replica] = []
+    with serving(LocalQuorum(home / "quorum", 1, auto_declare=False), api, QUORUM):
+        try:
+            start(api, replicas, home, "--webhook-listen", f"127.0.0.1:{port}", *files, "--evict-missed", quorum=QUORUM)
+            api.apply(configuration(port, authority), WEBHOOKS)
+            yield configuration(port, authority)
+        finally:
+            for one in replicas:
+                one.stop()
+            api.request("DELETE", f"{WEBHOOKS}/{QUORUM}")
+
+
+class Shop(World):
+    """A namespace that the webhook does not select at first, so that its pods miss their sidecars."""
+
+    @property
+    def path(self) -> str:
+        """The path of its pods."""
+        return f"/api/v1/namespaces/{self.namespace}/pods"
+
+    def create(self, name: str, kind: str = "ReplicaSet", query: str = "", **annotations: str) -> dict[str, Any]:
+        """Create a pod. Pods whose names differ only after a dash have one owner."""
+        workload = name.partition("-")[0]
+        api_version = "batch/v1" if kind == "Job" else "apps/v1"
+        uid = f"{self.namespace}-{workload}"
+        owner = {"apiVersion": api_version, "kind": kind, "name": workload, "uid": uid, "controller": True}
+        metadata = {
+            "name": name,
+            "labels": {"leaderlease.dev/inject": "billing", "app": workload},
+            "annotations": {f"leaderlease.dev/{key}": value for key, value in annotations.items()},
+            "ownerReferences": [owner] if kind else [],
+        }
+        spec = {"serviceAccountName": "default", "containers": [{"name": "app", "image": "app"}]}
+        body = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
+        return dict(self.api.request("POST", self.path + query, body))
+
+    def select(self, *, is_selected: bool = True) -> None:
+        """Change whether the webhook selects the namespace, and wait until the API server acts on that."""
+        labels = {"metadata": {"labels": {"evictions": "tested" if is_selected else None}}}
+        self.api.request("PATCH", f"/api/v1/namespaces/{self.namespace}", labels, content=MERGE)
+        until("the label counts", lambda: self.would_inject() is is_selected)
+
+    def would_inject(self) -> bool:
+        """Return whether a new pod gets a sidecar."""
+        return "initContainers" in self.create("probe", query="?dryRun=All")["spec"]
+
+    def names(self) -> set[str]:
+        """Return its pods."""
+        return {one["metadata"]["name"] for one in self.api.get(self.path)["items"]}
+
+    def notes(self, reason: str) -> dict[str, str]:
+        """Return the latest note of the Events with a reason, by pod."""
+        found = self.api.get(f"/apis/events.k8s.io/v1/namespaces/{self.namespace}/events")["items"]
+        found.sort(key=lambda one: str(one["eventTime"]))
+        return {one["regarding"]["name"]: one["note"] for one in found if one["reason"] == reason}
+
+    def requests(self, path: str, since: int = 0) -> int:
+        """Count the requests for a path below its pods."""
+        return sum(one["requestURI"] == f"{self.path}/{path}" for one in self.api.audit()[since:])
+
+    def wait_skipped(self, name: str, why: str) -> None:
+        """Wait until the operator says why a pod stays."""
+        until(f"{name} stays: {why}", lambda: why in self.notes("EvictionSkipped").get(name, ""), poll_s=0.2)
+        assert name in self.names()
+
+
+@pytest.fixture
+def shop(api: ApiServer, namespace: str, webhook: dict[str, Any]) -> Shop:
+    return Shop(api, namespace, QUORUM)
+
+
+def test_missed_pods_are_evicted_one_at_a_time_and_others_stay(shop: Shop) -> None:
+    for name, kind in (("web-0", "ReplicaSet"), ("web-1", "ReplicaSet"), ("job", "Job"), ("bare", "")):
+        shop.create(name, kind)
+    shop.create("invalid", port="none")
+    shop.create("guarded")
+    running = {"status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}}
+    shop.api.request("PATCH", f"{shop.path}/guarded/status", running, content=MERGE)
+    budgets = f"/apis/policy/v1/namespaces/{shop.namespace}/poddisruptionbudgets"
+    spec = {"minAvailable": 1, "selector": {"matchLabels": {"app": "guarded"}}}
+    budget = {"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "guarded"}, "spec": spec}
+    shop.api.apply(budget, budgets)
+    shop.select()
+    shop.apply()
+    shop.wait_skipped("invalid", "would refuse its replacement")
+    shop.wait_skipped("guarded", "PodDisruptionBudget")
+    assert shop.names() == {"web-1", "job", "bare", "invalid", "guarded"}
+    assert "initContainers" in shop.create("web-2")["spec"]
+    shop.api.request("DELETE", f"{budgets}/guarded")
+    until("the others follow", lambda: shop.notes("EvictedForInjection").keys() == {"web-0", "web-1", "guarded"})
+    assert shop.names() == {"web-2", "job", "bare", "invalid"}
+
+
+def test_a_pod_stays_until_the_webhook_selects_its_namespace(shop: Shop) -> None:
+    shop.apply()
+    shop.create("web-0")
+    shop.wait_skipped("web-0", "does not call the webhook")
+    shop.select()
+    until("it is evicted", lambda: not shop.names())
+
+
+@pytest.mark.nightly
+def test_a_pod_stays_while_the_api_server_cannot_use_the_webhook(shop: Shop, webhook: dict[str, Any]) -> None:
+    shop.select()
+    shop.apply()
+    broken = copy.deepcopy(webhook)
+    broken["webhooks"][0]["clientConfig"]["caBundle"] = base64.b64encode(trustme.CA().cert_pem.bytes()).decode()
+    shop.api.apply(broken, WEBHOOKS)
+    try:
+        until("the API server distrusts the webhook", lambda: not shop.would_inject())
+        shop.create("web-0")
+        shop.wait_skipped("web-0", "does not call the webhook")
+    finally:
+        shop.api.apply(webhook, WEBHOOKS)
+    until("it is evicted", lambda: not shop.names())
+
+
+@pytest.mark.nightly
+def test_a_pod_of_another_installation_stays(shop: Shop) -> None:
+    metadata = {"name": "theirs", "labels": {"leaderlease.dev/operator": "elsewhere"}}
+    body = {"apiVersion": "leaderlease.dev/v1alpha1", "kind": "LeaderQuorum", "metadata": metadata}
+    shop.api.apply({**body, "spec": {"endpoints": ["127.0.0.1:1"]}}, f"{GROUP}/leaderquorums")
+    shop.create("web-0")
+    shop.select()
+    shop.apply(quorum="theirs")
+    until("the operator has asked often", lambda: shop.requests("web-0/eviction?dryRun=All") >= 5, poll_s=0.5)
+    assert (shop.names(), shop.notes("EvictionSkipped")) == ({"web-0"}, {})
+
+
+@pytest.mark.nightly
+def test_a_workload_that_was_repaired_is_repaired_each_time(shop: Shop) -> None:
+    shop.apply()
+    for _ in range(4):
+        shop.select(is_selected=False)
+        shop.create("web-0")
+        shop.select()
+        until("it is evicted", lambda: not shop.names())
+        since = len(shop.api.audit())
+        shop.create("web-1")
+        until("the operator has read it", lambda: shop.requests("web-1", since), poll_s=0.5)  # noqa: B023
+        shop.api.request("DELETE", f"{shop.path}/web-1")
+
+
+@pytest.mark.nightly
+def test_evictions_end_if_the_replacements_never_have_a_sidecar(shop: Shop) -> None:
+    """The replacements look as if another webhook had removed every trace of the injection."""
+    shop.apply()
+    for number in range(4):
+        shop.select(is_selected=False)
+        shop.create(f"web-{number}")
+        shop.select()
+        if number < 3:
+            until("it is evicted", lambda: not shop.names(), 200)
+    shop.wait_skipped("web-3", "got no sidecar either")

@@ -1,0 +1,125 @@
+"""Which pod is evicted because it has missed its sidecar, and when."""
+
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from leaderlease.controller.injection.eviction_plan import (
+    FAILURE_PAUSES_S,
+    FORGET_S,
+    READY_WAIT_S,
+    RETRY_FIRST_S,
+    RETRY_MAX_S,
+    Progress,
+    evicted,
+    next_eviction,
+    postponed,
+    was_injected,
+    workload_of,
+)
+from leaderlease.controller.injection.inject import inject
+from leaderlease.controller.resource import Pod
+from support.observations import pod
+from support.pods import INJECTION, make
+
+LABEL = {"f:metadata": {"f:labels": {"f:leaderlease.dev/inject": {}}}}
+
+
+def member(name: str, sidecar: str = "wanted", **changes: Any) -> Pod:
+    """Return a ready pod of a workload."""
+    return replace(pod(), name=name, uid=name, sidecar=sidecar, **changes)
+
+
+def owned(api_version: str, kind: str, *, controller: bool = True, **metadata: Any) -> dict[str, Any]:
+    """Return a pod with one owner."""
+    owner = {"apiVersion": api_version, "kind": kind, "uid": "owner", "controller": controller}
+    return {"metadata": {"ownerReferences": [owner], **metadata}}
+
+
+A, B = member("web-2"), member("web-10")
+AFTER_A = evicted([A, B], Progress(), 0.0)
+
+
+@pytest.mark.parametrize(
+    ("body", "expected"),
+    [
+        (owned("apps/v1", "ReplicaSet"), "owner"),
+        (owned("apps/v1", "StatefulSet"), "owner"),
+        (owned("apps/v1", "DaemonSet"), "owner"),
+        (owned("v1", "ReplicationController"), "owner"),
+        (owned("apps/v1", "ReplicaSet", managedFields=[{"fieldsV1": {**LABEL, "f:spec": {}}}]), "owner"),
+        (owned("apps/v1", "ReplicaSet", managedFields=[{"fieldsV1": LABEL}]), ""),
+        (owned("apps/v1", "ReplicaSet", controller=False), ""),
+        (owned("batch/v1", "Job"), ""),
+        (owned("v1", "Node"), ""),
+        (owned("example.com/v1", "StatefulSet"), ""),
+        ({"metadata": {}}, ""),
+    ],
+)
+def test_only_pods_that_return_with_their_label_have_a_workload(body: dict[str, Any], expected: str) -> None:
+    assert workload_of(body) == expected
+
+
+def test_a_removed_sidecar_differs_from_a_copied_annotation() -> None:
+    assert was_injected(inject(make(), INJECTION))
+    assert not was_injected(make(status="injected"))
+
+
+def test_the_lowest_ordinal_is_evicted_first() -> None:
+    assert next_eviction([B, A], Progress(), 0.0)[0] == A
+
+
+@pytest.mark.parametrize(
+    "one",
+    [member("a", state) for state in ("injected", "own", "off", "host network", "windows")]
+    + [member("a", is_terminating=True), member("a", is_over=True)],
+)
+def test_other_pods_stay_and_are_forgotten(one: Pod) -> None:
+    assert next_eviction([one], Progress(), 0.0) == (None, None)
+
+
+def test_no_second_pod_is_evicted_until_the_first_is_replaced() -> None:
+    assert next_eviction([B], AFTER_A, 10 * FORGET_S) == (None, AFTER_A)
+
+
+def test_an_eviction_is_remembered_while_the_workload_has_no_pod() -> None:
+    assert next_eviction([], AFTER_A, FORGET_S - 1) == (None, AFTER_A)
+    assert next_eviction([], AFTER_A, FORGET_S) == (None, None)
+
+
+def test_a_ready_pod_waits_for_a_ready_replacement_but_not_forever() -> None:
+    starting = member("new", "injected", is_ready=False)
+    assert next_eviction([B, starting], AFTER_A, READY_WAIT_S - 1)[0] is None
+    assert next_eviction([B, starting], AFTER_A, READY_WAIT_S)[0] == B
+    assert next_eviction([B, member("new", "injected")], AFTER_A, 1.0)[0] == B
+
+
+def test_an_unready_pod_does_not_wait_for_readiness() -> None:
+    unready = replace(B, is_ready=False)
+    assert next_eviction([unready, member("new", "injected", is_ready=False)], AFTER_A, 1.0)[0] == unready
+
+
+def test_replacements_without_sidecars_end_the_evictions_after_growing_pauses() -> None:
+    pods, times = [member("pod-0")], []
+    progress: Progress | None = Progress()
+    for now_s in range(10_000):
+        assert progress is not None
+        chosen, progress = next_eviction(pods, progress, now_s)
+        if chosen is not None and progress is not None:
+            times.append(now_s)
+            progress, pods = evicted(pods, progress, now_s), [member(f"pod-{len(times)}")]
+    assert times == [0, 1 + FAILURE_PAUSES_S[0], 2 + sum(FAILURE_PAUSES_S)]
+
+
+def test_a_replacement_with_a_sidecar_resets_the_failures() -> None:
+    assert next_eviction([B, member("new", "injected")], replace(AFTER_A, failures=2), 1.0) == (B, Progress())
+
+
+def test_an_impossible_eviction_is_retried_with_bounded_pauses() -> None:
+    progress = postponed(Progress(), 0.0)
+    assert next_eviction([A], progress, RETRY_FIRST_S / 2)[0] is None
+    assert next_eviction([A], progress, RETRY_FIRST_S)[0] == A
+    for _ in range(100):
+        progress = postponed(progress, 0.0)
+    assert progress.due_s == RETRY_MAX_S
