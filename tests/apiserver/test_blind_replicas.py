@@ -10,9 +10,11 @@ import pytest
 
 from leaderlease.client.blocking import connect
 from leaderlease.local.quorum import LocalQuorum
+from support.apiproxy import ApiProxy
 from support.apiserver import ApiServer
 from support.mirror import GROUP, World, declared, serving, start
 from support.operators import Replica, condition
+from support.program import free_ports
 from support.relay import Relay
 from support.waiting import until
 
@@ -141,3 +143,24 @@ def test_one_of_three_replicas_reports_an_outage_and_another_takes_over(
         until("available", lambda: condition(api.get(PATH), "Available")[0] == "True")
         until("the annotation is removed", lambda: not scene.annotation())
         print(dict(scene.writes()))
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("has_object", [True, False], ids=["the annotation is refused", "there is no LeaderQuorum"])
+def test_an_outage_is_reported_even_if_no_claim_can_be_written(
+    api: ApiServer, namespace: str, tmp_path: Path, has_object: bool
+) -> None:
+    world, endpoint = World(api, namespace, namespace), f"127.0.0.1:{free_ports(1)[0]}"
+    world.apply()
+    if has_object:
+        body = {"apiVersion": "leaderlease.dev/v1alpha1", "kind": "LeaderQuorum", "metadata": {"name": namespace}}
+        api.apply({**body, "spec": {"endpoints": [endpoint]}}, f"{GROUP}/leaderquorums")
+    with contextlib.ExitStack() as stack:
+        proxy = ApiProxy(api, tmp_path / "proxy", "blind")
+        stack.callback(proxy.stop)
+        claims = f"/leaderquorums/{namespace}"
+        refusal = proxy.refuse(100, 403, lambda method, path: path.partition("?")[0].endswith(claims))
+        options = ("--quorum", f"{namespace}={endpoint}", "--watch-namespace", namespace)
+        stack.callback(start(api, [], tmp_path, *options, quorum=namespace, kubeconfig=proxy.kubeconfig).stop)
+        until("reported", lambda: condition(world.lease(), "Ready") == ("False", "Unreachable"))
+        assert (refusal.left < 100) is has_object

@@ -73,10 +73,11 @@ async def test_a_term_ends_once_although_the_watched_node_expires_it_first(nodes
             nodes.start_node(node)
         await nodes.until_ready()
         await until_vacant(nodes)
-        await until_async(lambda: link.is_history_known and link.history(NAME).holder is None, 20)
+        await until_async(lambda: link.is_history_known and link.history(NAME).holder is None)
         assert named == ["", "a", ""]
 
 
+@pytest.mark.nightly
 async def test_an_expired_holder_does_not_return_when_all_nodes_restart(nodes: LocalQuorum) -> None:
     async with following(nodes.endpoints) as (link, named):
         async with doomed(nodes, "3s"):
@@ -103,6 +104,7 @@ async def test_one_restarted_node_does_not_name_an_expired_holder_to_a_new_repli
         assert (link.history(NAME).term, named) == (1, [""])
 
 
+@pytest.mark.nightly
 async def test_a_lease_that_was_compacted_away_during_a_gap_has_no_holder(nodes: LocalQuorum) -> None:
     with Relay(nodes.endpoints) as relay:
         async with following(relay.endpoints) as (link, named), leaderlease.connect(nodes.endpoints) as client:
@@ -113,5 +115,5 @@ async def test_a_lease_that_was_compacted_away_during_a_gap_has_no_holder(nodes:
             await client.quorum.compact(timeout=PATIENCE_S)
             assert await client.get(NAME) is None
             relay.mend()
-            await until_async(lambda: named[-1] == "", 20)
+            await until_async(lambda: named[-1] == "")
             await until_async(lambda: link.view.floor > 0)

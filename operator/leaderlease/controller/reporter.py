@@ -118,15 +118,18 @@ class Reporter:
         self._standing = Standing()
         self._unopposed_s = math.inf
         """From this time on, this replica reports without the annotation (rule 6)."""
+        self._is_refused = False
+        """The API server has refused the last write of the annotation."""
         self._retry_s = -math.inf
         self._unanswered_s = -math.inf
 
     @property
     def is_chosen(self) -> bool:
         """Whether this replica reports the outage."""
-        if time.monotonic() >= self._unopposed_s:
+        body = self._cache.get(LEADER_QUORUM, "", self._quorum)
+        if time.monotonic() >= self._unopposed_s and (body is None or self._is_refused):
             return True
-        found = self._found(self._cache.get(LEADER_QUORUM, "", self._quorum))
+        found = self._found(body)
         # The cache may already know that another replica has taken over.
         return self._standing.role is Role.REPORTER and (found == self._name + REPORTS or found.endswith(CLAIMS))
 
@@ -180,9 +183,10 @@ class Reporter:
         else:
             self._cache.put(LEADER_QUORUM, stored)
             if self._found(stored) == wanted:
+                self._is_refused = False
                 return True
             refusal = "an admission policy changes it"
         logger.warning("quorum %s: the annotation %s cannot be written: %s", self._quorum, self._annotation, refusal)
-        self._retry_s = time.monotonic() + PAUSE_MAX_S
+        self._is_refused, self._retry_s = True, time.monotonic() + PAUSE_MAX_S
         self._do_without(is_blind=bool(wanted))
         return False
