@@ -1,0 +1,17 @@
+"""The value that lets the operator evict pods without a sidecar."""
+
+import pytest
+
+from support.helm import Helm, pick, read
+
+pytestmark = pytest.mark.chart
+
+
+@pytest.mark.parametrize("is_on", [True, False], ids=["by default", "turned off"])
+def test_flag_right_and_webhook_rule_follow_one_value(helm: Helm, is_on: bool) -> None:
+    objects = helm.objects("defaults") if is_on else read(helm.text({"webhook": {"evictMissed": False}}))
+    environ = pick(objects, "Deployment")["spec"]["template"]["spec"]["containers"][0]["env"]
+    assert {"name": "LEADERLEASE_EVICT_MISSED", "value": str(is_on).lower()} in environ
+    webhook = pick(objects, "MutatingWebhookConfiguration")["webhooks"][0]
+    for rules in (pick(objects, "ClusterRole", "-operator")["rules"], webhook["rules"]):
+        assert any("pods/eviction" in rule.get("resources", ()) for rule in rules) is is_on
