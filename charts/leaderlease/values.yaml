@@ -206,6 +206,8 @@ webhook:
   defaults: {}
   # -- While the operator is unavailable, Ignore lets pods start without a sidecar. Fail keeps them from starting.
   failurePolicy: Ignore
+  # -- Evict pods that started without their sidecar, if their controller replaces them and the replacement gets one.
+  evictMissed: true
   # -- Seconds that the API server waits for an answer.
   timeoutSeconds: 5
   # -- Namespaces whose pods are injected. Default: all except kube-system and the namespace of the release.

@@ -48,6 +48,10 @@ webhooks:
       {{- end }}
     rules:
       - {apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [CREATE], scope: Namespaced}
+      {{- if .Values.webhook.evictMissed }}
+      # Before the operator evicts a pod, it checks with a labelled dry run that the API server calls this webhook.
+      - {apiGroups: [""], apiVersions: [v1], resources: [pods/eviction], operations: [CREATE], scope: Namespaced}
+      {{- end }}
     clientConfig: {{- include "leaderlease.webhookClient" . | nindent 6 }}
   # Keeps the replicas of the nodes when a manifest with another number is applied: by GitOps tools, or a rollback.
   - name: replicas.leaderlease.dev

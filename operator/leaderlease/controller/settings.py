@@ -26,6 +26,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
         nodes: StatefulSet of the nodes of ``lease_quorum``, in the operator's namespace; empty for none.
         compact_threshold: Vacant leases at which the quorum of ``nodes`` is compacted; 0 never compacts.
         is_injecting: The webhook is served, so a labelled pod without a sidecar was missed.
+        evict_missed: Evict such pods.
     """
 
     quorums: dict[str, tuple[str, ...]]
@@ -44,3 +45,4 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     nodes: str = ""
     compact_threshold: int = 0
     is_injecting: bool = False
+    evict_missed: bool = False
