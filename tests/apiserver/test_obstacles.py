@@ -280,6 +280,15 @@ def test_webhook_that_hangs_delays_neither_the_status_nor_another_tenant(
         led.until_converged(operator)
 
 
+def test_webhook_that_asks_for_a_pause_pauses_nothing_else(led: Tenant, admission: Admission) -> None:
+    """The API server passes its Retry-After on, as if it were overloaded itself."""
+    status = {"code": 429, "message": REFUSAL, "details": {"retryAfterSeconds": 60}}
+    with admission.applying(lambda _: {"allowed": False, "status": status}, writes_of(led, "mirror")):
+        for _ in range(2):
+            led.elect()
+            led.until_followed(without=["mirror"])
+
+
 def test_recreated_namespace_is_served_at_once(led: Tenant, quorum: LocalQuorum, operator: Replica) -> None:
     """The test does the work of the namespace controller."""
     api, path = led.api, f"/api/v1/namespaces/{led.namespace}"

@@ -45,8 +45,9 @@ INSTALLATION = {
         "leaderquorums", ("create", "patch"), ("Apply", "Merge"), (POLICY, MUTATION, MANAGER, DELETION, RESTORE)
     ),
     "quorum status": Row("leaderquorums/status", ("patch",), ("PatchStatus",), (POLICY, MUTATION, MANAGER)),
-    "clusters": Row("configmaps", ("create", "patch"), ("Apply",), ALL),
+    "clusters": Row("configmaps", ("create", "patch"), ("Apply", "Merge"), ALL),
     "scale": Row("statefulsets/scale", ("patch",), ("Scale",), (POLICY, MUTATION, MANAGER)),
+    "ownership": Row("statefulsets", ("patch",), ("Merge",), (POLICY,)),
     "eviction": Row("pods/eviction", ("create",), ("Evict",), (POLICY,)),
     "restart": Row("pods", ("delete",), ("Evict",), (POLICY,)),
     "authorities": Row("pods", ("patch",), ("Annotate",), (POLICY, MUTATION, MANAGER)),

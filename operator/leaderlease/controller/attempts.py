@@ -116,12 +116,6 @@ def target_of(action: Action) -> Target:
             return Target(verb, kind_name, action.namespace, action.name)
 
 
-def pod_key(action: Action) -> tuple[str, str]:
-    """Return namespace and name of the pod that an action writes, or that its Event is about."""
-    target = target_of(action)
-    return target.namespace, action.body["regarding"]["name"] if isinstance(action, Post) else target.name
-
-
 def _content(action: Action) -> object:
     """Return what an action wants, without the versions and times that differ between two plans."""
     match action:

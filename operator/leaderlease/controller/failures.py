@@ -1,12 +1,14 @@
-"""The condition that quotes failed writes. Pure."""
+"""The condition and the Events that quote failed writes. Pure."""
 
+import zlib
 from collections.abc import Iterable
 from typing import Final
 
-from leaderlease.controller.actions import Delete, PatchStatus
+from leaderlease.controller.actions import Delete, PatchStatus, Post
 from leaderlease.controller.attempts import DECLARATION, READ, Failure
 from leaderlease.controller.conditions import TRUE, WRITE_FAILED, Condition
-from leaderlease.controller.resource import ENDPOINT_SLICE, EVENT, POD, SERVICE
+from leaderlease.controller.history import event
+from leaderlease.controller.resource import ENDPOINT_SLICE, EVENT, POD, SERVICE, Json
 
 QUOTES_MAX: Final = 20
 QUOTE_CHARS_MAX: Final = 1_000
@@ -35,6 +37,19 @@ def failed_condition(failures: Iterable[Failure]) -> Condition | None:
     if len(quoted) > QUOTES_MAX:
         quotes.append(f"and {len(quoted) - QUOTES_MAX} more, which are in the operator's log")
     return Condition(WRITE_FAILED, TRUE, quoted[0].reason, "; ".join(quotes))
+
+
+def failed_event(body: Json, note: str, key: str, now: str) -> Post:
+    """Return a warning about one of our objects."""
+    # With the version of the object in its name, a second try has the same name.
+    key = f"{body['metadata'].get('resourceVersion', '0')}.{key}"
+    return Post(event(body, WRITE_FAILED, "Write", note, key, now, kind="Warning"))
+
+
+def refused_status_event(body: Json, failure: Failure, now: str) -> Post:
+    """Return the Event about a status that cannot be written, and so cannot say that itself."""
+    key = f"{zlib.crc32(failure.reason.encode()):08x}.status"
+    return failed_event(body, f"the status is out of date: {failure.message}", key, now)
 
 
 def _quote(failure: Failure) -> str:

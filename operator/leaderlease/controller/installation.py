@@ -77,6 +77,7 @@ class Installation:
         nodes: The pods as last seen; None if there is no StatefulSet, or if another replica watches it.
         restart: The next step of an update.
         progress: The current step of a resize; empty if there is none.
+        after_check: Called after each check, so that the failures of writes that it no longer wants are forgotten.
     """
 
     def __init__(
@@ -114,6 +115,7 @@ class Installation:
         self.nodes: NodeSet | None = None
         self.restart = Restart()
         self.progress = ""
+        self.after_check: Callable[[], Awaitable[None]] = lambda: asyncio.sleep(0)
 
     def nodes_of(self, quorum: str) -> tuple[NodeSet | None, Restart, str]:
         """Return the known pods of a quorum; none if it is not our own."""
@@ -137,6 +139,8 @@ class Installation:
             self._wake.clear()
             if self._name and self._leadership.may_tell():
                 await self.check()
+                with _step("post refused Events"):
+                    await self.after_check()
             else:
                 self.nodes, self.restart, self.progress = None, Restart(), ""
             is_busy = self.progress or (self.nodes is not None and self.nodes.old)

@@ -7,7 +7,6 @@ Rule 3: every failed write is quoted. Only one that keeps requests from the lead
 """
 
 from leaderlease.controller.actions import Action, PatchStatus, Post
-from leaderlease.controller.attempts import Failure
 from leaderlease.controller.conditions import (
     FALSE,
     LEADER_ELECTED,
@@ -24,8 +23,8 @@ from leaderlease.controller.conditions import (
     is_same_status,
     merge,
 )
-from leaderlease.controller.failures import failed_condition, stops_traffic
-from leaderlease.controller.history import event, events, holder_of, transitions
+from leaderlease.controller.failures import failed_condition, failed_event, stops_traffic
+from leaderlease.controller.history import events, holder_of, transitions
 from leaderlease.controller.observed import Foreign, Observed, slice_name
 from leaderlease.controller.quorum_view import QuorumView
 from leaderlease.controller.resource import LEADER_LEASE, Json, is_admitted
@@ -40,21 +39,10 @@ def plan_status(seen: Observed) -> list[Action]:
     pods = {pod.name: pod for pod in (*seen.pods, *((seen.holder_pod,) if seen.holder_pod else ()))}
     actions: list[Action] = [Post(one) for one in events(seen.body, status["history"], pods, seen.now)]
     if (failed := find(status, WRITE_FAILED)) and not find(old, WRITE_FAILED):
-        actions.append(_failed_event(seen, failed["message"], "failed"))
+        actions.append(failed_event(seen.body, failed["message"], "failed", seen.now))
     metadata = seen.body["metadata"]
     where = (metadata["namespace"], metadata["name"], metadata["uid"])
     return [*actions, PatchStatus(LEADER_LEASE, *where, status, metadata.get("resourceVersion", ""))]
-
-
-def refused_status_event(seen: Observed, failure: Failure) -> Post:
-    """Return the Event about a status that cannot be written, and so cannot say that itself."""
-    return _failed_event(seen, f"the status is out of date: {failure.message}", "status")
-
-
-def _failed_event(seen: Observed, note: str, key: str) -> Post:
-    # With the version of the object in its name, a second try has the same name.
-    key = f"{seen.body['metadata'].get('resourceVersion', '0')}.{key}"
-    return Post(event(seen.body, WRITE_FAILED, "Write", note, key, seen.now, kind="Warning"))
 
 
 def _status(seen: Observed) -> Json:

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from msgspec.structs import replace
 
 from leaderlease.controller.actions import Action, PatchStatus, Post
-from leaderlease.controller.conditions import FALSE, TRUE, UNKNOWN, Condition, find, merge
+from leaderlease.controller.conditions import FALSE, TRUE, UNKNOWN, Condition, find, is_same_status, merge
 from leaderlease.controller.history import event
 from leaderlease.controller.member_status import member_entries, member_events
 from leaderlease.controller.nodes import NodeSet, Restart, crowded, failures_tolerated, why_not_ready
@@ -65,7 +65,7 @@ def plan_quorum(
     if progress:
         status["progress"] = progress
     status["conditions"] = merge(old.get("conditions") or [], [*conditions, *problems], generation, now)
-    if not _differs(status, old):
+    if is_same_status(status, old, ignored="ballotHighest"):  # it rises with every election
         return []
     metadata = body["metadata"]
     before, after = find(old, AVAILABLE), find(status, AVAILABLE)
@@ -96,13 +96,6 @@ def _problem_events(body: Json, problems: Sequence[Condition], now: str) -> Iter
             # The name of the Event contains the version of the status, so a second try has the same name.
             key = f"{body['metadata']['resourceVersion']}.{zlib.crc32(problem.type.encode()):08x}"
             yield Post(event(body, problem.type, "Watch", problem.message, key, now, kind="Warning"))
-
-
-def _differs(status: Json, old: Json) -> bool:
-    """Return whether the status has changed, ignoring the highest ballot, which rises with every election."""
-    return {k: v for k, v in status.items() if k != "ballotHighest"} != {
-        k: v for k, v in old.items() if k != "ballotHighest"
-    }
 
 
 def _failing(nodes: NodeSet | None, old: Json) -> list[Condition]:

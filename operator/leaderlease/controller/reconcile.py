@@ -19,11 +19,11 @@ from leaderlease.controller.apiserver import Api
 from leaderlease.controller.attempts import READ, Failure, Target, target_of
 from leaderlease.controller.cache import Cache, Key
 from leaderlease.controller.conditions import Condition
-from leaderlease.controller.failures import failed_condition
+from leaderlease.controller.failures import failed_condition, refused_status_event
 from leaderlease.controller.handover import Decision, Handover
 from leaderlease.controller.installation import Installation
 from leaderlease.controller.leadership import Leadership
-from leaderlease.controller.lease_status import plan_status, refused_status_event
+from leaderlease.controller.lease_status import plan_status
 from leaderlease.controller.observe import FETCHED_S, Observer, now_text
 from leaderlease.controller.observed import Foreign, Observed
 from leaderlease.controller.own_quorum import is_of_another, own_quorum_actions
@@ -119,6 +119,8 @@ class Reconciler:
                 reports = plan_quorum(body, quorum_spec(body), link.settled_view, now_text(), *nodes, problems)
                 await self._write(subject, reports)
                 actions += reports
+                if reports:
+                    await self._warn_of_status(subject, body)
             self._writer.keep(subject, map(target_of, actions))
         await self._writer.repeat_events(subject)
 
@@ -192,11 +194,13 @@ class Reconciler:
         await self._writer.repeat_events(subject)
         reports = plan_status(replace(seen, failures=(*unread, *self._shown_on(subject))))
         self._writer.keep(subject, map(target_of, (*writes, *reports)))
-        if not await self._report(subject, reports):
-            return
+        if await self._report(subject, reports):
+            await self._warn_of_status(subject, seen.body)
+
+    async def _warn_of_status(self, subject: QueueKey, body: Json) -> None:
         for failure in self._writer.failures(subject):
             if failure.target.verb == PatchStatus.__name__:
-                await self._writer.write(subject, refused_status_event(seen, failure))
+                await self._writer.write(subject, refused_status_event(body, failure, now_text()))
 
     async def _reconcile_gone(self, key: Key) -> None:
         namespace, name = key

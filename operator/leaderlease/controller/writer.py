@@ -150,13 +150,17 @@ class Writer:
             if known is not None and (known.failed or (known.reason and not is_due)):
                 raise WriteFailed(known.message or f"{target.kind} {target.name} was changed at the same time")
 
-    async def conclude(self, subject: QueueKey) -> None:
+    async def conclude(self, subject: QueueKey, also: Iterable[Target] = ()) -> None:
         """End a round: forget the failures that :meth:`require` was not asked for again, and repeat refused Events.
+
+        Args:
+            subject: Whose round it is.
+            also: Further writes that are still wanted.
 
         Raises:
             NotLeading: Another replica writes.
         """
-        self.keep(subject, self._required.pop(subject, set()))
+        self.keep(subject, {*self._required.pop(subject, ()), *also})
         await self.repeat_events(subject)
 
     async def repeat_events(self, subject: QueueKey) -> None:

@@ -1,0 +1,93 @@
+"""Passes a key of the queue to what reconciles it, counts the result, and schedules its failed writes."""
+
+import contextlib
+import logging
+import time
+from collections.abc import Awaitable, Callable, Sequence
+
+from leaderlease.controller.actions import Action, Evict, Post
+from leaderlease.controller.apply import NotLeading
+from leaderlease.controller.attempts import target_of
+from leaderlease.controller.cache import Cache
+from leaderlease.controller.injection.eviction_plan import is_missed
+from leaderlease.controller.metrics import Metrics
+from leaderlease.controller.queue import Queue, QueueKey
+from leaderlease.controller.reconcile import Reconciler
+from leaderlease.controller.writer import WriteFailed, Writer
+from leaderlease.errors import LeaderLeaseError
+
+logger = logging.getLogger("leaderlease.operator")
+
+
+class Dispatcher:
+    """Reconciles keys of every kind. An error in one affects no other.
+
+    Attributes:
+        pod_checks: Each is called with namespace and name of a pod, and writes with :meth:`write_for_pod`.
+    """
+
+    def __init__(
+        self, reconciler: Reconciler, writer: Writer, cache: Cache, queue: Queue[QueueKey], metrics: Metrics
+    ) -> None:
+        self._reconciler = reconciler
+        self._writer = writer
+        self._cache = cache
+        self._queue = queue
+        self._metrics = metrics
+        self.pod_checks: list[Callable[[str, str], Awaitable[None]]] = []
+
+    async def reconcile(self, key: QueueKey) -> float | None:
+        """Reconcile one key. Return None when done, otherwise the shortest pause before the next attempt."""
+        kind, namespace, name = key
+        began = time.perf_counter()
+        try:
+            pause_s = await self._reconcile_kind(key)
+            result = "error" if self._writer.failures(key) else "ok" if pause_s is None else "again"
+        except NotLeading:
+            result, pause_s = "not_leading", None
+        except LeaderLeaseError as error:
+            result, pause_s = "error", 0.0
+            logger.warning("%s/%s: %s", namespace, name, error)
+        except Exception:
+            result, pause_s = "bug", 1.0
+            logger.exception("%s/%s: cannot be reconciled", namespace, name)
+        if (next_s := self._writer.next_s(key)) is not None:
+            self._queue.add_later(key, next_s)
+        self._metrics.reconciles.labels(kind, "ending" if self._writer.is_ending(namespace) else result).inc()
+        self._metrics.seconds.labels(kind).observe(time.perf_counter() - began)
+        return pause_s
+
+    async def write_for_pod(self, actions: Sequence[Action]) -> None:
+        """Carry out actions that write a pod, or an Event about one; raises as ``Writer.require``."""
+        for action in actions:
+            target = target_of(action)
+            name = action.body["regarding"]["name"] if isinstance(action, Post) else target.name
+            key = ("pod", target.namespace, name)
+            try:
+                await self._writer.require(key, [action])
+            finally:
+                if isinstance(action, Evict | Post):  # evictions do not come from the queue, which must end the round
+                    self._queue.add_later(key, self._writer.next_s(key) or 0.0)
+
+    async def _reconcile_kind(self, key: QueueKey) -> float | None:
+        kind, namespace, name = key
+        if kind == "lease":
+            return await self._reconciler.reconcile_lease((namespace, name))
+        if kind == "quorum":
+            await self._reconciler.reconcile_quorum(name)
+        elif kind == "role":
+            await self._reconciler.reconcile_role(namespace, name)
+        else:
+            await self._reconcile_pod(key)
+        return None
+
+    async def _reconcile_pod(self, key: QueueKey) -> None:
+        _, namespace, name = key
+        for check in self.pod_checks:
+            with contextlib.suppress(WriteFailed):  # the writer remembers it
+                await check(namespace, name)
+        pod = self._cache.pod(namespace, name)
+        if pod is None:
+            self._writer.drop_events(key)
+        evictions = [Evict(namespace, name, pod.uid)] if pod is not None and is_missed(pod) else []
+        await self._writer.conclude(key, also=map(target_of, evictions))

@@ -1,0 +1,262 @@
+"""Each write for the installation meets each obstacle: leases follow, a status says why, and all converges."""
+
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from itertools import count
+from pathlib import Path
+from typing import Any
+
+import pytest
+import trustme
+import yaml
+
+from leaderlease.controller.resource import ANNOTATION_CA, ANNOTATION_STATUS, INJECTED
+from leaderlease.local.quorum import LocalQuorum
+from support.admission import REFUSAL, Admission, Request, change, refuse, resource_of
+from support.apiserver import ApiServer
+from support.mirror import GROUP
+from support.operators import Replica
+from support.stateful_set import Controller
+from support.tenant import MERGE, Tenant, write_failure
+from support.waiting import PATIENCE_S, until
+from support.writes import DELETION, INSTALLATION, MANAGER, MUTATION, POLICY, QUOTA, RESTORE, meeting
+
+pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(300)]
+
+NAME = "obstructed"
+"""Of the LeaderQuorum, the operator's namespace and its ClusterRole."""
+QUORUM = f"{GROUP}/leaderquorums/{NAME}"
+NODES = f"/apis/apps/v1/namespaces/{NAME}/statefulsets/node"
+CLUSTERS = f"/api/v1/namespaces/{NAME}/configmaps/node-clusters"
+PATHS = {"quorum": QUORUM, "clusters": CLUSTERS}
+OTHER_CA = trustme.CA().cert_pem.bytes().decode()
+MUTATIONS = {
+    "quorum": ("/metadata/labels/team", "thief"),
+    "quorum status": ("/status/healthy", 9),
+    "clusters": ("/data/clusters", ""),
+    "scale": ("/spec/replicas", 4),
+    "authorities": ("/metadata/annotations/leaderlease.dev~1ca", OTHER_CA),
+}
+POLL_S = 0.2
+_numbers = count()
+
+
+class Scene:
+    """An installation with TLS, and one tenant whose lease has a leader."""
+
+    def __init__(self, api: ApiServer, controller: Controller, operator: Replica, tenant: Tenant, ca: str) -> None:
+        self.api, self.controller, self.operator, self.tenant, self._ca = api, controller, operator, tenant, ca
+        self._pod = f"/api/v1/namespaces/{tenant.namespace}/pods/injected"
+
+    def patch(self, path: str, body: dict[str, Any]) -> None:
+        """Change an object as another field manager."""
+        self.api.request("PATCH", f"{path}?fieldManager=another", body, content=MERGE)
+
+    def disturb(self, row: str) -> None:
+        """Change something as another field manager, so that the operator needs the write of a row."""
+        if row in ("eviction", "restart"):
+            # A node that does not run is deleted, and one that votes is evicted.
+            if row == "restart":
+                self.patch(f"/api/v1/namespaces/{NAME}/pods/node-2/status", {"status": {"containerStatuses": []}})
+            self.controller.revision = f"revision-{next(_numbers)}"
+            generation = self.api.get(NODES)["metadata"]["generation"]
+            status = {"updateRevision": self.controller.revision, "observedGeneration": generation}
+            self.patch(f"{NODES}/status", {"status": status})
+            return
+        path, body = {
+            "quorum": (QUORUM, {"metadata": {"labels": {"team": "thief"}}}),
+            "quorum status": (f"{QUORUM}/status", {"status": {"healthy": 9}}),
+            "clusters": (CLUSTERS, {"data": {"clusters": ""}}),
+            "scale": (f"{NODES}/scale", {"spec": {"replicas": 4}}),
+            "ownership": (f"{NODES}/scale", {"spec": {"replicas": 4}}),
+            "authorities": (self._pod, {"metadata": {"annotations": {ANNOTATION_CA: OTHER_CA}}}),
+        }[row]
+        self.patch(path, body)
+
+    def is_right(self, row: str) -> bool:
+        """Return whether the write of a row has taken effect."""
+        quorum, nodes, clusters = self.api.get(QUORUM), self.api.get(NODES), self.api.get(CLUSTERS)
+        if quorum is None or clusters is None or "status" not in quorum:
+            return False
+        checks: dict[str, Callable[[], Any]] = {
+            "quorum": lambda: quorum["metadata"]["labels"]["team"] == "platform" and is_owned(quorum),
+            "quorum status": lambda: quorum["status"]["healthy"] == 3,
+            "clusters": lambda: clusters["data"]["clusters"].strip() and is_owned(clusters),
+            "scale": lambda: nodes["spec"]["replicas"] == 3,
+            "ownership": lambda: all("subresource" not in one or one["subresource"] != "scale" for one in managers),
+            "eviction": lambda: self.controller.revisions() == [self.controller.revision] * 3,
+            "restart": lambda: self.controller.revisions() == [self.controller.revision] * 3,
+            "authorities": lambda: self.api.get(self._pod)["metadata"]["annotations"][ANNOTATION_CA] == self._ca,
+        }
+        managers = nodes["metadata"].get("managedFields") or ()
+        return bool(checks[row]())
+
+    def problem(self, row: str) -> str:
+        """Return what the status that shows a row's failures says about them."""
+        if row == "quorum status":  # it cannot be written
+            events = self.api.get("/apis/events.k8s.io/v1/namespaces/default/events")["items"]
+            return " ".join(one["note"] for one in events if one["regarding"]["name"] == NAME)
+        return self.tenant.problem() if row == "authorities" else write_failure(self.api.get(QUORUM) or {})
+
+    def until(self, what: str, look: Callable[[], Any]) -> None:
+        """Wait for something. A changed annotation spares the 10 s between two checks of the nodes."""
+
+        def woken() -> Any:
+            if not (found := look()) and self.api.get(QUORUM) is not None:
+                self.patch(QUORUM, {"metadata": {"annotations": {"example.com/seen": str(next(_numbers))}}})
+            return found
+
+        until(what, woken, poll_s=POLL_S)
+
+    def change_leader(self) -> None:
+        """Let the other pod lead, and check that everything follows."""
+        self.tenant.elect()
+        self.tenant.until_followed()
+
+    def until_converged(self, row: str) -> None:
+        """Wait until the write of a row has taken effect, and no condition reports a failure."""
+        self.until(f"{row} is right", lambda: self.is_right(row))
+        self.until("no problem is left", lambda: not self.problem("quorum") and not self.tenant.problem())
+
+
+def is_owned(body: dict[str, Any]) -> bool:
+    """Return whether the installation's ClusterRole owns an object."""
+    return [one["name"] for one in body["metadata"].get("ownerReferences") or ()] == [NAME]
+
+
+def start_operator(api: ApiServer, home: Path, endpoints: list[str], tls: tuple[str, ...]) -> Replica:
+    """Start an operator that applies its LeaderQuorum and manages the nodes."""
+    owner = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole", "name": NAME}
+    api.request("POST", "/apis/rbac.authorization.k8s.io/v1/clusterroles", {"metadata": {"name": NAME}})
+    metadata = {"name": NAME, "labels": {"team": "platform"}, "ownerReferences": [owner]}
+    body = {"apiVersion": "leaderlease.dev/v1alpha1", "kind": "LeaderQuorum", "metadata": metadata}
+    (home / "quorum.yaml").write_text(yaml.safe_dump({**body, "spec": {"endpoints": endpoints}}))
+    options = ["--lease-quorum", NAME, "--quorum", f"{NAME}={','.join(endpoints)}", "--namespace", NAME, *tls]
+    return Replica(api, home, NAME, [*options, "--nodes", "node", "--own-quorum", str(home / "quorum.yaml")])
+
+
+@pytest.fixture(scope="module")
+def admission(api: ApiServer) -> Iterator[Admission]:
+    """The cluster's policy engine."""
+    with Admission(api) as found:
+        yield found
+
+
+@pytest.fixture(scope="module")
+def scene(api: ApiServer, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
+    """One scene for all tests: each leaves it converged."""
+    home, authority = tmp_path_factory.mktemp(NAME), trustme.CA()
+    cert, key, ca = home / "cert.pem", home / "key.pem", home / "ca.pem"
+    issued = authority.issue_cert("127.0.0.1")
+    for blob, path in ((issued.cert_chain_pems[0], cert), (issued.private_key_pem, key), (authority.cert_pem, ca)):
+        blob.write_to_path(path)
+    tls = ("--tls-cert", str(cert), "--tls-key", str(key), "--tls-ca", str(ca))
+    for name in (NAME, f"{NAME}-tenant"):
+        api.request("POST", "/api/v1/namespaces", {"metadata": {"name": name}})
+    with ExitStack() as stack:
+        nodes = stack.enter_context(LocalQuorum(home / "nodes", auto_declare=False, options=tls))
+        controller = Controller(api, NAME)
+        controller.start()
+        stack.callback(controller.stop)
+        container = {"name": "node", "image": "node", "envFrom": [{"configMapRef": {"name": "node-peers"}}]}
+        api.request("PATCH", NODES, {"spec": {"template": {"spec": {"containers": [container]}}}}, content=MERGE)
+        operator = start_operator(api, home, nodes.endpoints, tls)
+        stack.callback(operator.stop)
+        tenant = Tenant(api, f"{NAME}-tenant", NAME)
+        stack.enter_context(tenant.running(nodes.endpoints, tls=(None, None, ca)))
+        annotations = {ANNOTATION_STATUS: INJECTED, ANNOTATION_CA: ca.read_text()}
+        pod = {
+            "metadata": {
+                "name": "injected",
+                "labels": {"leaderlease.dev/inject": "billing"},
+                "annotations": annotations,
+            },
+            "spec": {"containers": [{"name": "leaderlease", "image": "agent"}]},
+        }
+        api.request("POST", f"/api/v1/namespaces/{tenant.namespace}/pods", pod)
+        tenant.create()
+        tenant.elect()
+        tenant.until_followed(timeout_s=PATIENCE_S)
+        found = Scene(api, controller, operator, tenant, ca.read_text())
+        found.until_converged("clusters")
+        yield found
+        assert "Traceback" not in operator.log.read_text()
+
+
+def writes_of(row: str) -> Callable[[Request], bool]:
+    """Match the writes of a row, and not the role labels of pods."""
+
+    def matches(request: Request) -> bool:
+        is_role = resource_of(request) == "pods" and request["name"].startswith("billing-")
+        return resource_of(request) == INSTALLATION[row].resource and not is_role
+
+    return matches
+
+
+@pytest.mark.parametrize("row", meeting(INSTALLATION, POLICY))
+def test_policy_refuses(scene: Scene, admission: Admission, row: str) -> None:
+    """The refusal is quoted."""
+    with admission.applying(refuse, writes_of(row)):
+        scene.disturb(row)
+        scene.until("the refusal is quoted", lambda: REFUSAL in scene.problem(row))
+        scene.change_leader()
+    scene.until_converged(row)
+
+
+@pytest.mark.parametrize("row", meeting(INSTALLATION, MANAGER))
+def test_another_manager_changes_our_field(scene: Scene, row: str) -> None:
+    """It is set back."""
+    scene.disturb(row)
+    scene.change_leader()
+    scene.until_converged(row)
+
+
+@pytest.mark.parametrize("row", meeting(INSTALLATION, MUTATION))
+def test_policy_changes_our_field(scene: Scene, admission: Admission, row: str) -> None:
+    """The answer to a scale request is not compared, so the operator notices only that it has to repeat it."""
+    path, value = MUTATIONS[row]
+    words = "keeps changing" if row == "scale" else "an admission policy or webhook changes"
+    with admission.applying(change({"op": "add", "path": path, "value": value}), writes_of(row)):
+        scene.disturb(row)
+        scene.until("the change is reported", lambda: words in scene.problem(row))
+        scene.change_leader()
+    scene.until_converged(row)
+
+
+@pytest.mark.parametrize("row", meeting(INSTALLATION, DELETION))
+def test_object_is_deleted(scene: Scene, row: str) -> None:
+    """It is created again."""
+    scene.api.request("DELETE", PATHS[row])
+    scene.change_leader()
+    scene.until_converged(row)
+
+
+@pytest.mark.parametrize("row", meeting(INSTALLATION, RESTORE))
+def test_object_is_restored_without_its_owner(scene: Scene, admission: Admission, row: str) -> None:
+    """It is adopted. The policy only keeps the operator from creating it first."""
+    backup = scene.api.get(PATHS[row])
+    backup["metadata"] = {key: value for key, value in backup["metadata"].items() if key in ("name", "labels")}
+    with admission.applying(refuse, writes_of(row)):
+        scene.api.request("DELETE", PATHS[row])
+        restored = scene.api.request("POST", f"{PATHS[row].rpartition('/')[0]}?fieldManager=velero", backup)
+    scene.change_leader()
+    scene.until_converged(row)
+    assert scene.api.get(PATHS[row])["metadata"]["uid"] == restored["metadata"]["uid"]
+
+
+@pytest.mark.parametrize("row", meeting(INSTALLATION, QUOTA))
+def test_quota_is_used_up(scene: Scene, row: str) -> None:
+    """The test writes the quota's status, as its controller would."""
+    quotas, none = f"/api/v1/namespaces/{NAME}/resourcequotas", {INSTALLATION[row].resource: "0"}
+    scene.api.request("POST", quotas, {"metadata": {"name": "platform"}, "spec": {"hard": none}})
+    scene.patch(f"{quotas}/platform/status", {"status": {"hard": none, "used": none}})
+
+    def is_quoted() -> bool:
+        if scene.api.get(PATHS[row]) is not None:  # also if the API server had not seen the quota yet
+            scene.api.request("DELETE", PATHS[row])
+        return "exceeded quota: platform" in scene.problem(row)
+
+    scene.until("the refusal is quoted", is_quoted)
+    scene.change_leader()
+    scene.api.request("DELETE", f"{quotas}/platform")
+    scene.until_converged(row)
