@@ -52,6 +52,9 @@ def admission(api: ApiServer) -> Iterator[Admission]:
 @pytest.fixture(scope="module")
 def operator(api: ApiServer, quorum: LocalQuorum, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Replica]:
     """One replica for all tests: no obstacle may leave a trace in it."""
+    for kind in (f"{GROUP}/%sleaderleases", "/api/v1/%spods"):  # those of earlier modules would cause writes
+        for space in {one["metadata"]["namespace"] for one in api.get(kind % "")["items"]}:
+            api.request("DELETE", kind % f"namespaces/{space}/" + "?gracePeriodSeconds=0")
     replica = start(api, [], tmp_path_factory.mktemp("obstacles"))
     try:
         until("it writes", lambda: replica.is_active)
@@ -277,6 +280,7 @@ def test_webhook_that_hangs_delays_neither_the_status_nor_another_tenant(
             led.elect()
             until("the status names the problem", lambda: "NoAnswer: EndpointSlice" in led.problem())
             assert led.behind() == ["slice", "mirror", "roles", "events"]
+        until("all leases have converged", lambda: "queue_depth 0.0" in operator.http("/metrics"))
         led.until_converged(operator)
 
 

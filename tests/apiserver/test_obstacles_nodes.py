@@ -68,7 +68,7 @@ class Scene:
             "quorum status": (f"{QUORUM}/status", {"status": {"healthy": 9}}),
             "clusters": (CLUSTERS, {"data": {"clusters": ""}}),
             "scale": (f"{NODES}/scale", {"spec": {"replicas": 4}}),
-            "ownership": (f"{NODES}/scale", {"spec": {"replicas": 4}}),
+            "ownership": (NODES, {"spec": {"replicas": 4}}),
             "authorities": (self._pod, {"metadata": {"annotations": {ANNOTATION_CA: OTHER_CA}}}),
         }[row]
         self.patch(path, body)
@@ -83,7 +83,7 @@ class Scene:
             "quorum status": lambda: quorum["status"]["healthy"] == 3,
             "clusters": lambda: clusters["data"]["clusters"].strip() and is_owned(clusters),
             "scale": lambda: nodes["spec"]["replicas"] == 3,
-            "ownership": lambda: all("subresource" not in one or one["subresource"] != "scale" for one in managers),
+            "ownership": lambda: all(one.get("subresource") != "scale" for one in managers),
             "eviction": lambda: self.controller.revisions() == [self.controller.revision] * 3,
             "restart": lambda: self.controller.revisions() == [self.controller.revision] * 3,
             "authorities": lambda: self.api.get(self._pod)["metadata"]["annotations"][ANNOTATION_CA] == self._ca,

@@ -1,6 +1,7 @@
 """One LeaderLease with two pods in a namespace of a real API server, and whether each copy follows its leader."""
 
 import json
+import re
 from collections.abc import Callable, Collection, Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Any
@@ -119,13 +120,16 @@ class Tenant(World):
         until("the slice is owned", lambda: self._is_owned("slice"))
         until("no problem is reported", lambda: not self.problem(), poll_s=POLL_S)
         assert condition(self.lease(), "Ready")[0] == str(bool(self.leader))
-        until("the operator is idle", lambda: "queue_depth 0.0" in operator.http("/metrics"), poll_s=POLL_S)
-        before, checks = self._versions(), operator.count("leaderlease_reconcile_total", 'kind="lease"')
-        writes = operator.count("leaderlease_reconcile_actions_total")
+        self._reconcile(operator)  # the last answers are counted after this
+        before = self._versions(), _writes(operator)
+        self._reconcile(operator)
+        assert (self._versions(), _writes(operator)) == before
+
+    def _reconcile(self, operator: Replica) -> None:
+        checks = operator.count("leaderlease_reconcile_total", 'kind="lease"')
         touch = {"metadata": {"annotations": {"example.com/touched": str(checks)}}}
         self.api.request("PATCH", self.path("status").removesuffix("/status"), touch, content=MERGE)
         until("it has checked", lambda: operator.count("leaderlease_reconcile_total", 'kind="lease"') > checks)
-        assert (self._versions(), operator.count("leaderlease_reconcile_actions_total")) == (before, writes)
 
     def _versions(self) -> list[str]:
         return [self.api.get(self.path(copy))["metadata"]["resourceVersion"] for copy in ("service", "slice", "mirror")]
@@ -142,6 +146,15 @@ class Tenant(World):
         """Delete the object of a copy, if it exists."""
         if self.api.get(self.path(copy)) is not None:
             self.api.request("DELETE", self.path(copy))
+
+
+def _writes(operator: Replica) -> list[str]:
+    """Return the series that count writes to LeaderLeases, their children and pods."""
+    series = [
+        line for line in operator.http("/metrics").splitlines() if re.search(r'verb="(apply|patch|delete)"', line)
+    ]
+    assert series, "the operator has written before"
+    return [line for line in series if "LeaderQuorum" not in line]
 
 
 def write_failure(body: dict[str, Any]) -> str:

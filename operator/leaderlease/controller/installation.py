@@ -45,6 +45,7 @@ from leaderlease.controller.rebalancer import Rebalancer
 from leaderlease.controller.recovery import KEY_ERA, plan_recovery, remember
 from leaderlease.controller.resize import KEY_PEERS, Step, node_environment, plan_resize, plan_restore
 from leaderlease.controller.resource import POD, Json, quorum_spec
+from leaderlease.controller.writer import WriteFailed
 from leaderlease.errors import LeaderLeaseError
 from leaderlease.parsing.values import split_list
 
@@ -330,7 +331,8 @@ class Installation:
 def _step(what: str) -> Iterator[None]:
     """Log the failure of a step, and continue after it (rule 3)."""
     try:
-        yield
+        with contextlib.suppress(WriteFailed):  # it was logged, and the LeaderQuorum quotes it
+            yield
     except LeaderLeaseError as error:
         logger.warning("the operator cannot %s: %s", what, error)
 
