@@ -7,10 +7,10 @@ metadata:
   name: leaderlease-node
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.3.0
+    helm.sh/chart: leaderlease-0.4.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: node
@@ -35,10 +35,10 @@ metadata:
   name: leaderlease-operator
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.3.0
+    helm.sh/chart: leaderlease-0.4.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -54,6 +54,28 @@ spec:
     - ports: [{port: webhook}]
     - ports: [{port: http}]
 ---
+# Source: leaderlease/templates/node-rollout.yaml
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: leaderlease-rollout
+  namespace: leaderlease-system
+  labels:
+    helm.sh/chart: leaderlease-0.4.0
+    app.kubernetes.io/name: leaderlease
+    app.kubernetes.io/instance: leaderlease
+    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/part-of: leaderlease
+    app.kubernetes.io/component: rollout
+spec:
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/name: leaderlease
+      app.kubernetes.io/instance: leaderlease
+      app.kubernetes.io/component: rollout
+  policyTypes: [Ingress]
+---
 # Source: leaderlease/templates/node-poddisruptionbudget.yaml
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -61,10 +83,10 @@ metadata:
   name: leaderlease-node
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.3.0
+    helm.sh/chart: leaderlease-0.4.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: node
@@ -86,10 +108,10 @@ metadata:
   name: leaderlease-operator
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.3.0
+    helm.sh/chart: leaderlease-0.4.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -102,6 +124,22 @@ spec:
       app.kubernetes.io/instance: leaderlease
       app.kubernetes.io/component: operator
 ---
+# Source: leaderlease/templates/node-rollout.yaml
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: leaderlease-rollout
+  namespace: leaderlease-system
+  labels:
+    helm.sh/chart: leaderlease-0.4.0
+    app.kubernetes.io/name: leaderlease
+    app.kubernetes.io/instance: leaderlease
+    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/part-of: leaderlease
+    app.kubernetes.io/component: rollout
+automountServiceAccountToken: false
+---
 # Source: leaderlease/templates/node-serviceaccount.yaml
 apiVersion: v1
 kind: ServiceAccount
@@ -109,10 +147,10 @@ metadata:
   name: leaderlease-node
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.3.0
+    helm.sh/chart: leaderlease-0.4.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: node
@@ -125,10 +163,10 @@ metadata:
   name: leaderlease-operator
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.3.0
+    helm.sh/chart: leaderlease-0.4.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -141,10 +179,10 @@ metadata:
   name: leaderlease-certificates
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.3.0
+    helm.sh/chart: leaderlease-0.4.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: certificates
@@ -157,10 +195,10 @@ metadata:
   name: leaderlease-node
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.3.0
+    helm.sh/chart: leaderlease-0.4.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: node
@@ -177,10 +215,10 @@ metadata:
   name: leaderlease-operator
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.3.0
+    helm.sh/chart: leaderlease-0.4.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -192,10 +230,10 @@ data:
     metadata:
       name: "default"
       labels:
-        helm.sh/chart: leaderlease-0.3.0
+        helm.sh/chart: leaderlease-0.4.0
         app.kubernetes.io/name: leaderlease
         app.kubernetes.io/instance: leaderlease
-        app.kubernetes.io/version: "0.3.0"
+        app.kubernetes.io/version: "0.4.0"
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/part-of: leaderlease
         leaderlease.dev/operator: leaderlease-system
@@ -217,16 +255,51 @@ data:
         - leaderlease-node-2.leaderlease-node.leaderlease-system.svc:7400
         - leaderlease.leaderlease-system.svc:7400
 ---
+# Source: leaderlease/templates/node-rebalance-rbac.yaml
+# While nodes share a host, the operator reads whether another host is free, and whether a volume can follow its pod.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: leaderlease-leaderlease-system-rebalance
+  labels:
+    helm.sh/chart: leaderlease-0.4.0
+    app.kubernetes.io/name: leaderlease
+    app.kubernetes.io/instance: leaderlease
+    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/part-of: leaderlease
+    app.kubernetes.io/component: operator
+rules:
+  - apiGroups: [""]
+    resources: [nodes]
+    verbs: [list]
+  - apiGroups: [""]
+    resources: [persistentvolumes]
+    verbs: [get]
+  - apiGroups: [""]
+    resources: [persistentvolumeclaims]
+    resourceNames:
+      - data-leaderlease-node-0
+      - data-leaderlease-node-1
+      - data-leaderlease-node-2
+      - data-leaderlease-node-3
+      - data-leaderlease-node-4
+      - data-leaderlease-node-5
+      - data-leaderlease-node-6
+      - data-leaderlease-node-7
+      - data-leaderlease-node-8
+    verbs: [get]
+---
 # Source: leaderlease/templates/operator-rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: leaderlease-leaderlease-system-operator
   labels:
-    helm.sh/chart: leaderlease-0.3.0
+    helm.sh/chart: leaderlease-0.4.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -259,6 +332,10 @@ rules:
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list, watch, patch]
+  # Pods that have missed their sidecar.
+  - apiGroups: [""]
+    resources: [pods/eviction]
+    verbs: [create]
   # The webhook fits the resources of a sidecar to them.
   - apiGroups: [""]
     resources: [limitranges, resourcequotas]
@@ -284,10 +361,10 @@ kind: ClusterRole
 metadata:
   name: leaderlease-leaderlease-system-certificates
   labels:
-    helm.sh/chart: leaderlease-0.3.0
+    helm.sh/chart: leaderlease-0.4.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: certificates
@@ -304,10 +381,10 @@ kind: ClusterRole
 metadata:
   name: leaderlease-leaderlease-system-view
   labels:
-    helm.sh/chart: leaderlease-0.3.0
+    helm.sh/chart: leaderlease-0.4.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     rbac.authorization.k8s.io/aggregate-to-view: "true"
@@ -324,10 +401,10 @@ kind: ClusterRole
 metadata:
   name: leaderlease-leaderlease-system-edit
   labels:
-    helm.sh/chart: leaderlease-0.3.0
+    helm.sh/chart: leaderlease-0.4.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
@@ -337,16 +414,33 @@ rules:
     resources: [leaderleases]
     verbs: [create, update, patch, delete, deletecollection]
 ---
+# Source: leaderlease/templates/node-rebalance-rbac.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: leaderlease-leaderlease-system-rebalance
+  labels:
+    helm.sh/chart: leaderlease-0.4.0
+    app.kubernetes.io/name: leaderlease
+    app.kubernetes.io/instance: leaderlease
+    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/part-of: leaderlease
+    app.kubernetes.io/component: operator
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: leaderlease-leaderlease-system-rebalance}
+subjects:
+  - {kind: ServiceAccount, name: leaderlease-operator, namespace: leaderlease-system}
+---
 # Source: leaderlease/templates/operator-rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
   name: leaderlease-leaderlease-system-operator
   labels:
-    helm.sh/chart: leaderlease-0.3.0
+    helm.sh/chart: leaderlease-0.4.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -360,16 +454,49 @@ kind: ClusterRoleBinding
 metadata:
   name: leaderlease-leaderlease-system-certificates
   labels:
-    helm.sh/chart: leaderlease-0.3.0
+    helm.sh/chart: leaderlease-0.4.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: certificates
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: leaderlease-leaderlease-system-certificates}
 subjects:
   - {kind: ServiceAccount, name: leaderlease-certificates, namespace: leaderlease-system}
+---
+# Source: leaderlease/templates/node-rollout.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: leaderlease-rollout
+  namespace: leaderlease-system
+  labels:
+    helm.sh/chart: leaderlease-0.4.0
+    app.kubernetes.io/name: leaderlease
+    app.kubernetes.io/instance: leaderlease
+    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/part-of: leaderlease
+    app.kubernetes.io/component: rollout
+rules:
+  - apiGroups: [apps]
+    resources: [statefulsets]
+    resourceNames: [leaderlease-node]
+    verbs: [get]
+  - apiGroups: [""]
+    resources: [pods]
+    resourceNames:
+      - leaderlease-node-0
+      - leaderlease-node-1
+      - leaderlease-node-2
+      - leaderlease-node-3
+      - leaderlease-node-4
+      - leaderlease-node-5
+      - leaderlease-node-6
+      - leaderlease-node-7
+      - leaderlease-node-8
+    verbs: [get]
 ---
 # Source: leaderlease/templates/operator-rbac.yaml
 # The nodes of this installation: their number, their restarts, and what they are to know.
@@ -379,10 +506,10 @@ metadata:
   name: leaderlease-operator-nodes
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.3.0
+    helm.sh/chart: leaderlease-0.4.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -390,7 +517,8 @@ rules:
   - apiGroups: [apps]
     resources: [statefulsets]
     resourceNames: [leaderlease-node]
-    verbs: [get]
+    # With patch, the operator gives up its ownership of spec.replicas, which would make Helm 4 refuse a rollback.
+    verbs: [get, patch]
   - apiGroups: [apps]
     resources: [statefulsets/scale]
     resourceNames: [leaderlease-node]
@@ -413,10 +541,10 @@ metadata:
   name: leaderlease-certificates
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.3.0
+    helm.sh/chart: leaderlease-0.4.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: certificates
@@ -435,6 +563,24 @@ rules:
     resources: [secrets]
     verbs: [create]
 ---
+# Source: leaderlease/templates/node-rollout.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: leaderlease-rollout
+  namespace: leaderlease-system
+  labels:
+    helm.sh/chart: leaderlease-0.4.0
+    app.kubernetes.io/name: leaderlease
+    app.kubernetes.io/instance: leaderlease
+    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/part-of: leaderlease
+    app.kubernetes.io/component: rollout
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: leaderlease-rollout}
+subjects:
+  - {kind: ServiceAccount, name: leaderlease-rollout, namespace: leaderlease-system}
+---
 # Source: leaderlease/templates/operator-rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -442,10 +588,10 @@ metadata:
   name: leaderlease-operator-nodes
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.3.0
+    helm.sh/chart: leaderlease-0.4.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -460,10 +606,10 @@ metadata:
   name: leaderlease-certificates
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.3.0
+    helm.sh/chart: leaderlease-0.4.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: certificates
@@ -478,10 +624,10 @@ metadata:
   name: leaderlease
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.3.0
+    helm.sh/chart: leaderlease-0.4.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: client
@@ -501,10 +647,10 @@ metadata:
   name: leaderlease-node
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.3.0
+    helm.sh/chart: leaderlease-0.4.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: node
@@ -528,10 +674,10 @@ metadata:
   name: leaderlease-webhook
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.3.0
+    helm.sh/chart: leaderlease-0.4.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: webhook
@@ -544,6 +690,191 @@ spec:
   ports:
     - {name: webhook, port: 443, targetPort: webhook}
 ---
+# Source: leaderlease/templates/node-rollout.yaml
+# Helm, kubectl and GitOps tools do not wait for a StatefulSet with the strategy OnDelete. They wait for this Deployment,
+# whose pod is ready once the operator has restarted the nodes. A hook would also block an upgrade without --wait.
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: leaderlease-rollout
+  namespace: leaderlease-system
+  labels:
+    helm.sh/chart: leaderlease-0.4.0
+    app.kubernetes.io/name: leaderlease
+    app.kubernetes.io/instance: leaderlease
+    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/part-of: leaderlease
+    app.kubernetes.io/component: rollout
+spec:
+  replicas: 1
+  # A rollback must wait, too, so the pod of the earlier revision does not stay.
+  strategy: {type: Recreate}
+  revisionHistoryLimit: 0
+  progressDeadlineSeconds: 1800
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: leaderlease
+      app.kubernetes.io/instance: leaderlease
+      app.kubernetes.io/component: rollout
+  template:
+    metadata:
+      labels:
+        helm.sh/chart: leaderlease-0.4.0
+        app.kubernetes.io/name: leaderlease
+        app.kubernetes.io/instance: leaderlease
+        app.kubernetes.io/version: "0.4.0"
+        app.kubernetes.io/managed-by: kustomize
+        app.kubernetes.io/part-of: leaderlease
+        app.kubernetes.io/component: rollout
+    spec:
+      serviceAccountName: leaderlease-rollout
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      # The pod has nothing to finish, and must not delay a drain or the next update, also on a host that is down.
+      terminationGracePeriodSeconds: 0
+      securityContext:
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 65532
+        runAsNonRoot: true
+        runAsUser: 65532
+        seccompProfile:
+          type: RuntimeDefault
+      initContainers:
+        - name: wait
+          image: leaderlease/operator:0.4.0
+          imagePullPolicy: IfNotPresent
+          command: [python3, -u, -c]
+          args:
+            - |
+              """Waits until the nodes run the template of this release. It needs only Python, so it works with every image tag."""
+              
+              import http.client
+              import json
+              import os
+              import ssl
+              import time
+              from collections.abc import Callable
+              from pathlib import Path
+              from typing import Any
+              
+              ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
+              PERIOD_S = 2.0
+              TIMEOUT_S = 15.0
+              
+              
+              def get(api: str, path: str) -> Any:
+                  """Return an object of this namespace; None if it does not exist."""
+                  context = ssl.create_default_context(cafile=ACCOUNT / "ca.crt")
+                  context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # the CAs of older clusters have no key identifiers
+                  host, port = os.environ["KUBERNETES_SERVICE_HOST"], int(os.environ["KUBERNETES_SERVICE_PORT"])
+                  namespace, token = ((ACCOUNT / name).read_text().strip() for name in ("namespace", "token"))
+                  connection = http.client.HTTPSConnection(host, port, timeout=TIMEOUT_S, context=context)
+                  try:
+                      connection.request("GET", f"{api}/namespaces/{namespace}/{path}", headers={"Authorization": f"Bearer {token}"})
+                      answer = connection.getresponse()
+                      if answer.status not in (200, 404):
+                          raise OSError(f"{path}: {answer.status} {answer.reason}")
+                      return json.load(answer) if answer.status == 200 else None
+                  finally:
+                      connection.close()
+              
+              
+              def missing(nodes: Any, rollout: str, get_pod: Callable[[str], Any]) -> str:
+                  """Return what the update of a StatefulSet waits for; empty if it is complete."""
+                  annotations = nodes["metadata"].get("annotations", {}) if nodes else {}
+                  if annotations.get("leaderlease.dev/rollout") != rollout:
+                      return "the StatefulSet does not have the template of this release"
+                  status, replicas = nodes.get("status", {}), nodes["spec"]["replicas"]
+                  if status.get("observedGeneration", 0) < nodes["metadata"]["generation"]:
+                      return "Kubernetes has not seen the new template"
+                  first = int(annotations["leaderlease.dev/update-from"])
+                  for ordinal in reversed(range(first, replicas)):
+                      name = f"{nodes['metadata']['name']}-{ordinal}"
+                      pod = get_pod(name)
+                      if pod is None or "deletionTimestamp" in pod["metadata"]:
+                          return f"{name} is being replaced"
+                      if pod["metadata"]["labels"].get("controller-revision-hash") != status["updateRevision"]:
+                          return f"{name} has not restarted"
+                      if not any(one["type"] == "Ready" and one["status"] == "True" for one in pod["status"].get("conditions", ())):
+                          return f"{name} is not ready"
+                  available = status.get("availableReplicas", 0)
+                  return f"{available} of {replicas} nodes are available" if available < replicas else ""
+              
+              
+              def main() -> None:
+                  """Return when the update is complete. The caller has the timeout, for example Helm."""
+                  logged = ""
+                  while True:
+                      try:
+                          nodes = get("/apis/apps/v1", f"statefulsets/{os.environ['NODES']}")
+                          why = missing(nodes, os.environ["ROLLOUT"], lambda name: get("/api/v1", f"pods/{name}"))
+                      except (OSError, http.client.HTTPException) as error:
+                          why = f"the request to the API server failed: {error}"
+                      if not why:
+                          print("the nodes are updated")
+                          return
+                      if why != logged:
+                          print(f"waiting: {why} (see `kubectl describe leaderquorum`)")
+                          logged = why
+                      time.sleep(PERIOD_S)
+              
+              
+              if __name__ == "__main__":
+                  main()
+              
+          terminationMessagePolicy: FallbackToLogsOnError
+          env:
+            - {name: NODES, value: "leaderlease-node"}
+            - {name: ROLLOUT, value: "746f1d92b9e779c8"}
+          resources:
+            limits:
+              memory: 64Mi
+            requests:
+              cpu: 10m
+              memory: 32Mi
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities:
+              drop:
+              - ALL
+            readOnlyRootFilesystem: true
+            runAsNonRoot: true
+            seccompProfile:
+              type: RuntimeDefault
+          volumeMounts:
+            - {name: api-token, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
+      containers:
+        - name: done
+          image: leaderlease/operator:0.4.0
+          imagePullPolicy: IfNotPresent
+          command: [sleep, infinity]
+          resources:
+            limits:
+              memory: 64Mi
+            requests:
+              cpu: 10m
+              memory: 32Mi
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities:
+              drop:
+              - ALL
+            readOnlyRootFilesystem: true
+            runAsNonRoot: true
+            seccompProfile:
+              type: RuntimeDefault
+      volumes:
+        -
+          name: api-token
+          projected:
+            defaultMode: 0440
+            sources:
+              - serviceAccountToken: {path: token, expirationSeconds: 3600}
+              - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
+              - downwardAPI: {items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]}
+---
 # Source: leaderlease/templates/operator-deployment.yaml
 apiVersion: apps/v1
 kind: Deployment
@@ -551,10 +882,10 @@ metadata:
   name: leaderlease-operator
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.3.0
+    helm.sh/chart: leaderlease-0.4.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -572,16 +903,16 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: leaderlease-0.3.0
+        helm.sh/chart: leaderlease-0.4.0
         app.kubernetes.io/name: leaderlease
         app.kubernetes.io/instance: leaderlease
-        app.kubernetes.io/version: "0.3.0"
+        app.kubernetes.io/version: "0.4.0"
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/part-of: leaderlease
         app.kubernetes.io/component: operator
       annotations:
         kubectl.kubernetes.io/default-container: operator
-        leaderlease.dev/config: "b29db77a940a20e1"
+        leaderlease.dev/config: "c5350b953d79a050"
     spec:
       serviceAccountName: leaderlease-operator
       automountServiceAccountToken: false
@@ -595,6 +926,17 @@ spec:
         runAsUser: 65532
         seccompProfile:
           type: RuntimeDefault
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+          - podAffinityTerm:
+              labelSelector:
+                matchLabels:
+                  app.kubernetes.io/component: operator
+                  app.kubernetes.io/instance: leaderlease
+                  app.kubernetes.io/name: leaderlease
+              topologyKey: kubernetes.io/hostname
+            weight: 100
       topologySpreadConstraints:
         
         - maxSkew: 1
@@ -615,7 +957,7 @@ spec:
               app.kubernetes.io/component: operator
       containers:
         - name: operator
-          image: leaderlease/operator:0.3.0
+          image: leaderlease/operator:0.4.0
           imagePullPolicy: IfNotPresent
           args: [operator]
           # Why it ended, for `kubectl describe pod`.
@@ -640,9 +982,10 @@ spec:
             - {name: LEADERLEASE_WEBHOOK_LISTEN, value: "0.0.0.0:9443"}
             - {name: LEADERLEASE_WEBHOOK_CERT, value: /etc/leaderlease/webhook/tls.crt}
             - {name: LEADERLEASE_WEBHOOK_KEY, value: /etc/leaderlease/webhook/tls.key}
-            - {name: LEADERLEASE_INJECT_IMAGE, value: "leaderlease/agent:0.3.0"}
+            - {name: LEADERLEASE_INJECT_IMAGE, value: "leaderlease/agent:0.4.0"}
             - {name: LEADERLEASE_INJECT_PULL_POLICY, value: IfNotPresent}
             - {name: LEADERLEASE_INJECT_DEFAULTS, value: "{}"}
+            - {name: LEADERLEASE_EVICT_MISSED, value: "true"}
             - {name: LEADERLEASE_LOG_LEVEL, value: info}
           ports:
             - {name: http, containerPort: 7403}
@@ -703,17 +1046,21 @@ metadata:
   name: leaderlease-node
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.3.0
+    helm.sh/chart: leaderlease-0.4.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: node
   annotations:
+    # The operator moves a node away from a shared host, if another host is free and the volume can follow.
+    leaderlease.dev/rebalance: "true"
     # The operator restarts the nodes from this ordinal on, one at a time and never at the price of the majority.
     # Kubernetes would not look at the others before it deletes the next one.
     leaderlease.dev/update-from: "0"
+    # Identifies this template for the rollout pod, which may start before the StatefulSet is applied.
+    leaderlease.dev/rollout: "746f1d92b9e779c8"
 spec:
   replicas: 3
   serviceName: leaderlease-node
@@ -730,10 +1077,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: leaderlease-0.3.0
+        helm.sh/chart: leaderlease-0.4.0
         app.kubernetes.io/name: leaderlease
         app.kubernetes.io/instance: leaderlease
-        app.kubernetes.io/version: "0.3.0"
+        app.kubernetes.io/version: "0.4.0"
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/part-of: leaderlease
         app.kubernetes.io/component: node
@@ -753,6 +1100,17 @@ spec:
         runAsUser: 65532
         seccompProfile:
           type: RuntimeDefault
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+          - podAffinityTerm:
+              labelSelector:
+                matchLabels:
+                  app.kubernetes.io/component: node
+                  app.kubernetes.io/instance: leaderlease
+                  app.kubernetes.io/name: leaderlease
+              topologyKey: kubernetes.io/hostname
+            weight: 100
       topologySpreadConstraints:
         
         - maxSkew: 1
@@ -773,7 +1131,7 @@ spec:
               app.kubernetes.io/component: node
       containers:
         - name: node
-          image: leaderlease/agent:0.3.0
+          image: leaderlease/agent:0.4.0
           imagePullPolicy: IfNotPresent
           args: [node]
           # Why it ended, for `kubectl describe pod`.
@@ -870,13 +1228,13 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   # A Job cannot be changed, so another one gets another name.
-  name: leaderlease-certificates-e003a6b5
+  name: leaderlease-certificates-9c994e52
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.3.0
+    helm.sh/chart: leaderlease-0.4.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: certificates
@@ -903,7 +1261,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: certificates
-          image: leaderlease/operator:0.3.0
+          image: leaderlease/operator:0.4.0
           imagePullPolicy: IfNotPresent
           args: [certificates]
           # Why it ended, for `kubectl describe pod`.
@@ -953,10 +1311,10 @@ metadata:
   name: leaderlease-certificates
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.3.0
+    helm.sh/chart: leaderlease-0.4.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: certificates
@@ -989,7 +1347,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: certificates
-              image: leaderlease/operator:0.3.0
+              image: leaderlease/operator:0.4.0
               imagePullPolicy: IfNotPresent
               args: [certificates]
               # Why it ended, for `kubectl describe pod`.
@@ -1038,10 +1396,10 @@ kind: MutatingWebhookConfiguration
 metadata:
   name: leaderlease-leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.3.0
+    helm.sh/chart: leaderlease-0.4.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: webhook
@@ -1064,6 +1422,8 @@ webhooks:
         - {key: kubernetes.io/metadata.name, operator: NotIn, values: [kube-system, leaderlease-system]}
     rules:
       - {apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [CREATE], scope: Namespaced}
+      # Before the operator evicts a pod, it checks with a labelled dry run that the API server calls this webhook.
+      - {apiGroups: [""], apiVersions: [v1], resources: [pods/eviction], operations: [CREATE], scope: Namespaced}
     clientConfig:
       service: {name: leaderlease-webhook, namespace: leaderlease-system, path: /mutate, port: 443}
   # Keeps the replicas of the nodes when a manifest with another number is applied: by GitOps tools, or a rollback.

@@ -53,6 +53,7 @@ node:
   updateStrategy:
     type: RollingUpdate
     partition: 0
+    rolloutPod: true
   minReadySeconds: 5
   preStopSleepSeconds: 1
   terminationGracePeriodSeconds: 15
@@ -62,6 +63,7 @@ node:
   topologySpread:
     host: ScheduleAnyway
     zone: ScheduleAnyway
+  rebalance: true
   resources:
     requests:
       cpu: 100m
@@ -128,6 +130,7 @@ webhook:
   port: 9443
   defaults: {}
   failurePolicy: Ignore
+  evictMissed: true
   timeoutSeconds: 5
   namespaceSelector: {}
 auth:

@@ -24,7 +24,7 @@ spec:
       additionalPrinterColumns:
         - {name: Holder, type: string, jsonPath: .status.holder.identity, description: 'The current leader.'}
         - {name: Term, type: integer, jsonPath: .status.term, description: 'The fencing token of the latest grant.'}
-        - {name: Ready, type: string, jsonPath: '.status.conditions[?(@.type=="Ready")].status', description: 'True if the lease is declared, its quorum is available, and it has a leader.'}
+        - {name: Ready, type: string, jsonPath: '.status.conditions[?(@.type=="Ready")].status', description: 'True if the lease is declared, its quorum is available, and it has a leader; see spec.readyWhen.'}
         - {name: Since, type: date, jsonPath: .status.acquireTime, description: 'Time of the grant.'}
         - {name: Age, type: date, jsonPath: .metadata.creationTimestamp, description: 'When this object was created.'}
         - {name: Reason, type: string, priority: 1, jsonPath: '.status.conditions[?(@.type=="Ready")].reason', description: 'Why it is ready or not.'}
@@ -158,6 +158,10 @@ spec:
                   default: Active
                   enum: [Active, Paused, ObserveOnly]
                   description: Active elects leaders. Paused keeps the current holder and admits no new one. ObserveOnly also freezes the Service, EndpointSlice and pod labels.
+                readyWhen:
+                  type: string
+                  enum: [LeaderElected, Declared]
+                  description: When the Ready condition is true. LeaderElected (default) needs a leader. Declared does not; use it if Helm or Flux waits for a lease that may have no candidates.
                 candidates:
                   type: object
                   default: {}
@@ -300,7 +304,7 @@ spec:
                 observedGeneration: {type: integer, format: int64, description: 'Generation of the spec that the quorum has stored.'}
                 holder:
                   type: object
-                  description: Current leader. Absent while there is none.
+                  description: Current leader. Absent while there is none, or while the quorum has no majority.
                   required: [identity]
                   properties:
                     identity: {type: string, description: 'Identity of the holder. For injected sidecars, the name of the pod.'}

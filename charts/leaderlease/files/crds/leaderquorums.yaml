@@ -26,6 +26,7 @@ spec:
         - {name: Available, type: string, jsonPath: '.status.conditions[?(@.type=="Available")].status', description: 'A majority answers.'}
         - {name: Epoch, type: integer, jsonPath: .status.epoch, description: 'Number of the current membership.'}
         - {name: Age, type: date, jsonPath: .metadata.creationTimestamp, description: 'When this object was created.'}
+        - {name: Can Lose Hosts, type: integer, jsonPath: .status.failuresTolerated, description: 'Further host failures that the quorum tolerates in the worst case.'}
         - {name: Progress, type: string, jsonPath: .status.progress, description: 'Current step of a resize or a replacement.'}
         - {name: Reason, type: string, priority: 1, jsonPath: '.status.conditions[?(@.type=="Available")].reason', description: 'Why it is available or not.'}
         - {name: Cluster, type: string, priority: 1, jsonPath: .status.clusterUID, description: 'UUID that the nodes store on their disks.'}
