@@ -160,7 +160,6 @@ def test_an_authority_that_has_ended_waits_for_nothing() -> None:
     issue(found)
     late = NOW + datetime.timedelta(days=3651)
     issue(found, late)
-    issue(found, late)
     leaf = x509.load_pem_x509_certificate(pem(found, "ll-node-tls", "tls.crt"))
     leaf.verify_directly_issued_by(trusted(found, "node")[0])
     assert trusted(found, "node")[0].not_valid_after_utc > late

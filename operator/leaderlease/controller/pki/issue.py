@@ -7,6 +7,7 @@ Rule 3: a new CA is trusted everywhere for a whole overlap before it signs anyth
         after its last signature. So everybody trusts every certificate in use at any time.
 Rule 4: if the Secret of a CA was lost, the CA is found in the Secrets of the certificates and stays trusted while its
         successor takes over.
+Rule 5: an expired CA is replaced at once. Nobody accepts it, so an overlap would only prolong the outage.
 """
 
 import base64
@@ -21,7 +22,7 @@ import msgspec
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from leaderlease.controller.actions import Action, Apply
@@ -32,8 +33,8 @@ SECRET: Final = Kind("Secret", "", "v1", "secrets")
 WEBHOOKS: Final = Kind(
     "MutatingWebhookConfiguration", "admissionregistration.k8s.io", "v1", "mutatingwebhookconfigurations", False
 )
-REPLICAS_WEBHOOK_NAME: Final = "replicas.leaderlease.dev"
 WEBHOOK_NAME: Final = "inject.leaderlease.dev"
+WEBHOOK_NAMES: Final = (WEBHOOK_NAME, "replicas.leaderlease.dev", "certificates.leaderlease.dev")
 ANNOTATION_ROTATE: Final = f"{GROUP}/rotate"
 """Annotation that people set on the Secret of a CA: each new text asks for a new CA."""
 ANNOTATION_ROTATED: Final = f"{GROUP}/rotated"
@@ -42,6 +43,8 @@ ANNOTATION_SINCE: Final = f"{GROUP}/since"
 """Annotation: when the present overlap began, in Unix seconds."""
 ANNOTATION_END: Final = f"{GROUP}/ends-at"
 """Annotation: when the signing CA expires, in Unix seconds; for the chart, which cannot read certificates."""
+OVERLAP_ENTRIES: Final = ("next.crt", "next.key", "previous.crt")
+"""Entries that the Secret of a CA has only during an overlap."""
 LEEWAY: Final = datetime.timedelta(minutes=5)
 """How far other clocks may be behind when a certificate is new."""
 CA_OF: Final = {"node": "node", "operator": "node", "webhook": "webhook"}
@@ -116,7 +119,7 @@ class CA(msgspec.Struct, frozen=True):
 
 
 def next_ca(kind: str, found: CA, asked: str, lifetimes: Lifetimes, now: datetime.datetime) -> CA:
-    """Return the next state of a CA; the same if nothing has to be done (rules 2 and 3).
+    """Return the next state of a CA; the same if nothing has to be done (rules 2, 3 and 5).
 
     Args:
         kind: ``node`` or ``webhook``.
@@ -126,6 +129,8 @@ def next_ca(kind: str, found: CA, asked: str, lifetimes: Lifetimes, now: datetim
         now: The current time, with a time zone.
     """
     end = x509.load_pem_x509_certificate(found.signer.certificate).not_valid_after_utc
+    if now >= x509.load_pem_x509_certificate((found.coming or found.signer).certificate).not_valid_after_utc:
+        return CA(new_ca(_name_of(kind), now, lifetimes.ca_days), rotated=asked)
     is_over = found.since is None or now >= min(found.since + lifetimes.overlap, end)
     if found.coming is not None:
         if not is_over:
@@ -176,7 +181,9 @@ def plan_certificates(
                 after = CA(Pair(lost[0] + b"\n", b""), signer, since=now, rotated=asked)
         else:
             after = next_ca(kind, before, asked, lifetimes, now)
-        if after != before:
+        # Helm cannot remove an entry that it did not write, so the chart empties it.
+        has_emptied = any(((secret or {}).get("data") or {}).get(key) == "" for key in OVERLAP_ENTRIES)
+        if after != before or has_emptied:
             actions.append(Apply(SECRET, _ca_secret(namespace, name, after)))
         cas[kind] = after
     for kind, wanted in names.items():
@@ -194,7 +201,7 @@ def plan_certificates(
 def plan_webhook(name: str, found: Json, ca: bytes) -> list[Action]:
     """Return the patch that makes the API server trust the webhook; none if it does already."""
     bundle = base64.b64encode(ca).decode()
-    ours = [one for one in found.get("webhooks") or () if one["name"] in (WEBHOOK_NAME, REPLICAS_WEBHOOK_NAME)]
+    ours = [one for one in found.get("webhooks") or () if one["name"] in WEBHOOK_NAMES]
     if all((one.get("clientConfig") or {}).get("caBundle") == bundle for one in ours):
         return []
     entries = [{"name": one["name"], "clientConfig": {"caBundle": bundle}} for one in ours]
@@ -223,11 +230,16 @@ def new_certificate(ca: Pair, kind: str, names: tuple[str, ...], now: datetime.d
     """Issue the certificate of ``node``, ``operator`` or ``webhook``."""
     issuer = x509.load_pem_x509_certificate(ca.certificate)
     signer = serialization.load_pem_private_key(ca.key, None)
-    assert isinstance(signer, ec.EllipticCurvePrivateKey)
+    assert isinstance(signer, ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey)  # Helm's CAs have RSA keys
     key = ec.generate_private_key(ec.SECP256R1())
     public = key.public_key()
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, f"leaderlease-{kind}")])
-    by = x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key())
+    try:
+        # Copy it: programs derive it from the key in different ways, and OpenSSL finds no CA whose identifier differs.
+        identifier = issuer.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
+    except x509.ExtensionNotFound:
+        identifier = x509.SubjectKeyIdentifier.from_public_key(signer.public_key())
+    by = x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(identifier)
     usage = x509.KeyUsage(True, False, False, False, False, False, False, False, False)
     builder = (
         _builder(subject, issuer.subject, public, now, days)
