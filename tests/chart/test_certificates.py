@@ -24,6 +24,7 @@ from support.waiting import until
 SPACE = "shop"
 LEASE_S = 30
 """Longer than any pause of a busy machine: that nobody loses it must be owed to the rotation alone."""
+EXPIRES_SOON = "CertificateExpiresSoon"
 LEAVES = ("node", "operator", "webhook")
 LEASES = f"/apis/leaderlease.dev/v1alpha1/namespaces/{SPACE}/leaderleases"
 
@@ -114,6 +115,29 @@ def test_an_authority_is_replaced_under_a_lease(helm: Helm, api: ApiServer, tmp_
             pod.process.stop()
     for node in site.installation.nodes:
         assert "Traceback" not in node.log.read_text()
+
+
+def test_quorum_warns_about_each_certificate_that_was_not_renewed(helm: Helm, api: ApiServer, tmp_path: Path) -> None:
+    """The operator has no file of the nodes' certificate. Its own is new, and is not named."""
+
+    def warning() -> str:
+        status = (api.get("/apis/leaderlease.dev/v1alpha1/leaderquorums/default") or {}).get("status") or {}
+        return "".join(one["message"] for one in status.get("conditions", ()) if one["type"] == EXPIRES_SOON)
+
+    site = Site(helm, api, tmp_path)
+    for leaf, signer in (("node", site.nodes), ("webhook", site.hook)):
+        body = secret(f"corporate-{leaf}", signer.issue(site.specs[leaf], age_days=27), signer)
+        api.apply(body, f"/api/v1/namespaces/{NAMESPACE}/secrets")
+    with running(site):
+        until(
+            "both are named", lambda: "of the nodes expires" in warning() and "of the webhook expires" in warning(), 120
+        )
+        assert "operator" not in warning()
+        events = api.get(f"/api/v1/namespaces/default/events?fieldSelector=reason%3D{EXPIRES_SOON}")["items"]
+        assert {one["type"] for one in events} == {"Warning"}
+        site.write("webhook", site.specs["webhook"], site.hook, site.hook)
+        site.installation.sync()
+        until("only the nodes are named", lambda: "nodes" in warning() and "webhook" not in warning())
 
 
 def replace_authority(site: Site, pod: InjectedPod) -> None:

@@ -31,8 +31,8 @@ class Authority:
         """Its certificate."""
         return self._certificate.public_bytes(PEM)
 
-    def issue(self, spec: Mapping[str, Any]) -> tuple[bytes, bytes]:
-        """Return certificate and key for the ``spec`` of a Certificate."""
+    def issue(self, spec: Mapping[str, Any], *, age_days: int = 0) -> tuple[bytes, bytes]:
+        """Return certificate and key for the ``spec`` of a Certificate, as issued ``age_days`` ago."""
         assert spec["privateKey"]["algorithm"] == "ECDSA"
         key = ec.generate_private_key(ec.SECP256R1())
         names: list[x509.GeneralName] = [x509.DNSName(name) for name in spec["dnsNames"]]
@@ -42,7 +42,7 @@ class Authority:
         usage = x509.KeyUsage(is_signing, False, False, False, False, False, False, False, False)
         subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, spec["commonName"])])
         certificate = (
-            _builder(subject, self._certificate.subject, key)
+            _builder(subject, self._certificate.subject, key, age_days)
             .add_extension(x509.BasicConstraints(False, None), critical=True)
             .add_extension(usage, critical=True)
             .add_extension(x509.ExtendedKeyUsage(usages), critical=False)
@@ -67,8 +67,10 @@ def secret(name: str, pair: tuple[bytes, bytes], *authorities: Authority) -> dic
     }
 
 
-def _builder(subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePrivateKey) -> x509.CertificateBuilder:
-    now = datetime.datetime.now(datetime.UTC)
+def _builder(
+    subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePrivateKey, age_days: int = 0
+) -> x509.CertificateBuilder:
+    now = datetime.datetime.now(datetime.UTC) - datetime.timedelta(days=age_days)
     return (
         x509.CertificateBuilder()
         .subject_name(subject)

@@ -19,6 +19,9 @@ data:
       annotations:
         # The operator applies spec.replicas only when this changes, so that `kubectl scale` is not undone.
         leaderlease.dev/installed-replicas: {{ .Values.node.replicas | quote }}
+        # The operator warns about a certificate only when its renewal is overdue.
+        leaderlease.dev/tls-mode: {{ .Values.tls.mode }}
+        leaderlease.dev/renew-before: {{ include "leaderlease.renewBeforeSeconds" . | quote }}
       {{- if .Values.rbac.create }}
       # Goes when the release is uninstalled.
       ownerReferences:

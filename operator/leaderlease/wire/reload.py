@@ -79,6 +79,10 @@ class Reloader:
         logger.info("new connections use the renewed certificates")
         return True
 
+    def pem(self, kind: str) -> bytes:
+        """Return the ``leaf`` or ``authority`` file as it was when it was loaded; empty if there is none."""
+        return self._in_use[kind]
+
     def ends_s(self) -> dict[str, float]:
         """Return when the certificates in use expire, in Unix seconds.
 

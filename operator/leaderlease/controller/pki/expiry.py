@@ -1,0 +1,169 @@
+"""Warns on the LeaderQuorum about a certificate in use whose renewal is overdue.
+
+Rule 1: a renewal is overdue when half of the time between the planned renewal and the expiry has passed. Without a
+        known plan, it is overdue in the last quarter of the lifetime. Nothing is reported earlier than ``SOON_S``.
+Rule 2: the certificates in use count, not their Secrets. A node's certificate is read from a handshake.
+Rule 3: the message holds dates and no remaining time, so that it causes no further writes.
+"""
+
+import asyncio
+import contextlib
+import ssl
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import Final
+
+import msgspec
+from cryptography import x509
+
+from leaderlease.client.endpoints import parse_endpoint
+from leaderlease.controller.conditions import TRUE, Condition
+from leaderlease.controller.resource import GROUP, Json
+from leaderlease.errors import ConfigError
+from leaderlease.wire.reload import PERIOD_S, ClientTls, Reloader
+from leaderlease.wire.tls_dial import dial_options
+
+CONDITION: Final = "CertificateExpiresSoon"
+ANNOTATION_MODE: Final = f"{GROUP}/tls-mode"
+"""On a LeaderQuorum: ``tls.mode`` of the chart."""
+ANNOTATION_RENEW_BEFORE: Final = f"{GROUP}/renew-before"
+"""On a LeaderQuorum: seconds before their expiry at which certificates are renewed; 0 if that is unknown."""
+SOON_S: Final = 14 * 86_400
+"""The same time as in the alerts."""
+HANDSHAKE_EVERY_S: Final = 60.0
+HANDSHAKE_TIMEOUT_S: Final = 3.0
+_HAS_EXPIRED: Final = 10
+"""OpenSSL's X509_V_ERR_CERT_HAS_EXPIRED."""
+_CRON_JOB: Final = "Find out why the CronJob with the label app.kubernetes.io/component=certificates fails."
+_ADVICE: Final = {
+    "selfSigned": f"{_CRON_JOB} `helm upgrade` also renews certificates.",
+    "job": _CRON_JOB,
+    "certManager": "`kubectl describe certificate` says why cert-manager does not renew.",
+}
+
+
+class Validity(msgspec.Struct, frozen=True):
+    """When a certificate is valid, in Unix seconds. Both are 0 for an expired one that could not be read."""
+
+    begins_s: float = 0.0
+    ends_s: float = 0.0
+
+
+def plan_expiry(
+    found: Iterable[tuple[str, Validity]], annotations: Mapping[str, str], now_s: float
+) -> Condition | None:
+    """Return the condition; None if no renewal is overdue (rules 1 and 3).
+
+    Args:
+        found: The certificates in use, each with the words that name it.
+        annotations: Those of the LeaderQuorum.
+        now_s: The current time, in Unix seconds.
+    """
+    mode, text = annotations.get(ANNOTATION_MODE, ""), annotations.get(ANNOTATION_RENEW_BEFORE, "")
+    renew_before_s = int(text) if text.isascii() and text.isdigit() else 0
+    overdue: dict[str, float] = {}
+    for name, one in sorted(found, key=lambda pair: (pair[1].ends_s, pair[0])):
+        lifetime_s = one.ends_s - one.begins_s
+        # An issuer can shorten the lifetime. cert-manager then ignores renewBefore, and renews in the last third.
+        is_planned = renew_before_s > 0 and (mode != "certManager" or renew_before_s < lifetime_s)
+        if one.ends_s - now_s <= min(SOON_S, renew_before_s / 2 if is_planned else lifetime_s / 4):
+            overdue.setdefault(name, one.ends_s)
+    if not overdue:
+        return None
+    sentences = [f"{name} {_when(ends_s, now_s)}." for name, ends_s in overdue.items()]
+    sentences.append(_ADVICE.get(mode, "Renew it where you created it."))
+    return Condition(
+        CONDITION, TRUE, "Expired" if min(overdue.values()) <= now_s else "NotRenewed", " ".join(sentences)
+    )
+
+
+def _when(ends_s: float, now_s: float) -> str:
+    date = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(ends_s))
+    return f"expires at {date}" if ends_s > now_s else f"expired at {date}" if ends_s else "has expired"
+
+
+async def read_validity(endpoint: str, context: ssl.SSLContext) -> Validity | None:
+    """Return the validity of the certificate that a node presents; None if the node cannot be asked (rule 2)."""
+    try:
+        host, port = parse_endpoint(endpoint)
+        async with asyncio.timeout(HANDSHAKE_TIMEOUT_S):
+            _, writer = await asyncio.open_connection(host, port, **dial_options(context, host))
+    except ssl.SSLCertVerificationError as error:
+        return Validity() if error.verify_code == _HAS_EXPIRED else None
+    except (OSError, ConfigError):
+        return None
+    found = writer.get_extra_info("peercert")
+    writer.close()
+    with contextlib.suppress(OSError):
+        async with asyncio.timeout(HANDSHAKE_TIMEOUT_S):
+            await writer.wait_closed()
+    return Validity(ssl.cert_time_to_seconds(found["notBefore"]), ssl.cert_time_to_seconds(found["notAfter"]))
+
+
+class Expiry:
+    """The certificates that an installation uses.
+
+    Args:
+        quorum: The name of its LeaderQuorum.
+        tls: The operator's files for connections to the nodes; None without TLS.
+        body: Returns the LeaderQuorum.
+        on_change: Called when the answer of :meth:`problem` has changed.
+
+    Attributes:
+        webhook: The files of the webhook, if there is one.
+    """
+
+    def __init__(
+        self, quorum: str, tls: ClientTls | None, *, body: Callable[[], Json | None], on_change: Callable[[], None]
+    ) -> None:
+        self._quorum = quorum
+        self._tls = tls
+        self._body = body
+        self._on_change = on_change
+        self._nodes: list[Validity] = []
+        self._next_handshake_s = 0.0
+        self.webhook: Reloader | None = None
+
+    def problem(self, quorum: str) -> Condition | None:
+        """Return the condition of a LeaderQuorum; None if no renewal is overdue."""
+        body = self._body()
+        if quorum != self._quorum or body is None:
+            return None
+        return plan_expiry(self._in_use(), body["metadata"].get("annotations") or {}, time.time())
+
+    async def run(self) -> None:
+        """Check the certificates until cancelled."""
+        before = None
+        while True:
+            await self._ask_nodes()
+            if (after := self.problem(self._quorum)) != before:
+                before = after
+                self._on_change()
+            await asyncio.sleep(PERIOD_S)
+
+    async def _ask_nodes(self) -> None:
+        endpoints = ((self._body() or {}).get("spec") or {}).get("endpoints") or ()
+        if self._tls is None or (self._nodes and time.monotonic() < self._next_handshake_s):
+            return
+        self._next_handshake_s = time.monotonic() + HANDSHAKE_EVERY_S
+        answers = await asyncio.gather(*(read_validity(one, self._tls.context) for one in endpoints))
+        # If no node answers, the last answers stay: an outage must not end the warning.
+        self._nodes = [one for one in answers if one is not None] or self._nodes
+
+    def _in_use(self) -> Iterator[tuple[str, Validity]]:
+        yield from (("The certificate of the nodes", one) for one in self._nodes)
+        if self._tls is not None:
+            yield from (("The certificate of the operator", one) for one in _parse(self._tls.pem("leaf"))[:1])
+            # During an overlap, the CA that expires last takes over.
+            authorities = sorted(_parse(self._tls.pem("authority")), key=lambda one: one.ends_s)
+            yield from (("The CA of the nodes", one) for one in authorities[-1:])
+        if self.webhook is not None:
+            yield from (("The certificate of the webhook", one) for one in _parse(self.webhook.pem("leaf"))[:1])
+
+
+def _parse(pem: bytes) -> list[Validity]:
+    try:
+        chain = x509.load_pem_x509_certificates(pem)
+    except ValueError:
+        return []
+    return [Validity(one.not_valid_before_utc.timestamp(), one.not_valid_after_utc.timestamp()) for one in chain]
