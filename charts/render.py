@@ -131,12 +131,28 @@ def _items(path: str) -> dict[str, Any]:
     return {"items": {"type": "object"}}
 
 
+def _allow_null(parent: dict[str, Any]) -> None:
+    """Helm deletes a null only if the defaults have its key. In a subchart and after --reuse-values, some remain."""
+    entries = parent.get("additionalProperties")
+    for below in (*parent.get("properties", {}).values(), *([entries] if entries else [])):
+        if isinstance(below["type"], str):
+            below["type"] = [below["type"], "null"]
+        if "enum" in below:
+            below["enum"] = [*below["enum"], None]
+        _allow_null(below)
+
+
 def render_schema() -> str:
     """Return values.schema.json."""
     text = (CHART / "values.yaml").read_text()
     root = schema(yaml.safe_load(text), descriptions(text))
     # What Helm itself hands to a chart that is a part of another.
-    root["properties"]["global"] = {"type": "object", "description": "Of the charts that this one is a part of."}
+    root["properties"] |= {
+        "global": {"type": "object", "description": "Of the charts that this one is a part of."},
+        "enabled": {"type": "boolean", "description": "For the condition of a dependency on this chart."},
+        "tags": {"type": "object", "description": "For the tags of dependencies."},
+    }
+    _allow_null(root)
     return json.dumps({"$schema": "http://json-schema.org/draft-07/schema#", **root}, indent=2) + "\n"
 
 

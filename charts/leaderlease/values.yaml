@@ -1,5 +1,7 @@
 # Values of the LeaderLease chart. `values.schema.json` refuses keys that are not listed here. docs/chart.md shows them as a table.
 
+# -- Do not set it. It tells the chart which values are new after `helm upgrade --reuse-values`.
+valuesVersion: 1
 # -- Replaces the chart's name in the names of all objects.
 nameOverride: ""
 # -- Prefix of the names of all objects. Default: the release name, or release-chart.
@@ -218,17 +220,19 @@ auth:
   audience: leaderlease
 
 tls:
-  # -- Source of the certificates: selfSigned (by Helm), job (by a Job, for GitOps), certManager or existingSecret.
+  # -- Source of the certificates: selfSigned (by Helm, renewed by a CronJob), job (by a Job, for GitOps), certManager or existingSecret.
   mode: selfSigned
   selfSigned:
     # -- Lifetime of the two CAs, in days.
     caDays: 3650
     # -- Lifetime of certificates, in days.
     certDays: 365
-    # -- An upgrade renews certificates that expire within this many days.
+    # -- The CronJob and upgrades renew certificates that expire within this many days.
     renewBeforeDays: 120
     # -- Hours for which a new CA is trusted before it signs, and the old CA afterwards.
     caOverlapHours: 168
+    # -- Schedule of the renewal Job, in cron syntax.
+    schedule: "17 * * * *"
   job:
     # -- Lifetime of the two CAs, in days.
     caDays: 3650
@@ -242,7 +246,7 @@ tls:
     keep: false
     # -- Schedule of the renewal Job, in cron syntax.
     schedule: "17 3 * * *"
-    # -- Annotations of the pods of both Jobs.
+    # -- Annotations of the pods of both Jobs, also in mode selfSigned.
     podAnnotations: {}
   certManager:
     # -- Issuer of all certificates, {kind, name, group}. Default: the chart creates two CAs.

@@ -111,22 +111,6 @@ def test_openshift_chooses_the_users(helm: Helm) -> None:
     assert pick(own, "StatefulSet")["spec"]["template"]["spec"]["securityContext"]["runAsUser"] == 1000700000
 
 
-def test_values_of_an_older_version_are_completed(helm: Helm) -> None:
-    """`helm upgrade --reuse-values` brings none of the values that are new: they have their defaults."""
-    values = yaml.safe_load((CHART / "values.yaml").read_text())
-    missing: dict[str, Any] = {
-        key: dict.fromkeys(value) if key in ("node", "operator", "webhook", "networkPolicy", "metrics") else None
-        for key, value in values.items()
-    }
-    for part in ("node", "operator"):
-        # Every version has these values, and null removes them.
-        for key in ("resources", "preStopSleepSeconds", "minReadySeconds"):
-            missing[part].pop(key, None)
-    mode = {"tls": {"mode": "job"}}  # the other makes new certificates each time
-    old = {**missing, "tls": {**dict.fromkeys(values["tls"]), **mode["tls"]}}
-    assert read(helm.text(old)) == read(helm.text(mode))
-
-
 def test_null_removes_resources_constraints_and_delays(helm: Helm) -> None:
     """Helm merges maps with their defaults, so null is the only way to remove one."""
     removed = {"resources": None, "topologySpread": {"host": None, "zone": None}}
@@ -298,7 +282,7 @@ def test_an_alert_leads_to_a_runbook_that_people_can_open(helm: Helm, url: str, 
 
 def test_the_webhook_is_asked_about_labelled_pods_alone(helm: Helm) -> None:
     """An operator that is down concerns nobody else, and never the nodes."""
-    [webhook, _] = pick(helm.objects("defaults"), "MutatingWebhookConfiguration")["webhooks"]
+    [webhook, _, _] = pick(helm.objects("defaults"), "MutatingWebhookConfiguration")["webhooks"]
     assert webhook["objectSelector"] == {"matchExpressions": [{"key": "leaderlease.dev/inject", "operator": "Exists"}]}
     assert webhook["namespaceSelector"]["matchExpressions"][0]["values"] == ["kube-system", NAMESPACE]
     assert webhook["failurePolicy"] == "Ignore"

@@ -128,7 +128,7 @@ def test_commands_in_a_node(first_steps: int, tmp_path: Path) -> None:
 
 @pytest.mark.nightly
 def test_new_authority_and_rollback(first_steps: int) -> None:
-    """The first step of replacing the CA adds a trusted one, and a rollback removes it. The leader stays."""
+    """The first step of replacing the CA adds a trusted one, and a rollback keeps it. The leader stays."""
 
     def trusted() -> int:
         secret = e2e.get("secret", "leaderlease-node-tls", "-n", e2e.NAMESPACE)
@@ -142,7 +142,7 @@ def test_new_authority_and_rollback(first_steps: int) -> None:
     e2e.kubectl("annotate", "secret", "leaderlease-node-ca", "-n", e2e.NAMESPACE, "leaderlease.dev/rotate-")
     type_in(kubernetes_command("upgrade.md", "helm rollback"))
     e2e.settle()
-    assert (trusted(), lease()["term"]) == (1, before["term"])
+    assert (trusted(), lease()["term"]) == (2, before["term"])
 
 
 def test_uninstall_and_install_again(first_steps: int, report: Report) -> None:

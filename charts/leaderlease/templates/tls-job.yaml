@@ -1,5 +1,7 @@
 {{- include "leaderlease.complete" . }}
-{{- if eq .Values.tls.mode "job" }}
+{{- if has .Values.tls.mode (list "job" "selfSigned") }}
+{{- $isSelfSigned := eq .Values.tls.mode "selfSigned" }}
+{{- $own := get .Values.tls .Values.tls.mode }}
 {{- $name := printf "%s-certificates" (include "leaderlease.fullname" .) }}
 {{- $cluster := printf "%s-certificates" (include "leaderlease.clusterName" .) }}
 {{- $labels := printf "%s\napp.kubernetes.io/component: certificates" (include "leaderlease.labels" .) }}
@@ -8,7 +10,7 @@
 {{- $secrets = append $secrets (printf "%s-%s" (include "leaderlease.fullname" $) .) }}
 {{- end }}
 {{- $hasWebhook := and .Values.webhook.enabled .Values.operator.replicas }}
-{{- $pod := include "leaderlease.certificatesPod" (dict "root" . "name" $name) }}
+{{- $pod := include "leaderlease.certificatesPod" (dict "root" . "name" $name "own" $own) }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -66,31 +68,45 @@ subjects:
   - {kind: ServiceAccount, name: {{ $name }}, namespace: {{ .Release.Namespace }}}
 {{- end }}
 {{- end }}
+{{- /* Helm fails with a hook, and mode selfSigned must work without the permissions of the Job. */}}
+{{- if or .Values.rbac.create (not $isSelfSigned) }}
 ---
 apiVersion: batch/v1
 kind: Job
 metadata:
+  {{- if $isSelfSigned }}
+  # A rollback restores the caBundle of its revision, and no webhook can review that. This Job corrects it.
+  name: {{ $name }}-rollback
+  annotations:
+    helm.sh/hook: post-rollback
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+  {{- else }}
   # A Job cannot be changed, so another one gets another name.
   name: {{ $name }}-{{ $pod | sha256sum | trunc 8 }}
+  {{- end }}
   namespace: {{ .Release.Namespace }}
   labels: {{- $labels | nindent 4 }}
 spec:
   backoffLimit: 20
-  {{- if not .Values.tls.job.keep }}
+  {{- if or $isSelfSigned (not .Values.tls.job.keep) }}
   ttlSecondsAfterFinished: 300
   {{- end }}
   template: {{- $pod | nindent 4 }}
+{{- end }}
 ---
 apiVersion: batch/v1
 kind: CronJob
 metadata:
-  name: {{ $name }}
+  # Kubernetes allows 52 characters.
+  name: {{ $name | trunc 52 }}
   namespace: {{ .Release.Namespace }}
   labels: {{- $labels | nindent 4 }}
 spec:
-  schedule: {{ .Values.tls.job.schedule | quote }}
-  concurrencyPolicy: Forbid
-  successfulJobsHistoryLimit: 1
+  # Without startingDeadlineSeconds, a cluster that was switched off makes up for the missed run when it returns.
+  schedule: {{ $own.schedule | quote }}
+  # A Job that never ends, for example with an image that cannot be pulled, must not block all later ones.
+  concurrencyPolicy: Replace
+  successfulJobsHistoryLimit: {{ ternary 0 1 $isSelfSigned }}
   failedJobsHistoryLimit: 1
   jobTemplate:
     spec:
@@ -99,11 +115,11 @@ spec:
 {{- end }}
 {{- define "leaderlease.certificatesPod" -}}
 {{- $root := .root -}}
-{{- with $root.Values.tls.job -}}
+{{- with .own -}}
 metadata:
-  labels: {{- include "leaderlease.selectorLabels" $root | nindent 4 }}
+  labels: {{- include "leaderlease.labels" $root | nindent 4 }}
     app.kubernetes.io/component: certificates
-  {{- with include "leaderlease.more" (dict "more" .podAnnotations) }}
+  {{- with include "leaderlease.more" (dict "more" $root.Values.tls.job.podAnnotations) }}
   annotations: {{- . | nindent 4 }}
   {{- end }}
 spec:
@@ -129,13 +145,16 @@ spec:
       # Why it ended, for `kubectl describe pod`.
       terminationMessagePolicy: FallbackToLogsOnError
       env:
-        - {name: LEADERLEASE_NAMESPACE, value: {{ $root.Release.Namespace }}}
+        - {name: LEADERLEASE_NAMESPACE, value: {{ $root.Release.Namespace | quote }}}
         - {name: LEADERLEASE_PREFIX, value: {{ include "leaderlease.fullname" $root }}}
         - {name: LEADERLEASE_NODE_NAMES, value: {{ printf "%s,127.0.0.1" (include "leaderlease.nodeDnsNames" $root | replace "\n" ",") | quote }}}
         - {name: LEADERLEASE_OPERATOR_NAMES, value: {{ include "leaderlease.operator" $root }}}
         - {name: LEADERLEASE_WEBHOOK_NAMES, value: {{ include "leaderlease.webhookDnsNames" $root | replace "\n" "," | quote }}}
         {{- if and $root.Values.webhook.enabled $root.Values.operator.replicas }}
         - {name: LEADERLEASE_WEBHOOK_CONFIGURATION, value: {{ include "leaderlease.clusterName" $root }}}
+        {{- end }}
+        {{- if eq $root.Values.tls.mode "selfSigned" }}
+        - {name: LEADERLEASE_HELM_RELEASE, value: {{ $root.Release.Name | quote }}}
         {{- end }}
         - {name: LEADERLEASE_CA_DAYS, value: {{ .caDays | quote }}}
         - {name: LEADERLEASE_CERT_DAYS, value: {{ .certDays | quote }}}

@@ -64,6 +64,30 @@ webhooks:
     rules:
       - {apiGroups: [apps], apiVersions: [v1], resources: [statefulsets], operations: [UPDATE], scope: Namespaced}
     clientConfig: {{- include "leaderlease.webhookClient" . | nindent 6 }}
+  {{- if eq .Values.tls.mode "selfSigned" }}
+  # Keeps the certificates in use when a rollback applies the Secrets of an earlier revision.
+  - name: certificates.leaderlease.dev
+    admissionReviewVersions: [v1]
+    sideEffects: None
+    # Installations, upgrades and renewals do not match the conditions, so they work while the operator is down.
+    failurePolicy: Fail
+    timeoutSeconds: {{ .Values.webhook.timeoutSeconds }}
+    objectSelector:
+      matchLabels: {{- include "leaderlease.selectorLabels" . | nindent 8 }}
+        app.kubernetes.io/component: tls
+    namespaceSelector:
+      matchLabels: {kubernetes.io/metadata.name: {{ .Release.Namespace | quote }}}
+    rules:
+      - {apiGroups: [""], apiVersions: [v1], resources: [secrets], operations: [UPDATE], scope: Namespaced}
+    matchConditions:
+      - name: changes-data
+        expression: object.?data != oldObject.?data
+      - name: is-not-newer
+        expression: >-
+          int(object.metadata.?annotations[?'leaderlease.dev/changed-at'].orValue('0')) <=
+          int(oldObject.metadata.?annotations[?'leaderlease.dev/changed-at'].orValue('0'))
+    clientConfig: {{- include "leaderlease.webhookClient" . | nindent 6 }}
+  {{- end }}
 {{- end }}
 {{- define "leaderlease.webhookClient" -}}
 service: {name: {{ include "leaderlease.fullname" . }}-webhook, namespace: {{ .Release.Namespace }}, path: /mutate, port: 443}

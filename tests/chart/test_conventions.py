@@ -1,0 +1,135 @@
+"""Helm's conventions: subcharts, null, and the values of earlier releases."""
+
+import json
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from chart.test_render import pods
+from support.helm import CHART, KUBE_VERSION, NAMESPACE, Helm, pick, read
+from support.releases import RELEASES, Release, unpack
+
+pytestmark = pytest.mark.chart
+
+DEFAULTS = yaml.safe_load((CHART / "values.yaml").read_text())
+JOB = {"tls": {"mode": "job"}}
+"""The default mode makes new certificates in each rendering."""
+REMOVED = {
+    "podSecurityContext": None,
+    "containerSecurityContext": {"seccompProfile": None},
+    "node": {"resources": None, "topologySpread": None, "livenessProbe": None, "podDisruptionBudget": None},
+    "operator": {"resources": {"limits": None}, "readinessProbe": {"timeoutSeconds": None}},
+    "networkPolicy": {"enabled": None},
+}
+
+
+def render(helm: Helm, chart: Path, values: dict[str, Any]) -> list[dict[str, Any]]:
+    """Return the objects of a chart."""
+    done = helm.run("template", "shop", str(chart), "-n", NAMESPACE, "--kube-version", KUBE_VERSION, values=values)
+    assert done.returncode == 0, done.stderr
+    return read(done.stdout)
+
+
+def parent(home: Path, values: dict[str, Any], **dependency: Any) -> Path:
+    """Return a chart that has ours as a dependency."""
+    version = yaml.safe_load((CHART / "Chart.yaml").read_text())["version"]
+    dependencies = [{"name": "leaderlease", "version": version, **dependency}]
+    shutil.copytree(CHART, home / "charts" / "leaderlease")
+    chart = {"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": dependencies}
+    (home / "Chart.yaml").write_text(json.dumps(chart))
+    (home / "values.yaml").write_text(json.dumps(values))
+    return home
+
+
+def with_defaults(home: Path, values: str) -> Path:
+    """Return our chart with other defaults. This is what `helm upgrade --reuse-values` renders."""
+    chart = shutil.copytree(CHART, home / "leaderlease")
+    (chart / "values.yaml").write_text(values)
+    return chart
+
+
+def assert_removed(objects: list[dict[str, Any]]) -> None:
+    """Everything in ``REMOVED`` is gone, and its neighbours are there."""
+    nodes, operator = (pick(objects, kind)["spec"]["template"]["spec"] for kind in ("StatefulSet", "Deployment"))
+    assert not any(spec["securityContext"] for _, spec in pods(objects))
+    assert "seccompProfile" not in nodes["containers"][0]["securityContext"]
+    assert nodes["containers"][0]["securityContext"]["runAsNonRoot"] is True
+    assert {"resources", "livenessProbe", "readinessProbe"} & nodes["containers"][0].keys() == {"readinessProbe"}
+    assert "topologySpreadConstraints" not in nodes
+    assert operator["containers"][0]["resources"].keys() == {"requests"}
+    assert operator["containers"][0]["readinessProbe"].keys() == {"httpGet", "periodSeconds", "failureThreshold"}
+    assert pick(objects, "PodDisruptionBudget")["metadata"]["name"].endswith("-operator")
+    assert "NetworkPolicy" not in {one["kind"] for one in objects}
+
+
+def test_condition_of_a_parent_chart_switches_the_chart_on_and_off(helm: Helm, tmp_path: Path) -> None:
+    values = {"leaderlease": {"enabled": True}, "global": {"region": "north"}}
+    chart = parent(tmp_path, values, condition="leaderlease.enabled")
+    assert pick(render(helm, chart, {}), "StatefulSet")["metadata"]["name"] == "shop-leaderlease-node"
+    assert render(helm, chart, {"leaderlease": {"enabled": False}}) == []
+
+
+def test_tag_of_a_parent_chart_switches_the_chart_on_and_off(helm: Helm, tmp_path: Path) -> None:
+    chart = parent(tmp_path, {"tags": {"leases": False}}, tags=["leases"])
+    assert render(helm, chart, {}) == []
+    assert pick(render(helm, chart, {"tags": {"leases": True}}), "StatefulSet")
+
+
+@pytest.mark.parametrize(("alias", "name"), [("locks", "locks"), ("Leader_Lease", "leader-lease")])
+def test_alias_names_the_objects(helm: Helm, tmp_path: Path, alias: str, name: str) -> None:
+    chart = parent(tmp_path, {alias: {"enabled": True, "node": {"replicas": 5}}}, alias=alias)
+    nodes = pick(render(helm, chart, {}), "StatefulSet")
+    assert (nodes["metadata"]["name"], nodes["spec"]["replicas"]) == (f"shop-{name}-node", 5)
+
+
+def test_null_removes_a_value(helm: Helm) -> None:
+    assert_removed(render(helm, CHART, REMOVED))
+
+
+def test_null_removes_a_value_of_a_subchart(helm: Helm, tmp_path: Path) -> None:
+    assert_removed(render(helm, parent(tmp_path, {}), {"leaderlease": REMOVED}))
+
+
+def test_every_value_can_be_null(helm: Helm) -> None:
+    """Switches are off then, and settings without which nothing works keep their default."""
+
+    def nulls(values: dict[str, Any]) -> Iterator[tuple[str, Any]]:
+        for key, value in values.items():
+            yield key, dict(nulls(value)) if isinstance(value, dict) and value else None
+
+    for values in (dict.fromkeys(DEFAULTS), dict(nulls(DEFAULTS))):
+        objects = render(helm, CHART, values)
+        nodes = pick(objects, "StatefulSet")["spec"]
+        assert nodes["replicas"] == 3
+        assert nodes["template"]["spec"]["containers"][0]["image"].startswith("leaderlease/agent:")
+        assert not {"NetworkPolicy", "MutatingWebhookConfiguration", "Role"} & {one["kind"] for one in objects}
+
+
+@pytest.mark.parametrize("release", RELEASES, ids=str)
+def test_reused_values_of_an_earlier_release_get_the_defaults_of_newer_values(
+    helm: Helm, tmp_path: Path, release: Release
+) -> None:
+    """If this fails for a new value, add it to `$since` in _helpers.tpl."""
+    chart = with_defaults(tmp_path, (unpack(release).root / "charts" / "leaderlease" / "values.yaml").read_text())
+    assert render(helm, chart, JOB) == render(helm, CHART, JOB)
+    objects = render(helm, chart, {"node": {"topologySpread": None}, "webhook": {"port": 10250}})
+    assert pick(objects, "CronJob")["spec"]["schedule"] == DEFAULTS["tls"]["selfSigned"]["schedule"]
+    pod = pick(objects, "StatefulSet")["spec"]["template"]["spec"]
+    assert "topologySpreadConstraints" not in pod
+    assert pod["securityContext"] == DEFAULTS["podSecurityContext"]
+
+
+def test_renewal_time_of_each_mode_reaches_the_operator(helm: Helm) -> None:
+    def seconds(tls: dict[str, Any]) -> int:
+        text = pick(render(helm, CHART, {"tls": tls}), "ConfigMap", "-operator")["data"]["quorum.yaml"]
+        return int(yaml.safe_load(text)["metadata"]["annotations"]["leaderlease.dev/renew-before"])
+
+    names = {"node": "n", "operator": "o", "webhook": "w", "webhookCABundle": "PEM"}
+    assert seconds({}) == 120 * 86_400
+    assert seconds({"mode": "job"}) == 30 * 86_400
+    assert seconds({"mode": "certManager", "certManager": {"renewBefore": "1h08m5s"}}) == 4_085
+    assert seconds({"mode": "existingSecret", "existingSecret": names}) == 0

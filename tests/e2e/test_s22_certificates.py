@@ -1,0 +1,153 @@
+"""A year passes for a default installation: it renews its certificates, and no rollback brings the old ones back."""
+
+import json
+import time
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+import yaml
+
+from support import aging, e2e
+from support.e2e import App, Deploy
+from support.e2e_journal import Line, boottime_ms
+from support.e2e_report import Report
+
+CONDITION = "CertificateExpiresSoon"
+CRON_JOB = "cronjob/leaderlease-certificates"
+LEFT_S = 150
+"""Longer than it takes to see the warning and to renew."""
+HERE = ("-n", e2e.NAMESPACE)
+
+pytestmark = [pytest.mark.e2e, pytest.mark.alone, pytest.mark.nightly, pytest.mark.timeout(900)]
+
+
+def secret(name: str) -> Any:
+    """Return a Secret of the installation."""
+    return e2e.get("secret", f"leaderlease-{name}", *HERE)
+
+
+def in_secrets() -> dict[str, Any]:
+    """Return the data of all Secrets."""
+    return {name: secret(name)["data"] for name in aging.SECRETS}
+
+
+def bundles() -> set[str]:
+    """Return the caBundles of the webhooks."""
+    found = e2e.get("mutatingwebhookconfiguration", f"leaderlease-{e2e.NAMESPACE}")
+    return {one["clientConfig"]["caBundle"] for one in found["webhooks"]}
+
+
+def patch(target: str, body: dict[str, Any]) -> None:
+    """Change an object under the name of the CronJob, whose next run gives the fields up."""
+    arguments = ("--type=merge", "--field-manager=leaderlease", "--patch-file=/dev/stdin")
+    e2e.kubectl("patch", target, *HERE, *arguments, stdin=json.dumps(body))
+
+
+def remount() -> None:
+    """Save a minute: a kubelet updates the mounted Secrets at once when their pod changes."""
+    e2e.kubectl("annotate", "pods", *HERE, "-l", e2e.MINE, "--overwrite", f"remount={time.time()}", is_checked=False)
+
+
+def run_job() -> None:
+    """Run the CronJob now."""
+    name = f"renew-{time.time_ns()}"
+    e2e.kubectl("create", "job", name, f"--from={CRON_JOB}", *HERE)
+    e2e.kubectl("wait", f"job/{name}", "--for=condition=Complete", "--timeout=120s", *HERE)
+    e2e.kubectl("delete", "job", name, *HERE)
+
+
+def upgrade(*arguments: str) -> int:
+    """Upgrade the installation, and return the revision."""
+    e2e.helm("upgrade", e2e.RELEASE, str(e2e.CHART), "--reuse-values", *arguments)
+    return int(yaml.safe_load(e2e.run("helm", "status", e2e.RELEASE, *HERE, "-o", "json"))["version"])
+
+
+def assert_new_pod_joins(app: App, leader: Line, since_ms: float) -> None:
+    """A new pod gets a sidecar that reaches the nodes, and the leader has kept its term without a break."""
+    app.force_delete(next(pod["metadata"]["name"] for pod in app.pods() if pod["metadata"]["uid"] != leader.uid))
+    e2e.until("the pod is replaced", lambda: len(app.pods()) == 3)
+    assert [len(pod["spec"].get("initContainers", ())) for pod in app.pods()] == [1, 1, 1]
+    app.wait_ready()
+    assert app.journal.leaderless_ms(since_ms, boottime_ms() - 500) == []
+    assert app.journal.terms(since_ms) == [leader.term]
+
+
+@pytest.fixture
+def restored(space: str) -> Iterator[None]:
+    """Afterwards, the installation has the values of all scenarios again."""
+    yield
+    patch(CRON_JOB, {"spec": {"suspend": False}})
+    run_job()
+    e2e.install()
+
+
+@pytest.mark.usefixtures("restored")
+def test_certificates_are_renewed_without_helm_and_survive_a_rollback(deploy: Deploy, report: Report) -> None:
+    app = deploy(10.0)
+    leader, began = app.leader(), boottime_ms()
+    patch(CRON_JOB, {"spec": {"suspend": True}})
+    first = upgrade("--set", "tls.selfSigned.schedule=* * * * *")
+    assert e2e.quorum_condition(CONDITION) == ""
+
+    expires = boottime_ms() + 1000 * LEFT_S
+    for kind, ca in aging.LEAVES.items():
+        patch(
+            f"secret/leaderlease-{kind}-tls", aging.aged(kind, secret(f"{kind}-tls"), secret(f"{ca}-ca"), left_s=LEFT_S)
+        )
+    e2e.until("the LeaderQuorum warns", lambda: remount() or e2e.quorum_condition(CONDITION) == "True", poll_s=3)
+    events = e2e.get("events", "-n", "default", "--field-selector", f"reason={CONDITION}")
+    assert {one["type"] for one in events} == {"Warning"}
+
+    resumed = time.monotonic()
+    patch(CRON_JOB, {"spec": {"suspend": False}})
+    ends = lambda: [aging.certificate(secret(f"{kind}-tls")).not_valid_after_utc for kind in aging.LEAVES]  # noqa: E731
+    e2e.until("the CronJob renews", lambda: min(ends()).timestamp() > time.time() + 364 * 86_400, poll_s=1)
+    renewed_s = time.monotonic() - resumed
+    e2e.until("the warning ends", lambda: remount() or e2e.quorum_condition(CONDITION) == "", 180, poll_s=3)
+    e2e.sleep_until(expires)
+    assert_new_pod_joins(app, leader, began)
+
+    renewed = in_secrets()
+    upgrade()
+    assert in_secrets() == renewed
+    e2e.roll_back(first)
+    assert in_secrets() == renewed
+    assert_new_pod_joins(app, leader, began)
+    report.add("22 certificates", renewed_s=round(renewed_s, 1), leases_lost=0)
+
+
+@pytest.mark.usefixtures("restored")
+def test_replaced_cas_survive_a_rollback(deploy: Deploy, report: Report) -> None:
+    app = deploy(10.0)
+    leader, began = app.leader(), boottime_ms()
+    first, old = upgrade(), in_secrets()
+    cas = ("secret/leaderlease-node-ca", "secret/leaderlease-webhook-ca")
+    e2e.kubectl("annotate", *cas, *HERE, "--overwrite", f"leaderlease.dev/rotate={time.time()}")
+    run_job()
+    trusted = aging.entry(secret("node-tls"), "ca.crt").decode()
+    e2e.until(
+        "the pods trust both CAs",
+        lambda: remount() or all(trusted in pod["metadata"]["annotations"].values() for pod in app.pods()),
+        poll_s=3,
+    )
+    for _ in range(2):
+        for one in cas:
+            patch(one, aging.overlap_over())
+        run_job()
+    replaced = in_secrets()
+    assert all(replaced[name]["tls.crt"] != old[name]["tls.crt"] for name in aging.SECRETS)
+    trusted = aging.entry(secret("node-tls"), "ca.crt").decode()
+    e2e.until(
+        "the pods trust only the new CA",
+        lambda: remount() or all(trusted in pod["metadata"]["annotations"].values() for pod in app.pods()),
+        poll_s=3,
+    )
+    assert_new_pod_joins(app, leader, began)
+
+    upgrade()
+    rollback_s = e2e.roll_back(first)
+    assert in_secrets() == replaced
+    assert bundles() == {replaced["webhook-tls"]["ca.crt"]}
+    assert_new_pod_joins(app, leader, began)
+    report.add("22 CAs", rollback_s=round(rollback_s, 1), leases_lost=0)

@@ -1,0 +1,50 @@
+"""Lets time pass for the Secrets of an installation: certificates of the real CAs that expire soon."""
+
+import base64
+import datetime
+import time
+from collections.abc import Mapping
+from typing import Any
+
+from cryptography import x509
+
+from leaderlease.controller.pki.issue import Pair, new_certificate
+
+LEAVES = {"node": "node", "operator": "node", "webhook": "webhook"}
+"""Certificate -> its CA."""
+SECRETS = ("node-ca", "webhook-ca", "node-tls", "operator-tls", "webhook-tls")
+OVERLAP_S = 168 * 3600
+YEAR_DAYS = 365
+
+
+def entry(secret: Mapping[str, Any], key: str) -> bytes:
+    """Return an entry of a Secret."""
+    return base64.b64decode(secret["data"][key])
+
+
+def certificate(secret: Mapping[str, Any]) -> x509.Certificate:
+    """Return the certificate of a Secret."""
+    return x509.load_pem_x509_certificate(entry(secret, "tls.crt"))
+
+
+def aged(kind: str, secret: Mapping[str, Any], ca: Mapping[str, Any], *, left_s: float) -> dict[str, Any]:
+    """Return the merge patch after which a Secret holds a certificate for a year, of which ``left_s`` are left."""
+    found = certificate(secret).extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    names = tuple(str(one.value) for one in found)
+    end = datetime.datetime.now(datetime.UTC) + datetime.timedelta(seconds=left_s)
+    signer = Pair(entry(ca, "tls.crt"), entry(ca, "tls.key"))
+    pair = new_certificate(signer, kind, names, end - datetime.timedelta(days=YEAR_DAYS), YEAR_DAYS)
+    return replaced(secret, pair, ends_s=end.timestamp())
+
+
+def replaced(secret: Mapping[str, Any], pair: Pair, *, ends_s: float) -> dict[str, Any]:
+    """Return the merge patch that puts another certificate into a Secret."""
+    changed_at = int(secret["metadata"]["annotations"].get("leaderlease.dev/changed-at", 0)) + 1
+    annotations = {"leaderlease.dev/changed-at": str(changed_at), "leaderlease.dev/ends-at": str(int(ends_s))}
+    data = {"tls.crt": base64.b64encode(pair.certificate).decode(), "tls.key": base64.b64encode(pair.key).decode()}
+    return {"metadata": {"annotations": annotations}, "data": data}
+
+
+def overlap_over() -> dict[str, Any]:
+    """Return the merge patch after which the present overlap of a CA is over."""
+    return {"metadata": {"annotations": {"leaderlease.dev/since": str(int(time.time()) - OVERLAP_S - 1)}}}
