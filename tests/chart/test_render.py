@@ -185,6 +185,12 @@ def test_every_container_says_what_it_needs(helm: Helm) -> None:
                 assert {"requests", "limits"} <= container["resources"].keys(), (name, container["name"])
 
 
+def test_renewal_passes_a_quota_that_the_operator_passes(helm: Helm) -> None:
+    objects = read(helm.text({"operator": {"resources": {"limits": {"cpu": 1}}}}))
+    [container] = dict(pods(objects))["CronJob leaderlease-certificates"]["containers"]
+    assert container["resources"]["limits"] == {"cpu": "1", "memory": "256Mi"}
+
+
 def test_the_job_of_gitops_stays(helm: Helm) -> None:
     """Who compares what is there with what was rendered would run one that has gone again and again."""
     assert "ttlSecondsAfterFinished" in pick(helm.objects("job certificates"), "Job")["spec"]

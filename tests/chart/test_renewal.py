@@ -1,13 +1,11 @@
 """The CronJob, Helm and the webhook share the Secrets of a default installation, at a real API server."""
 
-import asyncio
 import base64
 import datetime
 import itertools
 import os
 import subprocess
 import sys
-import threading
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -17,11 +15,8 @@ import pytest
 import trustme
 from cryptography import x509
 
-from leaderlease.controller.injection.sizing import Policies
-from leaderlease.controller.injection.webhook import Webhook, WebhookSettings
 from leaderlease.controller.pki.issue import new_ca
-from leaderlease.controller.pki.webhook_certificate import Certificate
-from support import aging
+from support import aging, lone_webhook
 from support import messages as said
 from support.apiserver import ApiError, ApiServer
 from support.helm import CHART, Helm, kubectl
@@ -141,22 +136,14 @@ def site(helm: Helm, api: ApiServer, tmp_path: Path) -> Site:
 @pytest.fixture(scope="module")
 def webhook(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, bytes]]:
     """The operator's webhook: its URL and its CA."""
-
-    async def no_policies(namespace: str) -> Policies:
-        return Policies()
-
     authority, file = trustme.CA(), tmp_path_factory.mktemp("webhook") / "tls.pem"
     authority.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(file)
-    server = Webhook(WebhookSettings(image="agent"), Certificate(file, file), lambda *_: None, no_policies)
-    loop = asyncio.new_event_loop()
-    loop.run_until_complete(server.start("127.0.0.1", 0))
-    thread = threading.Thread(target=loop.run_forever)
-    thread.start()
-    yield f"https://127.0.0.1:{server.port}/mutate", authority.cert_pem.bytes()
-    asyncio.run_coroutine_threadsafe(server.stop(), loop).result(60)
-    loop.call_soon_threadsafe(loop.stop)
-    thread.join()
-    loop.close()
+    with subprocess.Popen([sys.executable, "-P", lone_webhook.__file__, str(file)], stdout=subprocess.PIPE) as process:
+        try:
+            assert process.stdout is not None
+            yield f"https://127.0.0.1:{int(process.stdout.readline())}/mutate", authority.cert_pem.bytes()
+        finally:
+            process.kill()
 
 
 def test_renewed_certificates_survive_an_upgrade_and_a_rollback(site: Site, webhook: tuple[str, bytes]) -> None:

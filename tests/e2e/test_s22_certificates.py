@@ -54,7 +54,7 @@ def run_job() -> None:
     name = f"renew-{time.time_ns()}"
     e2e.kubectl("create", "job", name, f"--from={CRON_JOB}", *HERE)
     e2e.kubectl("wait", f"job/{name}", "--for=condition=Complete", "--timeout=120s", *HERE)
-    e2e.kubectl("delete", "job", name, *HERE)
+    e2e.kubectl("delete", "job", name, "--ignore-not-found", *HERE)
 
 
 def upgrade(*arguments: str) -> int:

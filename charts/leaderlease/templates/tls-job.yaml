@@ -106,7 +106,7 @@ spec:
   schedule: {{ $own.schedule | quote }}
   # A Job that never ends, for example with an image that cannot be pulled, must not block all later ones.
   concurrencyPolicy: Replace
-  successfulJobsHistoryLimit: {{ ternary 0 1 $isSelfSigned }}
+  successfulJobsHistoryLimit: 1
   failedJobsHistoryLimit: 1
   jobTemplate:
     spec:
@@ -162,7 +162,12 @@ spec:
         - {name: LEADERLEASE_CA_OVERLAP_HOURS, value: {{ .caOverlapHours | quote }}}
       resources:
         requests: {cpu: 50m, memory: 128Mi}
-        limits: {memory: 256Mi}
+        limits:
+          memory: 256Mi
+          {{- /* A quota that demands a CPU limit of the operator demands one of this pod, too. */}}
+          {{- with dig "limits" "cpu" "" $root.Values.operator.resources }}
+          cpu: {{ . | quote }}
+          {{- end }}
       securityContext: {{- include "leaderlease.containerSecurity" $root | nindent 8 }}
       volumeMounts:
         - {name: api-token, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}

@@ -1,0 +1,24 @@
+"""A program: the operator's webhook without the operator. It takes a PEM file, and prints its port."""
+
+import asyncio
+import sys
+from pathlib import Path
+
+from leaderlease.controller.injection.sizing import Policies
+from leaderlease.controller.injection.webhook import Webhook, WebhookSettings
+from leaderlease.controller.pki.webhook_certificate import Certificate
+
+
+async def _no_policies(namespace: str) -> Policies:
+    return Policies()
+
+
+async def _serve(file: Path) -> None:
+    webhook = Webhook(WebhookSettings(image="agent"), Certificate(file, file), lambda *_: None, _no_policies)
+    await webhook.start("127.0.0.1", 0)
+    print(webhook.port, flush=True)
+    await asyncio.Event().wait()
+
+
+if __name__ == "__main__":
+    asyncio.run(_serve(Path(sys.argv[1])))
