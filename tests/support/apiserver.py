@@ -103,6 +103,7 @@ class ApiServer:
             *(f"--tls-private-key-file={home}/server.key", f"--cert-dir={home}", "--authorization-mode=RBAC"),
             *(f"--service-account-key-file={home}/sa.key", f"--service-account-signing-key-file={home}/sa.key"),
             "--service-account-issuer=https://kubernetes.default.svc.cluster.local",
+            "--enable-aggregator-routing",  # a webhook without endpoints fails at once; nothing dials a ClusterIP
             "--disable-admission-plugins=ServiceAccount",  # nobody makes the accounts here
             *(audit if is_audited else ()),
             *("--audit-log-mode=blocking", "--endpoint-reconciler-type=none"),

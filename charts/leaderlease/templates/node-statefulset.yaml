@@ -125,12 +125,16 @@ spec:
             - {name: client, containerPort: 7400}
             - {name: peer, containerPort: 7401}
             - {name: http, containerPort: 7402}
+          {{- with .livenessProbe }}
           livenessProbe:
             httpGet: {path: /livez, port: http}
-            {{- toYaml .livenessProbe | nindent 12 }}
+            {{- toYaml . | nindent 12 }}
+          {{- end }}
+          {{- with .readinessProbe }}
           readinessProbe:
             httpGet: {path: /readyz, port: http}
-            {{- toYaml .readinessProbe | nindent 12 }}
+            {{- toYaml . | nindent 12 }}
+          {{- end }}
           {{- if .preStopSleepSeconds }}
           lifecycle:
             preStop:

@@ -98,12 +98,16 @@ spec:
             {{- if $.Values.webhook.enabled }}
             - {name: webhook, containerPort: {{ $.Values.webhook.port }}}
             {{- end }}
+          {{- with .livenessProbe }}
           livenessProbe:
             httpGet: {path: /livez, port: http}
-            {{- toYaml .livenessProbe | nindent 12 }}
+            {{- toYaml . | nindent 12 }}
+          {{- end }}
+          {{- with .readinessProbe }}
           readinessProbe:
             httpGet: {path: /readyz, port: http}
-            {{- toYaml .readinessProbe | nindent 12 }}
+            {{- toYaml . | nindent 12 }}
+          {{- end }}
           {{- with .resources }}
           resources: {{- toYaml . | nindent 12 }}
           {{- end }}
