@@ -240,6 +240,9 @@ data:
       annotations:
         # The operator applies spec.replicas only when this changes, so that `kubectl scale` is not undone.
         leaderlease.dev/installed-replicas: "3"
+        # The operator warns about a certificate only when its renewal is overdue.
+        leaderlease.dev/tls-mode: job
+        leaderlease.dev/renew-before: "2592000"
       # Goes when the release is uninstalled.
       ownerReferences:
         - apiVersion: rbac.authorization.k8s.io/v1
@@ -912,7 +915,7 @@ spec:
         app.kubernetes.io/component: operator
       annotations:
         kubectl.kubernetes.io/default-container: operator
-        leaderlease.dev/config: "c5350b953d79a050"
+        leaderlease.dev/config: "92298df269c8fe2b"
     spec:
       serviceAccountName: leaderlease-operator
       automountServiceAccountToken: false
@@ -1228,7 +1231,7 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   # A Job cannot be changed, so another one gets another name.
-  name: leaderlease-certificates-9c994e52
+  name: leaderlease-certificates-73492773
   namespace: leaderlease-system
   labels:
     helm.sh/chart: leaderlease-0.4.0
@@ -1243,8 +1246,12 @@ spec:
   template:
     metadata:
       labels:
+        helm.sh/chart: leaderlease-0.4.0
         app.kubernetes.io/name: leaderlease
         app.kubernetes.io/instance: leaderlease
+        app.kubernetes.io/version: "0.4.0"
+        app.kubernetes.io/managed-by: kustomize
+        app.kubernetes.io/part-of: leaderlease
         app.kubernetes.io/component: certificates
     spec:
       restartPolicy: OnFailure
@@ -1267,7 +1274,7 @@ spec:
           # Why it ended, for `kubectl describe pod`.
           terminationMessagePolicy: FallbackToLogsOnError
           env:
-            - {name: LEADERLEASE_NAMESPACE, value: leaderlease-system}
+            - {name: LEADERLEASE_NAMESPACE, value: "leaderlease-system"}
             - {name: LEADERLEASE_PREFIX, value: leaderlease}
             - {name: LEADERLEASE_NODE_NAMES, value: "localhost,*.leaderlease-node.leaderlease-system,leaderlease.leaderlease-system,*.leaderlease-node.leaderlease-system.svc,leaderlease.leaderlease-system.svc,*.leaderlease-node.leaderlease-system.svc.cluster.local,leaderlease.leaderlease-system.svc.cluster.local,127.0.0.1"}
             - {name: LEADERLEASE_OPERATOR_NAMES, value: leaderlease-operator}
@@ -1279,7 +1286,8 @@ spec:
             - {name: LEADERLEASE_CA_OVERLAP_HOURS, value: "168"}
           resources:
             requests: {cpu: 50m, memory: 128Mi}
-            limits: {memory: 256Mi}
+            limits:
+              memory: 256Mi
           securityContext:
             allowPrivilegeEscalation: false
             capabilities:
@@ -1308,6 +1316,7 @@ spec:
 apiVersion: batch/v1
 kind: CronJob
 metadata:
+  # Kubernetes allows 52 characters.
   name: leaderlease-certificates
   namespace: leaderlease-system
   labels:
@@ -1319,8 +1328,10 @@ metadata:
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: certificates
 spec:
+  # Without startingDeadlineSeconds, a cluster that was switched off makes up for the missed run when it returns.
   schedule: "17 3 * * *"
-  concurrencyPolicy: Forbid
+  # A Job that never ends, for example with an image that cannot be pulled, must not block all later ones.
+  concurrencyPolicy: Replace
   successfulJobsHistoryLimit: 1
   failedJobsHistoryLimit: 1
   jobTemplate:
@@ -1329,8 +1340,12 @@ spec:
       template:
         metadata:
           labels:
+            helm.sh/chart: leaderlease-0.4.0
             app.kubernetes.io/name: leaderlease
             app.kubernetes.io/instance: leaderlease
+            app.kubernetes.io/version: "0.4.0"
+            app.kubernetes.io/managed-by: kustomize
+            app.kubernetes.io/part-of: leaderlease
             app.kubernetes.io/component: certificates
         spec:
           restartPolicy: OnFailure
@@ -1353,7 +1368,7 @@ spec:
               # Why it ended, for `kubectl describe pod`.
               terminationMessagePolicy: FallbackToLogsOnError
               env:
-                - {name: LEADERLEASE_NAMESPACE, value: leaderlease-system}
+                - {name: LEADERLEASE_NAMESPACE, value: "leaderlease-system"}
                 - {name: LEADERLEASE_PREFIX, value: leaderlease}
                 - {name: LEADERLEASE_NODE_NAMES, value: "localhost,*.leaderlease-node.leaderlease-system,leaderlease.leaderlease-system,*.leaderlease-node.leaderlease-system.svc,leaderlease.leaderlease-system.svc,*.leaderlease-node.leaderlease-system.svc.cluster.local,leaderlease.leaderlease-system.svc.cluster.local,127.0.0.1"}
                 - {name: LEADERLEASE_OPERATOR_NAMES, value: leaderlease-operator}
@@ -1365,7 +1380,8 @@ spec:
                 - {name: LEADERLEASE_CA_OVERLAP_HOURS, value: "168"}
               resources:
                 requests: {cpu: 50m, memory: 128Mi}
-                limits: {memory: 256Mi}
+                limits:
+                  memory: 256Mi
               securityContext:
                 allowPrivilegeEscalation: false
                 capabilities:

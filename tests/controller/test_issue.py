@@ -10,7 +10,6 @@ from cryptography import x509
 
 from leaderlease.controller.actions import Apply
 from leaderlease.controller.pki.issue import (
-    WEBHOOK_NAME,
     Lifetimes,
     new_ca,
     plan_certificates,
@@ -160,7 +159,6 @@ def test_an_authority_that_has_ended_waits_for_nothing() -> None:
     issue(found)
     late = NOW + datetime.timedelta(days=3651)
     issue(found, late)
-    issue(found, late)
     leaf = x509.load_pem_x509_certificate(pem(found, "ll-node-tls", "tls.crt"))
     leaf.verify_directly_issued_by(trusted(found, "node")[0])
     assert trusted(found, "node")[0].not_valid_after_utc > late
@@ -258,7 +256,7 @@ def _handshake(client: ssl.SSLContext, server: ssl.SSLContext) -> bool:
 def test_the_webhooks_configuration_is_written_when_it_trusts_another() -> None:
     """Its authority is filled in once, and nothing else is touched."""
     authority = new_ca("a", NOW, 1).certificate
-    [action] = plan_webhook("hooks", {"webhooks": [{"name": WEBHOOK_NAME, "clientConfig": {}}]}, authority)
+    [action] = plan_webhook("hooks", {"webhooks": [{"name": "inject.leaderlease.dev", "clientConfig": {}}]}, authority)
     assert isinstance(action, Apply)
     [entry] = action.body["webhooks"]
     assert sorted(entry) == ["clientConfig", "name"]

@@ -1,4 +1,5 @@
 # Rendered from values.yaml by `make manifests`: do not edit.
+valuesVersion: 1
 nameOverride: ''
 fullnameOverride: ''
 commonLabels: {}
@@ -143,6 +144,7 @@ tls:
     certDays: 365
     renewBeforeDays: 120
     caOverlapHours: 168
+    schedule: 17 * * * *
   job:
     caDays: 3650
     certDays: 90
