@@ -106,5 +106,5 @@ def test_kustomize_changes_every_image(tmp_path: Path) -> None:
     (tmp_path / "kustomization.yaml").write_text(block("install.md", "yaml", "newName"))
     done = subprocess.run(["kubectl", "kustomize", str(tmp_path)], capture_output=True, text=True, check=True)
     images = re.findall(r"\S*leaderlease/(?:agent|operator):\S+", done.stdout)
-    assert len(images) == 5
+    assert len(images) == 7
     assert all(image.startswith("registry.example.com/") for image in images)

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 import yaml
 
+from leaderlease.controller.conditions import find
 from leaderlease.local.quorum import LocalQuorum
 from support.apiserver import ApiServer
 from support.mirror import GROUP
@@ -183,6 +184,35 @@ def test_server_side_apply_of_other_replicas_has_no_conflict_with_the_operator(a
 
     until("the operator has scaled it", is_scaled_and_released)
     site.make_resizable(3)  # raises at a conflict
+
+
+def test_node_with_a_movable_volume_leaves_a_shared_host_when_another_is_uncordoned(api: ApiServer, site: Site) -> None:
+    def spread() -> str:
+        return find((api.get(site.quorum) or {}).get("status") or {}, "Spread").get("message", "")
+
+    for ordinal in range(3):
+        name, storage = f"{site.name}-{ordinal}", {"storage": "1Gi"}
+        host = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": ["host-0"]}]}
+        volume = {"accessModes": ["ReadWriteOnce"], "capacity": storage, "hostPath": {"path": "/data"}}
+        volume |= {"nodeAffinity": {"required": {"nodeSelectorTerms": [host]}}} if ordinal == 2 else {}
+        api.request("POST", "/api/v1/persistentvolumes", {"metadata": {"name": name}, "spec": volume})
+        claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": storage}, "volumeName": name}
+        claims = f"/api/v1/namespaces/{site.name}/persistentvolumeclaims"
+        api.request("POST", claims, {"metadata": {"name": f"data-node-{ordinal}"}, "spec": claim})
+    free = f"/api/v1/nodes/{site.name}"
+    api.request("POST", "/api/v1/nodes", {"metadata": {"name": site.name}})
+    site.patch(free, {"spec": {"unschedulable": True, "taints": None}})
+    site.patch(f"{free}/status", {"status": {"conditions": [{"type": "Ready", "status": "True"}]}})
+    site.controller.hosts = {"node-2": "host-0", "node-0": site.name}
+    api.request("DELETE", f"/api/v1/namespaces/{site.name}/pods/node-2")
+    until("node-2 shares a host", lambda: len(site.controller.order) == 4)
+    site.patch(site.nodes, {"metadata": {"annotations": {"leaderlease.dev/rebalance": "true"}}})
+    site.start()
+    until("the operator has found no host", lambda: "no free host" in spread())
+    site.patch(free, {"spec": {"unschedulable": False}})
+    until("the nodes are spread", lambda: condition(api.get(site.quorum), "Spread") == ("True", "HostEach"))
+    assert site.controller.order[4:] == ["node-0"]
+    api.request("DELETE", free)
 
 
 def test_unwritable_volume_is_reported_although_no_quorum_ever_ran(api: ApiServer, site_without_nodes: Site) -> None:

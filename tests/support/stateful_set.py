@@ -21,6 +21,8 @@ class Controller:
         self.revision = "one"
         self.broken: set[str] = set()
         """Pods that never run."""
+        self.hosts: dict[str, str] = {}
+        """Pod -> the host on which it is created. By default, each pod has its own."""
         self.order: list[str] = []
         """Names of the pods in the order in which they were made."""
         self._pods = f"/api/v1/namespaces/{namespace}/pods"
@@ -76,7 +78,8 @@ class Controller:
         owner = {"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "node", "uid": self._uid, "controller": True}
         labels = {**LABELS, "controller-revision-hash": self.revision}
         metadata = {"name": name, "labels": labels, "ownerReferences": [owner]}
-        spec = {"nodeName": f"host-{name[-1]}", "containers": [{"name": "node", "image": "node"}]}
+        spec = {"nodeName": self.hosts.get(name, f"host-{name[-1]}"), "containers": [{"name": "node", "image": "node"}]}
+        spec["volumes"] = [{"name": "data", "persistentVolumeClaim": {"claimName": f"data-{name}"}}]
         spec["terminationGracePeriodSeconds"] = 0
         self.api.request("POST", self._pods, {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
         is_broken = name in self.broken
