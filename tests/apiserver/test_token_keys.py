@@ -30,7 +30,7 @@ def test_unreadable_keys_are_a_condition_and_a_new_quorum_gets_them_again(api: A
             replica = start(api, replicas, tmp_path, quorum=QUORUM, kubeconfig=proxy.kubeconfig)
             until("the condition appears", lambda: stale() == ("True", "Unreadable"))
             events = api.get("/apis/events.k8s.io/v1/namespaces/default/events")["items"]
-            assert [one["reason"] for one in events].count("TokenKeysStale") == 1
+            assert [one["reason"] for one in events if one["regarding"]["name"] == QUORUM].count("TokenKeysStale") == 1
             refusal.left = 0
             until("the condition disappears", lambda: stale() == ("", ""))
             assert replica.tail(1_000).count(RECEIVED) == 1

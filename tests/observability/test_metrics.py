@@ -93,7 +93,8 @@ def test_the_page_tells_what_nodes_and_sidecars_serve(plant: Any) -> None:
 def test_the_page_tells_what_the_operator_serves() -> None:
     """Its own registry, and the gauges that it reads when it is scraped."""
     metrics = Metrics()
-    source = (ROOT / "operator/leaderlease/controller/manager.py").read_text()
+    folder = ROOT / "operator/leaderlease/controller"
+    source = (folder / "manager.py").read_text() + (folder / "installation.py").read_text()
     gauges = re.findall(r'"(leaderlease_\w+)": \(', source)
     metrics.gauges(lambda: dict.fromkeys(gauges, ("", 0.0)))
     metrics.certificates([lambda: ({"leaf": 1.0, "webhook": 2.0}, False)])

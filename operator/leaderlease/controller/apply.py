@@ -1,4 +1,4 @@
-"""Carries out plans. Only this module writes to the API server and to quorums.
+"""Sends the writes of plans to the API server and to quorums.
 
 Rule 1: before each write, the replica checks that it may still write.
 Rule 2: the answer to a write goes into the cache, so the next plan sees it before the watch reports it.
