@@ -22,14 +22,13 @@ pytestmark = [pytest.mark.e2e, pytest.mark.alone, pytest.mark.xdist_group("audit
 OPERATOR = f"{e2e.NAMESPACE}:leaderlease-operator"
 PORTS = [{"name": "http", "port": 80, "targetPort": 8080}]
 SECOND = "audited"
-"""A release of its own, for what only a first installation asks: with one replica of each, certificates from a Job,
-and an operator that has its rights in its own namespace alone."""
+"""A release of its own, for what only a first installation asks: with all nodes on one host, certificates from a Job,
+and one operator that has its rights in its own namespace alone."""
 SECOND_VALUES: dict[str, Any] = {
     "fullnameOverride": SECOND,
     "images": e2e.values()["images"],
     "crds": {"enabled": False},
     "quorum": {"name": SECOND},
-    "node": {"replicas": 1, "persistence": {"enabled": False}},
     "operator": {"replicas": 1},
     "tls": {"mode": "job"},
     "webhook": {"namespaceSelector": {"matchLabels": {"leaderlease.dev/webhook": "none-has-this"}}},
@@ -177,8 +176,9 @@ def writer() -> str:
 
 
 def install_second(space: str) -> None:
-    """Install the second release, elect in it, and have its certificates looked at again."""
-    values = {**SECOND_VALUES, "operator": {"replicas": 1, "watchNamespaces": [space]}}
+    """Install the second release, elect in it, and have its certificates and hosts checked."""
+    node = {"nodeSelector": {"kubernetes.io/hostname": e2e.nodes()[0]}, "minReadySeconds": 1}
+    values = {**SECOND_VALUES, "node": node, "operator": {"replicas": 1, "watchNamespaces": [space]}}
     e2e.run(
         *("helm", "install", SECOND, str(e2e.CHART), "-n", space, "--wait", "--timeout", "180s", "-f", "-"),
         stdin=yaml.safe_dump(values),
@@ -187,6 +187,7 @@ def install_second(space: str) -> None:
     e2e.run("helm", "test", SECOND, "-n", space, "--timeout", "120s")
     e2e.kubectl("create", "job", "again", "--from", f"cronjob/{SECOND}-certificates", "-n", space)
     e2e.kubectl("wait", "--for=condition=Complete", "job/again", "-n", space, "--timeout=120s")
+    e2e.until("it has looked for a free host", lambda: "no free host" in str(e2e.get("leaderquorum", SECOND)))
 
 
 def test_no_call_lacks_a_right(audit: Audit) -> None:
