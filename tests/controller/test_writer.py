@@ -111,3 +111,15 @@ async def test_terminating_namespace_is_known_by_its_objects() -> None:
     for action in (post("first"), post("second"), post("third", "uid-new")):
         await server.writer.write(SUBJECT, action)
     assert (server.asked, server.failed()) == (["first", "third"], [])
+
+
+async def test_outage_of_the_api_server_causes_no_late_warning_about_an_event() -> None:
+    """The Event itself is posted when the API server is back."""
+    server = Server()
+    server.errors = {"event": ApiError(0, "connection refused")}
+    await server.writer.write(SUBJECT, post("event"))
+    assert server.failed() == []
+    server.errors = {}
+    server.writer.end_pauses()
+    await server.writer.repeat_events(SUBJECT)
+    assert server.asked == ["event", "event"]

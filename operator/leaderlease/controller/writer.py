@@ -9,6 +9,8 @@ Rule 2: a namespace with such writes gets less patience, and a bounded number of
 Rule 3: a failure is kept while its write is wanted. No later plan repeats an Event, so a refused one is kept here.
 Rule 4: nothing is created for the objects of a terminating namespace. They are known by uid, because a new namespace
         with the same name must not wait.
+Rule 5: a status or Event that could not reach the API server is repeated, but not reported: that report would arrive
+        only when it is no longer true.
 """
 
 import asyncio
@@ -21,7 +23,7 @@ import msgspec
 from msgspec.structs import replace
 
 from leaderlease.controller import attempts
-from leaderlease.controller.actions import Action, Apply, Post, QuorumAction, changed_field
+from leaderlease.controller.actions import Action, Apply, PatchStatus, Post, QuorumAction, changed_field
 from leaderlease.controller.apiserver import CONFLICT, ApiError
 from leaderlease.controller.apply import NotLeading
 from leaderlease.controller.attempts import Attempts, Failure, Target, target_of
@@ -258,7 +260,7 @@ class Writer:
                 self.on_end(subject)
 
     async def _attempt(self, subject: QueueKey, action: Action) -> None:
-        target, reason, message = target_of(action), "", ""
+        target, reason, message, began_s = target_of(action), "", "", time.monotonic()
         known = self._known.get(subject, {}).get(target)
         try:
             if not self._permits(action):
@@ -274,6 +276,9 @@ class Writer:
                 return
             if error.status == CONFLICT:
                 self._record(subject, attempts.after_conflict(known, action, time.monotonic(), str(error)))
+                return
+            if not error.status and isinstance(action, PatchStatus | Post) and time.monotonic() < began_s + PATIENCE_S:
+                self._record(subject, attempts.after_failure(known, action, time.monotonic(), "", ""))
                 return
             reason, message = attempts.REFUSED if error.status else attempts.NO_ANSWER, str(error)
         except LeaderLeaseError as error:
