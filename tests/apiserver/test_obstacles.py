@@ -9,7 +9,7 @@ import pytest
 from leaderlease.controller.manager import WORKERS
 from leaderlease.local.quorum import LocalQuorum
 from support.admission import REFUSAL, Admission, Request, change, refuse, resource_of
-from support.apiserver import ApiServer
+from support.apiserver import ApiError, ApiServer
 from support.mirror import GROUP, QUORUM, SERVICE, World, start
 from support.operators import Replica, condition
 from support.tenant import MERGE, Tenant, write_failure
@@ -99,12 +99,23 @@ def until_quoted(tenant: Tenant, copy: str, *words: str) -> None:
     assert condition(tenant.lease(), "Ready") == (("False", "WriteFailed") if is_traffic else ("True", "LeaderElected"))
 
 
+def refuses_a_secret(world: World) -> bool:
+    """Return whether a quota refuses a new Secret."""
+    path = f"/api/v1/namespaces/{world.namespace}/secrets?dryRun=All"
+    try:
+        world.api.request("POST", path, {"metadata": {"name": "probe"}})
+    except ApiError as error:
+        return "exceeded quota" in error.message
+    return False
+
+
 @pytest.mark.parametrize("copy", meeting(TENANT, QUOTA))
 def test_quota_is_used_up(tenant: Tenant, operator: Replica, copy: str) -> None:
     """The test writes the quota's status, as its controller would."""
-    quotas, none = f"/api/v1/namespaces/{tenant.namespace}/resourcequotas", {COUNTED[copy]: "0"}
+    quotas, none = f"/api/v1/namespaces/{tenant.namespace}/resourcequotas", {COUNTED[copy]: "0", "secrets": "0"}
     tenant.api.request("POST", quotas, {"metadata": {"name": "tenant"}, "spec": {"hard": none}})
     tenant.api.request("PATCH", f"{quotas}/tenant/status", {"status": {"hard": none, "used": none}}, content=MERGE)
+    until("the API server enforces it", lambda: refuses_a_secret(tenant))
     tenant.create()
     for _ in range(2):
         tenant.elect()
