@@ -310,8 +310,8 @@ def test_columns(api: ApiServer, namespace: str) -> None:
         *(("Name", 0), ("Holder", 0), ("Term", 0), ("Ready", 0), ("Since", 0), ("Age", 0), ("Reason", 1), ("Quorum", 1))
     ]
     assert columns(api, QUORUMS) == [
-        *(("Name", 0), ("Healthy", 0), ("Can Lose", 0), ("Available", 0), ("Epoch", 0), ("Age", 0), ("Progress", 0)),
-        *(("Reason", 1), ("Cluster", 1)),
+        *(("Name", 0), ("Healthy", 0), ("Can Lose", 0), ("Available", 0), ("Epoch", 0), ("Age", 0)),
+        *(("Can Lose Hosts", 0), ("Progress", 0), ("Reason", 1), ("Cluster", 1)),
     ]
 
 

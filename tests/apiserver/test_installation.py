@@ -211,7 +211,7 @@ def test_node_with_a_movable_volume_leaves_a_shared_host_when_another_is_uncordo
     until("the operator has found no host", lambda: "no free host" in spread())
     site.patch(free, {"spec": {"unschedulable": False}})
     until("the nodes are spread", lambda: condition(api.get(site.quorum), "Spread") == ("True", "HostEach"))
-    assert site.controller.order[4:] == ["node-0"]
+    assert until("its pod is created again", lambda: site.controller.order[4:]) == ["node-0"]
     api.request("DELETE", free)
 
 

@@ -197,8 +197,9 @@ def test_idle_operator_writes_nothing(
     """
     operator, second = (start(api, replicas, tmp_path, "--resync", "1") for _ in range(2))
     world.pod("billing-0", "10.0.0.10")
+    times = {"leaseDuration": "60s", "retryPeriod": "500ms"}  # reading the audit log can pause this process's renewals
     for name in ("billing", "let-go", "new"):
-        world.apply(name, leaderService={**SERVICE, "name": f"{name}-leader"})
+        world.apply(name, leaderService={**SERVICE, "name": f"{name}-leader"}, **times)
         until("declared", lambda: declared(world, name))  # noqa: B023
     held, gone = (client.acquire(f"{world.namespace}/{name}", "billing-0") for name in ("billing", "let-go"))
     until("the whole status", lambda: holder(world) == "billing-0" and world.role("billing-0") == "leader")

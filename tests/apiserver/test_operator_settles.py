@@ -195,7 +195,7 @@ async def test_second_look_at_the_own_quorum_writes_nothing(server: Server, name
         "metadata": metadata,
         "spec": spec,
     }
-    uid = await find_owner_uid(server.api, wanted)
+    uid = await find_owner_uid(server.api, wanted, is_required=True)
     await server.run(plan_own_quorum(wanted, None, uid))
     assert plan_own_quorum(wanted, await server.get(LEADER_QUORUM, "", namespace), uid) == []
 

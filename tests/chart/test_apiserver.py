@@ -89,7 +89,7 @@ def test_the_restricted_level_refuses_an_owner_that_is_root(helm: Helm, api: Api
 def _with_data(spec: dict[str, Any]) -> list[dict[str, Any]]:
     """Return the volumes, and an empty one in the place of a claim that only the StatefulSet would add."""
     names = {volume["name"] for volume in spec["volumes"]}
-    mounted = {mount["name"] for container in spec["containers"] for mount in container["volumeMounts"]}
+    mounted = {mount["name"] for container in spec["containers"] for mount in container.get("volumeMounts", ())}
     return [*spec["volumes"], *({"name": name, "emptyDir": {}} for name in sorted(mounted - names))]
 
 

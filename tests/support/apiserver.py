@@ -217,7 +217,8 @@ class ApiServer:
             "apiVersion": "audit.k8s.io/v1",
             "kind": "Policy",
             "omitStages": ["RequestReceived"],
-            "rules": [{"level": "Metadata"}],
+            # The polling of the tests would be most of the log, which some tests read again and again.
+            "rules": [{"level": "None", "users": ["admin"], "verbs": ["get"]}, {"level": "Metadata"}],
         }
         (home / "audit-policy.json").write_text(json.dumps(policy))
         self.write_kubeconfig(self.kubeconfig, "admin", "system:masters")
