@@ -60,6 +60,7 @@ def test_every_query_about_operator_and_certificates_has_data(watched: Prometheu
     report.add("dashboard", queries=len(queries))
     assert queries
     assert empty == []
+    assert watched.query_range("leaderlease_host_failures_tolerated", WINDOW_S), "only an alert uses it"
     assert_rules_are_loaded(watched)
 
 
