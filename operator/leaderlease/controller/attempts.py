@@ -29,6 +29,7 @@ from leaderlease.controller.actions import (
     Withdraw,
     without,
 )
+from leaderlease.controller.backoff import doubled_s
 from leaderlease.controller.resource import EVENT, LEADER_QUORUM, POD
 
 PAUSE_FIRST_S: Final = 0.25
@@ -183,4 +184,4 @@ def calm_at_s(known: Attempts) -> float:
 
 
 def _pause_s(failures: int) -> float:
-    return float(min(PAUSE_MAX_S, PAUSE_FIRST_S * 2 ** min(failures - 1, 16)))
+    return doubled_s(PAUSE_FIRST_S, PAUSE_MAX_S, failures - 1)

@@ -13,6 +13,8 @@ import time
 from collections.abc import Awaitable, Callable, Hashable
 from typing import Final, Generic, TypeVar
 
+from leaderlease.controller.backoff import doubled_s
+
 BACKOFF_FIRST_S: Final = 0.2
 BACKOFF_MAX_S: Final = 30.0
 """Bounds of the pause after a failure of a key; doubles with each consecutive failure; jittered."""
@@ -156,7 +158,7 @@ class Queue(Generic[Key]):
     def _backoff_s(self, key: Key) -> float:
         failures = self._failures.get(key, 0)
         self._failures[key] = failures + 1
-        limit_s = min(BACKOFF_MAX_S, BACKOFF_FIRST_S * 2 ** min(failures, 16))
+        limit_s = doubled_s(BACKOFF_FIRST_S, BACKOFF_MAX_S, failures)
         return float(limit_s * random.uniform(0.5, 1.0))
 
     def stop(self) -> None:

@@ -29,6 +29,7 @@ import msgspec
 from kubernetes.aio import client
 
 from leaderlease.controller.apiserver import connection_problem, items_of, message_of, tls_context
+from leaderlease.controller.backoff import doubled_s
 from leaderlease.controller.cache import WATCHED
 from leaderlease.controller.conditions import TRUE, Condition
 from leaderlease.controller.resource import (
@@ -76,7 +77,7 @@ def selector_of(kind: Kind, pod_selector: str) -> str:
 
 def backoff_s(failures: int, longest_s: float = BACKOFF_MAX_S) -> float:
     """Return the pause after a number of consecutive failures, at least 1."""
-    return float(min(longest_s, BACKOFF_FIRST_S * 2 ** min(failures - 1, 16)))
+    return doubled_s(BACKOFF_FIRST_S, longest_s, failures - 1)
 
 
 async def session(configuration: client.Configuration, *outer: aiohttp.ClientMiddlewareType) -> kopf.AiohttpSession:
