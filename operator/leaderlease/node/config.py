@@ -3,7 +3,6 @@
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
-from uuid import UUID, uuid5
 
 import msgspec
 
@@ -18,6 +17,8 @@ PORT_CLIENT: Final = 7400
 PORT_PEER: Final = 7401
 PORT_HTTP: Final = 7402
 BOOTSTRAP_TIMEOUT_S: Final = 60.0
+LISTEN_S: Final = 2.5
+"""How long a founder listens. Members dial a missing member more often than this."""
 REPLACE_AFTER_S: Final = 60.0
 REPLACE_AFTER_MIN_S: Final = 1.0
 REPLACE_AFTER_MAX_S: Final = 7 * 86_400.0
@@ -34,15 +35,17 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
         name: Name of this node; one of ``peers``.
         data: Its data directory.
         peers: (name, host:port of the peer port) of every initial member, this one included.
-        cluster: uuid of the cluster; required with ``bootstrap``, otherwise compared with the disk.
+        cluster: uuid that all eras of the cluster share; required with ``bootstrap``, otherwise compared with the disk.
         bootstrap: Start a new cluster if all initial members are reachable and blank.
         known_clusters: File with the uuids of clusters that have run: ``bootstrap`` starts none of these again.
         bootstrap_timeout_s: Seconds to wait for the other members.
+        listen_s: Seconds for which a founder listens for the members of a running cluster.
+        await_permit: Found a cluster only with the permit of an operator.
         join: With an empty disk, wait to become a member of the running cluster.
         replace_damaged: Set a damaged disk aside, and join with an empty one.
         auto_replace: A member that is lost is replaced by a node with its name and an empty disk.
         replace_after_s: Seconds without contact after which a member is lost.
-        era: Rises when a majority of the disks was lost permanently: see ``era``.
+        era: The era to found, after a majority of the disks was lost. With 0, that of the disk or the running cluster.
         longest_grant_s: Seconds after which an era begins: all leases of the previous one have ended.
         locks_ended: The holders of permanent locks of the previous era have ended.
         listen_client: host:port; port 0 takes any.
@@ -61,6 +64,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     bootstrap: bool = False
     known_clusters: Path | None = None
     bootstrap_timeout_s: float = BOOTSTRAP_TIMEOUT_S
+    listen_s: float = LISTEN_S
+    await_permit: bool = False
     join: bool = False
     replace_damaged: bool = False
     auto_replace: bool = False
@@ -87,11 +92,6 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     def has_tls(self) -> bool:
         """Return whether connections are encrypted."""
         return self.tls_cert is not None
-
-
-def cluster_of(cluster: str, era: int) -> str:
-    """Return the uuid of a cluster in an era: members and clients of one era reject those of another."""
-    return str(uuid5(UUID(cluster), f"era {era}")) if era else cluster
 
 
 def parse_peers(text: str) -> tuple[tuple[str, str], ...]:

@@ -13,10 +13,11 @@ import msgspec
 from leaderlease.errors import HIDDEN
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire.members import Members, MembersRequest
+from leaderlease.wire.standing import CarriedPart, Inquiry, Standing
 
 PROTOCOL_MIN = PROTOCOL_MAX = 1
 """Versions of the session and peer protocols that this code speaks."""
-LEVEL = 2
+LEVEL = 3
 """The level of the protocol that this code speaks. Every change of a message raises it; see ``docs/protocol.md``."""
 CANDIDATES_SHOWN = 16
 """Maximum number of candidates in an answer about a lease."""
@@ -49,6 +50,9 @@ class Hello(_Message, frozen=True, tag="hello"):
         origin: uuid of the first cluster with these leases.
         era: How often that cluster was replaced by a new one, which clients follow.
         level: The sender's ``LEVEL``; 0 from releases before 0.2.0. Send it nothing that a higher level introduced.
+        standing: What a node says about itself: to every peer, and to a client that sends an inquiry.
+        inquiry: What the side that has connected wants.
+        carried: The answer to ``Inquiry.carried_from``.
     """
 
     role: str
@@ -70,6 +74,9 @@ class Hello(_Message, frozen=True, tag="hello"):
     origin: str = ""
     era: int = 0
     level: int = 0
+    standing: Standing | None = None
+    inquiry: Inquiry | None = None
+    carried: CarriedPart | None = None
 
     def __repr__(self) -> str:
         fields = msgspec.structs.asdict(self) | {"token": HIDDEN if self.token else ""}
@@ -82,10 +89,11 @@ def own_hello(role: str, **fields: Any) -> Hello:
 
 
 class Refused(_Message, frozen=True, tag="refused"):
-    """The connection is refused; ``text`` is the reason in one sentence."""
+    """The connection is refused; ``text`` is the reason in one sentence. A node may add its standing."""
 
     code: str
     text: str
+    standing: Standing | None = None
 
 
 # --- client to node ------------------------------------------------------------------------------------------

@@ -1,0 +1,74 @@
+"""Asks one node for its standing. Unlike a session, this also works while the node waits or has stopped voting."""
+
+import asyncio
+import contextlib
+from collections.abc import Callable
+from typing import Final
+
+from leaderlease.client import arguments
+from leaderlease.client.credentials import credentials
+from leaderlease.client.endpoints import parse_endpoint
+from leaderlease.errors import ConnectionFailed, RemoteProtocolError
+from leaderlease.wire.codec import CLIENT
+from leaderlease.wire.reasons import CLOSED, reason_of
+from leaderlease.wire.session import Hello, Refused, own_hello
+from leaderlease.wire.standing import VOTING, WAITING, Inquiry, Permit, Standing
+from leaderlease.wire.tls_dial import dial_options
+
+READ_BYTES: Final = 64 << 10
+
+
+async def ask_standing(
+    endpoint: str,
+    *,
+    timeout_s: float,
+    tls: object = None,
+    token: str | Callable[[], str | None] | None = None,
+    permit: Permit | None = None,
+) -> Standing:
+    """Return what the node at this client address says about itself.
+
+    A node of an earlier release says little: the result has ``is_inferred``, and no configuration.
+
+    Args:
+        tls, token: As for ``connect``.
+        permit: Lets a waiting node found an era. The node ignores it unless this client is an administrator.
+
+    Raises:
+        ConnectionFailed: The node does not answer in time, or refuses this client. That proves nothing about its disk.
+    """
+    text = arguments.token(token() if callable(token) else token)
+    hello = own_hello("client", name="leaderlease", token=text or "", inquiry=Inquiry(permit=permit))
+    try:
+        async with asyncio.timeout(timeout_s):
+            answer = await _exchange(endpoint, hello, tls)
+    except (OSError, UnicodeError, RemoteProtocolError) as error:
+        raise ConnectionFailed(f"{endpoint}: {reason_of(error)}", {endpoint: reason_of(error)}) from error
+    if answer.standing is not None:
+        return answer.standing
+    if isinstance(answer, Hello):
+        return Standing(
+            answer.name, answer.address, answer.member, VOTING,
+            origin=answer.origin or answer.cluster, has_data=True, mark=answer.era, era=answer.era, is_inferred=True,
+        )  # fmt: skip
+    if answer.code == "disks_lost":
+        return Standing("", "", "", WAITING, is_inferred=True, reason=answer.text)
+    raise ConnectionFailed(f"{endpoint} refuses this client: {answer.text}", {endpoint: answer.text})
+
+
+async def _exchange(endpoint: str, hello: Hello, tls: object) -> Hello | Refused:
+    place = parse_endpoint(endpoint)
+    options = dial_options(credentials(tls)(), place.host)
+    reader, writer = await asyncio.open_connection(place.host, place.port, **options)
+    try:
+        writer.write(CLIENT.encode([hello]))
+        decoder = CLIENT.decoder()
+        while data := await reader.read(READ_BYTES):
+            for message in decoder.feed(data):
+                if isinstance(message, Hello | Refused):
+                    return message
+        raise ConnectionError(CLOSED)
+    finally:
+        writer.transport.abort()
+        with contextlib.suppress(OSError):
+            await writer.wait_closed()

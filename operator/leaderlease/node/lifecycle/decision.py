@@ -1,0 +1,199 @@
+"""The one decision of a node that does not vote yet: resume, found, join, set its data aside, or wait (F1). Pure.
+
+``decide`` reads like the table of F1 in ``docs/protocol.md``: the first matching row applies.
+"""
+
+import msgspec
+
+from leaderlease.errors import ConfigError, LeaderLeaseError, QuorumUnavailable, WrongDirectory
+from leaderlease.node.lifecycle import reasons
+from leaderlease.node.lifecycle.evidence import is_related, proof_against
+from leaderlease.node.lifecycle.facts import Facts
+from leaderlease.node.lifecycle.founding import asks_to_found, is_ready, obstacle
+from leaderlease.parsing.eras import cluster_of
+from leaderlease.paxos.membership import Configuration, first_configuration
+from leaderlease.storage.aside import BEFORE_ERA, SET_ASIDE
+from leaderlease.wire.standing import NO_ERA, STOPPED, VOTING, Permit, Standing
+
+
+class Resume(msgspec.Struct, frozen=True):
+    """Vote with the data on the disk."""
+
+
+class Found(msgspec.Struct, frozen=True):
+    """Store a first configuration, with what the nodes at the addresses ``sources`` carry over (F9). Decide again."""
+
+    configuration: Configuration
+    sources: tuple[str, ...]
+    is_copy: bool = False
+    """Another founder was first, and its merged registers replace those of this node."""
+
+
+class Join(msgspec.Struct, frozen=True):
+    """Copy from these members as a learner."""
+
+    configuration: Configuration
+
+
+class SetAside(msgspec.Struct, frozen=True):
+    """Move the data into a folder, continue blank under a new identity, and decide again."""
+
+    folder: str
+    reason: str
+    carries: bool = False
+    """Keep the declarations and permanent locks for the next era (F9)."""
+
+
+class Wait(msgspec.Struct, frozen=True):
+    """Do not vote, and decide again soon.
+
+    Attributes:
+        needs_person: Waiting alone does not help.
+        is_timed: The node exits after ``--bootstrap-timeout`` of such waits.
+    """
+
+    reason: str
+    needs_person: bool = False
+    is_timed: bool = False
+
+
+class Stop(msgspec.Struct, frozen=True):
+    """Keep the data, and do not vote: there is a proof against it. Decide again soon."""
+
+    reason: str
+
+
+class Exit(msgspec.Struct, frozen=True):
+    """End the process with an error of this class; without one, with the error of the damaged disk."""
+
+    error: type[LeaderLeaseError] | None
+    reason: str
+
+
+Decision = Resume | Found | Join | SetAside | Wait | Stop | Exit
+
+
+def decide(facts: Facts) -> Decision:
+    """Return what the node does next."""
+    if facts.answers is None:
+        return Wait(reasons.FIRST_TRY)
+    if (listed := _as_listed_member(facts)) is not None:
+        return listed
+    if not facts.has_data and (stranger := _other_cluster(facts)):
+        return Exit(ConfigError, stranger)
+    if asks_to_found(facts):
+        return _as_founder(facts)
+    if facts.disk.is_damaged:
+        if _works_without_it(facts):
+            return SetAside(SET_ASIDE, reasons.DAMAGED)
+        return Exit(None, reasons.KEEPS_DAMAGED)
+    if proof := proof_against(facts):
+        return _as_barred(facts, proof)
+    if (configuration := facts.disk.configuration) is not None:
+        if facts.settings.era > configuration.era:
+            return Wait(reasons.later_era(facts, configuration), needs_person=True)
+        return Resume()
+    return _as_blank(facts)
+
+
+def _as_listed_member(facts: Facts) -> Decision | None:
+    """The node has never voted, and a founded cluster lists its identity."""
+    disk = facts.disk
+    if disk.configuration is not None or disk.is_damaged or facts.is_barred:
+        return None
+    found = [(address, peer, theirs) for address, peer, theirs in _members(facts) if theirs.member(disk.member)]
+    if not found:
+        return None
+    # An earlier release carries nothing over, so any other member is the better source.
+    address, _, configuration = max(found, key=lambda one: (one[2].epoch, not one[1].is_inferred))
+    if configuration.epoch == 1:
+        return Found(configuration, (address,), is_copy=True)
+    return Join(configuration) if facts.settings.era <= configuration.era else None
+
+
+def _as_founder(facts: Facts) -> Decision:
+    settings = facts.settings
+    if facts.veto:
+        return Wait(reasons.vetoed(facts), needs_person=True)
+    answers = {name: facts.answer_of(name) for name, _ in settings.peers if name != settings.name}
+    peers = [answer.standing for answer in answers.values() if answer.standing is not None]
+    identities = {peer.member for peer in peers if peer.member} | {facts.disk.member}
+    if not facts.has_data and len(identities) <= sum(bool(peer.member) for peer in peers):
+        return Exit(ConfigError, reasons.SAME_IDENTITY)
+    obstacles = {name: why for name, answer in answers.items() if (why := obstacle(facts, answer))}
+    if obstacles:
+        # A node that exits begins its wait again, so only the first start of a cluster gives up.
+        is_timed = not settings.era and not any(peer.listed > NO_ERA for peer in peers)
+        return Wait(reasons.founders_missing(facts, obstacles), is_timed=is_timed)
+    if not is_ready(facts):
+        return Wait(reasons.own_wait(facts))
+    if facts.has_data:
+        return SetAside(f"{BEFORE_ERA}{settings.era}", reasons.given_up(facts), carries=True)
+    if any(peer.has_data for peer in peers):
+        return Wait(reasons.OTHERS_SET_ASIDE)
+    if settings.await_permit and facts.permit != Permit(settings.era, tuple(sorted(identities))):
+        return Wait(reasons.NO_PERMIT)
+    members = {peer.member: (peer.name, peer.address) for peer in peers}
+    members[facts.disk.member] = (settings.name, settings.address)
+    configuration = first_configuration(cluster_of(facts.origin, settings.era), members, settings.era)
+    return Found(configuration, tuple(answer.address for answer in answers.values()))
+
+
+def _as_barred(facts: Facts, proof: str) -> Decision:
+    if not facts.settings.join or not _works_without_it(facts):
+        return Stop(reasons.stopped(facts, proof))
+    mine = facts.disk.configuration
+    is_given_up = mine is not None and mine.era < facts.latest_era
+    return SetAside(f"{BEFORE_ERA}{facts.latest_era}" if is_given_up else SET_ASIDE, proof)
+
+
+def _as_blank(facts: Facts) -> Decision:
+    settings, latest = facts.settings, _latest(facts)
+    if latest is not None and latest.era < settings.era:
+        return Wait(reasons.later_era(facts, latest), needs_person=True)
+    if latest is not None and settings.join:
+        if facts.disk.has_registers and facts.memory.copied[0] != latest.cluster:
+            return SetAside(SET_ASIDE, reasons.OTHER_COPY)
+        return Join(latest)
+    if latest is not None and _works_without_it(facts):
+        if any(peer.name in dict(settings.peers) for _, peer, _ in _members(facts)):
+            return Exit(WrongDirectory, reasons.needs_join(facts, latest))
+        return Wait(reasons.needs_join(facts, latest), needs_person=True)
+    if facts.latest_era >= settings.era:
+        return Wait(reasons.has_run_before(facts), needs_person=True)
+    if len(settings.peers) == 1 and not settings.join:
+        return Exit(QuorumUnavailable, reasons.nothing_to_join(facts))
+    return Wait(reasons.nothing_to_join(facts), is_timed=True)
+
+
+def _members(facts: Facts) -> list[tuple[str, Standing, Configuration]]:
+    """Return address, standing and configuration of each node that has answered with usable data of the latest era."""
+    return [
+        (answer.address, peer, peer.configuration)
+        for answer in facts.answers or ()
+        if (peer := answer.standing) is not None and peer.configuration is not None
+        if is_related(facts, peer) and peer.state != STOPPED and peer.configuration.era >= facts.latest_era
+    ]
+
+
+def _latest(facts: Facts) -> Configuration | None:
+    """Return the latest configuration in which a node that has answered votes."""
+    found = [theirs for _, peer, theirs in _members(facts) if peer.state == VOTING]
+    return max(found, key=lambda one: (one.era, one.epoch), default=None)
+
+
+def _works_without_it(facts: Facts) -> bool:
+    """Return whether a majority of the latest members votes. This node is not among them."""
+    latest = _latest(facts)
+    voters = {peer.member for _, peer, theirs in _members(facts) if peer.state == VOTING and theirs == latest}
+    return latest is not None and latest.quorum().is_met(voters - {facts.disk.member})
+
+
+def _other_cluster(facts: Facts) -> str:
+    """Return an error if a member of another cluster answers at an address of ``--peers``."""
+    for name, _ in facts.settings.peers:
+        peer = facts.answer_of(name).standing
+        if peer is not None and peer.configuration is not None and not is_related(facts, peer):
+            theirs = peer.origin or peer.configuration.cluster
+            return f"{name} belongs to cluster {theirs}, but --cluster of this node is {facts.settings.cluster}"
+    return ""

@@ -1,0 +1,106 @@
+"""What a node concludes from the standing of one peer, while it waits and while it votes (F3 to F5, F8). Pure."""
+
+from msgspec.structs import replace
+
+from leaderlease.node.lifecycle.facts import Facts
+from leaderlease.parsing.eras import cluster_of
+from leaderlease.paxos.membership import Configuration
+from leaderlease.storage.base import Boot
+from leaderlease.wire.standing import VOTING, Standing
+
+
+def hear(facts: Facts, peer: Standing, expects: str = "") -> Facts:
+    """Return the facts after one hello. The caller makes a changed ``memory`` durable before it acts on it.
+
+    Args:
+        expects: If the peer has called, the member that it meant to reach.
+    """
+    if not facts.origin or not is_related(facts, peer):
+        return facts
+    memory = facts.memory
+    # F4: the mark spreads. Merely asking for an era proves nothing, so ``peer.era`` does not count.
+    memory = replace(memory, mark=max(facts.mark, peer.mark))
+    if peer.locks_flag_era is not None:
+        memory = replace(memory, locks_flag_era=_first(memory.locks_flag_era, peer.locks_flag_era))
+    facts = replace(facts, memory=memory)
+    if peer.state == VOTING and not facts.veto and not _is_founder(facts, peer):
+        facts = replace(facts, veto=f"{peer.name} at {peer.address}")
+    if _knows_another_start(facts, peer):
+        return bar(facts, f"{peer.name} has met a start of this node that the disk lacks: it was restored or copied")
+    if _expects_another_disk(facts, peer, expects):
+        return bar(facts, f"{peer.name} votes in a quorum that has another disk at this address")
+    return facts
+
+
+def bar(facts: Facts, proof: str) -> Facts:
+    """Return the facts with a proof that ends the vote of this disk. The first proof stays."""
+    if facts.is_barred:
+        return facts
+    return replace(facts, memory=replace(facts.memory, barred=facts.disk.member, proof=proof))
+
+
+def proof_against(facts: Facts) -> str:
+    """Return why this disk must not vote; empty if it may (F5)."""
+    configuration = facts.disk.configuration
+    if configuration is not None and facts.latest_era > configuration.era:
+        return f"this disk belongs to era {configuration.era}, which was given up for era {facts.latest_era}"
+    return facts.memory.proof if facts.is_barred else ""
+
+
+def note_own_disk(facts: Facts) -> Facts:
+    """Return the facts with what the memory must keep of this disk and these settings (F4, F8)."""
+    memory, configuration = replace(facts.memory, mark=facts.mark), facts.disk.configuration
+    if configuration is not None and facts.settings.locks_ended and facts.settings.era <= configuration.era:
+        memory = replace(memory, locks_flag_era=_first(memory.locks_flag_era, configuration.era))
+    return replace(facts, memory=memory)
+
+
+def confirms_locks(facts: Facts, era: int) -> bool:
+    """Return whether ``--locks-ended`` confirms this era: not if it was left on from an earlier one (F8)."""
+    return facts.settings.locks_ended and _first(facts.memory.locks_flag_era, era) == era
+
+
+def is_related(facts: Facts, peer: Standing) -> bool:
+    """Return whether a peer belongs to any era of this node's cluster. A node that knows no cluster accepts all."""
+    mine, theirs = facts.disk.configuration, peer.configuration
+    if not facts.origin or facts.origin == peer.origin:
+        return True
+    if mine is not None and theirs is not None and mine.cluster == theirs.cluster:
+        return True
+    return is_era_of(facts.origin, theirs) or is_era_of(peer.origin, mine)
+
+
+def is_era_of(origin: str, configuration: Configuration | None) -> bool:
+    """Return whether a configuration belongs to any era of the cluster with this ``--cluster``."""
+    if not origin or configuration is None:
+        return False
+    return configuration.cluster.lower() in (origin, cluster_of(origin, configuration.era))
+
+
+def _is_founder(facts: Facts, peer: Standing) -> bool:
+    """Return whether this is the node that ``--peers`` means. An old machine can have the name of a new one."""
+    address = dict(facts.settings.peers).get(peer.name)
+    if address is None:
+        return False
+    answered = facts.answer_of(peer.name).standing
+    return address == peer.address or (answered is not None and answered.member == peer.member)
+
+
+def _knows_another_start(facts: Facts, peer: Standing) -> bool:
+    disk = facts.disk
+    met = (Boot(start.incarnation, start.boot_nonce) for start in peer.starts if start.member == disk.member)
+    return any(boot.incarnation > disk.boot.incarnation or boot.conflicts_with(disk.boot) for boot in met)
+
+
+def _expects_another_disk(facts: Facts, peer: Standing, expects: str) -> bool:
+    mine, theirs = facts.disk.configuration, peer.configuration
+    if mine is None or theirs is None or peer.state != VOTING or theirs.era != mine.era or theirs.epoch < mine.epoch:
+        return False
+    # A member of the previous epoch learns by itself that it was removed (K8), and new members may copy from it.
+    if any(member.uuid == facts.disk.member for member in (*theirs.members, *theirs.before)):
+        return False
+    return any(member.uuid == expects or member.address == facts.settings.address for member in theirs.members)
+
+
+def _first(known: int | None, era: int) -> int:
+    return era if known is None else min(known, era)

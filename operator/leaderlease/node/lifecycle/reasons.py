@@ -1,0 +1,133 @@
+"""Why a node does not vote, and the next step: the text of its log, of ``/readyz`` and of ``status`` (F1). Pure."""
+
+from collections.abc import Mapping
+from typing import Final
+
+from leaderlease.node.lifecycle.facts import Facts
+from leaderlease.node.lifecycle.founding import wait_s
+from leaderlease.parsing.times import format_duration
+from leaderlease.paxos.membership import Configuration
+from leaderlease.wire.reasons import DISKS_LOST
+
+FIRST_TRY: Final = "tries each member once before it votes"
+DAMAGED: Final = "the data is damaged, or another member's"
+KEEPS_DAMAGED: Final = "--replace-damaged keeps it until a majority works without it"
+OTHER_COPY: Final = "the data is a learner's copy, and may be of another cluster or era"
+OTHERS_SET_ASIDE: Final = "waits until the other founders have set their data aside"
+SAME_IDENTITY: Final = "--peers: two members have the same UUID: --peers names one address twice, or one disk is a copy"
+NO_PERMIT: Final = (
+    "all founders are ready and blank, and wait for the permit of the operator: see `kubectl describe leaderquorum`"
+)
+
+
+def vetoed(facts: Facts) -> str:
+    """A founder has heard a voter that is not one of the founders."""
+    return (
+        f"refuses to begin era {facts.settings.era}, because {facts.veto} was voting and is not in --peers. If that "
+        "quorum works, restart this node without --bootstrap and --era. Otherwise stop that node, and restart this one"
+    )
+
+
+def founders_missing(facts: Facts, obstacles: Mapping[str, str]) -> str:
+    """Other founders are silent or not ready."""
+    settings, addresses = facts.settings, dict(facts.settings.peers)
+    missing = "; ".join(f"{name} ({addresses[name]}): {why}" for name, why in obstacles.items())
+    if not settings.era:
+        return f"all initial members must be reachable and blank; missing: {missing}"
+    text = (
+        f"era {settings.era} begins when every node in --peers has run with --bootstrap --era {settings.era} for "
+        f"{_wait(facts)}; missing: {missing}"
+    )
+    if any(why.startswith("it still votes") for why in obstacles.values()):
+        text += (
+            ". If a majority still has its disks, restart this node without --era, and replace the others "
+            "(`leaderlease quorum replace`)"
+        )
+    return text
+
+
+def own_wait(facts: Facts) -> str:
+    """The node has not listened for long enough."""
+    settings = facts.settings
+    if not settings.era:
+        return f"listens for {_wait(facts)}, in case the cluster runs already"
+    text = f"era {settings.era} begins after {_wait(facts)}, when every lease of the previous era has ended"
+    if facts.disk.longest_grant_s > settings.longest_grant_s:
+        text += "; this disk shows a lease that is longer than --longest-grant"
+    return text
+
+
+def given_up(facts: Facts) -> str:
+    """All founders are ready."""
+    return f"the cluster is given up for era {facts.settings.era}"
+
+
+def later_era(facts: Facts, configuration: Configuration) -> str:
+    """The node has ``--era`` without ``--bootstrap``, and knows only an earlier era."""
+    return (
+        f"--era is {facts.settings.era}, but the cluster is in era {configuration.era}. To take part in that era, "
+        "restart this node without --era. To begin the new one, give --bootstrap to every node"
+    )
+
+
+def stopped(facts: Facts, proof: str) -> str:
+    """There is a proof against the disk."""
+    if facts.settings.join:
+        step = "It sets the data aside and joins as a learner when a majority works without it"
+    else:
+        step = "To set the data aside and join as a learner, restart it with --join and the present members in --peers"
+    return f"this node does not vote: {proof}. {step}. If no majority is left: `{recover_command(facts.origin)}`"
+
+
+def needs_join(facts: Facts, configuration: Configuration) -> str:
+    """A majority works, and the node is blank."""
+    return (
+        f"{facts.settings.data}: this disk is blank, but the cluster already runs without it (epoch "
+        f"{configuration.epoch}). A node with a new disk is a new member: start it with --join, and replace the old "
+        "member"
+    )
+
+
+def has_run_before(facts: Facts) -> str:
+    """The node is blank, its era was founded, and it hears no majority."""
+    settings = facts.settings
+    blank, others = [], []
+    for name, address in settings.peers:
+        answer = facts.answer_of(name)
+        if name == settings.name or (answer.standing is not None and answer.standing.configuration is None):
+            blank.append(name)
+        else:
+            others.append(f"; {name} ({address}): {answer.standing.state if answer.standing else answer.silence}")
+    known = f"cluster {facts.origin} has run before (era {facts.latest_era})"
+    state = f"{', '.join(blank)} of its {len(settings.peers)} members have a blank disk now{''.join(others)}"
+    command = f"`{recover_command(facts.origin)}` (see `leaderlease help disks`)"
+    if 2 * len(blank) >= len(settings.peers) > 1 or (len(settings.peers) == 1 and not facts.memory.addresses):
+        return f"{DISKS_LOST}: {known}, and {state}. The nodes do not start it again, because terms would repeat. " + (
+            f"If other members still run, name them in --peers. If the disks do not come back: {command}"
+        )
+    step = "waits for a member" if settings.join else "needs --join, and a member that answers"
+    return f"{known}, so this blank node {step}: {state}. If a majority of the disks is lost: {command}"
+
+
+def nothing_to_join(facts: Facts) -> str:
+    """The node is blank, has no ``--bootstrap``, and hears no member."""
+    settings = facts.settings
+    others = {name: facts.answer_of(name) for name, _ in settings.peers if name != settings.name}
+    missing = [
+        f"{name} ({one.address}): {one.standing.state if one.standing else one.silence}"
+        for name, one in others.items()
+        if one.standing is None or one.standing.configuration is not None
+    ]
+    if missing:
+        return f"a running member must be reachable; missing: {'; '.join(missing)}"
+    blank = f"{settings.data} and all other members are blank" if others else f"{settings.data} is blank"
+    return f"{blank}, so there is no cluster to join; to start a new one, give --bootstrap to every member"
+
+
+def recover_command(origin: str) -> str:
+    """Return the command that checks a lost cluster, and prints the settings of the next era."""
+    return f"leaderlease quorum recover --give-up {origin}"
+
+
+def _wait(facts: Facts) -> str:
+    return format_duration(round(wait_s(facts) * 1_000))

@@ -1,0 +1,92 @@
+"""What a node says about itself, and what the hello of an earlier release implies (F1, F4). Pure."""
+
+from collections.abc import Iterable
+
+import msgspec
+
+from leaderlease.node.lifecycle.evidence import proof_against
+from leaderlease.node.lifecycle.facts import Facts
+from leaderlease.node.lifecycle.founding import is_ready
+from leaderlease.node.lifecycle.reasons import recover_command
+from leaderlease.paxos.membership import Configuration, read_encoded
+from leaderlease.wire.reasons import DISKS_LOST
+from leaderlease.wire.session import Hello
+from leaderlease.wire.standing import LEARNING, STOPPED, VOTING, WAITING, Standing
+
+
+def standing_of(facts: Facts, state: str = WAITING) -> Standing:
+    """Return the standing of this node. ``state`` is ``VOTING`` or ``LEARNING`` once it has decided so."""
+    settings, disk = facts.settings, facts.disk
+    return Standing(
+        name=settings.name,
+        address=settings.address,
+        member=disk.member,
+        state=STOPPED if proof_against(facts) else state,
+        origin=facts.origin,
+        configuration=disk.configuration,
+        has_data=facts.has_data or state != WAITING,
+        mark=facts.mark,
+        listed=facts.listed,
+        era=settings.era,
+        founders=tuple(sorted(dict(settings.peers))),
+        is_ready=state == WAITING and is_ready(facts),
+        needs_permit=settings.await_permit,
+        could_found_again=_could_found_again(facts),
+        locks_flag_era=facts.memory.locks_flag_era,
+        starts=disk.starts,
+    )
+
+
+def standing_in(hello: Hello) -> Standing:
+    """Return the standing of the peer that sent a hello. A founder of an earlier release is ready when it answers."""
+    if hello.standing is not None:
+        return hello.standing
+    known = Standing(hello.name, hello.address, hello.member, WAITING, founders=hello.initial, is_inferred=True)
+    if not hello.cluster:
+        return msgspec.structs.replace(known, origin=hello.initial_cluster.lower(), is_ready=True)
+    try:
+        theirs = read_encoded(hello.configuration)
+    except msgspec.MsgspecError:
+        return msgspec.structs.replace(known, state=LEARNING, has_data=True)
+    return msgspec.structs.replace(known, state=VOTING, configuration=theirs, has_data=True, mark=theirs.era)
+
+
+def _could_found_again(facts: Facts) -> bool:
+    """Return whether the nodes in ``--peers`` could found a quorum after a wipe, while other members keep theirs."""
+    settings, configuration = facts.settings, facts.disk.configuration
+    if configuration is None or not settings.bootstrap or settings.await_permit or facts.listed >= settings.era:
+        return False
+    return not {member.name for member in configuration.members} <= set(dict(settings.peers))
+
+
+def warnings_about(configuration: Configuration, nodes: Iterable[Standing]) -> tuple[str, ...]:
+    """Return a warning for each member whose settings could found a second quorum (F4)."""
+    names = {member.name for member in configuration.members}
+    return tuple(
+        f"{node.name} has --bootstrap and --peers {', '.join(node.founders)}: after the loss of its disk, it could "
+        "found a second quorum. Restart it without --bootstrap, and with all members in --peers"
+        for node in sorted(nodes, key=lambda node: node.name)
+        if configuration.member(node.member) and node.could_found_again and not names <= set(node.founders)
+    )
+
+
+def lost_members(configuration: Configuration, nodes: Iterable[Standing]) -> list[str]:
+    """Return the names of the members whose node has answered with another disk, or with one that may not vote.
+
+    A member that has not answered is not among them (F2).
+    """
+    nodes = list(nodes)
+    intact = {node.member for node in nodes if node.state != STOPPED}
+    answered = {node.name for node in nodes}
+    return sorted(one.name for one in configuration.members if one.name in answered and one.uuid not in intact)
+
+
+def lost_majority(origin: str, configuration: Configuration, nodes: Iterable[Standing]) -> str:
+    """Return a report and the next command if so many disks are lost that no majority is left; otherwise nothing."""
+    lost = lost_members(configuration, nodes)
+    if configuration.quorum().is_met({one.uuid for one in configuration.members if one.name not in lost}):
+        return ""
+    return (
+        f"{DISKS_LOST}: {', '.join(lost)} of {len(configuration.members)} members no longer have their disks, so no "
+        f"majority is left. If the disks do not come back: `{recover_command(origin or configuration.cluster)}`"
+    )

@@ -1,0 +1,8 @@
+"""The UUID of a cluster in each of its eras."""
+
+from uuid import UUID, uuid5
+
+
+def cluster_of(origin: str, era: int) -> str:
+    """Return the uuid of a cluster in an era: members and clients of one era reject those of another."""
+    return str(uuid5(UUID(origin), f"era {era}") if era else UUID(origin))
