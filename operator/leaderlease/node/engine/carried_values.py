@@ -1,0 +1,38 @@
+"""The values with which a new era begins, and how a node recognizes them (F8, F9).
+
+Each mark is part of the value, so it survives new ballots, copies and compactions, and ends with the next write.
+Earlier releases read these values as ordinary ones.
+"""
+
+from typing import Final
+
+from leaderlease.paxos.lease import Holder, Value
+
+LOCKS_KEY: Final = "e/locks"
+"""The register that says whether permanent locks wait for a confirmation. An era without it counts as confirmed."""
+UNCONFIRMED: Final = Value(1, None, None, body=b"unconfirmed")
+"""The first value of that register. Every later one is a confirmation."""
+CARRIED_NONCE: Final = "ca771ed0" * 4
+"""The nonce of every carried lock. No client can acquire a lease with it."""
+CARRIED_AT_MS: Final = 1
+"""The ``acquired_at_ms`` of a carried declaration. A declaration that a client writes has 0."""
+
+
+def carried_lock(holder_name: str, acquired_at_ms: int, floor: int) -> Value:
+    """Return a permanent lock that nobody can renew. Its term is the floor of the era, which no client ever holds."""
+    return Value(floor, Holder(holder_name, "", CARRIED_NONCE), None, acquired_at_ms=acquired_at_ms)
+
+
+def is_carried_lock(value: Value | None) -> bool:
+    """Return whether this is a permanent lock of an earlier era."""
+    return value is not None and value.nonce == CARRIED_NONCE
+
+
+def carried_declaration(value: Value) -> Value:
+    """Return the same declaration and generation, marked as possibly out of date."""
+    return Value(value.term, None, None, acquired_at_ms=CARRIED_AT_MS, body=value.body)
+
+
+def is_carried_declaration(value: Value) -> bool:
+    """Return whether nobody has written this declaration in the present era."""
+    return value.acquired_at_ms == CARRIED_AT_MS
