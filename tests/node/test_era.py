@@ -9,7 +9,8 @@ from leaderlease.client.blocking import connect
 from leaderlease.errors import ConfigError, QuorumUnavailable
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.node.bootstrap import decide_configuration
-from leaderlease.node.config import NodeConfig, check_config, cluster_of, parse_peers
+from leaderlease.node.config import NodeConfig, check_config, parse_peers
+from leaderlease.parsing.eras import cluster_of
 from leaderlease.wire.session import Hello
 from support.nodes import CLUSTER
 

@@ -17,7 +17,7 @@ from leaderlease.controller.nodes import NodeSet, Restart, crowded, failures_tol
 from leaderlease.controller.pod_trouble import NOT_WRITABLE
 from leaderlease.controller.quorum_view import QuorumView
 from leaderlease.controller.resource import GROUP, LEADER_QUORUM, Json, QuorumSpec
-from leaderlease.node.config import cluster_of
+from leaderlease.parsing.eras import cluster_of
 
 AVAILABLE = "Available"
 MEMBERSHIP_SETTLED = "MembershipSettled"
