@@ -37,6 +37,7 @@ TraceNext ==
     \/ Is("promise") /\ Promise(Step.a, Step.prom) /\ Leaves /\ Done
     \/ Is("propose") /\ Propose(Step.b) /\ (\E m \in p2' \ p2 : m.b = Step.b /\ m.v = Step.v) /\ Done
     \/ Is("accept") /\ Accept(Step.a) /\ Leaves /\ Guards /\ Done
+    \/ Is("learn") /\ Learn(Step.a) /\ ab'[Step.a] = Step.ab /\ av'[Step.a] = Step.v /\ Guards /\ Done
     \/ Is("seal") /\ Seal(Step.a) /\ Done
     \/ Is("page") /\ SendPage(Step.a) /\ Done
     \/ Is("open") /\ Open(Step.a, Step.e) /\ Leaves /\ Guards /\ Done

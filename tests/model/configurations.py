@@ -25,6 +25,10 @@ RULES = {
     "two changes, renewed": Configuration("B12", 2, steps="tick renew", old="a1", mid="a2", new="a3"),
     "three to one to three": Configuration("B12", 2, mid="a1", new="a1 a4 a5"),
     "late pages": Configuration("B12", 2, steps="tick page interrupt", old="a1", new="a1 a2", floor=1),
+    "times in late pages": Configuration("B12", 2, steps="tick renew page", old="a1", new="a2"),
+    "times from an open member": Configuration("B12", 2, steps="tick page", old="a1", new="a2 a3 a4"),
+    "a chosen value is learned": Configuration("B12", 2, steps="tick renew learn"),
+    "a permanent lock is learned": Configuration("B112", 3, steps="vacate learn", never="1 2"),
     "compaction, one member": Configuration("B12", 2, steps="tick renew restart", old="a1", new="a1", floor=1),
     "compaction, three to one": Configuration("B12", 2, steps="tick renew", new="a1", floor=2),
     "compaction, interrupted": Configuration("B12", 2, steps="tick interrupt", new="a1 a2 a3", floor=2),
@@ -77,9 +81,19 @@ MUTANTS = {
     "copyearly": ("K3", "its sources are sealed", REPLACED, "Belief"),
     "unopened": ("K3", "its sources were open in the previous epoch",
                  Configuration("B12", 2, old="a1", mid="a2", new="a3"), "Belief"),
-    "notimercopy": ("K4", "a copied value gets a full timer", REPLACED, "Belief"),
+    "notimercopy": ("K4", "a copied value gets a timer", REPLACED, "Belief"),
     "staytimer": ("K4", "so does a value that the member had",
                   Configuration("B12", 2, steps="tick renew", new="a1"), "Belief"),
+    "timeearly": ("F10", "the time is taken after sealing",
+                  Configuration("B12", 2, steps="tick renew page", old="a1", new="a2"), "Belief"),
+    "timeone": ("F10", "it is the longest of a majority", SHRINKS, "Belief"),
+    "timebest": ("F10", "the holder's earlier ballots count, too", Configuration("B112", 3, new="a1"), "Belief"),
+    "timeopen": ("F10", "an open source passes its time on", Configuration("B12", 2, old="a1", new="a2 a3 a4"),
+                 "Belief"),
+    "wholetimer": ("F10", "no timer starts again", COMPACTED, "OnTime"),
+    "learnlowers": ("F8", "the promise stays", Configuration("B123", 3, steps="tick learn", clients="1 2 3"), "Belief"),
+    "learnrenews": ("F8", "a learned value is not renewed", Configuration("B12", 2, 3, steps="tick renew learn"),
+                    "Belief"),
     "flatballots": ("K6", "ballots are ordered by epoch first",
                     Configuration("B123", 3, clients="1 2 3", new="a1 a2 a3"), "Belief"),
     "epochblind": ("R8, K7", "messages count in their own epoch", SHRINKS, "Belief"),
@@ -98,6 +112,8 @@ MUTANTS = {
 
 SPARE = {
     "seenabove": ("R1", "evidence lies below the asking ballot", FOUR),
+    "learnany": ("F8", "only a chosen value is stored below a promise",
+                 Configuration("B123", 3, steps="learn", clients="1 2 3")),
     "keepprom": ("K5", "promises of earlier epochs are forgotten", SHRINKS),
     "replacenever": ("section 4", "a half-finished lease without an end is completed for whom it names",
                      Configuration("B112", 3, steps="restart vacate", never="1 2")),
@@ -105,6 +121,7 @@ SPARE = {
 """Switch -> rule, what it leaves out, where TLC looks: nothing breaks, for these clauses have other reasons.
 
 seenabove: a node that shows a higher ballot has lost already, so the promise would be of no use.
+learnany: a read would count such a value as chosen, and the model has no reads.
 keepprom: holders would need a new ballot after each change.
 replacenever: whoever asked for a permanent lock may be waiting, so it is not lost with a message.
 
@@ -138,6 +155,10 @@ LARGE = {
     "all of time": Configuration("B12", 2, steps="tick restart repeat renew release", holders="1 2"),
     "three ballots in time": Configuration("B112", 3, steps="tick restart"),
     "one of three replaced, renewed": Configuration("B12", 2, steps="tick renew", new="a1 a2 a4"),
+    "a holder's next ballot, three to one": Configuration("B112", 3, steps="tick", new="a1"),
+    "times in late pages, three to one": Configuration("B12", 2, steps="tick page", new="a1"),
+    "a longer lease, late pages": Configuration("B12", 2, 3, steps="tick renew page", old="a1", new="a2"),
+    "learned, three to one": Configuration("B12", 2, steps="tick learn", new="a1"),
     "three to five": Configuration("B12", 2, new="a1 a2 a3 a4 a5"),
     "two replacements": Configuration("B12", 2, mid="a1 a2 a4", new="a1 a4 a5"),
     "compaction, renewed": Configuration("B12", 2, steps="tick renew interrupt", new="a1 a2 a3", floor=2),
@@ -148,7 +169,7 @@ LARGE = {
 
 QUICK = frozenset(
     {"three to one", "one to three", "compaction, one member"}
-    | {"sealvotes", "copyone", "unopened", "notimercopy", "dropany", "nofloor"}
+    | {"sealvotes", "copyone", "unopened", "notimercopy", "timeearly", "dropany", "nofloor"}
 )
 """Checks of a second or two, which ``make model`` runs; ``make nightly`` runs the others."""
 

@@ -80,7 +80,7 @@ class Configuration:
             lines += ["SPECIFICATION ProgressSpec", "PROPERTY Progress"]
         else:
             lines += ["SPECIFICATION Spec", "INVARIANT Belief", "INVARIANT Agreement"]
-            lines += ["PROPERTY Tokens", "PROPERTY Continuity"]
+            lines += ["PROPERTY Tokens", "PROPERTY Continuity", "PROPERTY OnTime"]
             if len(members) > 1:  # TLC fails on a symmetry of one
                 lines += ["SYMMETRY Symmetry"]
         return "\n".join(lines) + "\n"
