@@ -103,8 +103,16 @@ class Authenticator:
         self._public: dict[str, tuple[Any, tuple[str, ...]]] = {}
         """Key id -> the key, and the algorithms that it may be used with."""
         self._ballot = ZERO
-        register = driver.acceptor.registers.get(KEYS_KEY)
-        if register is not None and register.value is not None:
+        self._driver = driver
+        self.begin()
+
+    def begin(self) -> None:
+        """Use the keys of the register, at the start and in each new epoch. Any newer ones here were never chosen."""
+        register = self._driver.acceptor.registers.get(KEYS_KEY)
+        if register is None or register.value is None:
+            self._ballot, self._keys, self._public = ZERO, None, {}
+        elif register.accepted != self._ballot:
+            self._ballot = ZERO
             self._take(register.accepted, register.value)
 
     def identify(self, hello: wire.Hello, has_certificate: bool) -> Principal | str:

@@ -266,6 +266,19 @@ class Declarations:
             spec = AUTOMATIC if self.is_automatic else None
         on_spec(spec, "")
 
+    def begin(self) -> None:
+        """Drop what the copy for a new epoch does not have. It has every chosen declaration, so that was not chosen."""
+        registers = self._driver.acceptor.registers
+        for name, (ballot, _) in list(self._known.items()):
+            register = registers.get(SPEC + name)
+            if register is None or register.value is None:
+                del self._known[name]
+                if self.declared.pop(name, None) is not None:
+                    self.on_change(name)
+            elif register.accepted < ballot:
+                del self._known[name]
+                self._take(SPEC + name, register.accepted, register.value)
+
     def on_accepted(self, record: Record) -> None:
         """Handle a declaration that this member has accepted."""
         if record.key.startswith(SPEC) and record.value is not None:
