@@ -38,9 +38,9 @@ class RecordingReferee(Referee):
         if type(message) is CopyPage:
             self.watcher.sends_page(node.member, node.driver.acceptor)
 
-    def began(self, node: Node, *, is_compaction: bool = False) -> None:
+    def began(self, node: Node, *, is_opening: bool = False) -> None:
         """A life of a node begins: watch its acceptor and what its driver sends."""
-        super().began(node, is_compaction=is_compaction)
+        super().began(node, is_opening=is_opening)
         if node in self._watched:
             return
         self._watched.add(node)

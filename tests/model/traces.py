@@ -32,6 +32,7 @@ RULES: Final = {
     "promise": "R1 (the guard and its evidence), R3 (strictly greater)",
     "propose": "R3 (one value for a ballot), R6 (a majority of promises), R7 (the highest value decides the term)",
     "accept": "R3 (the value of its ballot), R4 (not below the promise), section 4 (the whole duration)",
+    "learn": "F8 (only a chosen value, and the promise stays)",
     "repeat": "R2 (only what is durable, under an unbroken promise)",
     "renewed": "R2 (only what is durable, under an unbroken promise)",
     "restart": "R5 (promises and timers survive)",
@@ -41,7 +42,7 @@ RULES: Final = {
     "believe": "R6 (a majority, counted from the own send; what ended stays ended)",
     "seal": "K2 (only a chosen configuration seals)",
     "page": "K3 (a source is sealed, or has opened)",
-    "open": "K3 (the highest value of enough sources), K4 (full timers), K5 (the promise)",
+    "open": "K3 (the highest value of enough sources), K4 (the timers of the sources), K5 (the promise)",
     "interrupt": "K3 (only a copy replaces a register)",
     "drop": "K9 (vacant at every source, not above the floor, unused since)",
 }
@@ -229,7 +230,8 @@ def _configuration(writers: Sequence[_Writer]) -> str:
         "Margin": 0,
         "Block": 1,
         "Holders": clients,
-        "Steps": '{"tick", "restart", "repeat", "renew", "release", "vacate", "handover", "page", "interrupt"}',
+        "Steps": '{"tick", "restart", "repeat", "renew", "release", "vacate", "handover", '
+        '"page", "interrupt", "learn"}',
         "Mut": "{}",
     }
     replaced = ("Owner", "IsNever", "GuardOf", "BeliefOf", "MembersOf", "FloorOf", "Compacts")

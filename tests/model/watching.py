@@ -13,6 +13,7 @@ from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.messages import Accept, Renew, Renewed
 from leaderlease.paxos.proposer import Intent, Transfer, Vacate
+from leaderlease.paxos.register import Learned
 from model.traces import FOREVER, Trace
 
 State = tuple[Ballot, Ballot, Value | None, int]
@@ -38,6 +39,7 @@ class Watcher:
         self._sent: dict[tuple[str, int], int] = {}
         self._epochs: dict[str, tuple[int, bool]] = {}
         self._pages: dict[tuple[str, str], object] = {}
+        self._learning: dict[str, set[str]] = {}
         self.sender = ""
 
     # --- acceptors -----------------------------------------------------------------------------------------------
@@ -45,6 +47,7 @@ class Watcher:
     def began(self, name: str, acceptor: Acceptor, clock: Callable[[], int], rate: float = 1.0) -> None:
         """Watch this life of a member; a later one than the first starts from what the disk had."""
         epoch, was_sealed = self._epochs.setdefault(name, (acceptor.epoch, False))
+        learning = self._learning.pop(name, set())
         for key, trace in self.traces.items():
             promised, accepted, value, expires = _state(acceptor, key)
             was = self._before.get((name, key), (ZERO, ZERO, None, RELEASED))
@@ -52,6 +55,8 @@ class Watcher:
             step = {"a": name, "prom": accepted, "ab": accepted, "v": value, "left": FOREVER}
             if acceptor.epoch > epoch:
                 trace.add(self._now_ms(), "open", e=acceptor.epoch, **step)
+            elif accepted != was[1] and key in learning:
+                self._learned(name, key, (promised, accepted, value, expires), FOREVER)
             elif accepted != was[1]:
                 kind = "interrupt" if was_sealed or not epoch else "accept" if value is not None else "drop"
                 trace.add(self._now_ms(), kind, **step)
@@ -79,17 +84,17 @@ class Watcher:
         """A member shows its registers to one that copies. A page that repeats the last one is left out."""
         if acceptor.epoch > 1 or (acceptor.epoch and acceptor.is_sealed):
             for key, trace in self.traces.items():
-                page = (self._epochs[name], _state(acceptor, key)[1], acceptor.is_vacant(key))
+                page = (self._epochs[name], _state(acceptor, key)[1], key in acceptor.guarded, acceptor.is_vacant(key))
                 if self._pages.get((name, key)) != page:
                     self._pages[name, key] = page
                     trace.add(self._now_ms(), "page", a=name)
 
     def _wrap_changes(self, name: str, acceptor: Acceptor, clock: Callable[[], int], rate: float) -> None:
-        restart_timers, drop = acceptor.restart_timers, acceptor.drop
+        carry_timers, drop = acceptor.carry_timers, acceptor.drop
 
         def watched_open(*args: Any) -> None:
             # The last part of an opening; nothing is answered between ``open`` and this.
-            restart_timers(*args)
+            carry_timers(*args)
             self._epochs[name] = (acceptor.epoch, False)
             for key, trace in self.traces.items():
                 promised, accepted, value, expires = self._before[name, key] = _state(acceptor, key)
@@ -108,7 +113,7 @@ class Watcher:
                 self.traces[key].add(self._now_ms(), "drop", a=name)
             return dropped
 
-        acceptor.restart_timers = watched_open  # type: ignore[method-assign]
+        acceptor.carry_timers = watched_open  # type: ignore[method-assign]
         acceptor.drop = watched_drop  # type: ignore[method-assign]
 
     def _wrap(self, name: str, acceptor: Acceptor, clock: Callable[[], int], rate: float) -> None:
@@ -144,6 +149,13 @@ class Watcher:
             look()
             return released
 
+        def watched_learn(msg: Learned) -> Record | None:
+            record = learn(msg)
+            if record is not None:
+                self._learning.setdefault(name, set()).add(msg.key)
+            return record
+
+        learn, acceptor.learn = acceptor.learn, watched_learn  # type: ignore[method-assign]
         acceptor.handle = watched_handle  # type: ignore[method-assign]
         acceptor.persisted = watched_persisted  # type: ignore[method-assign]
         acceptor.renew = watched_renew  # type: ignore[method-assign]
@@ -157,7 +169,11 @@ class Watcher:
         self._before[name, key] = state
         was_promised, was_accepted, _, was_expires = before
         trace, now_ms, left = self.traces[key], self._now_ms(), _left_ms(expires, clock(), rate)
-        if accepted != was_accepted:
+        if accepted != was_accepted and key in self._learning.get(name, ()):
+            self._learning[name].remove(key)
+            self._learned(name, key, state, left)
+            was_promised = max(was_promised, accepted)
+        elif accepted != was_accepted:
             is_released = _is_released(value, expires)
             shown = FOREVER if is_released else left
             trace.add(now_ms, "accept", a=name, prom=accepted, ab=accepted, v=value, left=shown)
@@ -170,6 +186,13 @@ class Watcher:
             trace.add(now_ms, "release", a=name)
         if promised != was_promised:
             trace.add(now_ms, "promise", a=name, prom=promised, ab=accepted, v=value)
+
+    def _learned(self, name: str, key: str, state: State, left: int) -> None:
+        _, accepted, value, expires = state
+        trace, is_released = self.traces[key], _is_released(value, expires)
+        trace.add(self._now_ms(), "learn", a=name, ab=accepted, v=value, left=FOREVER if is_released else left)
+        if is_released:
+            trace.add(self._now_ms(), "release", a=name)
 
     def _renewed(
         self, name: str, key: str, msg: Renew, counter: int, state: State, clock: Callable[[], int], rate: float

@@ -1,4 +1,4 @@
-"""R5, H21: what a restarted member must refuse to store (its ceiling) and has to know: declarations and keys."""
+"""R5, H21: a restarted member must refuse late copies (its ceiling), and still has to know declarations and keys."""
 
 import json
 from typing import Any
@@ -23,13 +23,13 @@ OLD, NEW = Spec(60_000), Spec(60_000, identities=("alice",))
 
 
 def test_a_node_that_was_away_admits_by_what_was_declared_meanwhile() -> None:
-    """Its disk may not take the copy, for it may have promised more: it reads a majority, and refuses Bob by that."""
+    """It refuses the copy, because it may have promised more. It reads a majority, and refuses Bob by that."""
     cluster = Cluster()
     declare(cluster, OLD)
-    before = cluster[3].register("s/" + NAME).accepted
     cluster.crash(3)
     declare(cluster, NEW)
     cluster.restart(3)
+    promised = cluster[3].register("s/" + NAME).promised
     cluster.run(1_000)
     assert cluster[3].sessions.declarations.declared == {NAME: NEW}
     bob = cluster[3].client("bob")
@@ -38,7 +38,7 @@ def test_a_node_that_was_away_admits_by_what_was_declared_meanwhile() -> None:
     assert [answer.code for answer in bob.got(Failed)] == ["refused"]
     assert not bob.got(Granted)
     register = cluster[3].register("s/" + NAME)
-    assert register.accepted == before, "the acceptor is not touched: what it promised it keeps"
+    assert (register.promised, register.value) == (promised, cluster[1].register("s/" + NAME).value)
 
 
 def _bring(cluster: Cluster, issuer: str) -> None:
@@ -50,10 +50,9 @@ def _bring(cluster: Cluster, issuer: str) -> None:
 
 
 def test_a_node_that_was_away_verifies_with_the_keys_that_were_brought_meanwhile() -> None:
-    """R5: as with declarations; its disk goes on holding the old ones."""
+    """R5: as with declarations."""
     cluster = Cluster()
     _bring(cluster, "the old issuer")
-    before = cluster[3].register(KEYS_KEY).accepted
     cluster.crash(3)
     _bring(cluster, "the new issuer")
     cluster.restart(3)
@@ -62,7 +61,7 @@ def test_a_node_that_was_away_verifies_with_the_keys_that_were_brought_meanwhile
         assert authenticator._keys is not None
         assert authenticator._keys.issuer == issuer
         cluster.run(1_000)
-    assert cluster[3].register(KEYS_KEY).accepted == before
+    assert cluster[3].register(KEYS_KEY).accepted == cluster[1].register(KEYS_KEY).accepted
 
 
 def test_a_read_that_began_before_newer_keys_came_brings_the_old_ones_not_back() -> None:
@@ -100,7 +99,6 @@ def test_a_declaration_that_a_restarted_node_refuses_is_known_there_all_the_same
 
 
 def test_what_was_refused_and_never_chosen_is_looked_for_some_times_only() -> None:
-    """Nor is a lease looked for: its renewals move it to a higher ballot."""
     cluster = Cluster()
     cluster.restart(3)
     asked: list[str] = []
@@ -117,7 +115,7 @@ def test_what_was_refused_and_never_chosen_is_looked_for_some_times_only() -> No
         cluster[3].driver.acceptor._register(key).promised = Ballot(90, "3", 1)
         cluster[3].driver.on_message("1", Accept(1, key, Ballot(7, "1", 1), value))
     cluster.run(READ_AFTER_MS << (READS_MAX + 2))
-    assert asked == ["s/" + NAME] * READS_MAX
+    assert asked == ["s/" + NAME, KEY] * READS_MAX
 
 
 def test_a_read_without_a_majority_is_repeated_even_if_it_saw_the_value() -> None:

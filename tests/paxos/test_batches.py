@@ -19,8 +19,8 @@ def test_r2_a_refused_item_does_not_acknowledge_the_rest_of_its_renewal() -> Non
 def test_k3_a_plan_has_the_registers_of_every_source() -> None:
     own, copies = holding(), {"l/a": Copy(), "l/b": Copy()}
     for key, copy in copies.items():
-        copy.take(copy_page(holding(key), CopyRequest(1, 0)), own)
-    planned = plan(own, SECOND, list(copies.values()), is_source=False)
+        copy.take(copy_page(holding(key), CopyRequest(1, 0), 0), own, 0)
+    planned = plan(own, SECOND, list(copies.values()), 0, is_source=False)
     assert planned.copies == {key: Copied(key, BALLOT, VALUE) for key in copies}
 
 

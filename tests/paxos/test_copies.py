@@ -13,8 +13,8 @@ from support.core import KEY
 
 
 def _read_page(copy: Copy, source: Acceptor, own: Acceptor) -> CopyPage:
-    page = copy_page(source, CopyRequest(1, copy.after))
-    copy.take(page, own)
+    page = copy_page(source, CopyRequest(1, copy.after), 0)
+    copy.take(page, own, 0)
     return page
 
 
@@ -29,7 +29,7 @@ def test_a_page_is_full_once_its_keys_and_bodies_exceed_the_limit(excess: int, i
     )
     source = holding()
     source.open(2, {entry.key: entry for entry in entries}, 0)
-    page = copy_page(source, CopyRequest(1, 0))
+    page = copy_page(source, CopyRequest(1, 0), 0)
     assert (page.entries, page.is_end) == ((entries[:3], False) if is_full else (entries, True))
 
 

@@ -53,7 +53,7 @@ def test_k3_opening_reports_only_the_registers_that_the_copy_changes() -> None:
     assert changed_since(acceptor, cursor) == ["l/newer", "l/gone"]
 
 
-def test_k4_a_lease_that_had_expired_here_is_guarded_again_for_its_whole_duration() -> None:
+def test_k4_a_lease_that_had_expired_only_here_is_guarded_again() -> None:
     acceptor = holding(KEY)
     acceptor.expire(KEY, 5_000)
     acceptor.open(2, {KEY: Copied(KEY, BALLOT, VALUE)}, 5_000)
@@ -72,7 +72,7 @@ def test_k4_a_lease_that_is_released_after_the_plan_gets_no_new_timer() -> None:
     acceptor = holding(KEY)
     release(acceptor, KEY)
     acceptor.open(2, {}, 0)
-    acceptor.restart_timers([KEY], 0)
+    acceptor.carry_timers({KEY: 500}, 0)
     assert acceptor.registers[KEY].is_released
     assert not renews(acceptor, KEY, 0)
 

@@ -168,7 +168,7 @@ def test_k3_the_highest_ballot_of_a_majority_counts_and_replaces_what_a_member_h
     leftover = Record(KEY, ballot_of(45), ballot_of(45), OTHER)
     acceptor = _holding([leftover, Record("l/b", ballot_of(15), ballot_of(15), VALUE)])
     _seal(acceptor)
-    acceptor.open(2, plan(acceptor, SECOND, [_copy(2, older, is_sealed=False)], is_source=False).copies, 0)
+    acceptor.open(2, plan(acceptor, SECOND, [_copy(2, older, is_sealed=False)], 0, is_source=False).copies, 0)
     assert (acceptor.registers[KEY].accepted, acceptor.registers[KEY].value) == (ballot_of(13), VALUE)
     assert "l/b" not in acceptor.registers
 
@@ -176,18 +176,18 @@ def test_k3_the_highest_ballot_of_a_majority_counts_and_replaces_what_a_member_h
 def test_k3_a_register_that_changes_after_it_was_compared_is_compared_again() -> None:
     """The member's own later value, which its source lacks, is replaced."""
     source, acceptor, copy = _holding(), _holding(), Copy()
-    copy.take(copy_page(source, CopyRequest(1, -1)), acceptor)
+    copy.take(copy_page(source, CopyRequest(1, -1), 0), acceptor, 0)
     assert (copy.compare(acceptor), copy.differing) == (True, {})
     (persist,) = acceptor.handle("2", Accept(1, KEY, ballot_of(23), Value(1)), 0)
     assert isinstance(persist, Persist)
     acceptor.persisted(persist.record, 0)
-    assert plan(acceptor, SECOND, [copy], is_source=False).copies == {KEY: Copied(KEY, ballot_of(13), VALUE)}
+    assert plan(acceptor, SECOND, [copy], 0, is_source=False).copies == {KEY: Copied(KEY, ballot_of(13), VALUE)}
 
 
 # --- K4 and K5 ----------------------------------------------------------------------------------------------------
 
 
-def test_k4_every_timer_runs_anew_for_its_whole_duration() -> None:
+def test_k4_a_copy_without_a_time_is_guarded_for_its_whole_duration() -> None:
     """Also where the value did not change; what was released stays so."""
     acceptor = _holding()
     _seal(acceptor)
@@ -211,14 +211,15 @@ def test_k4_a_release_during_the_change_is_not_lost() -> None:
         assert acceptor.registers[KEY].is_live(0) == is_live
 
 
-def test_k4_a_lease_that_is_the_same_everywhere_gets_a_whole_timer_too() -> None:
-    """Its timer ran out while the copy was written. The promise of the earlier epoch goes as well (K5)."""
+def test_k4_a_lease_that_is_the_same_everywhere_gets_the_time_of_its_sources() -> None:
+    """Its own timer ran out while the copy was written. The promise of the earlier epoch goes as well (K5)."""
     acceptor = _holding([Record(KEY, ballot_of(45), ballot_of(13), VALUE)])
     _seal(acceptor)
-    planned = plan(acceptor, SECOND, [], is_source=True)
+    planned = plan(acceptor, SECOND, [_copy(1, Copied(KEY, ballot_of(13), VALUE))], 0, is_source=True)
+    assert planned.copies == {}
     acceptor.expire(KEY, 2_000)
     acceptor.open(2, planned.copies, 2_000)
-    acceptor.restart_timers(planned.unchanged, 2_000)
+    acceptor.carry_timers(planned.unchanged, 2_000)
     assert [(key, register.remaining_ms(2_000)) for key, register in acceptor.live(2_000)] == [(KEY, 1_001)]
     assert acceptor.renew(Renew(2, 6, "3", 1, (RenewItem(KEY, 1, digest(VALUE)),)), 2_000) == Renewed(6)
 

@@ -155,17 +155,16 @@ def test_k9_one_open_source_permits_drops_only_while_it_compacts() -> None:
     """Later it reports its own timers, and no longer what a sealed majority said."""
     first, source = Cluster().configuration, Copy()
     for source.is_compacting in (False, True):
-        planned = plan(Acceptor(1, [], 0, 0), first.next(first.members), [source], is_source=False)
+        planned = plan(Acceptor(1, [], 0, 0), first.next(first.members), [source], 0, is_source=False)
         assert planned.is_compacting == source.is_compacting
 
 
-def test_k9_another_change_drops_nothing_and_restarts_expired_timers() -> None:
-    """K4 applies in full."""
+def test_k9_another_change_drops_nothing() -> None:
     cluster = Cluster()
     holding(cluster, 1, 3_000)
     cluster.run(3_100)
     cluster.change(1, remove="3")
-    assert (cluster[1].is_live(), cluster[2].is_live()) == (True, True)
+    assert _keeping(cluster) == "123"
 
 
 def test_k9_a_member_that_missed_the_compaction_loses_its_outdated_value_as_it_opens() -> None:

@@ -24,6 +24,7 @@ from leaderlease.paxos.messages import (
     SyncPage,
 )
 from leaderlease.paxos.proposer import Acquire
+from leaderlease.paxos.register import Learned
 from sim.durability import lost_by_majority, unknown_boots
 from sim.linearizability import Op
 from support.checkers.history import Event, Violation
@@ -75,7 +76,7 @@ class MemberJudge:
         self._keys: dict[str, _Key] = {}
         self._promised: dict[tuple[str, str], Ballot] = {}
         self._renews: dict[tuple[str, int], Renew] = {}
-        self._specs: dict[tuple[str, int, str], Ballot] = {}
+        self._specs: dict[tuple[str, int, int, str], Ballot] = {}
         self._shown: set[tuple[str, str, Ballot]] = set()
         self._believing: dict[str, dict[str, tuple[Actor, Campaign]]] = {}
         self._terms: dict[str, tuple[int, int | None, str]] = {}
@@ -87,6 +88,8 @@ class MemberJudge:
         self._released_nonces: set[str] = set()
         """Nonces that somebody has released, be it their holder or not."""
         self._armed: dict[tuple[str, str], dict[str, float]] = {}
+        self._timed_ms: dict[str, float] = {}
+        """When any member last got a value of each register, and perhaps a timer for it."""
         self._released: set[tuple[str, Ballot, bytes]] = set()
         self._runs: dict[tuple[str, str], Ballot] = {}
         """By member and register: since which ballot all that was promised and accepted there was for its holder."""
@@ -319,8 +322,8 @@ class MemberJudge:
         if not is_its:
             self._runs.pop((node.member, message.key), None)
 
-    def began(self, node: "Node", *, is_compaction: bool = False) -> None:
-        """A life begins: it stands by what earlier ones promised, and waits for whoever may still believe (R5)."""
+    def began(self, node: "Node", *, is_opening: bool = False) -> None:
+        """A life or an epoch begins: it stands by earlier promises, and waits for whoever may still believe (R5)."""
         for member, key in list(self._runs):
             if member == node.member:
                 del self._runs[member, key]
@@ -346,24 +349,17 @@ class MemberJudge:
                 if (key, register.accepted, digest(value)) not in self._released:
                     self.violated(f"belief: {node.name} restarts and calls {key} released, which nobody did (S7)")
                 continue
-            if is_compaction and not register.is_live(now_ms):
-                self.counts["a compaction found a lease expired"] += 1
-                self.calls_vacant(node, key, value)
+            if is_opening:
+                # ``timers.py`` judges these.
+                self.counts["a compaction found a lease expired"] += (
+                    acceptor.spared is not None and key in acceptor.expired
+                )
                 continue
             waits_ms, due_ms = register.expires_ms - now_ms, value.duration_ms + value.lock_delay_ms
             if waits_ms < due_ms:
                 self.violated(f"belief: {node.name} restarts and does not wait for the holder of {key} (R5)")
             if waits_ms > due_ms + 1:
                 self.violated(f"belief: {node.name} restarts and waits longer than its disk says for {key} (R5)")
-
-    def calls_vacant(self, node: "Node", key: str, value: Value) -> None:
-        """A compaction arms no timer for a value: its holder must have stopped believing (K9)."""
-        actor, campaign = self._believing.get(key[len(LEASE) :], {}).get(value.nonce, (None, None))
-        is_believed = actor is not None and campaign is not None and campaign.remaining_ms(actor.clock()) > 0
-        # A late member opens when the others may have renewed or granted it again. They guard it then.
-        roster = self.world.roster
-        if is_believed and not node.driver.quorum.is_met(roster.opened(node.configuration) - {node.member}):
-            self.violated(f"belief: {node.name} calls {key} vacant while its holder believes (K9)")
 
     def _renews_itself(self, node: "Node", message: Renew) -> None:
         for item in message.items:
@@ -423,9 +419,9 @@ class MemberJudge:
             )
 
     def _specs_grow(self, node: "Node", name: str) -> None:
-        """What one life of a node knows to be declared never goes back to an older ballot."""
+        """Within one life and epoch, what a node knows to be declared never goes back to an older ballot."""
         known = node.sessions.declarations._known.get(name, (ZERO, 0))[0]
-        life = (node.member, node.storage.identity.boot.incarnation, name)
+        life = (node.member, node.storage.identity.boot.incarnation, node.driver.epoch, name)
         if known < self._specs.get(life, ZERO):
             self.violated(f"honesty: {node.name} goes back to an older declaration of {name}")
         self._specs[life] = known
@@ -441,17 +437,31 @@ class MemberJudge:
                 self.counts["a value of a minority counted as a term"] += 1
                 return
 
-    def installed(self, node: "Node", record: Record) -> None:
-        """A record is durable and installed: perhaps this makes its value chosen."""
+    def learns(self, node: "Node", learned: Learned) -> None:
+        """A member stores a value below its promise: a majority must have accepted it (F8)."""
+        self.counts["a member stored a chosen value that it had refused"] += 1
+        acks = self._key(learned.key).acks.get((learned.ballot, node.driver.epoch), set())
+        if not node.driver.quorum.is_met(acks):
+            self.violated(f"agreement: {node.name} stores {learned.ballot} of {learned.key}, which is not chosen (F8)")
+
+    def installed(self, node: "Node", record: Record, *, is_whole: bool = True) -> None:
+        """A record is durable and installed: perhaps this makes its value chosen.
+
+        Args:
+            is_whole: Its timer runs for the whole duration, which is not so after a copy or a read.
+        """
         if record.value is None:
             return
-        self._runs.setdefault((node.member, record.key), record.accepted)
+        if is_whole or record.promised == record.accepted:
+            self._runs.setdefault((node.member, record.key), record.accepted)
         key = self._key(record.key)
         key.accepts.setdefault(record.accepted, record.value)
         epoch = node.driver.epoch
         acks = key.acks.setdefault((record.accepted, epoch), set())
         acks.add(node.member)
-        self._arm(record.key, record.value.nonce, node.member)
+        self._timed_ms[record.key] = self.world.engine.now
+        if is_whole:
+            self._arm(record.key, record.value.nonce, node.member)
         if epoch == 0 or not node.driver.quorum.is_met(acks):
             return
         value, ballot = record.value, record.accepted

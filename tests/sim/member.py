@@ -24,6 +24,7 @@ from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.membership import Configuration, Member, encode_configuration
 from leaderlease.paxos.messages import Accept, Peek, Prepare
 from leaderlease.paxos.proposer import Phase
+from leaderlease.paxos.register import Learned
 from leaderlease.wire.codec import NODE, PEER
 from leaderlease.wire.session import LEVEL, PROTOCOL_MAX, PROTOCOL_MIN, CancelRequest, Hello, Refused
 from sim.disk import Disk, Rows
@@ -212,12 +213,13 @@ class Node:
         self.storage.on_step = lambda step: self.world.interruptions.reached(self, step)
         self._judge_promises(self.driver.acceptor)
         self._judge_when_alone()
-        self.driver.on_accepted.append(lambda record: self.referee.installed(self, record))
+        self.driver.on_accepted.append(self._on_accepted)
         for record in self.disk.records.values():
             # Durable before the crash, and perhaps nobody was told: it counts from now on at the latest.
             self.referee.installed(self, record)
         engine = connect_parts(self.driver, name=self.name, auto_declare=self.world.plan.auto_declare)
         self.engine_parts = engine
+        self._judge_copies()
         engine.changes.replace_after_ms = self.world.plan.replace_after_ms
         engine.changes.on_dismissed.append(lambda: self.process.later(MOVED_LINGER_S * 1000, self._exit))
         engine.membership.on_known.append(self._on_known)
@@ -236,6 +238,33 @@ class Node:
             now_us=self.ports.now_us,
             client_tls=None,
         )
+
+    def _on_accepted(self, record: Record) -> None:
+        self.referee.installed(self, record, is_whole=record.promised == record.accepted)
+
+    def _judge_copies(self) -> None:
+        """Show the checkers its timers as it seals and opens, and the values that it stores after a read."""
+        driver = self.driver
+        on_sealed, on_open, learn = driver.on_sealed, driver.on_open, driver.learn
+
+        def judged_open(changed: list[Record], removed: list[str]) -> None:
+            # Before the open renewals are repeated.
+            self.world.timers.opened(self, driver.configuration)
+            on_open(changed, removed)
+
+        def judged_sealed() -> None:
+            self.world.timers.note(self)
+            on_sealed()
+
+        def judged_learn(learned: Learned) -> None:
+            if learned.ballot.epoch == driver.epoch:
+                self.referee.learns(self, learned)
+            learn(learned)
+
+        driver.on_sealed, driver.on_open = judged_sealed, judged_open
+        driver.learn = judged_learn  # type: ignore[method-assign]
+        if driver.acceptor.is_sealed:
+            self.world.timers.note(self)
 
     def start(self) -> None:
         """Listen and dial."""
@@ -271,6 +300,7 @@ class Node:
         self.referee.sent(self, member, message)
         if self.world.plan.changes:
             self.world.epochs.sent(self, member, message)
+            self.world.timers.sent(self, message)
             self.world.interruptions.sent(self, message)
 
     def _on_known(self, configuration: Configuration) -> None:
@@ -295,10 +325,11 @@ class Node:
         self.world.interruptions.reached(self, "opened")
         self.configuration = self.peers.directory.configuration = configuration
         self.network.listening[f"{self.name}/client"] = (self.process, self._accept_client)
-        self.referee.began(self, is_compaction=configuration.is_compaction)
+        self.referee.began(self, is_opening=True)
         for key, register in self.driver.acceptor.registers.items():
             if register.value is not None:
-                self.referee.installed(self, Record(key, register.promised, register.accepted, register.value))
+                record = Record(key, register.promised, register.accepted, register.value)
+                self.referee.installed(self, record, is_whole=False)
 
     def hello(self) -> Hello:
         """As ``node.Node.hello``."""

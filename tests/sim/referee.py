@@ -272,6 +272,8 @@ class Referee(MemberJudge):
         if answer is None or not answer.is_current or term in guards or term in self._guards(LEASE + name):
             return
         key = LEASE + name
+        if self._timed_ms.get(key, -1.0) >= asked_ms:
+            return
         if any(at_ms >= asked_ms for (k, _), armed in self._armed.items() if k == key for at_ms in armed.values()):
             return
         self.violated(f"honesty: term {term} of {name} is called current, and no timer ran since {asked_ms:.3f}")
@@ -324,6 +326,10 @@ class Referee(MemberJudge):
         """Tell whether whoever has this nonce believes in this instant that it holds the lease."""
         actor, campaign = self._believing.get(name, {}).get(nonce, (None, None))
         return actor is not None and campaign is not None and self.believes(actor, campaign)
+
+    def believes_until(self, name: str, nonce: str) -> float:
+        """Return the true instant at which this nonce stops believing without a renewal; 0 if it has stopped."""
+        return self._until(*self._believing[name][nonce]) if self.is_believed(name, nonce) else 0.0
 
     def believes(self, actor: "Actor", campaign: Campaign) -> bool:
         """Tell whether it believes in this instant."""

@@ -5,10 +5,11 @@ from collections.abc import Iterator
 
 import pytest
 
-from leaderlease.paxos import proposer, reconfiguration
+from leaderlease.paxos import proposer, reconfiguration, table
 from leaderlease.paxos.acceptor import Acceptor
 from leaderlease.paxos.messages import Renew, Renewed
 from leaderlease.paxos.quorum import quorum_of
+from leaderlease.paxos.register import expiry
 from sim.interruptions import STEPS
 from sim.plan import CHANGES, plan_of_changes
 from sim.world import Result, World
@@ -19,7 +20,7 @@ SEEDS_MAX = 200
 """A test takes seeds until it has seen what it wants, so it does not depend on what one seed does."""
 WANTED = {
     "replace": {"a member lost its disk", "a lost member was replaced automatically"},
-    "add": {"a learner became a member"},
+    "add": {"a learner became a member", "a timer was carried into an epoch", "a change found a lease expired"},
     "remove": {"a member was removed", "a removed node ended"},
     "move": {"a member moved to another machine"},
     "resize": {"a quorum went from 1 to 3 to 5 to 3 to 1"},
@@ -75,6 +76,19 @@ def test_a_copy_from_a_minority_is_noticed(monkeypatch: pytest.MonkeyPatch) -> N
     """Two epochs could then decide at the same time."""
     monkeypatch.setattr(reconfiguration, "quorum_of", lambda members: quorum_of({min(members)}))
     assert any("can still decide" in result.violation for result in _runs("compact", interruptions=0.2))
+
+
+def test_a_timer_that_starts_again_in_a_new_epoch_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
+    """An expired lease would return."""
+    monkeypatch.setattr(table, "carried_expiry", lambda value, ends_ms, now_ms: expiry(value, now_ms))
+    assert any("than any member had left" in result.violation for result in _runs("compact"))
+
+
+def test_a_timer_that_loses_time_in_a_new_epoch_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
+    """When the member opens, before a second holder comes of it."""
+    carried = table.carried_expiry
+    monkeypatch.setattr(table, "carried_expiry", lambda value, ends_ms, now_ms: carried(value, ends_ms - 100, now_ms))
+    assert any("ends before its holder" in result.violation for result in _runs("compact"))
 
 
 @pytest.mark.parametrize("kind", ["recover", "compact"])

@@ -34,6 +34,7 @@ from sim.network import Network
 from sim.plan import Lease, Plan
 from sim.referee import Referee
 from sim.roster import Roster
+from sim.timers import TimerChecker
 from sim.trace import show_write
 from support.checkers.belief import check_belief
 from support.checkers.history import Violation
@@ -87,6 +88,7 @@ class World:
         self.platters = {name: Platter(plan.fsync_ms) for name in plan.node_names}
         self.network = Network(self.engine, plan.weather, self.counts)
         self.referee = Referee(self)
+        self.timers = TimerChecker(self)
         self.faults = Faults(self)
         self.is_rolling = False
         self.is_healed = False

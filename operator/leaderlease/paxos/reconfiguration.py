@@ -1,4 +1,4 @@
-"""Decides which members the next epoch can copy from, and which registers it copies (K3). Pure.
+"""Decides which members the next epoch can copy from, and which registers and timers it copies (K3, K4). Pure.
 
 Rule 1: a majority of the members of epoch e reports every value chosen in e, if each of them was open in e and is
         sealed. One that was not open in e may lack values, and one that is not sealed may still help to choose some.
@@ -17,17 +17,20 @@ from typing import Final, NamedTuple
 from leaderlease.paxos.acceptor import Acceptor
 from leaderlease.paxos.ballot import ZERO
 from leaderlease.paxos.membership import Configuration
-from leaderlease.paxos.messages import Copied, CopyPage, CopyRequest
+from leaderlease.paxos.messages import Copied, CopyPage, CopyRequest, Timers
 from leaderlease.paxos.quorum import quorum_of
-from leaderlease.paxos.register import Record
+from leaderlease.paxos.register import NEVER, Record
+from leaderlease.paxos.timers import UNREAD, Reported, end_at, report
 
 COPY_PAGE_MAX: Final = 1_024
 """Registers in one page of a copy."""
 COPY_BYTES_MAX: Final = 256 << 10
 """A page is full once its keys and bodies exceed this many bytes."""
+DISPUTE_MS: Final = 200
+"""Sources disagree on a timer if their times differ by more than this."""
 
 
-def copy_page(acceptor: Acceptor, msg: CopyRequest) -> CopyPage:
+def copy_page(acceptor: Acceptor, msg: CopyRequest, now_ms: int) -> CopyPage:
     """Return a page of a member's registers that have changed since ``msg.after``."""
     changes, after = acceptor.changes, max(msg.after, acceptor.changes.first)
     entries: list[Copied] = []
@@ -43,7 +46,10 @@ def copy_page(acceptor: Acceptor, msg: CopyRequest) -> CopyPage:
     is_end, is_from_start = after == changes.last, msg.after < changes.first
     position = (after, is_end, is_from_start, len(changes))
     is_compacting = acceptor.spared is not None
-    return CopyPage(msg.request, acceptor.epoch, acceptor.is_sealed, tuple(entries), *position, is_compacting)
+    timers = Timers((), (), UNREAD, is_first=False)
+    if msg.epoch and msg.epoch == acceptor.epoch + acceptor.is_sealed:
+        timers = report(acceptor, entries, msg.below, now_ms, is_end=is_end)
+    return CopyPage(msg.request, acceptor.epoch, acceptor.is_sealed, tuple(entries), *position, is_compacting, timers)
 
 
 def _copied(acceptor: Acceptor, key: str) -> Copied:
@@ -68,6 +74,7 @@ class Copy:
 
     Attributes:
         differing: Keys whose entry differs from the reader's own register; complete once ``compare`` returns True.
+        reported: The member's timers; None if its version reports none. Those of an open member count from 0.
     """
 
     def __init__(self) -> None:
@@ -79,6 +86,7 @@ class Copy:
         self.registers = 0
         self.entries: dict[str, Copied] = {}
         self.differing: dict[str, None] = {}
+        self.reported: Reported | None = None
         self._began = self._compared = self._unread = 0
 
     @property
@@ -86,8 +94,22 @@ class Copy:
         """Return whether fewer entries were read than the member had when the copy began."""
         return self._unread > 0
 
-    def take(self, page: CopyPage, own: Acceptor) -> None:
+    @property
+    def below(self) -> int:
+        """The position below which the member's timers are still unread; 0 if none is missing."""
+        return 0 if self.reported is None else self.reported.below
+
+    def request(self, number: int, epoch: int) -> CopyRequest:
+        """Return the request for the next page. ``epoch`` is the one to open, or 0 for a copy in advance."""
+        return CopyRequest(number, self.after, epoch, UNREAD if self.reported is None else self.below)
+
+    def lacks_timers(self, epoch: int) -> bool:
+        """Return whether the member has more timers to report to a node that opens this epoch."""
+        return self.below > 0 and self.epoch + self.is_sealed == epoch
+
+    def take(self, page: CopyPage, own: Acceptor, now_ms: int) -> None:
         """Add a page. The answers to one follower arrive in order."""
+        self._take_timers(page, now_ms)
         if page.is_from_start:
             self.entries.clear()
             self.differing.clear()
@@ -112,6 +134,16 @@ class Copy:
     def get(self, key: str) -> Copied:
         """Return one register; without a value if the member lacks it."""
         return self.entries.get(key) or Copied(key, ZERO, None)
+
+    def _take_timers(self, page: CopyPage, now_ms: int) -> None:
+        if page.timers is None:
+            self.reported = None
+            return
+        is_outdated = page.is_from_start or (page.epoch, page.is_sealed) != (self.epoch, self.is_sealed)
+        # After a page without timers, those of its entries are missing.
+        if self.reported is None or is_outdated or page.timers.below == UNREAD:
+            self.reported = Reported()
+        self.reported.take(page.timers, page.entries, now_ms if page.is_sealed else 0)
 
     def _put(self, entry: Copied, own: Acceptor) -> None:
         key = entry.key
@@ -143,7 +175,7 @@ def sources(target: Configuration, copies: Mapping[str, Copy]) -> tuple[str, ...
         target: The configuration to open.
         copies: The copy of each member, including its own.
     """
-    read = {member: copy for member, copy in copies.items() if copy.has_ended}
+    read = {member: copy for member, copy in copies.items() if copy.has_ended and not copy.below}
     is_open = sorted(
         member.uuid
         for member in target.members
@@ -180,33 +212,98 @@ class Plan(NamedTuple):
     Attributes:
         copies: The registers that differ at some source. Those without a value are removed.
         is_compacting: The member may drop vacant registers afterwards.
-        unchanged: Leases that are the same at all sources, and only need a new timer.
+        ends_ms: When the timers of the copies end.
+        unchanged: The same for the leases whose values are equal at all sources.
+        is_from_open: The source is open, and renews holders while this member cannot. So the times count from this
+            member's own opening. Otherwise it would report live holders as expired after a slow write.
+        is_disputed: Another sealed source could shorten a timer, for example because one source has restarted (R5).
     """
 
     copies: dict[str, Copied]
     is_compacting: bool = False
-    unchanged: Sequence[str] = ()
+    ends_ms: Mapping[str, int] = {}
+    unchanged: Mapping[str, int] = {}
+    is_from_open: bool = False
+    is_disputed: bool = False
+
+    def at(self, now_ms: int) -> "Plan":
+        """Return the plan for an opening at this time."""
+        if not self.is_from_open:
+            return self
+        ends_ms = {key: now_ms + left_ms for key, left_ms in self.ends_ms.items()}
+        unchanged = {key: now_ms + left_ms for key, left_ms in self.unchanged.items()}
+        return self._replace(ends_ms=ends_ms, unchanged=unchanged, is_from_open=False)
 
 
-def plan(acceptor: Acceptor, target: Configuration, others: Sequence[Copy], *, is_source: bool) -> Plan:
+def plan(acceptor: Acceptor, target: Configuration, others: Sequence[Copy], now_ms: int, *, is_source: bool) -> Plan:
     """Return what a member has to change to open ``target``.
 
     Args:
         acceptor: The member's own registers.
         target: The configuration to open.
         others: The copies of the other members among ``sources``.
+        now_ms: Monotonic milliseconds.
         is_source: The member itself is among them, too.
     """
     is_compacting = target.is_compaction and all(copy.is_sealed or copy.is_compacting for copy in others)
     keys: dict[str, None] = {}
-    timed = acceptor.guarded if is_compacting else acceptor.guarded | acceptor.expired
     for copy in others:
         copy.compare(acceptor)
         keys |= copy.differing
-    copies = {}
+    timers = _Timers(acceptor, others, now_ms, len(target.before) // 2 + 1, is_source=is_source)
+    copies, ends_ms = {}, {}
     for key in keys:
         entries = [copy.get(key) for copy in others]
         if is_source:
             entries.append(_copied(acceptor, key))
-        copies[key] = merged(entries, is_compacting=is_compacting)
-    return Plan(copies, is_compacting, [key for key in timed if key not in copies])
+        best = copies[key] = merged(entries, is_compacting=is_compacting)
+        if best.value is not None and best.value.holder is not None and not (best.released or best.value.is_permanent):
+            ends_ms[key] = timers.of_holder(best.value.nonce, entries)
+    unchanged = timers.of_unchanged([key for key in acceptor.guarded if key not in copies])
+    if not is_compacting:
+        # These stay vacant, and lose the promises of the previous epoch (K5).
+        unchanged |= {key: 0 for key in acceptor.expired if key not in copies}
+    is_from_open = not all(copy.is_sealed for copy in others)
+    return Plan(copies, is_compacting, ends_ms, unchanged, is_from_open, timers.is_disputed)
+
+
+class _Timers:
+    """Merges the times of the sources: of all majorities among them, the one whose longest time is the shortest counts.
+
+    A lease is then held for as long as a read from these sources would have said.
+    """
+
+    def __init__(self, own: Acceptor, others: Sequence[Copy], now_ms: int, majority: int, *, is_source: bool) -> None:
+        self._own = own if is_source else None
+        self._reported = [copy.reported for copy in others]
+        self._now_ms = now_ms
+        self._place = min(majority, len(others) + is_source) - 1
+        self.is_disputed = False
+
+    def of_holder(self, nonce: str, entries: Sequence[Copied]) -> int:
+        """Return the end of a holder's timer. A timer for an earlier holder does not count: that one has stopped."""
+        ends_ms = [end_at(reported, entry) for reported, entry in zip(self._reported, entries, strict=False)]
+        if self._own is not None:
+            register = self._own.registers.get(entries[-1].key)
+            ends_ms.append(register.expires_ms if register is not None else 0)
+        is_its = (entry.value is not None and entry.value.nonce == nonce for entry in entries)
+        return self._merged([end_ms if counts else 0 for end_ms, counts in zip(ends_ms, is_its, strict=True)])
+
+    def of_unchanged(self, keys: Sequence[str]) -> dict[str, int]:
+        """Return the ends of the timers of leases that have the same value at all sources, and are vacant at none."""
+        columns = [
+            [NEVER] * len(keys) if reported is None else [reported.ends_ms.get(key, 0) for key in keys]
+            for reported in self._reported
+        ]
+        if self._own is not None:
+            own_ms = (self._own.registers[key].expires_ms for key in keys)
+            # As in a report, a permanent lock has no time.
+            columns.append([0 if end_ms == NEVER else end_ms for end_ms in own_ms])
+        return dict(zip(keys, map(self._merged, zip(*columns, strict=True)), strict=True))
+
+    def _merged(self, ends_ms: Sequence[int]) -> int:
+        ordered = sorted(ends_ms)
+        end_ms = ordered[self._place]
+        if end_ms - DISPUTE_MS > ordered[0] and end_ms - DISPUTE_MS > self._now_ms:
+            self.is_disputed = True
+        return end_ms

@@ -1,7 +1,8 @@
 """Catch-up: a member that was unavailable copies what the others have accepted (protocol, section 5).
 
 Rule 1: a copy is a late duplicate of the proposer's own Accept, with the same ballot and value, so accepting it is
-        always safe. It raises the promise and starts a full timer, as any Accept does (R4, R5).
+        always safe. It raises the promise and starts a full timer, as any Accept does (R4, R5). A restarted member has
+        to refuse most copies; ``read_repair`` stores those.
 Rule 2: nothing waits for it. It makes the member useful for majorities again, and its own view current.
 Rule 3: members compare digests regularly. If these differ for long, the pages are read again, with growing pauses.
 Rule 4: pages come in the order of last change, so after a reconnect only the changes since are read.
@@ -49,6 +50,11 @@ class CatchUp:
         """Begin a new epoch, for which this member has already copied everything it needs."""
         self._behind.clear()
         self._waiting.clear()
+        self._mismatches.clear()
+        self._patience.clear()
+        self._goals.clear()
+        members = self._driver.quorum.members
+        self._cursors = {member: cursor for member, cursor in self._cursors.items() if member in members}
 
     def on_peer_change(self, member: str, is_up: bool) -> None:
         """Ask a member that has reconnected for its data."""

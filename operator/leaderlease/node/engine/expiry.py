@@ -35,10 +35,9 @@ class ExpiryTimers:
         self.begin()
 
     def begin(self) -> None:
-        """Watch all timers. They restart when the node starts, and in each new epoch."""
+        """Watch all timers. They restart when the node starts, and a new epoch may end one sooner."""
         for key in self._driver.acceptor.guarded:
-            if key not in self._queued:
-                self._watch(key)
+            self._watch(key)
 
     def on_accepted(self, record: Record) -> None:
         """Watch the timer of an accepted value."""

@@ -6,7 +6,7 @@ from typing import Any
 from leaderlease.paxos.acceptor import Record
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Value
-from leaderlease.paxos.messages import CandidateInfo
+from leaderlease.paxos.messages import Accept, CandidateInfo
 
 
 class Hooks:
@@ -21,8 +21,8 @@ class Hooks:
         """Called with the pods that are not ready, when another member forwards a report."""
         self.on_accepted: list[Callable[[Record], None]] = []
         """Called with each value that is accepted on this disk."""
-        self.on_accept_rejected: list[Callable[[str, Ballot], None]] = []
-        """Called with register and ballot of each Accept that a promise forbade."""
+        self.on_accept_rejected: list[Callable[[Accept], None]] = []
+        """Called with each Accept that a promise forbade."""
         self.on_learned: list[Callable[[str, Ballot, Value], None]] = []
         """Called with (key, ballot, value) from a quorum read, when the local acceptor had to reject the Accept."""
         self.on_peer_change: list[Callable[[str, bool], None]] = []
@@ -32,5 +32,5 @@ class Hooks:
         """Returns whether it keeps a message until this member has opened the next epoch."""
         self.on_sealed: Callable[[], None] = lambda: None
         """Called once this member has durably sealed its epoch."""
-        self.on_open: Callable[[list[Record]], None] = lambda changed: None
-        """Called when this node answers in a later epoch, with the registers that have changed."""
+        self.on_open: Callable[[list[Record], list[str]], None] = lambda changed, removed: None
+        """Called when this node answers in a later epoch, with the registers that the copy has changed and removed."""

@@ -6,6 +6,7 @@ Rule 2: a copy continues where it stopped, so a copy made before the change make
 Rule 3: no wait is unbounded: a late member copies from those that have opened.
 Rule 4: any message about a change may be lost, so connected nodes compare their epochs regularly.
 Rule 5: a copy in advance rests between pages, longer on a busy node, so that keepalives are answered in time.
+Rule 6: if the sources disagree on a timer, a node waits briefly for the other members, whose time may be shorter.
 """
 
 from collections.abc import Callable
@@ -31,8 +32,7 @@ from leaderlease.paxos.messages import (
     Renew,
 )
 from leaderlease.paxos.proposer import Attempt, Write
-from leaderlease.paxos.reconfiguration import Copy, Plan, copy_page, own_state, plan, sources, to_write
-from leaderlease.paxos.register import LEASE
+from leaderlease.paxos.reconfiguration import DISPUTE_MS, Copy, Plan, copy_page, own_state, plan, sources, to_write
 
 LOOK_MS: Final = 100
 """How often a node asks for changes while it follows."""
@@ -89,6 +89,8 @@ class Membership:
         self._postponed: list[tuple[str, Any]] = []
         self._told: dict[str, int] = {}
         self._opening: Configuration | None = None
+        self._disputed: tuple[int, int] = (0, 0)
+        """The epoch for which this node has waited for more sources, and until when (rule 6)."""
         driver.ports.call_later(CHECK_MS, self._check)
         if self.is_behind or self.is_learner:
             driver.ports.call_soon(self._follow)
@@ -250,7 +252,7 @@ class Membership:
         followed.request, followed.asked_ms = self._request, driver.ports.now_ms()
         self._again_in(member, followed, PAGE_TIMEOUT_MS)
         if member in driver.reachable:
-            driver.send(member, CopyRequest(self._request, followed.copy.after))
+            driver.send(member, followed.copy.request(self._request, self.known.epoch if self.is_behind else 0))
 
     def _again_in(self, member: str, followed: _Followed, delay_ms: float) -> None:
         def again() -> None:
@@ -272,7 +274,7 @@ class Membership:
 
     def on_copy_request(self, origin: str, message: CopyRequest) -> None:
         """Send a page of this node's registers."""
-        self._driver.reply(origin, copy_page(self._driver.acceptor, message))
+        self._driver.reply(origin, copy_page(self._driver.acceptor, message, self._driver.ports.now_ms()))
         self.on_behind(origin)
 
     def on_page(self, origin: str, message: CopyPage) -> None:
@@ -280,7 +282,7 @@ class Membership:
         followed = self._followed.get(origin)
         if followed is None or followed.request != message.request:
             return
-        followed.copy.take(message, self._driver.acceptor)
+        followed.copy.take(message, self._driver.acceptor, self._driver.ports.now_ms())
         followed.is_compared = message.is_end and followed.copy.compare(self._driver.acceptor, COMPARED_PER_TURN)
         if not followed.is_compared:
             if self.is_behind or not (followed.copy.is_first_pass or message.is_end):
@@ -291,6 +293,9 @@ class Membership:
                 self._again_in(origin, followed, min(REST_MAX_MS, factor * took_ms))
             return
         followed.ended_ms = self._driver.ports.now_ms()
+        if self.is_behind and followed.copy.lacks_timers(self.known.epoch):
+            self._ask(origin)
+            return
         self._again_in(origin, followed, LOOK_MS)
         self._try_to_open()
 
@@ -326,14 +331,26 @@ class Membership:
         chosen = sources(target, copies)
         if not chosen:
             return
-        self._opening = target
         others = [copies[member] for member in chosen if member != driver.member]
-        planned = plan(driver.acceptor, target, others, is_source=driver.member in chosen)
+        planned = plan(driver.acceptor, target, others, driver.ports.now_ms(), is_source=driver.member in chosen)
+        if planned.is_disputed and self._waits_for_more(chosen):
+            return
+        self._opening = target
         for record in to_write(driver.acceptor, planned.copies):
             driver.storage.append(record, lambda: None)
         # K9: in one transaction. A member that is still sealed after a crash is a source, and must lack nothing.
         dropped = [key for key, copied in planned.copies.items() if copied.value is None]
         driver.storage.configure(target, lambda: self._open(target, planned), dropped)
+
+    def _waits_for_more(self, chosen: tuple[str, ...]) -> bool:
+        """Return whether another source is reachable and still has time to answer (rule 6)."""
+        driver, target = self._driver, self.known
+        if not any(member.uuid in driver.reachable and member.uuid not in chosen for member in target.before):
+            return False
+        if self._disputed[0] != target.epoch:
+            self._disputed = (target.epoch, driver.ports.now_ms() + DISPUTE_MS)
+        # Each source is asked again every LOOK_MS, and its answer leads here again.
+        return driver.ports.now_ms() < self._disputed[1]
 
     def _open(self, target: Configuration, planned: Plan) -> None:
         driver = self._driver
@@ -341,9 +358,6 @@ class Membership:
         if driver.is_stopped:
             return
         driver.open(target, planned)
-        for key, copied in planned.copies.items():
-            if copied.value is None and key.startswith(LEASE):
-                driver.learner.forget(key[len(LEASE) :])
         self.compaction.begin()
         for call in self.on_opened:
             call(target)

@@ -46,6 +46,11 @@ class PreparedLeases:
         """Remove and return the prepared ballot of a lease; None if there is none."""
         return self.prepared.pop(key, None)
 
+    def clear(self) -> None:
+        """Drop all prepared ballots, and prepare none of the leases that wait for their turn."""
+        self.prepared.clear()
+        self.queue.clear()
+
     def _next(self) -> None:
         while self.queue and len(self.preparing) < PREPARING_MAX:
             if len(self.prepared) + len(self.preparing) >= PREPARED_MAX:

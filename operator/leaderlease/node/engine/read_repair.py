@@ -1,54 +1,95 @@
-"""Reads declarations and keys that were written while this member was unavailable, and that it may not store.
+"""Reads the values that this member had to refuse, and stores those that are chosen (F8).
 
 Rule 1: a restarted member refuses every ballot up to its ceiling (R5), including late copies of values written while it
-        was down. It reads such a register from a majority instead, and records the result without changing its
-        acceptor.
-Rule 2: leases do not need this: their renewals move them to higher ballots.
+        was down. Only a renewal would move a value to a higher ballot. Declarations, keys and leases whose holder has
+        left are not renewed, and neither is the end of a permanent lock.
+Rule 2: it reads such a register from a majority. If they all have the same value, it stores that below its promise.
+Rule 3: a few registers are read at a time, and those that never expire come first.
 """
 
+from collections import deque
+from functools import partial
 from typing import Final
 
-from leaderlease.node.engine.client_session import LEASE
 from leaderlease.node.engine.driver import Driver
 from leaderlease.node.engine.reads import Reading, Reads, ReadState
 from leaderlease.paxos.ballot import Ballot
+from leaderlease.paxos.messages import Accept
+from leaderlease.paxos.register import Learned
 
 READ_AFTER_MS: Final = 500
 """Time from a refusal to the read of the register, when the value should be chosen. Doubles with each read."""
 READS_MAX: Final = 6
 """Maximum number of reads of one register. The next refused copy starts a new series."""
+READING_MAX: Final = 32
+"""Reads that are under way at once. A member that was down for long may have missed every lease."""
+
+
+class _Missed:
+    """The highest refused ballot of one register, and how often the register was read."""
+
+    __slots__ = ("ballot", "is_lasting", "key", "reads")
+
+    def __init__(self, refused: Accept) -> None:
+        self.key, self.ballot = refused.key, refused.ballot
+        self.is_lasting = refused.value.duration_ms is None
+        self.reads = 0
 
 
 class ReadRepair:
-    """Reads what this node's acceptor refused, and passes it to ``driver.on_learned``."""
+    """Reads what this node's acceptor refused, passes it to ``driver.on_learned``, and stores it."""
 
     def __init__(self, driver: Driver, reads: Reads) -> None:
         self._driver = driver
         self._reads = reads
-        self._refused: dict[str, Ballot] = {}
+        self._missed: dict[str, _Missed] = {}
+        self._due: deque[_Missed] = deque()
+        self._reading = 0
 
-    def on_accept_rejected(self, key: str, ballot: Ballot) -> None:
-        """Read a register whose value this member may not store."""
-        if key.startswith(LEASE):
-            return
-        is_new = key not in self._refused
-        self._refused[key] = max(ballot, self._refused.get(key, ballot))
-        if is_new:
-            self._look_in(key, READ_AFTER_MS, READS_MAX)
+    def begin(self) -> None:
+        """Begin a new epoch, whose copy has every chosen value."""
+        self._missed.clear()
+        self._due.clear()
 
-    def _look_in(self, key: str, delay_ms: int, more: int) -> None:
-        def look() -> None:
-            if not self._driver.is_stopped:
-                self._reads.read(key, lambda reading: self._found(key, reading, delay_ms, more))
+    def on_accept_rejected(self, message: Accept) -> None:
+        """Read a register whose value this member has refused."""
+        missed = self._missed.get(message.key)
+        if missed is None:
+            missed = self._missed[message.key] = _Missed(message)
+            self._look_again(missed)
+        missed.ballot = max(missed.ballot, message.ballot)
 
-        self._driver.ports.call_later(delay_ms, look)
+    def _look_again(self, missed: _Missed) -> None:
+        self._driver.ports.call_later(READ_AFTER_MS << missed.reads, partial(self._queue, missed))
 
-    def _found(self, key: str, reading: Reading, delay_ms: int, more: int) -> None:
-        has_majority = reading.state is not ReadState.UNAVAILABLE
-        if has_majority and reading.value is not None:
-            for call in self._driver.on_learned:
-                call(key, reading.ballot, reading.value)
-        if (has_majority and reading.ballot >= self._refused[key]) or more == 1:
-            del self._refused[key]
-        else:
-            self._look_in(key, 2 * delay_ms, more - 1)
+    def _queue(self, missed: _Missed) -> None:
+        (self._due.appendleft if missed.is_lasting else self._due.append)(missed)
+        self._read_next()
+
+    def _read_next(self) -> None:
+        while self._due and self._reading < READING_MAX and not self._driver.is_stopped:
+            missed = self._due.popleft()
+            if self._missed.get(missed.key) is not missed:
+                continue
+            if missed.reads == READS_MAX or self._has(missed.key, missed.ballot):
+                del self._missed[missed.key]
+            else:
+                self._reading += 1
+                self._reads.read(missed.key, partial(self._found, missed))
+
+    def _has(self, key: str, ballot: Ballot) -> bool:
+        register = self._driver.acceptor.registers.get(key)
+        return register is not None and register.accepted >= ballot
+
+    def _found(self, missed: _Missed, reading: Reading) -> None:
+        driver, key, value = self._driver, missed.key, reading.value
+        if reading.state is not ReadState.UNAVAILABLE and value is not None:
+            for call in driver.on_learned:
+                call(key, reading.ballot, value)
+            if reading.state is ReadState.CHOSEN:
+                driver.learn(Learned(key, reading.ballot, value, reading.remaining_ms or 0, reading.is_released))
+        # The next look ends the series if the value is on the disk by then.
+        missed.reads += 1
+        self._look_again(missed)
+        self._reading -= 1
+        self._read_next()

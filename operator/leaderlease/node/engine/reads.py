@@ -40,6 +40,7 @@ class Reading(msgspec.Struct, frozen=True):
         served_by: Members that serve its holder.
         is_unsaid: At least one member does not report whether it serves the holder.
         is_disputed: The lease is not vacant, but a member that answered would admit another holder.
+        is_released: A member knows that the holder has released the chosen value.
     """
 
     state: ReadState
@@ -52,6 +53,7 @@ class Reading(msgspec.Struct, frozen=True):
     served_by: frozenset[str] = frozenset()
     is_unsaid: bool = False
     is_disputed: bool = False
+    is_released: bool = False
 
     @property
     def waiting(self) -> list[CandidateInfo]:
@@ -169,7 +171,8 @@ class Reads:
             served_by = frozenset(at for at, answer in read.answers.items() if answer.serves)
             is_unsaid = any(answer.serves is None for answer in read.answers.values())
             told = {"candidates": candidates, "served_by": served_by, "is_unsaid": is_unsaid}
-            read.on_read(msgspec.structs.replace(reading, **told))
+            is_released = any(answer.released and answer.accepted == reading.ballot for answer in read.answers.values())
+            read.on_read(msgspec.structs.replace(reading, is_released=is_released, **told))
 
     def _release_again(self, read: Read) -> None:
         """Send a release to the members that have missed it, according to the others (S7)."""

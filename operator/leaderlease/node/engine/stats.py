@@ -40,6 +40,10 @@ class Stats:
         self.peers: dict[str, PeerStats] = {}
         self._fsync_recent: deque[float] = deque(maxlen=RECENT_MAX)
 
+    def keep_peers(self, nodes: set[str]) -> None:
+        """Forget the figures of all other nodes."""
+        self.peers = {node: stats for node, stats in self.peers.items() if node in nodes}
+
     def peer(self, member: str) -> PeerStats:
         """Return the statistics of another member, by uuid."""
         found = self.peers.get(member)

@@ -11,6 +11,7 @@ from typing import Final
 from leaderlease.node.engine.client_session import LEASE
 from leaderlease.node.engine.driver import Driver
 from leaderlease.node.engine.reads import Reading, Reads, ReadState
+from leaderlease.paxos.ballot import ZERO
 from leaderlease.paxos.register import Record, Register
 
 CHECK_MS: Final = 500
@@ -39,10 +40,20 @@ class Views:
         if record.key.startswith(LEASE) and record.value is not None:
             learner, name = self._driver.learner, record.key[len(LEASE) :]
             if name in learner.views or learner.is_watched(name):
+                if name in learner.views and learner.views[name].ballot > record.accepted:
+                    learner.replace(name, record.accepted, record.value)
                 learner.chosen(name, record.accepted, record.value, "")
                 self._end_if_over(record.key, record.value.term)
             else:
                 learner.restore(name, record.accepted, record.value, record.key not in self._driver.acceptor.guarded)
+
+    def on_removed(self, key: str) -> None:
+        """Forget a lease that the copy for a new epoch lacks: a compaction has dropped it, or it was never chosen."""
+        learner, name = self._driver.learner, key[len(LEASE) :]
+        if key.startswith(LEASE):
+            learner.forget(name)
+            if name in learner.views:
+                learner.replace(name, ZERO, None)
 
     def on_accepted(self, record: Record) -> None:
         """Expect the announcement of a value."""

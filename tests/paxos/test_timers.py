@@ -1,0 +1,196 @@
+"""F10: which times a source reports, and which timers a member opens with."""
+
+import pytest
+from msgspec.structs import replace
+
+from leaderlease.paxos.acceptor import Acceptor, Persist
+from leaderlease.paxos.lease import Holder, Value
+from leaderlease.paxos.membership import first_configuration
+from leaderlease.paxos.messages import CopyPage
+from leaderlease.paxos.reconfiguration import COPY_PAGE_MAX, DISPUTE_MS, Copy, copy_page, own_state, plan, sources
+from leaderlease.paxos.register import Record, seal_record
+from leaderlease.paxos.timers import TIMERS_PAGE_MAX
+from support.acceptors import BALLOT, EXPIRY_MS, FIRST, HIGHER, SECOND, VALUE, accept, holding, release, renews
+from support.core import ALICE, BOB, KEY
+
+
+def _sealed(acceptor: Acceptor) -> Acceptor:
+    (persist,) = acceptor.seal(SECOND)
+    assert isinstance(persist, Persist)
+    acceptor.persisted(persist.record, 0)
+    return acceptor
+
+
+def _renewed_at(now_ms: int) -> Acceptor:
+    acceptor = holding(KEY)
+    assert renews(acceptor, KEY, now_ms)
+    return _sealed(acceptor)
+
+
+def _page(copy: Copy, source: Acceptor, own: Acceptor, now_ms: int = 0, epoch: int = 2) -> CopyPage:
+    page = copy_page(source, copy.request(1, epoch), now_ms)
+    copy.take(page, own, now_ms)
+    return page
+
+
+def _read(source: Acceptor, own: Acceptor, now_ms: int) -> Copy:
+    copy = Copy()
+    _page(copy, source, own, now_ms)
+    return copy
+
+
+def _open(own: Acceptor, others: list[Copy], now_ms: int) -> int | None:
+    """Open the second epoch, and return the time left on the lease."""
+    planned = plan(own, SECOND, others, now_ms, is_source=own.is_sealed and all(one.is_sealed for one in others))
+    planned = planned.at(now_ms)
+    own.open(2, planned.copies, now_ms, ends_ms=planned.ends_ms)
+    own.carry_timers(planned.unchanged, now_ms)
+    return own.registers[KEY].remaining_ms(now_ms)
+
+
+def _learner() -> Acceptor:
+    return Acceptor(0, [], 0, 0)
+
+
+@pytest.mark.parametrize(("own_ms", "other_ms", "end_ms"), [(100, 400, 1_402), (400, 100, 1_401)])
+def test_a_member_opens_with_the_longer_time_of_two_sources(own_ms: int, other_ms: int, end_ms: int) -> None:
+    own = _renewed_at(own_ms)
+    assert _open(own, [_read(_renewed_at(other_ms), own, 500)], 600) == end_ms - 600
+
+
+def test_a_new_member_counts_from_the_receipt_on_its_own_clock() -> None:
+    own, copies = _learner(), [Copy(), Copy()]
+    for copy, renewed_ms in zip(copies, (100, 400), strict=True):
+        copy.take(copy_page(_renewed_at(renewed_ms), copy.request(1, 2), 500), own, 70_000)
+    assert _open(own, copies, 70_300) == 902 - 300
+
+
+def test_the_time_includes_the_lock_delay() -> None:
+    own = _learner()
+    records = [Record(KEY, BALLOT, BALLOT, Value(1, ALICE, 1_000, lock_delay_ms=5_000))]
+    assert _open(own, [_read(_sealed(Acceptor(1, records, 0, 0)), own, 2_000) for _ in "12"], 2_000) == 4_002
+
+
+def test_of_three_sources_the_majority_with_the_shorter_time_counts() -> None:
+    own = _renewed_at(100)
+    copies = [_read(_renewed_at(renewed_ms), own, 900) for renewed_ms in (900, 300)]
+    assert _open(own, copies, 900) == 402
+
+
+@pytest.mark.parametrize(("later_ms", "is_disputed"), [(DISPUTE_MS - 1, False), (DISPUTE_MS, True)])
+def test_sources_dispute_a_timer_only_if_their_times_are_far_apart(later_ms: int, is_disputed: bool) -> None:
+    own = _renewed_at(0)
+    assert plan(own, SECOND, [_read(_renewed_at(later_ms), own, 500)], 500, is_source=True).is_disputed is is_disputed
+
+
+def test_a_lease_that_was_copied_in_advance_gets_the_time_after_sealing() -> None:
+    own, sources_, copies = _learner(), [holding(KEY), holding(KEY)], [Copy(), Copy()]
+    for copy, source in zip(copies, sources_, strict=True):
+        _page(copy, source, own, 100)
+        assert renews(source, KEY, 800)
+        assert _page(copy, _sealed(source), own, 900).entries == ()
+    assert _open(own, copies, 900) == 902
+
+
+def test_a_source_does_not_count_before_it_has_reported_its_timers() -> None:
+    """The request was sent in advance, and answered after sealing."""
+    own, source, copy = _sealed(holding(KEY)), _renewed_at(0), Copy()
+    _page(copy, source, own, epoch=0)
+    assert (sources(SECOND, {"1": own_state(own), "2": copy}), copy.lacks_timers(2)) == ((), True)
+    _page(copy, source, own)
+    assert (sources(SECOND, {"1": own_state(own), "2": copy}), copy.lacks_timers(2)) == (("1", "2"), False)
+
+
+def test_times_from_before_a_seal_are_read_again() -> None:
+    """The source was open in the second epoch, and renewed the lease before it sealed that."""
+    own, source, copy = _learner(), holding(KEY), Copy()
+    source.open(2, {}, 0)
+    _page(copy, source, own)
+    assert renews(source, KEY, 700)
+    (persist,) = source.seal(SECOND.next(SECOND.members))
+    assert isinstance(persist, Persist)
+    source.persisted(persist.record, 700)
+    _page(copy, source, own, 700, epoch=3)
+    assert copy.lacks_timers(3)
+    _page(copy, source, own, 700, epoch=3)
+    assert copy.reported is not None
+    assert (copy.below, copy.reported.ends_ms) == (0, {KEY: 1_702})
+
+
+def test_no_timer_is_missed_although_leases_end_between_the_pages() -> None:
+    keys = [f"l/{number}" for number in range(2 * TIMERS_PAGE_MAX + 10)]
+    own, source, copy = _learner(), _sealed(holding(*keys)), Copy()
+    pages = [_page(copy, source, own)]
+    while copy.lacks_timers(2):
+        release(source, keys.pop(0))
+        release(source, keys.pop())
+        pages.append(_page(copy, source, own))
+    assert copy.reported is not None
+    assert copy.reported.ends_ms == dict.fromkeys(keys, EXPIRY_MS + 1)
+    assert max(len(page.timers.keys) for page in pages if page.timers) == TIMERS_PAGE_MAX > COPY_PAGE_MAX
+
+
+@pytest.mark.parametrize("is_noticed", [False, True])
+def test_a_lease_that_has_expired_at_all_sources_stays_vacant(is_noticed: bool) -> None:
+    own, copies = _learner(), []
+    for source in (_renewed_at(0), _renewed_at(0)):
+        if is_noticed:
+            source.expire(KEY, 5_000)
+        copies.append(_read(source, own, 5_000))
+    assert _open(own, copies, 5_000) == 0
+    assert own.is_vacant(KEY)
+
+
+@pytest.mark.parametrize("is_new", [False, True])
+@pytest.mark.parametrize(("is_vacant", "left_ms"), [(False, EXPIRY_MS), (True, 0)])
+def test_a_source_that_reports_no_time_counts_as_a_whole_duration(is_new: bool, is_vacant: bool, left_ms: int) -> None:
+    own, old, copy = _learner() if is_new else _renewed_at(0), _renewed_at(0), Copy()
+    if is_vacant:
+        old.expire(KEY, 5_000)
+    copy.take(replace(copy_page(old, copy.request(1, 2), 5_000), timers=None), own, 5_000)
+    assert _open(own, [copy, _read(_renewed_at(0), own, 5_000)] if is_new else [copy], 5_000) == left_ms
+
+
+def test_the_timer_of_the_holders_earlier_ballot_counts() -> None:
+    own, other = _renewed_at(900), holding(KEY)
+    accept(other, KEY, HIGHER)
+    assert _open(own, [_read(_sealed(other), own, 1_100)], 1_100) == 801
+
+
+def test_the_timer_of_an_earlier_holder_does_not_bring_its_successor_back() -> None:
+    own, other = _renewed_at(900), holding(KEY)
+    accept(other, KEY, HIGHER, Value(2, BOB, 1_000))
+    assert _open(own, [_read(_sealed(other), own, 1_100)], 1_100) == 0
+
+
+@pytest.mark.parametrize("is_new", [False, True])
+def test_a_permanent_lock_stays_permanent_and_is_never_disputed(is_new: bool) -> None:
+    def locked() -> Acceptor:
+        return _sealed(Acceptor(1, [Record(KEY, BALLOT, BALLOT, Value(1, Holder("a", "", "a" * 32), None))], 0, 0))
+
+    own = _learner() if is_new else locked()
+    copies = [_read(locked(), own, 500) for _ in range(1 + is_new)]
+    assert not plan(own, SECOND, copies, 500, is_source=not is_new).is_disputed
+    assert _open(own, copies, 500) is None
+
+
+@pytest.mark.parametrize("is_new", [False, True])
+def test_the_time_of_an_open_source_counts_from_the_own_opening(is_new: bool) -> None:
+    """The source renews the holder while this member writes its copy."""
+    own, source = _learner() if is_new else _renewed_at(0), holding(KEY)
+    source.open(2, {}, 0)
+    assert _open(own, [_read(source, own, 400)], 9_000) == 602
+
+
+def test_an_expired_lease_loses_the_promise_of_the_previous_epoch() -> None:
+    own = _sealed(Acceptor(1, [Record(KEY, HIGHER, BALLOT, VALUE)], 0, 0))
+    own.expire(KEY, 5_000)
+    assert _open(own, [], 5_000) == 0
+    assert (own.registers[KEY].promised, own.is_vacant(KEY)) == (BALLOT, True)
+
+
+@pytest.mark.parametrize(("cluster", "is_sealed"), [(FIRST.cluster, True), ("the next era", False)])
+def test_only_a_seal_of_its_own_cluster_ends_the_epoch_of_a_member(cluster: str, is_sealed: bool) -> None:
+    own = first_configuration(cluster, {"1": ("node-1", "")})
+    acceptor = Acceptor(own.epoch, [seal_record(SECOND)], 0, 0, cluster=own.cluster)
+    assert (acceptor.is_sealed, acceptor.next is not None) == (is_sealed, is_sealed)

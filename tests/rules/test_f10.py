@@ -1,0 +1,310 @@
+"""F10: a change of members or a compaction changes no lease, and nothing else of the previous epoch stays."""
+
+import json
+from collections.abc import Callable
+
+import pytest
+from cryptography.hazmat.primitives.asymmetric import ec
+from jwt.algorithms import ECAlgorithm
+
+from leaderlease.node.engine.auth import KEYS_KEY, encode_keys
+from leaderlease.node.engine.leases import CLOSED_PER_TURN
+from leaderlease.node.engine.membership import LOOK_MS
+from leaderlease.paxos import timers
+from leaderlease.paxos.lease import Holder
+from leaderlease.paxos.membership import SEAL_KEY, first_configuration
+from leaderlease.paxos.messages import Accept, CopyPage, Renew
+from leaderlease.paxos.reconfiguration import DISPUTE_MS
+from leaderlease.paxos.register import seal_record
+from leaderlease.wire.session import Granted, Lost, Spec, Transition, Verified, VerifyRequest, WatchRequest
+from support.core import ALICE, BOB
+from support.nodes import NAME, Client, Cluster, declare, holding, lease_at, nowhere, of_kind, renew_for
+
+ROUNDING_MS = 50
+"""Each change may add a millisecond, and a candidate waits for its node's turn."""
+
+
+def _add(cluster: Cluster) -> None:
+    cluster.add_learner(4)
+    assert cluster.change(1, add="4", run_ms=800).step == ""
+
+
+def _remove(cluster: Cluster) -> None:
+    assert cluster.change(1, remove="3", run_ms=800).step == ""
+
+
+def _compact(cluster: Cluster) -> None:
+    assert cluster.compact().step == ""
+
+
+CHANGES = pytest.mark.parametrize("change", [_add, _remove, _compact], ids=["add", "remove", "compact"])
+Change = Callable[[Cluster], None]
+
+
+def _members(cluster: Cluster) -> tuple[str, ...]:
+    return cluster[1].driver.quorum.ordered
+
+
+def _guards(cluster: Cluster) -> str:
+    return "".join(member for member in _members(cluster) if cluster[member].is_live())
+
+
+def _watcher(cluster: Cluster, member: int) -> Client:
+    watcher = cluster[member].client("watcher")
+    watcher.tell(WatchRequest(request=1, prefix=NAME, is_exact=True, since=0))
+    return watcher
+
+
+def _seen(watcher: Client) -> list[tuple[str, int, str]]:
+    return [(one.kind, one.term, one.holder.name if one.holder else "") for one in watcher.got(Transition)]
+
+
+@CHANGES
+def test_an_expired_lease_does_not_return(change: Change) -> None:
+    cluster = Cluster()
+    holding(cluster, 1, 15_000).cut()
+    cluster.run(16_000)
+    change(cluster)
+    assert _guards(cluster) == ""
+    bob = cluster[2].client("bob")
+    bob.tell(VerifyRequest(9, NAME, 1))
+    cluster.run(10)
+    bob.acquire(BOB, is_waiting=False)
+    cluster.run(10)
+    assert ([one.is_current for one in bob.got(Verified)], [one.term for one in bob.got(Granted)]) == ([False], [2])
+
+
+@CHANGES
+@pytest.mark.parametrize("lock_delay_ms", [0, 4_000])
+def test_the_lease_of_a_dead_holder_expires_on_time(change: Change, lock_delay_ms: int) -> None:
+    cluster = Cluster()
+    declare(cluster, Spec(5_000, lock_delay_ms=lock_delay_ms))
+    holding(cluster, 1, 5_000).cut()
+    due_ms = cluster.now_ms + 5_000 + lock_delay_ms
+    watcher, bob = _watcher(cluster, 2), cluster[2].client("bob")
+    bob.acquire(BOB, duration_ms=5_000)
+    cluster.run(3_000 + lock_delay_ms)
+    change(cluster)
+    cluster.run(due_ms - cluster.now_ms - 10)
+    bob.keepalive()
+    cluster.run(10)
+    assert (_guards(cluster), bob.got(Granted)) == ("".join(_members(cluster)), [])
+    cluster.run(ROUNDING_MS)
+    assert _seen(watcher) == [("state", 1, "alice"), ("expired", 1, ""), ("acquired", 2, "bob")]
+
+
+def test_frequent_compactions_do_not_keep_a_long_lease_alive() -> None:
+    """A surcharge for clock rates would add more to an hour than passes between two of them."""
+    cluster = Cluster()
+    holding(cluster, 1, 3_600_000).cut()
+    due_ms = cluster.now_ms + 3_600_000
+    for _ in range(30):
+        _compact(cluster)
+    assert all(due_ms < cluster[member].register().expires_ms < due_ms + ROUNDING_MS for member in "123")
+
+
+def test_a_learner_that_copied_in_advance_guards_a_holder_that_renewed_since() -> None:
+    cluster = Cluster(1)
+    alice = holding(cluster, 1, 3_000)
+    cluster.add_learner(2)
+    renew_for(cluster, alice, 9_000)
+    end_ms = cluster[1].register().expires_ms
+    assert cluster.change(1, add="2", remove="1", run_ms=800).epoch == 2
+    assert end_ms <= cluster[2].register().expires_ms < end_ms + ROUNDING_MS
+
+
+def test_a_member_that_missed_the_renewals_guards_the_holder_after_the_others_have_left() -> None:
+    cluster = Cluster()
+    alice = holding(cluster, 1, 3_000)
+    cluster.loses = of_kind(Renew, target="3")
+    renew_for(cluster, alice, 3_300)
+    end_ms = cluster[1].register().expires_ms
+    cluster.change(3, remove="12", run_ms=800)
+    assert cluster[3].driver.quorum.ordered == ("3",)
+    assert end_ms <= cluster[3].register().expires_ms < end_ms + ROUNDING_MS
+
+
+def test_a_member_that_opens_late_gets_the_time_that_is_left_then() -> None:
+    cluster = Cluster()
+    holding(cluster, 1, 10_000).cut()
+    end_ms = cluster[1].register().expires_ms
+    cluster.crash(3)
+    cluster.compact()
+    cluster.run(5_000)
+    cluster.restart(3)
+    cluster.run(10)
+    assert cluster[3].driver.epoch == 2
+    assert end_ms <= cluster[3].register().expires_ms < end_ms + ROUNDING_MS
+    watcher = _watcher(cluster, 3)
+    cluster.run(end_ms + ROUNDING_MS - cluster.now_ms)
+    assert _seen(watcher)[-1] == ("expired", 1, "")
+
+
+@pytest.mark.parametrize("restarted", "123")
+@CHANGES
+def test_one_restarted_member_does_not_bring_an_expired_lease_back(change: Change, restarted: str) -> None:
+    """It guards the lease again (R5), and the other two outvote it."""
+    cluster = Cluster()
+    holding(cluster, 1, 15_000).cut()
+    cluster.run(16_000)
+    cluster.restart(restarted)
+    cluster.run(10)
+    change(cluster)
+    assert _guards(cluster) == ""
+
+
+def test_a_dispute_delays_the_opening_only_briefly_if_the_third_member_is_silent() -> None:
+    cluster = Cluster()
+    holding(cluster, 1, 15_000).cut()
+    cluster.run(16_000)
+    cluster.restart(2)
+    cluster.loses = lambda source, target, message: (
+        type(message) is CopyPage and "3" in (source, target) and cluster[1].membership.known.epoch == 2
+    )
+    cluster.compact(run_ms=0)
+    while cluster[1].membership.known.epoch == 1:
+        cluster.run(1)
+    cluster.run(DISPUTE_MS + LOOK_MS)
+    assert (cluster[1].driver.epoch, cluster[1].is_live()) == (2, True)
+
+
+def test_the_pages_of_timers_follow_each_other_without_a_rest(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(timers, "TIMERS_PAGE_MAX", 2)
+    cluster = Cluster()
+    client = cluster[1].client()
+    for number in range(9):
+        client.acquire(Holder("a", "", f"{number:032x}"), name=f"job/j{number}", duration_ms=60_000)
+        cluster.run()
+    cluster.compact(run_ms=0)
+    while cluster[1].membership.known.epoch == 1:
+        cluster.run(1)
+    assert [len(list(cluster[one].driver.acceptor.live(cluster.now_ms))) for one in "123"] == [9, 9, 9]
+    assert [cluster[member].driver.epoch for member in "123"] == [2, 2, 2]
+
+
+@CHANGES
+def test_a_live_holder_keeps_its_lease_and_the_next_node_stands_by_again(change: Change) -> None:
+    cluster = Cluster()
+    alice, bob = holding(cluster, 1, 3_000), cluster[2].client("bob")
+    cluster[2].ping()
+    bob.acquire(BOB)
+    renew_for(cluster, alice, 900)
+    change(cluster)
+    cluster[2].ping()
+    renew_for(cluster, alice, 6_000)
+    standby = lease_at(cluster, 2).standby
+    assert (alice.got(Lost), bob.got(Granted)) == ([], [])
+    assert standby is not None
+    assert standby.prepared is not None
+    assert standby.prepared.ballot.epoch == 2
+
+
+def test_ballots_that_were_prepared_in_advance_leave_no_state() -> None:
+    cluster = Cluster()
+    client = cluster[1].client()
+    for number in range(CLOSED_PER_TURN + 1):
+        who = Holder("a", "", f"{number:032x}")
+        client.acquire(who, name=f"job/j{number}")
+        cluster.run()
+        client.release(who, name=f"job/j{number}")
+    cluster.run(1_000)
+    assert len(cluster[1].leases.states) == CLOSED_PER_TURN + 1
+    _compact(cluster)
+    assert cluster[1].leases.states == {}
+
+
+def test_the_figures_of_a_former_member_are_dropped() -> None:
+    cluster = Cluster()
+    cluster.crash(3)
+    _remove(cluster)
+    assert cluster[1].driver.stats.peers.keys() == {"2"}
+
+
+def test_a_former_learner_votes_in_a_new_era_despite_the_seal_on_its_disk() -> None:
+    cluster = Cluster()
+    given_up = first_configuration("the previous era", {uuid: (uuid, "") for uuid in "789"})
+    cluster[3].disk.records[SEAL_KEY] = seal_record(given_up.next(given_up.members))
+    cluster.restart(3)
+    cluster.crash(2)
+    holding(cluster, 1)
+
+
+def _only_at_3(cluster: Cluster, propose: Callable[[], object]) -> None:
+    """Let member 3 accept a value alone, and miss a compaction."""
+    cluster.loses = of_kind(Accept, source="3")
+    propose()
+    cluster.run(10)
+    cluster.loses = lambda source, target, message: "3" in (source, target)
+    for one, other in ("13", "31", "23", "32"):
+        cluster[one].driver.peer_changed(other, False)
+    cluster.run(30_000)
+    cluster.compact(run_ms=2_000)
+
+
+def _reconnect_3(cluster: Cluster) -> None:
+    cluster.loses = nowhere
+    for one, other in ("13", "31", "23", "32"):
+        cluster[one].driver.peer_changed(other, True)
+        cluster[one].ping()
+    cluster.run(5_000)
+    assert cluster[3].driver.epoch == 2
+
+
+@pytest.mark.parametrize("chosen", [None, Spec(1_000, identities=("alice",))])
+@pytest.mark.parametrize("unchosen", [None, Spec(1_000, identities=("bob",))])
+def test_a_declaration_or_withdrawal_that_nobody_chose_stops_applying(
+    chosen: Spec | None, unchosen: Spec | None
+) -> None:
+    cluster = Cluster()
+    if chosen is not None:
+        declare(cluster, chosen)
+    declarations = cluster[3].sessions.declarations
+    _only_at_3(cluster, lambda: declarations.declare(NAME, unchosen, lambda *end: None))
+    assert declarations.declared.get(NAME) == unchosen
+    _reconnect_3(cluster)
+    assert (declarations.declared.get(NAME), declarations.generation(NAME)) == (chosen, int(chosen is not None))
+
+
+@pytest.mark.parametrize("chosen", ["", "the chosen issuer"])
+def test_token_keys_that_nobody_chose_stop_applying(chosen: str) -> None:
+    public = json.loads(ECAlgorithm.to_jwk(ec.generate_private_key(ec.SECP256R1()).public_key()))
+    jwks = json.dumps({"keys": [{**public, "kid": "k1"}]}).encode()
+    cluster = Cluster()
+
+    def write(member: int, issuer: str) -> None:
+        cluster[member].sessions.declarations.write(KEYS_KEY, encode_keys(issuer, "audience", jwks), lambda *end: None)
+
+    def issuer_at_3() -> str:
+        keys = cluster[3].authenticator._keys
+        return keys.issuer if keys is not None else ""
+
+    if chosen:
+        write(1, chosen)
+        cluster.run(100)
+    _only_at_3(cluster, lambda: write(3, "another issuer"))
+    assert issuer_at_3() == "another issuer"
+    _reconnect_3(cluster)
+    assert issuer_at_3() == chosen
+
+
+@pytest.mark.parametrize("has_history", [False, True])
+def test_a_holder_that_nobody_chose_does_not_hide_the_next_one_from_watchers(has_history: bool) -> None:
+    """Member 3 took the value for its view when it restarted. The term is then granted to another holder."""
+    cluster = Cluster()
+    if has_history:
+        holding(cluster, 1, None).release(ALICE)
+        cluster.run(1_000)
+    carol = Holder("carol", "", "c" * 32)
+    cluster.loses = of_kind(Accept, source="3")
+    cluster[3].client().acquire(carol, duration_ms=None)
+    cluster.run(10)
+    cluster.crash(3)
+    assert cluster[3].holder() == "carol"
+    cluster.add_learner(4)
+    assert cluster.change(1, add="4").epoch == 2
+    cluster.restart(3)
+    watcher = _watcher(cluster, 3)
+    cluster.run(1_000)
+    holding(cluster, 1, who=BOB)
+    term = int(has_history)
+    assert _seen(watcher)[1:] == [("resync", term, ""), ("acquired", term + 1, "bob")]

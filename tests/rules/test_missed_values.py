@@ -1,0 +1,146 @@
+"""F8: a member that was down stores every chosen value that it missed, although its ceiling refuses the ballot."""
+
+import pytest
+
+from leaderlease.node.engine.read_repair import READ_AFTER_MS, READING_MAX
+from leaderlease.paxos.acceptor import Acceptor
+from leaderlease.paxos.ballot import Ballot, first_counter
+from leaderlease.paxos.lease import Holder, Value
+from leaderlease.paxos.messages import Accept, Peek, Peeked
+from leaderlease.paxos.register import Learned, Record
+from leaderlease.wire.session import Spec, Transition, WatchRequest
+from support import acceptors
+from support.acceptors import BALLOT, EXPIRY_MS, HIGHER, SECOND, VALUE, renews
+from support.core import ALICE, BOB
+from support.nodes import KEY, NAME, Cluster, declare, holding, of_kind
+
+PROMISED = Ballot(9, "2", 1)
+
+
+def _with_3_down() -> Cluster:
+    """Return a cluster whose third member has a ceiling on its disk."""
+    cluster = Cluster()
+    cluster[1].client().acquire(BOB, name="shop/other")
+    cluster.run(2_000)
+    cluster.crash(3)
+    return cluster
+
+
+def _return_3(cluster: Cluster) -> None:
+    cluster.restart(3)
+    cluster.run(READ_AFTER_MS + 10)
+
+
+def _stored(cluster: Cluster, member: int, key: str = KEY) -> tuple[Ballot, Value | None] | None:
+    record = cluster[member].disk.records.get(key)
+    return record and (record.accepted, record.value)
+
+
+def _learn(acceptor: Acceptor, learned: Learned, now_ms: int = 0) -> Record:
+    record = acceptor.learn(learned)
+    assert record is not None
+    assert acceptor.persisted(record, now_ms) == []
+    return record
+
+
+def test_a_permanent_lock_whose_holder_has_left_reaches_the_disk_and_the_watchers() -> None:
+    cluster = _with_3_down()
+    holding(cluster, 1, None).cut()
+    _return_3(cluster)
+    assert _stored(cluster, 3) == _stored(cluster, 1)
+    assert cluster[3].register().remaining_ms(cluster.now_ms) is None
+    assert cluster[3].driver.acceptor.digest == cluster[1].driver.acceptor.digest
+    watcher = cluster[3].client()
+    watcher.tell(WatchRequest(request=1, prefix=NAME, is_exact=True, since=0))
+    cluster.run(2_000)
+    assert [one.holder for one in watcher.got(Transition)] == [ALICE]
+
+
+def test_the_end_of_a_permanent_lock_reaches_the_disk() -> None:
+    cluster = Cluster()
+    alice = holding(cluster, 1, None)
+    cluster.crash(3)
+    alice.release(ALICE)
+    cluster.run(10)
+    _return_3(cluster)
+    assert (_stored(cluster, 3), cluster[3].is_live()) == (_stored(cluster, 1), False)
+
+
+@pytest.mark.parametrize("spec", [Spec(5_000), None])
+def test_a_declaration_or_withdrawal_reaches_the_disk(spec: Spec | None) -> None:
+    cluster = _with_3_down()
+    declare(cluster, spec)
+    _return_3(cluster)
+    assert _stored(cluster, 3, f"s/{NAME}") == _stored(cluster, 1, f"s/{NAME}") is not None
+
+
+@pytest.mark.parametrize("end", ["held", "expired", "released"])
+def test_a_lease_with_a_duration_is_stored_with_the_time_that_it_has_left(end: str) -> None:
+    cluster = _with_3_down()
+    alice = holding(cluster, 1, 10_000)
+    if end == "released":
+        alice.release(ALICE)
+    cluster.run(11_000 if end == "expired" else 4_000)
+    _return_3(cluster)
+    theirs, mine = cluster[1].register(), cluster[3].register()
+    assert _stored(cluster, 3) == _stored(cluster, 1)
+    assert mine.remaining_ms(cluster.now_ms) == theirs.remaining_ms(cluster.now_ms)
+    assert mine.is_released == cluster[3].disk.records[KEY].released == (end == "released")
+
+
+def test_a_value_that_only_a_minority_accepted_is_not_stored() -> None:
+    """A read would then find it at a majority, although a higher ballot may still choose another."""
+    cluster = _with_3_down()
+    cluster.loses = of_kind(Accept, target="2")
+    cluster[1].client().acquire(ALICE, duration_ms=None)
+    cluster.run(10)
+    cluster.restart(1)
+    cluster.restart(2)
+    _return_3(cluster)
+    assert (cluster[1].holder(), cluster[3].holder()) == ("alice", "")
+
+
+def test_many_missed_leases_are_read_a_few_at_a_time_and_permanent_locks_first() -> None:
+    cluster = _with_3_down()
+    client = cluster[1].client()
+    for number in range(3 * READING_MAX):
+        client.acquire(Holder("a", "", f"{number:032x}"), name=f"job/j{number}", duration_ms=60_000)
+    cluster.run()
+    holding(cluster, 1, None)
+    cluster.holds = of_kind(Peeked, target="3")
+    _return_3(cluster)
+    assert len({answer.key for _, _, answer in cluster.held}) == READING_MAX
+    asked: list[str] = []
+    cluster.loses = lambda source, target, message: type(message) is Peek and bool(asked.append(message.key))
+    cluster.let_through()
+    cluster.run()
+    assert asked[0] == KEY
+    assert cluster[3].driver.acceptor.digest == cluster[1].driver.acceptor.digest
+
+
+def test_a_learned_value_keeps_the_promise_and_is_not_renewed() -> None:
+    acceptor = Acceptor(1, [Record(KEY, PROMISED, Ballot(0, "1", 1), Value(0))], 0, 0)
+    assert _learn(acceptor, Learned(KEY, BALLOT, VALUE, 500)) == Record(KEY, PROMISED, BALLOT, VALUE)
+    assert (acceptor.registers[KEY].promised, renews(acceptor, KEY, 0)) == (PROMISED, False)
+
+
+def test_the_previous_holder_is_not_renewed_while_a_learned_value_is_written() -> None:
+    acceptor = acceptors.holding(KEY)
+    assert acceptor.learn(Learned(KEY, HIGHER, Value(2, BOB))) is not None
+    assert not renews(acceptor, KEY, 0)
+
+
+def test_a_learned_value_does_not_shorten_the_timer_of_the_same_holder() -> None:
+    acceptor = acceptors.holding(KEY)
+    _learn(acceptor, Learned(KEY, HIGHER, VALUE, 10))
+    assert acceptor.registers[KEY].remaining_ms(0) == EXPIRY_MS
+
+
+def test_nothing_is_learned_over_a_newer_value_during_a_write_or_outside_the_epoch() -> None:
+    acceptor, sealed, writing = (acceptors.holding(KEY) for _ in range(3))
+    sealed.seal(SECOND)
+    writing.handle("2", Accept(1, KEY, PROMISED, VALUE), 0)
+    assert acceptor.learn(Learned(KEY, BALLOT, VALUE)) is None
+    assert acceptor.learn(Learned(KEY, Ballot(first_counter(2) + 1, "1", 1), VALUE)) is None
+    assert sealed.learn(Learned(KEY, HIGHER, VALUE)) is None
+    assert writing.learn(Learned(KEY, HIGHER, VALUE)) is None

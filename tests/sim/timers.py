@@ -1,0 +1,66 @@
+"""Checks the timers with which members open an epoch (F10), in true time.
+
+Rule 1: no timer ends while its holder believes. Only a late member is exempt: the others may have renewed the holder.
+Rule 2: no timer ends later than some member's did before, plus the pause of the change.
+"""
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Any
+
+from leaderlease.node.engine.client_session import LEASE
+from leaderlease.paxos.membership import Configuration
+from leaderlease.paxos.messages import CopyPage, Moved
+
+if TYPE_CHECKING:
+    from sim.member import Node
+    from sim.world import World
+
+ROUNDING_MS = 4.0
+"""Source and reader both read their clocks in whole milliseconds."""
+
+
+class TimerChecker:
+    """Watches one run."""
+
+    def __init__(self, world: "World") -> None:
+        self._world = world
+        self._latest_ms: dict[tuple[str, str], float] = {}
+        """By lease and nonce: the latest end of any member's timer, if the slowest clock counts what is left of it."""
+        self._chosen_ms: dict[tuple[str, int], float] = {}
+
+    def sent(self, node: "Node", message: Any) -> None:
+        """Record when a change began, and the timers of a member that reports some."""
+        if type(message) is Moved:
+            chosen = message.configuration
+            self._chosen_ms.setdefault((chosen.cluster, chosen.epoch), self._world.engine.now)
+        elif type(message) is CopyPage and message.timers is not None and message.timers.keys:
+            self.note(node)
+
+    def note(self, node: "Node") -> None:
+        """Record the timers of a member that may be a source."""
+        now, slowest = self._world.engine.now, 1 - self._world.plan.rho_ppm / 1e6
+        for key, nonce, left_ms in _timers(node):
+            self._latest_ms[key, nonce] = max(self._latest_ms.get((key, nonce), 0.0), now + left_ms / slowest)
+
+    def opened(self, node: "Node", configuration: Configuration) -> None:
+        """Check both rules."""
+        world, rate = self._world, node.process.clock.rates[0]
+        now, referee = world.engine.now, world.referee
+        is_late = node.driver.quorum.is_met(world.roster.opened(configuration) - {node.member})
+        pause_ms = now - self._chosen_ms.get((configuration.cluster, configuration.epoch), now)
+        for key, nonce, left_ms in _timers(node):
+            world.counts["a timer was carried into an epoch" if left_ms else "a change found a lease expired"] += 1
+            end_ms = now + left_ms / rate
+            if not is_late and referee.believes_until(key[len(LEASE) :], nonce) > end_ms:
+                referee.violated(f"belief: {node.name} opens with a timer for {key} that ends before its holder (F10)")
+            if left_ms and end_ms > self._latest_ms.get((key, nonce), 0.0) + pause_ms + ROUNDING_MS:
+                referee.violated(f"epoch: {node.name} opens with more time for {key} than any member had left (F10)")
+
+
+def _timers(node: "Node") -> Iterator[tuple[str, str, int]]:
+    """Yield lease, nonce and remaining time of each value with a duration that was not released."""
+    now_ms = node.ports.now_ms()
+    for key, register in node.driver.acceptor.registers.items():
+        value, left_ms = register.value, register.remaining_ms(now_ms)
+        if value is not None and value.holder is not None and left_ms is not None and not register.is_released:
+            yield key, value.nonce, left_ms
