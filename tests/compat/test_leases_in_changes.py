@@ -1,0 +1,97 @@
+"""Real nodes add a member or compact: no expired lease returns, and a dead holder's lease expires on time (F10)."""
+
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from compat.mixed import until_connected
+from compat.quorums import MixedQuorum
+from leaderlease import blocking
+from support.releases import CURRENT, V0_1_1, unpack
+from support.waiting import PATIENCE_S, until
+
+pytestmark = pytest.mark.compat
+
+DURATION_S, LOCK_DELAY_S = 600.0, 300.0
+SHORT_S = 3.0
+ROUNDING_S = 0.1
+
+
+def _abandon(quorum: MixedQuorum, name: str) -> tuple[int, float, float]:
+    """Acquire a declared lease and leave without a release. Return its term, and the times before and after."""
+    before_s = time.monotonic()
+    with blocking.connect(quorum.endpoints[:3]) as client:
+        term = client.acquire(name, "alice", timeout=PATIENCE_S).term
+    return term, before_s, time.monotonic()
+
+
+def _timed(change: Callable[[], object]) -> float:
+    began_s = time.monotonic()
+    change()
+    return time.monotonic() - began_s
+
+
+def test_adding_a_member_and_compacting_change_no_lease(tmp_path: Path) -> None:
+    """The learner copies in advance. A change takes longer than its pause, so the upper bound needs no fast machine."""
+    with MixedQuorum(tmp_path) as quorum, blocking.connect(quorum.endpoints[:3]) as client:
+        client.declare("jobs/dead", duration=DURATION_S, lock_delay=LOCK_DELAY_S)
+        client.declare("jobs/expired", duration=SHORT_S)
+        live = client.acquire("jobs/live", "alice", duration="60s")
+        _, before_s, after_s = _abandon(quorum, "jobs/dead")
+        expired, *_ = _abandon(quorum, "jobs/expired")
+        quorum.join(quorum.spare)
+        until("the lease expires", lambda: client.get("jobs/expired").state == "vacant")
+        changes_s = 0.0
+        for change in (lambda: client.quorum.add("node-3", timeout=PATIENCE_S), client.quorum.compact):
+            changes_s += _timed(change)
+            assert not client.verify("jobs/expired", expired)
+            asked_s = time.monotonic()
+            remaining_s = client.get("jobs/dead").remaining_ms / 1_000
+            assert time.monotonic() + remaining_s >= before_s + DURATION_S + LOCK_DELAY_S - ROUNDING_S
+            assert asked_s + remaining_s <= after_s + DURATION_S + LOCK_DELAY_S + changes_s + ROUNDING_S
+            assert not client.try_acquire("jobs/live", "bob")
+            live.check()
+        assert client.try_acquire("jobs/expired", "bob")
+
+
+@pytest.mark.nightly
+def test_a_dead_holder_is_replaced_during_frequent_compactions_and_a_live_one_never(tmp_path: Path) -> None:
+    with MixedQuorum(tmp_path) as quorum, blocking.connect(quorum.endpoints) as client:
+        client.declare("jobs/dead", duration="6s", lock_delay="4s")
+        live = client.acquire("jobs/live", "alice", duration="8s")
+        term, before_s, _ = _abandon(quorum, "jobs/dead")
+
+        def is_replaced() -> bool:
+            client.quorum.compact(timeout=PATIENCE_S)
+            assert not client.try_acquire("jobs/live", "bob")
+            return bool(client.try_acquire("jobs/dead", "bob"))
+
+        until("the dead holder is replaced", is_replaced)
+        assert time.monotonic() - before_s >= 10 - ROUNDING_S
+        assert client.quorum.members().epoch > 2
+        assert not client.verify("jobs/dead", term)
+        assert client.verify("jobs/live", live.term)
+        live.check()
+
+
+@pytest.mark.parametrize("earlier", [pytest.param(1, marks=pytest.mark.nightly), 2])
+def test_members_that_report_no_time_shorten_no_lease(tmp_path: Path, earlier: int) -> None:
+    versions = [CURRENT] * (3 - earlier) + [unpack(V0_1_1)] * earlier
+    with MixedQuorum(tmp_path, versions) as quorum, blocking.connect(quorum.endpoints[:1]) as client:
+        until_connected(quorum)
+        client.declare("jobs/dead", duration=DURATION_S, lock_delay=LOCK_DELAY_S)
+        live = client.acquire("jobs/live", "alice", duration="60s")
+        _, before_s, _ = _abandon(quorum, "jobs/dead")
+        quorum.join(quorum.spare)
+        client.quorum.add("node-3", timeout=PATIENCE_S)
+        quorum.wait_ready()
+        for node in (quorum.nodes[0], quorum.spare):
+            with blocking.connect(node.endpoint, wait=PATIENCE_S) as local:
+                seen = {info.name: info for info in local.list("jobs/")}
+            remaining_s = seen["jobs/dead"].remaining_ms / 1_000
+            assert time.monotonic() + remaining_s >= before_s + DURATION_S + LOCK_DELAY_S - ROUNDING_S
+            assert seen["jobs/live"].state == "held"
+        assert not client.try_acquire("jobs/live", "bob")
+        live.check()
