@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Final
 
 from leaderlease.errors import LocalProtocolError, OtherCluster, StorageError, invariant
+from leaderlease.parsing.eras import cluster_of
 from leaderlease.paxos.acceptor import Ceiling, Record
 from leaderlease.paxos.membership import Configuration
 from leaderlease.storage.aside import finish_setting_aside
@@ -188,7 +189,7 @@ def open_storage(
         directory: Created if it is missing.
         notify: Runs a closure in the thread that owns the node: ``loop.call_soon_threadsafe``.
         on_failure: Runs there once, after a write failed; the process must exit (R9).
-        expected_cluster: Refuse a directory of another cluster. A blank one belongs to none.
+        expected_cluster: Refuse a directory of no era of this cluster. A blank one belongs to none.
 
     Raises:
         WrongDirectory: The directory is locked, belongs to another cluster, or has a newer format.
@@ -299,7 +300,12 @@ def _check(directory: Path, contents: Contents, expected_cluster: str | None) ->
     if contents.problems:
         raise corrupt(directory, contents.problems)
     found = contents.cluster
-    if expected_cluster and found and found.lower() != expected_cluster.lower():
+    era = contents.configuration.era if contents.configuration is not None else 0
+    if (
+        expected_cluster
+        and found
+        and found.lower() not in (expected_cluster.lower(), cluster_of(expected_cluster, era))
+    ):
         raise OtherCluster(
             f"{directory} belongs to cluster {found}, but --cluster is {expected_cluster}: name the data directory "
             "of a member of this cluster, or an empty one for a new cluster"

@@ -38,7 +38,7 @@ class Standing(msgspec.Struct, frozen=True, array_like=True):
         founders: The names in its ``--peers``; empty if an earlier release does not say.
         is_ready: It is ready to found ``era`` (F3).
         needs_permit: It founds only with the permit of an operator (F7).
-        could_found_again: If its disk were wiped, its settings could found a second quorum (F4).
+        could_found_again: If its disk were wiped, its settings could found the cluster again (F4).
         locks_flag_era: The first era in which a node ran with ``--locks-ended``, as far as it knows (F8).
         starts: The latest start of each other member that it has met (F5).
         is_inferred: It runs an earlier release, and this is what its hello implies.

@@ -6,11 +6,13 @@ import msgspec
 
 from leaderlease.node.lifecycle.evidence import proof_against
 from leaderlease.node.lifecycle.facts import Facts
-from leaderlease.node.lifecycle.founding import is_ready
+from leaderlease.node.lifecycle.founding import NOT_READY, is_ready
 from leaderlease.node.lifecycle.reasons import recover_command
+from leaderlease.parsing.eras import cluster_of
 from leaderlease.paxos.membership import Configuration, read_encoded
+from leaderlease.version import __version__
 from leaderlease.wire.reasons import DISKS_LOST
-from leaderlease.wire.session import Hello
+from leaderlease.wire.session import Hello, own_hello
 from leaderlease.wire.standing import LEARNING, STOPPED, VOTING, WAITING, Standing
 
 
@@ -31,7 +33,7 @@ def standing_of(facts: Facts, state: str = WAITING) -> Standing:
         founders=tuple(sorted(dict(settings.peers))),
         is_ready=state == WAITING and is_ready(facts),
         needs_permit=settings.await_permit,
-        could_found_again=_could_found_again(facts),
+        could_found_again=settings.bootstrap and not settings.await_permit and facts.listed < settings.era,
         locks_flag_era=facts.memory.locks_flag_era,
         starts=disk.starts,
     )
@@ -51,16 +53,27 @@ def standing_in(hello: Hello) -> Standing:
     return msgspec.structs.replace(known, state=VOTING, configuration=theirs, has_data=True, mark=theirs.era)
 
 
-def _could_found_again(facts: Facts) -> bool:
-    """Return whether the nodes in ``--peers`` could found a quorum after a wipe, while other members keep theirs."""
-    settings, configuration = facts.settings, facts.disk.configuration
-    if configuration is None or not settings.bootstrap or settings.await_permit or facts.listed >= settings.era:
-        return False
-    return not {member.name for member in configuration.members} <= set(dict(settings.peers))
+def hello_without_vote(facts: Facts, standing: Standing) -> Hello:
+    """Return the hello of a node that neither votes nor learns.
+
+    An earlier release reads it as that of a blank founder, and would found at once. It waits while ``initial`` differs.
+    """
+    settings = facts.settings
+    is_founder = standing.is_ready and not standing.has_data and not settings.await_permit
+    return own_hello(
+        "peer",
+        member=standing.member,
+        name=standing.name,
+        address=standing.address,
+        software=__version__,
+        initial=standing.founders if is_founder else (f"unknown, because {NOT_READY}",),
+        initial_cluster=cluster_of(facts.origin, settings.era),
+        standing=standing,
+    )
 
 
 def warnings_about(configuration: Configuration, nodes: Iterable[Standing]) -> tuple[str, ...]:
-    """Return a warning for each member whose settings could found a second quorum (F4)."""
+    """Return a warning for each member whose settings could found a second quorum, beside other members (F4)."""
     names = {member.name for member in configuration.members}
     return tuple(
         f"{node.name} has --bootstrap and --peers {', '.join(node.founders)}: after the loss of its disk, it could "

@@ -1,0 +1,96 @@
+"""Opens the disk of a node, describes it for the decision, and stores a first configuration on it (R8, R9)."""
+
+import asyncio
+import logging
+from collections.abc import Callable, Sequence
+
+from leaderlease.errors import OtherMember, StorageError, WrongDirectory
+from leaderlease.node.config import NodeConfig
+from leaderlease.node.engine.client_session import LEASE
+from leaderlease.node.lifecycle.facts import Disk
+from leaderlease.paxos.acceptor import Record
+from leaderlease.paxos.membership import MEMBER_KEY, Configuration, configuration_value
+from leaderlease.storage.base import Storage
+from leaderlease.storage.sqlite import SqliteStorage, open_storage
+from leaderlease.wire.standing import Start
+
+logger = logging.getLogger("leaderlease.node")
+
+
+def open_disk(config: NodeConfig, on_failure: Callable[[StorageError], None]) -> SqliteStorage:
+    """Open the data directory, which may be of any era of the cluster.
+
+    Raises:
+        StorageError: The directory cannot be used.
+    """
+    notify = asyncio.get_running_loop().call_soon_threadsafe
+    storage = open_storage(config.data, notify, on_failure, expected_cluster=config.cluster or None)
+    try:
+        if storage.configuration is not None:
+            _check_owner(config, storage.identity.member, storage.configuration)
+    except WrongDirectory:
+        storage.close()
+        raise
+    return storage
+
+
+def describe(storage: SqliteStorage, era: int) -> Disk:
+    """Return what the decision needs to know of a disk that was just opened, on a node with this ``--era``."""
+    configuration = storage.configuration
+    # A member that resumes leaves the registers to its acceptor: reading them twice would delay its start.
+    records = storage.load().records if configuration is None or era > configuration.era else ()
+    held = [one.value for one in records if one.key.startswith(LEASE) and one.value is not None and not one.released]
+    grants_ms = [one.duration_ms + one.lock_delay_ms for one in held if one.holder is not None and one.duration_ms]
+    return Disk(
+        member=storage.identity.member,
+        configuration=configuration,
+        boot=storage.identity.boot,
+        starts=starts_met(storage, configuration),
+        has_registers=bool(records),
+        longest_grant_s=max(grants_ms, default=0) / 1_000,
+    )
+
+
+def starts_met(storage: Storage, configuration: Configuration | None) -> tuple[Start, ...]:
+    """Return the latest start of each member that this disk has met."""
+    return tuple(
+        Start(member, boot.incarnation, boot.boot_nonce)
+        for member, boot in sorted(storage.peers().items())
+        if configuration is not None and configuration.member(member) is not None
+    )
+
+
+async def store_configuration(storage: Storage, configuration: Configuration, records: Sequence[Record] = ()) -> None:
+    """Make a first configuration durable: as the member register, and as the node's startup configuration.
+
+    The configuration comes last, so a crash leaves a disk that has never been a member.
+    """
+    durable = asyncio.get_running_loop().create_future()
+    ballot, value = configuration_value(configuration)
+    for record in (*records, Record(MEMBER_KEY, ballot, ballot, value)):
+        storage.append(record, lambda: None)
+    storage.configure(configuration, lambda: None if durable.done() else durable.set_result(None))
+    await durable
+    names = ", ".join(member.name for member in configuration.members)
+    logger.info("cluster %s: epoch %d with %s", configuration.cluster, configuration.epoch, names)
+
+
+def _check_owner(config: NodeConfig, member: str, configuration: Configuration) -> None:
+    found = configuration.member(member)
+    names = {one.name for one in configuration.members}
+    if found is None:
+        raise WrongDirectory(
+            f"{config.data}: this disk belongs to member {member}, which is not in epoch {configuration.epoch}"
+        )
+    if found.name != config.name:
+        whose = f"{config.data}: this disk belongs to {found.name}, but this node is {config.name}"
+        if config.name in names:
+            raise OtherMember(f"{whose}; each node needs its own directory: were two of them swapped?")
+        raise WrongDirectory(
+            f"{whose}; start it with --name {found.name}: a member can change its address, but not its name"
+        )
+    if names != set(dict(config.peers)):
+        logger.warning(
+            "--peers names %s, and the members are %s: `leaderlease quorum` changes them",
+            ", ".join(dict(config.peers)), ", ".join(sorted(names)),
+        )  # fmt: skip

@@ -1,0 +1,76 @@
+"""The file of ``--known-clusters``: a copy of the mark outside the disk, so that a wiped disk does not found again (F4).
+
+The file holds one cluster uuid per line, and each era has its own. A node adds its era and all earlier ones. If the
+file is read-only, as in a mounted ConfigMap, somebody else maintains it. Only people remove lines.
+"""
+
+import errno
+import os
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Final
+
+from leaderlease.errors import ConfigError
+from leaderlease.parsing.eras import cluster_of
+from leaderlease.parsing.files import encode_like, read_text
+from leaderlease.paxos.membership import Configuration
+from leaderlease.wire.standing import NO_ERA
+
+FILE_BYTES_MAX: Final = 1 << 20
+ERAS_NEARBY: Final = 64
+"""How many eras around an expected one are looked up, or written. A uuid does not show its era."""
+_READ_ONLY: Final = (errno.EROFS, errno.EACCES, errno.EPERM)
+
+
+def listed_era(path: Path | None, origin: str, expected: Iterable[int]) -> int:
+    """Return the highest era of a cluster that the file names, among those from each ``expected`` one on.
+
+    Raises:
+        ConfigError: The file cannot be read, or its folder does not exist.
+    """
+    listed = _read(path) if path is not None else set()
+    if not listed or not origin:
+        return NO_ERA
+    eras = {era for first in (0, *expected) for era in range(max(first, 0), first + ERAS_NEARBY)}
+    return max((era for era in eras if cluster_of(origin, era) in listed), default=NO_ERA)
+
+
+def make_known(path: Path | None, origin: str, configuration: Configuration) -> None:
+    """Add the earlier eras and that of a configuration durably, if the file is writable.
+
+    Raises:
+        ConfigError: The file cannot be read, or the disk fails.
+    """
+    if path is None:
+        return
+    era, listed = configuration.era, _read(path)
+    is_derived = cluster_of(origin, era) == configuration.cluster
+    earlier = sorted({0, *range(max(era - ERAS_NEARBY, 0), era)} - {era}) if is_derived else []
+    wanted = [*(cluster_of(origin, one) for one in earlier), configuration.cluster.lower()]
+    if not (missing := [one for one in wanted if one not in listed]):
+        return
+    try:
+        fd = os.open(path, os.O_RDWR | os.O_APPEND | os.O_CREAT, 0o644)
+        try:
+            # People edit this file, too: the last line may lack a newline.
+            os.write(fd, encode_like("\n".join(["", *missing, ""]), os.pread(fd, FILE_BYTES_MAX, 0)))
+            os.fsync(fd)
+        finally:
+            os.close(fd)
+    except OSError as error:
+        if error.errno not in _READ_ONLY:
+            raise ConfigError(f"--known-clusters {path}: cannot be written: {error.strerror}") from error
+
+
+def _read(path: Path) -> set[str]:
+    try:
+        return set(read_text(path, "--known-clusters", FILE_BYTES_MAX).lower().split())
+    except ConfigError as error:
+        if not isinstance(error.__cause__, FileNotFoundError):
+            raise
+    if not path.parent.is_dir():
+        raise ConfigError(
+            f"--known-clusters {path}: the folder {path.parent} does not exist, so nothing could be recorded. Create "
+            "the folder, or name a file in another one"
+        )
+    return set()

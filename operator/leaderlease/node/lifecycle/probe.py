@@ -1,0 +1,109 @@
+"""Asks other nodes for their standing and their carried registers, before this node has links to them (F2, F9)."""
+
+import asyncio
+import ssl
+from collections.abc import Callable
+from typing import Any, Final
+
+import google_crc32c
+import msgspec
+
+from leaderlease.errors import ConfigError
+from leaderlease.node.connection import Connection
+from leaderlease.node.lifecycle.carried import Carried
+from leaderlease.node.lifecycle.facts import Answer
+from leaderlease.node.lifecycle.report import standing_in
+from leaderlease.parsing.hosts import parse_address
+from leaderlease.wire.codec import PEER
+from leaderlease.wire.reasons import reason_of
+from leaderlease.wire.session import Hello, Refused
+from leaderlease.wire.standing import CarriedPart, Inquiry
+from leaderlease.wire.tls_dial import dial_options
+
+PROBE_TIMEOUT_S: Final = 1.0
+PART_TIMEOUT_S: Final = 10.0
+PART_BYTES: Final = 512 << 10
+"""Size of a part of the carried registers: half a frame."""
+CARRIED_BYTES_MAX: Final = 1 << 30
+
+_decode_carried = msgspec.msgpack.Decoder(tuple[Carried, ...]).decode
+
+
+class _Probe:
+    """Waits for the one answer of a connection."""
+
+    def __init__(self) -> None:
+        self.answer: asyncio.Future[Hello | Refused | str] = asyncio.get_running_loop().create_future()
+
+    def on_hello(self, connection: Connection, hello: Hello | Refused) -> None:
+        """Handle the answer."""
+        if not self.answer.done():
+            self.answer.set_result(hello)
+
+    def on_message(self, connection: Connection, message: Any) -> None:
+        """Nothing else is expected."""
+
+    def on_closed(self, connection: Connection, reason: str) -> None:
+        """Handle a connection that closed before the answer."""
+        if not self.answer.done():
+            self.answer.set_result(reason)
+
+
+async def ask(address: str, hello: Hello, tls: ssl.SSLContext | None) -> Answer:
+    """Return the standing of the node at an address, or why there is none."""
+    try:
+        return Answer(address, standing_in(await _exchange(address, hello, tls, PROBE_TIMEOUT_S)))
+    except (OSError, UnicodeError, ConfigError) as error:
+        return Answer(address, silence=reason_of(error))
+
+
+async def fetch_carried(
+    address: str, hello: Hello, tls: ssl.SSLContext | None, is_founder: Callable[[str], object]
+) -> tuple[Carried, ...]:
+    """Return the registers that the founder at an address carries over. An earlier release carries none.
+
+    Raises:
+        OSError: It does not answer, or it is no longer the same founder.
+    """
+    data = b""
+    while True:
+        asking = msgspec.structs.replace(hello, inquiry=Inquiry(carried_from=len(data)))
+        answer = await _exchange(address, asking, tls, PART_TIMEOUT_S)
+        if not is_founder(answer.member):
+            raise ConnectionError("it has another disk now")
+        if answer.standing is None:
+            return ()
+        if (part := answer.carried) is None or not part.data or part.size > CARRIED_BYTES_MAX:
+            raise ConnectionError("it sends no copy")
+        data += part.data
+        if len(data) < part.size:
+            continue
+        if google_crc32c.value(data) != part.checksum:
+            raise ConnectionError("its copy has changed meanwhile")
+        try:
+            return _decode_carried(data)
+        except msgspec.MsgspecError as error:
+            raise ConnectionError(f"its copy cannot be read: {error}") from error
+
+
+def part_of(carried: tuple[Carried, ...], start: int) -> CarriedPart:
+    """Return the answer to a founder that asks for the carried registers from one byte on."""
+    data, start = msgspec.msgpack.encode(carried), max(start, 0)
+    return CarriedPart(len(data), google_crc32c.value(data), data[start : start + PART_BYTES])
+
+
+async def _exchange(address: str, hello: Hello, tls: ssl.SSLContext | None, timeout_s: float) -> Hello:
+    loop = asyncio.get_running_loop()
+    probe = _Probe()
+    connection = Connection(loop, PEER, probe)
+    host, port = parse_address(address, "address")
+    try:
+        async with asyncio.timeout(timeout_s):
+            await loop.create_connection(lambda: connection, host, port, **dial_options(tls, host))
+            connection.push(hello)
+            answer = await probe.answer
+    finally:
+        connection.drop("answered")
+    if not isinstance(answer, Hello):
+        raise ConnectionError(answer if isinstance(answer, str) else answer.text)
+    return answer

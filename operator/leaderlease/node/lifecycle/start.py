@@ -1,0 +1,310 @@
+"""Gathers the facts of a node, and carries out what ``decision`` says until the node may vote or learn (F1).
+
+Afterwards it continues to hear every hello, because a proof can end the vote at any time (F5). It decides nothing
+itself. A changed memory is durable before the node acts on it, or tells anybody.
+"""
+
+import asyncio
+import contextlib
+import logging
+import ssl
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+from msgspec.structs import replace
+
+from leaderlease.errors import CorruptRecord, LeaderLeaseError, OtherMember, QuorumUnavailable, StorageError
+from leaderlease.node.config import NodeConfig
+from leaderlease.node.lifecycle import files, probe, reasons, report
+from leaderlease.node.lifecycle.carried import carry, first_records, merge
+from leaderlease.node.lifecycle.decision import Exit, Found, Join, Resume, SetAside, Stop, Wait, decide
+from leaderlease.node.lifecycle.disk import describe, open_disk, starts_met, store_configuration
+from leaderlease.node.lifecycle.evidence import bar, hear, is_related, note_own_disk, proof_against
+from leaderlease.node.lifecycle.facts import Disk, Facts
+from leaderlease.node.lifecycle.known_clusters import listed_era, make_known
+from leaderlease.paxos.membership import Configuration
+from leaderlease.storage.aside import set_aside
+from leaderlease.storage.sqlite import SqliteStorage
+from leaderlease.wire.reasons import reason_of
+from leaderlease.wire.session import Hello, Refused
+from leaderlease.wire.standing import LEARNING, VOTING, WAITING, CarriedPart, Permit, Standing
+
+PAUSE_S: Final = 0.1
+"""Pause between two decisions, while the reason for waiting is new."""
+LONG_PAUSE_S: Final = 0.5
+NEW_FOR_S: Final = 10.0
+HEARD_MAX: Final = 64
+"""Nodes whose latest standing is kept, and addresses that are dialled because of them."""
+
+logger = logging.getLogger("leaderlease.bootstrap")
+
+
+class Lifecycle:
+    """The disk of one node, and what the node knows about its right to vote with it.
+
+    Args:
+        tls: For dialling peers.
+        on_failure: Called when the disk fails.
+        on_proof: Called with the reason when a node that votes or learns must stop, and start again.
+
+    Attributes:
+        storage: None while the disk is damaged, or closed.
+        state: ``WAITING`` until ``run`` returns, and after the node was removed from its cluster.
+        reason: What the start waits for; empty when it waits for nothing.
+    """
+
+    def __init__(
+        self,
+        config: NodeConfig,
+        tls: ssl.SSLContext | None,
+        *,
+        on_failure: Callable[[StorageError], None],
+        on_proof: Callable[[str], None],
+    ) -> None:
+        self._config = config
+        self._tls = tls
+        self._on_failure = on_failure
+        self._on_proof = on_proof
+        self.facts = Facts(settings=config, disk=Disk())
+        self.storage: SqliteStorage | None = None
+        self.state = WAITING
+        self.reason = ""
+        self._damage: StorageError | None = None
+        self._heard: dict[tuple[str, str], Standing] = {}
+        self._entered: Configuration | None = None
+        self._woken = asyncio.Event()
+
+    # --- the start -------------------------------------------------------------------------------------------
+
+    async def open(self) -> None:
+        """Open the disk, and read the files beside it.
+
+        Raises:
+            LeaderLeaseError: The directory, or the file of ``--known-clusters``, cannot be used.
+        """
+        config = self._config
+        self._read_known_clusters()
+        try:
+            self.storage = open_disk(config, self._on_failure)
+            disk = describe(self.storage, config.era)
+        except (CorruptRecord, OtherMember) as error:
+            if not config.replace_damaged:
+                raise
+            self._damage, disk = error, Disk(is_damaged=True)
+        facts = replace(self.facts, disk=disk)
+        self.facts = replace(facts, memory=await asyncio.to_thread(files.read_memory, config.data, facts.origin))
+        self._remember(note_own_disk(self.facts))
+
+    async def run(self, on_waiting: Callable[[], Awaitable[None]]) -> Configuration:
+        """Return the members among which this node votes, or from which it learns. The peer port must be open.
+
+        Args:
+            on_waiting: Called after each decision to wait, except during an ordinary first start.
+
+        Raises:
+            LeaderLeaseError: The node cannot start; the text says what to do.
+        """
+        now_s = asyncio.get_running_loop().time
+        began_s = changed_s = untimed_s = now_s()
+        self.reason = reasons.FIRST_TRY
+        while True:
+            self._woken.clear()
+            # The wait counts only up to the start of the round, so that the round has heard all of it.
+            waited_s = now_s() - began_s
+            await self.ask_around()
+            self.facts = replace(self.facts, waited_s=waited_s)
+            match decision := decide(self.facts):
+                case Resume():
+                    assert self.facts.disk.configuration is not None
+                    return self._enter(VOTING, self.facts.disk.configuration)
+                case Join():
+                    return self._enter(LEARNING, decision.configuration)
+                case Exit():
+                    raise self._error_of(decision)
+                case SetAside():
+                    await self.set_aside(decision)
+                    await self.open()
+                    continue
+                case Found():
+                    if not (problem := await self._found(decision)):
+                        continue
+                    decision = Wait(problem)
+            needs_person = isinstance(decision, Stop) or decision.needs_person
+            if decision.reason != self.reason:
+                logger.log(logging.ERROR if needs_person else logging.INFO, "waiting: %s", decision.reason)
+                self.reason, changed_s = decision.reason, now_s()
+            if isinstance(decision, Stop) or not decision.is_timed:
+                untimed_s = now_s()
+            elif now_s() - untimed_s >= self._config.bootstrap_timeout_s:
+                raise QuorumUnavailable(f"no quorum after {self._config.bootstrap_timeout_s:g} s: {self.reason}")
+            if needs_person or self._config.await_permit or waited_s > self._config.listen_s + LONG_PAUSE_S:
+                await on_waiting()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(PAUSE_S if now_s() - changed_s < NEW_FOR_S else LONG_PAUSE_S):
+                    await self._woken.wait()
+
+    async def ask_around(self) -> None:
+        """Dial every known address once, and then those that the answers name."""
+        self._read_known_clusters()
+        answers = {}
+        for _ in range(2):
+            hello = report.hello_without_vote(self.facts, self.standing())
+            asking = (probe.ask(address, hello, self._tls) for address in sorted(self._addresses() - answers.keys()))
+            answers |= {answer.address: answer for answer in await asyncio.gather(*asking)}
+            self.facts = replace(self.facts, answers=tuple(answers.values()))
+            for answer in answers.values():
+                if answer.standing is not None:
+                    self._hear(answer.standing)
+
+    def _addresses(self) -> set[str]:
+        facts = self.facts
+        stored = facts.disk.configuration.members if facts.disk.configuration else ()
+        own = {*dict(facts.settings.peers).values(), *(one.address for one in stored), *facts.memory.addresses}
+        named = [peer.address for peer in self._heard.values()]
+        named += [one.address for peer in self._heard.values() if (c := peer.configuration) for one in c.members]
+        return {*own, *list(dict.fromkeys(named))[:HEARD_MAX]} - {facts.settings.address}
+
+    async def _found(self, decision: Found) -> str:
+        """Store a first configuration with the carried registers of all founders; return what prevents that."""
+        assert self.storage is not None
+        data, origin, configuration = self._config.data, self.facts.origin, decision.configuration
+        copies = [] if decision.is_copy else [files.read_copy(data, files.OWN_COPY, origin)]
+        hello = report.hello_without_vote(self.facts, self.standing())
+        for address in decision.sources if configuration.era else ():
+            try:
+                copies.append(await probe.fetch_carried(address, hello, self._tls, configuration.member))
+            except OSError as error:
+                return f"copies the declarations of the founder at {address}: {reason_of(error)}"
+        if self.facts.is_barred or self.facts.latest_era > configuration.era:
+            return reasons.FIRST_TRY  # heard during the copy
+        carried = merge(copies)
+        disk = replace(self.facts.disk, configuration=configuration)
+        if configuration.era:
+            files.write_copy(data, files.MERGED_COPY, replace(self.facts, disk=disk).origin, carried)
+        await store_configuration(self.storage, configuration, first_records(carried, configuration))
+        self._remember(note_own_disk(replace(self.facts, disk=disk)))
+        files.remove_copy(data, files.OWN_COPY)
+        return ""
+
+    async def set_aside(self, decision: SetAside) -> None:
+        """Close the disk, and move its data into a folder."""
+        facts, data = self.facts, self._config.data
+        configuration = facts.disk.configuration
+        if decision.carries and self.storage is not None:
+            era = configuration.era if configuration else facts.memory.copied[1]
+            # A member has stored its earlier copy among its registers, where it may have changed since.
+            earlier = () if configuration else files.read_copy(data, files.OWN_COPY, facts.origin)
+            carried = merge([earlier, carry(self.storage.load().records, era)])
+            files.write_copy(data, files.OWN_COPY, facts.origin, carried)
+        elif not decision.carries:
+            files.remove_copy(data, files.OWN_COPY)
+        if configuration is not None:
+            addresses = tuple(member.address for member in configuration.members)
+            self._remember(replace(facts, memory=replace(facts.memory, addresses=addresses)))
+        await self.close()
+        await asyncio.to_thread(set_aside, data, decision.folder)
+        files.remove_copy(data, files.MERGED_COPY)
+        reason = str(self._damage).partition(". ")[0] if self._damage else f"{data}: {decision.reason}"
+        logger.warning("%s. The data is now in %s, and the node starts empty", reason, data / decision.folder)
+        self._damage = None
+
+    async def close(self) -> None:
+        """Close the disk, if it is open."""
+        storage, self.storage = self.storage, None
+        if storage is not None:
+            await asyncio.to_thread(storage.close)
+
+    def _enter(self, state: str, configuration: Configuration) -> Configuration:
+        if state == LEARNING:
+            copied = (configuration.cluster, configuration.era)
+            self._remember(replace(self.facts, memory=replace(self.facts.memory, copied=copied)))
+        make_known(self._config.known_clusters, self.facts.origin, configuration)
+        self._read_known_clusters()
+        self.state, self.reason, self._entered = state, "", configuration
+        return configuration
+
+    def _error_of(self, decision: Exit) -> LeaderLeaseError:
+        if decision.error is not None:
+            return decision.error(decision.reason)
+        assert self._damage is not None
+        return type(self._damage)(f"{self._damage}. {decision.reason}")
+
+    def _read_known_clusters(self) -> None:
+        facts = self.facts
+        listed = listed_era(self._config.known_clusters, facts.origin, (facts.mark, self._config.era))
+        self.facts = replace(facts, listed=listed)
+
+    # --- what the node hears and says ------------------------------------------------------------------------
+
+    def hear(self, message: Hello | Refused) -> None:
+        """Take in the first message of a peer, whether this node accepts the peer or not."""
+        if isinstance(message, Hello) and message.role != "client":
+            self._hear(report.standing_in(message), message.inquiry.expects if message.inquiry else "")
+        elif message.standing is not None:
+            self._hear(message.standing)
+
+    def bar(self, proof: str) -> None:
+        """End the vote of this disk, because a member refuses it as restored or copied."""
+        self._conclude(bar(self.facts, proof))
+
+    def permit(self, permit: Permit) -> None:
+        """Take in the permit of an operator."""
+        if permit != self.facts.permit:
+            self.facts = replace(self.facts, permit=permit)
+            self._woken.set()
+
+    def opened(self, configuration: Configuration) -> None:
+        """Note that this node votes in a new epoch."""
+        self.state = VOTING
+        self._conclude(note_own_disk(replace(self.facts, disk=replace(self.facts.disk, configuration=configuration))))
+
+    def standing(self) -> Standing:
+        """Return what this node tells its peers."""
+        facts = self.facts
+        if self.storage is not None:
+            facts = replace(facts, disk=replace(facts.disk, starts=starts_met(self.storage, facts.disk.configuration)))
+        return report.standing_of(facts, self.state)
+
+    def others(self) -> list[Standing]:
+        """Return the latest standing of each node of this cluster that was heard."""
+        return list(self._heard.values())
+
+    def carried_part(self, hello: Hello) -> CarriedPart | None:
+        """Return the part of the carried registers that a founder's hello asks for, if any."""
+        if hello.inquiry is None or hello.inquiry.carried_from is None:
+            return None
+        name = files.MERGED_COPY if self.facts.disk.configuration else files.OWN_COPY
+        try:
+            carried = files.read_copy(self._config.data, name, self.facts.origin)
+        except StorageError as error:
+            self._on_failure(error)
+            return None
+        return probe.part_of(carried, hello.inquiry.carried_from)
+
+    def _hear(self, peer: Standing, expects: str = "") -> None:
+        if is_related(self.facts, peer):
+            self._heard.pop((peer.name, peer.address), None)
+            self._heard[peer.name, peer.address] = peer
+            if len(self._heard) > HEARD_MAX:
+                del self._heard[next(iter(self._heard))]
+        self._conclude(hear(self.facts, peer, expects))
+
+    def _conclude(self, facts: Facts) -> None:
+        """Adopt new facts, and end the vote if they prove that it must end."""
+        try:
+            self._remember(facts)
+        except StorageError as error:
+            self._on_failure(error)
+        if (entered := self._entered) is None:
+            return
+        proof = proof_against(facts)
+        if not proof and facts.latest_era > entered.era:
+            proof = f"it learns from era {entered.era}, which was given up for era {facts.latest_era}"
+        if proof:
+            self._entered, self.state = None, WAITING
+            self._on_proof(f"{self._config.data}: {proof}")
+
+    def _remember(self, facts: Facts) -> None:
+        if facts.origin and facts.memory != self.facts.memory:
+            files.write_memory(self._config.data, facts.origin, facts.memory)
+        self.facts = facts
