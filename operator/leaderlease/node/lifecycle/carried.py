@@ -9,7 +9,6 @@ Rule 4: a confirmation never survives: every era above 0 begins unconfirmed (F8)
 
 from collections.abc import Iterable
 from itertools import chain
-from typing import Final
 
 import msgspec
 
@@ -21,9 +20,6 @@ from leaderlease.paxos.lease import Value
 from leaderlease.paxos.membership import Configuration, configuration_value
 from leaderlease.paxos.register import Record
 from leaderlease.wire.session import Spec
-
-UNKNOWN_HOLDER: Final = "unknown"
-"""The name of the holder of a declared lock that no surviving disk shows as held."""
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode_spec = msgspec.msgpack.Decoder(Spec).decode
@@ -61,10 +57,10 @@ def first_records(carried: Iterable[Carried], configuration: Configuration) -> l
         if one.key.startswith(SPEC):
             values[one.key] = carried_declaration(one.value)
             if _declares_lock(one.value):
-                lock = carried_lock(UNKNOWN_HOLDER, 0, configuration.floor)
+                lock = carried_lock(None, one.era, configuration.floor)
                 values.setdefault(LEASE + one.key.removeprefix(SPEC), lock)
         elif one.value.holder is not None:
-            values[one.key] = carried_lock(one.value.holder.name, one.value.acquired_at_ms, configuration.floor)
+            values[one.key] = carried_lock(one.value, one.era, configuration.floor)
         else:
             values[one.key] = one.value
     if configuration.era:
