@@ -16,8 +16,10 @@ from leaderlease.wire.members import Members, MembersRequest
 
 PROTOCOL_MIN = PROTOCOL_MAX = 1
 """Versions of the session and peer protocols that this code speaks."""
-LEVEL = 2
+LEVEL = 3
 """The level of the protocol that this code speaks. Every change of a message raises it; see ``docs/protocol.md``."""
+LOCKS_LEVEL = 3
+"""The level from which a side knows ``ConfirmLocksRequest`` and ``Waits``."""
 CANDIDATES_SHOWN = 16
 """Maximum number of candidates in an answer about a lease."""
 UNREADY_MAX = 4_096
@@ -275,6 +277,13 @@ class StatusRequest(_Message, frozen=True, tag="stat"):
     unready: tuple[str, ...] | None = None
 
 
+class ConfirmLocksRequest(_Message, frozen=True, tag="locks"):
+    """Confirm that the holders of permanent locks from before this era have stopped (F8)."""
+
+    request: int
+    era: int
+
+
 class UnwatchRequest(_Message, frozen=True, tag="unw"):
     """End a watch."""
 
@@ -314,6 +323,13 @@ class Denied(_Message, frozen=True, tag="D"):
     holder: Holder | None
     term: int
     retry_after_ms: int | None
+
+
+class Waits(_Message, frozen=True, tag="W"):
+    """A candidate stays in the queue until an administrator acts. ``text`` says how, and is empty once that is done."""
+
+    request: int
+    text: str
 
 
 class Failed(_Message, frozen=True, tag="F"):
@@ -418,6 +434,8 @@ class DeclaredSpecs(_Message, frozen=True, tag="SP"):
     after: str = ""
     generations: tuple[int, ...] = ()
     """Generation of each item, which a replacement must name."""
+    carried: tuple[str, ...] = ()
+    """The items that come from an earlier era, and may be out of date (F9)."""
 
 
 class Transition(_Message, frozen=True, tag="T"):
@@ -470,6 +488,10 @@ class NodeStatus(_Message, frozen=True, tag="ST"):
     """How many nodes wait to become members. None from earlier versions, which cannot change members."""
     era: int = 0
     """The era of the cluster; see ``paxos.membership``."""
+    locks_wait: bool = False
+    """Permanent locks wait for a confirmation of this era (F8)."""
+    carried: int = 0
+    """Number of declarations that come from an earlier era, and may be out of date (F9)."""
 
 
 class GoAway(_Message, frozen=True, tag="GA"):
@@ -495,12 +517,14 @@ ClientMessage = (
     | SpecsRequest
     | StatusRequest
     | MembersRequest
+    | ConfirmLocksRequest
     | Hello
     | Refused
 )
 NodeMessage = (
     Granted
     | Denied
+    | Waits
     | Failed
     | KeptAlive
     | LeaseConfirmed
