@@ -7,6 +7,7 @@ import pytest
 
 from leaderlease.errors import RemoteProtocolError
 from leaderlease.node.engine.auth import ADMIN, Principal
+from leaderlease.node.engine.carried_values import CARRIED_NONCE
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire
 from leaderlease.wire.members import MembersRequest
@@ -36,6 +37,8 @@ CASES = [
     (wire.DeclareRequest(1, "shop/lock", None), ADMINISTRATOR),
     (wire.RevokeRequest(1, "shop/lock", 1), ADMINISTRATOR),
     (wire.KeysRequest(1, ISSUER, "leaderlease", b""), ADMINISTRATOR),
+    (wire.ConfirmLocksRequest(1, 1), ADMINISTRATOR),
+    (wire.ReleaseRequest(1, "shop/lock", CARRIED_NONCE), ADMINISTRATOR),
     (wire.SpecsRequest(1, "shop/"), ADMINISTRATOR),
     (wire.KeepAlive(1), ""),
     (wire.StatusRequest(1), ""),

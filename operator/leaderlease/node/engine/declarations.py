@@ -17,6 +17,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from leaderlease.errors import ConfigError
+from leaderlease.node.engine.carried_values import is_carried_declaration
 from leaderlease.node.engine.client_session import SPEC
 from leaderlease.node.engine.driver import Driver
 from leaderlease.node.engine.reads import Reading, Reads, ReadState
@@ -136,6 +137,7 @@ class Declarations:
 
     Attributes:
         is_automatic: The node has ``auto_declare`` (rule 1).
+        carried: The declared leases that nobody has declared in the present era (F9).
         on_change: Called with the name of a lease whose declaration has changed.
     """
 
@@ -144,6 +146,7 @@ class Declarations:
         self._reads = reads
         self.is_automatic = auto_declare
         self.declared: dict[str, Spec] = {}
+        self.carried: set[str] = set()
         self.on_change: Callable[[str], None] = lambda name: None
         self._known: dict[str, tuple[Ballot, int]] = {}
         """Ballot and generation of the latest declaration of each lease, even if it was withdrawn."""
@@ -288,6 +291,10 @@ class Declarations:
             self.declared[name] = _read(name, value.body)
         else:
             self.declared.pop(name, None)
+        if value.body and is_carried_declaration(value):
+            self.carried.add(name)
+        else:
+            self.carried.discard(name)
         if self.declared.get(name) != before:
             self.on_change(name)
 

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import Any
 
 from leaderlease.node.engine.auth import Principal
+from leaderlease.node.engine.carried_values import CARRIED_NONCE
 from leaderlease.wire import session as wire
 
 Permission = Callable[[Principal, Any], str]
@@ -28,9 +29,12 @@ def status_without_report(pod: Principal, message: wire.StatusRequest) -> str:
     return "" if message.unready is None else administrators(pod, message)
 
 
-def own_lease(
-    pod: Principal, message: wire.ReleaseRequest | wire.StepDownRequest | wire.GetRequest | wire.VerifyRequest
-) -> str:
+def own_release(pod: Principal, message: wire.ReleaseRequest) -> str:
+    """Allow a release in the pod's namespace. The nonce of carried locks is no secret, so it proves nothing (F8)."""
+    return administrators(pod, message) if message.nonce == CARRIED_NONCE else _in_namespace(pod, message.name)
+
+
+def own_lease(pod: Principal, message: wire.StepDownRequest | wire.GetRequest | wire.VerifyRequest) -> str:
     """Allow a request about a lease of the pod's namespace."""
     return _in_namespace(pod, message.name)
 

@@ -69,7 +69,7 @@ class Preferences:
         lease = self._leases.states.get(key)
         if lease is None:
             return ()
-        return tuple(islice((who.info for who in lease.queue if who.is_waiting), WAITING_MAX))
+        return tuple(islice((who.info for who in lease.queue if who.is_waiting and not who.is_barred), WAITING_MAX))
 
     def look_for_better(self, key: str) -> None:
         """Begin to look for better candidates than the holder that is served here (rule 3)."""

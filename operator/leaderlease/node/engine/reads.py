@@ -40,6 +40,7 @@ class Reading(msgspec.Struct, frozen=True):
         served_by: Members that serve its holder.
         is_unsaid: At least one member does not report whether it serves the holder.
         is_disputed: The lease is not vacant, but a member that answered would admit another holder.
+        is_written: At least one member has a value, even if a majority has none.
     """
 
     state: ReadState
@@ -52,6 +53,7 @@ class Reading(msgspec.Struct, frozen=True):
     served_by: frozenset[str] = frozenset()
     is_unsaid: bool = False
     is_disputed: bool = False
+    is_written: bool = False
 
     @property
     def waiting(self) -> list[CandidateInfo]:
@@ -168,7 +170,8 @@ class Reads:
             candidates = tuple((at, info) for at, answer in read.answers.items() for info in answer.waiting)
             served_by = frozenset(at for at, answer in read.answers.items() if answer.serves)
             is_unsaid = any(answer.serves is None for answer in read.answers.values())
-            told = {"candidates": candidates, "served_by": served_by, "is_unsaid": is_unsaid}
+            is_written = any(answer.value is not None for answer in read.answers.values())
+            told = {"candidates": candidates, "served_by": served_by, "is_unsaid": is_unsaid, "is_written": is_written}
             read.on_read(msgspec.structs.replace(reading, **told))
 
     def _release_again(self, read: Read) -> None:

@@ -179,6 +179,9 @@ class Queue(Holding):
         lease = self.lease
         changed = {key_of(who): who for who in event.changed}
         refused = {key_of(who) for who, _ in event.refused}
+        if lease.attempt is None and any(who.is_barred for who in lease.queue):
+            # Another candidate may be next now, and only the next step knows whether that one is silent (rule 4).
+            self._pause(0)
         self._sort(tuple(changed.get(key_of(who), who) for who in lease.queue if key_of(who) not in refused))
         attempt = lease.attempt
         if isinstance(attempt, ForCandidate) and key_of(attempt.candidate) in refused:
@@ -417,8 +420,8 @@ class Queue(Holding):
 
 
 def next_of(lease: Lease) -> Candidate | None:
-    """Return the candidate whose turn it is: the first that is not known to be silent."""
+    """Return the candidate whose turn it is: the first that is not silent, nor barred from the term it wants."""
     for who in lease.queue:
-        if not who.is_silent:
+        if not who.is_silent and (who.held_term or not who.is_barred):
             return who
     return None

@@ -86,7 +86,11 @@ class Turn:
 
     def _release(self, value: Value, ballots: frozenset[Ballot], successor: str, caller: int) -> None:
         lease, around = self.lease, self.around
-        if successor and lease.attempt is None and self._put_first(lambda who: who.holder.name == successor):
+
+        def is_successor(who: Candidate) -> bool:
+            return who.holder.name == successor and not who.is_barred
+
+        if successor and lease.attempt is None and self._put_first(is_successor):
             # Write {successor, term + 1} directly, so that no other candidate can win in between.
             who = lease.queue[0]
             intent = Transfer(value.nonce, who.holder, who.duration_ms, who.lock_delay_ms, around.wall_ms)

@@ -1,0 +1,290 @@
+"""Permanent locks in a new era: they wait until a person confirms that the old holders have stopped (F8).
+
+Rule 1: a node grants a permanent lock only if it has seen a confirmation, or if the era never needed one. Its own copy
+        may lack the register, so only a read that finds it at no member proves that.
+Rule 2: a confirmation is a person's word, so it counts as soon as a node sees it. That node writes it again until a
+        majority has it.
+Rule 3: every node that knows of the confirmation ends the carried locks that it has. So they end even if the node that
+        took the request crashes. The ballot names their nonce, and so cannot end a lock that was granted later.
+Rule 4: a waiting candidate keeps its place in the queue, and learns why it waits.
+"""
+
+import logging
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+from msgspec.structs import replace
+
+from leaderlease.errors import ConfigError
+from leaderlease.node.engine.carried_values import CARRIED_NONCE, CONFIRMED, LOCKS_KEY, is_carried_lock
+from leaderlease.node.engine.client_session import LEASE
+from leaderlease.node.engine.declarations import Declarations
+from leaderlease.node.engine.driver import Driver
+from leaderlease.node.engine.lease.events import Owed, Redeclared
+from leaderlease.node.engine.lease.state import Candidate, Duty
+from leaderlease.node.engine.leases import Leases, OnEnd
+from leaderlease.node.engine.reads import Reading, Reads, ReadState
+from leaderlease.paxos.lease import Value
+from leaderlease.paxos.register import Record
+from leaderlease.wire.session import LOCKS_LEVEL, Waits
+
+CHECK_MS: Final = 1_000
+"""How often a node looks for a confirmation that it has missed, or continues one that is unfinished."""
+ENDING_MAX: Final = 32
+"""Carried locks that one node ends at the same time."""
+CALLERS_MAX: Final = 64
+"""Requests that wait for the same confirmation. A client that reconnects repeats its request."""
+
+logger = logging.getLogger("leaderlease.locks")
+
+
+class Locks:
+    """Whether this node may grant permanent locks, and the steps of a confirmation."""
+
+    def __init__(self, driver: Driver, reads: Reads, leases: Leases, declarations: Declarations) -> None:
+        self._driver = driver
+        self._reads = reads
+        self._leases = leases
+        self._declarations = declarations
+        self._has_register = False
+        self._is_absent = driver.configuration.era == 0
+        """The era began without the register (rule 1)."""
+        self._is_confirmed = False
+        self._is_wanted = False
+        """This node has to make sure that a majority has the confirmation."""
+        self._is_chosen = False
+        self._carried: dict[str, None] = {}
+        """The carried locks of this node's acceptor that are not known to have ended."""
+        self._callers: list[OnEnd] = []
+        self._is_finishing = self._is_check_planned = False
+        for key, register in driver.acceptor.registers.items():
+            self._take(key, register.value)
+        if self.are_waiting:
+            logger.warning("%s", self._explanation())
+        self._plan_check(0)
+
+    @property
+    def may_be_granted(self) -> bool:
+        """Whether this node is sure that it may grant permanent locks (rule 1)."""
+        return self._is_confirmed or (self._is_absent and not self._has_register)
+
+    @property
+    def are_waiting(self) -> bool:
+        """Whether this node knows that the era needs a confirmation, and has seen none."""
+        return self._has_register and not self._is_confirmed
+
+    # --- candidates ------------------------------------------------------------------------------------------
+
+    def marked(self, who: Candidate) -> Candidate:
+        """Return the candidate, barred if it wants a permanent lock that this node may not grant."""
+        is_barred = who.duration_ms is None and not self.may_be_granted
+        return who if who.is_barred == is_barred else replace(who, is_barred=is_barred)
+
+    def refusal(self, name: str) -> str:
+        """Return why a permanent lock is not granted, with the command that changes this."""
+        return f"{name}: {self._explanation()}"
+
+    def explain(self, key: str, who: Candidate) -> None:
+        """Tell a candidate in the queue why it waits, if the reason is the missing confirmation (rule 4)."""
+        if self.are_waiting and (who.is_barred or key in self._carried):
+            self._tell(who, self.refusal(key.removeprefix(LEASE)))
+
+    def _tell(self, who: Candidate, text: str) -> None:
+        session = self._leases.sessions.get(who.session)
+        if who.is_waiting and not who.held_term and session is not None and session.level >= LOCKS_LEVEL:
+            session.push(Waits(who.request, text))
+
+    def _explanation(self) -> str:
+        era = self._driver.configuration.era
+        return (
+            f"permanent locks wait, because their holders from before the recovery to era {era} may still work. Make "
+            f"sure that they have stopped, then run: leaderlease quorum confirm-locks {era}"
+        )
+
+    def _mark_queues(self) -> None:
+        for key, lease in list(self._leases.states.items()):
+            changed = tuple(marked for who in lease.queue if (marked := self.marked(who)) is not who)
+            for who in lease.queue:
+                if self._is_confirmed and (who.is_barred or key in self._carried):
+                    self._tell(who, "")
+                self.explain(key, self.marked(who))
+            if changed:
+                self._leases.take(key, Redeclared(changed))
+
+    # --- learning --------------------------------------------------------------------------------------------
+
+    def look_up(self, on_end: Callable[[str], None]) -> None:
+        """Read the register from all reachable members. ``on_end`` gets a text if they are not a majority."""
+
+        def on_read(reading: Reading) -> None:
+            if reading.state is ReadState.UNAVAILABLE:
+                on_end(self._driver.quorum.missing(reading.answered))
+                return
+            before = self._state()
+            self._take(LOCKS_KEY, reading.value)
+            self._has_register |= reading.is_written
+            self._is_absent |= not reading.is_written
+            self._is_chosen |= reading.state is ReadState.CHOSEN and _is_confirmation(reading.value)
+            self._after_change(before)
+            on_end("")
+
+        self._reads.read(LOCKS_KEY, on_read, is_complete=True)
+
+    def on_accepted(self, record: Record) -> None:
+        """Handle a value that this member has accepted or copied."""
+        if record.key == LOCKS_KEY or record.key in self._carried or is_carried_lock(record.value):
+            before = self._state()
+            self._take(record.key, record.value)
+            self._after_change(before)
+
+    def _take(self, key: str, value: Value | None) -> None:
+        if key == LOCKS_KEY and value is not None:
+            self._has_register = True
+            if _is_confirmation(value):
+                self._is_confirmed = self._is_wanted = True
+        elif is_carried_lock(value):
+            self._carried[key] = None
+        else:
+            self._carried.pop(key, None)
+
+    def _state(self) -> tuple[bool, bool]:
+        return self.may_be_granted, self.are_waiting
+
+    def _after_change(self, before: tuple[bool, bool]) -> None:
+        if self._state() != before:
+            if self._is_confirmed:
+                logger.info("permanent locks are confirmed for era %d", self._driver.configuration.era)
+            self._mark_queues()
+        self._plan_check(CHECK_MS)
+
+    def _is_unfinished(self) -> bool:
+        return self._is_wanted and not (self._is_chosen and not self._carried)
+
+    def _plan_check(self, delay_ms: int) -> None:
+        if not self._is_check_planned and (self._is_unfinished() or not self.may_be_granted):
+            self._is_check_planned = True
+            self._driver.ports.call_later(delay_ms, self._check)
+
+    def _check(self) -> None:
+        self._is_check_planned = False
+        if self._driver.is_stopped:
+            return
+        self._continue()
+        self._plan_check(CHECK_MS)
+
+    def _continue(self) -> None:
+        if not self._driver.is_quorum_connected():
+            return
+        if self._is_unfinished():
+            self._finish()
+        elif not self.may_be_granted:
+            self.look_up(lambda missing: None)
+
+    def on_peer_change(self, member: str, is_up: bool) -> None:
+        """Continue at once if a majority has become reachable."""
+        if is_up:
+            self._continue()
+
+    # --- confirming ------------------------------------------------------------------------------------------
+
+    def confirm_when_possible(self) -> None:
+        """Confirm the present era as soon as a majority answers."""
+        if self._driver.configuration.era:
+            self._is_wanted = True
+            self._continue()
+            self._plan_check(CHECK_MS)
+
+    def confirm(self, era: int, on_end: OnEnd) -> None:
+        """Confirm an era. ``on_end`` is called when a majority has stored that, and the carried locks have ended.
+
+        Raises:
+            ConfigError: This is not the present era.
+        """
+        present = self._driver.configuration.era
+        if era != present:
+            advice = f"Make sure that the holders from before era {present} have stopped, and confirm era {present}"
+            raise ConfigError(
+                f"era: the quorum is in era {present}, not {era}, so nothing was confirmed. "
+                + (advice if present else "It has never been recovered, and needs no confirmation")
+            )
+        if not present:
+            on_end(0, "", "")
+        elif len(self._callers) >= CALLERS_MAX:
+            on_end(0, "unknown", f"{CALLERS_MAX} requests already wait for this confirmation; try again")
+        else:
+            self._callers.append(on_end)
+            self._finish()
+
+    def _finish(self) -> None:
+        """Make sure that a majority has the confirmation (rule 2), then end the carried locks (rule 3)."""
+        if self._is_finishing:
+            return
+        self._is_finishing = True
+
+        def on_read(missing: str) -> None:
+            if missing:
+                self._finished("quorum", missing)
+            elif self._is_chosen:
+                self._end_some(list(self._carried))
+            else:
+                self._declarations.write(LOCKS_KEY, CONFIRMED, on_written)
+
+        def on_written(generation: int, code: str, text: str) -> None:
+            if code:
+                self._finished(code, text)
+                return
+            before = self._state()
+            self._has_register = self._is_confirmed = self._is_wanted = self._is_chosen = True
+            self._after_change(before)
+            self._end_some(list(self._carried))
+
+        self.look_up(on_read)
+
+    def _end_some(self, keys: list[str]) -> None:
+        """End the carried locks of this list, ``ENDING_MAX`` at a time."""
+        if not keys:
+            self._finished("", "")
+            return
+        batch = {keys.pop() for _ in range(min(ENDING_MAX, len(keys)))}
+        failures: list[str] = []
+
+        def on_end(key: str, failure: str) -> None:
+            batch.remove(key)
+            if failure:
+                failures.append(failure)
+            else:
+                self._carried.pop(key, None)
+            if not batch and failures:
+                self._finished("unknown", f"the era is confirmed, but a carried lock has not ended yet: {failures[0]}")
+            elif not batch:
+                self._end_some(keys)
+
+        for key in sorted(batch):
+            self._end(key, partial(on_end, key))
+
+    def _end(self, key: str, on_end: Callable[[str], None]) -> None:
+        """End one carried lock, unless a majority has another value. ``on_end`` gets a text if that has failed."""
+
+        def on_revoked(term: int, code: str, text: str) -> None:
+            on_end("" if code in ("", "not_holder") else text)
+
+        def on_read(reading: Reading) -> None:
+            if reading.state is ReadState.UNAVAILABLE:
+                on_end(self._driver.quorum.missing(reading.answered))
+            elif reading.state is ReadState.CHOSEN and not is_carried_lock(reading.value):
+                on_end("")
+            else:
+                self._leases.take(key, Owed(Duty(CARRIED_NONCE, "revoked", self._leases.caller(on_revoked))))
+
+        self._reads.read(key, on_read)
+
+    def _finished(self, code: str, text: str) -> None:
+        self._is_finishing = False
+        callers, self._callers = self._callers, []
+        for on_end in callers:
+            on_end(0, code, text)
+
+
+def _is_confirmation(value: Value | None) -> bool:
+    return value is not None and value.body == CONFIRMED

@@ -1,0 +1,450 @@
+"""Permanent locks after a recovery (F8, F9; ``node/engine/locks.py``)."""
+
+from typing import Any
+
+import pytest
+
+from leaderlease.node.engine.carried_values import CARRIED_NONCE, CONFIRMED, LOCKS_KEY, is_carried_lock
+from leaderlease.node.engine.client_session import SPEC
+from leaderlease.node.engine.locks import CALLERS_MAX, CHECK_MS, ENDING_MAX
+from leaderlease.paxos.lease import Holder
+from leaderlease.paxos.membership import ERA_BITS
+from leaderlease.paxos.messages import Accept, Peek, Prepare, SyncPage
+from leaderlease.wire import session as wire
+from support.core import ALICE, BOB
+from support.eras import client_at, confirm, recover
+from support.nodes import KEY, NAME, Client, Cluster, Filter, declare, holding, nowhere, of_kind, renew_for
+
+FLOOR = 1 << ERA_BITS
+COMMAND = "leaderlease quorum confirm-locks 1"
+DONE = [wire.Done(1)]
+LONG_MS = 30_000
+
+
+def recovered(*, is_held: bool = False) -> Cluster:
+    """Return a cluster in era 1. With ``is_held``, the surviving disk showed Alice as holder of a permanent lock."""
+    cluster = Cluster()
+    if is_held:
+        holding(cluster, duration_ms=None)
+    recover(cluster)
+    return cluster
+
+
+def ask(cluster: Cluster, member: int = 2, *, duration_ms: int | None = None, is_waiting: bool = True) -> Client:
+    client = client_at(cluster, member)
+    client.acquire(BOB, duration_ms=duration_ms, is_waiting=is_waiting)
+    cluster.run(100)
+    return client
+
+
+def about(key: str, *kinds: type[Any], target: str = "") -> Filter:
+    return lambda at, to, message: isinstance(message, kinds) and message.key == key and target in ("", to)
+
+
+def locks_wait(cluster: Cluster) -> list[bool]:
+    return [node.sessions.status().locks_wait for node in cluster.nodes.values()]
+
+
+def test_first_era_needs_no_confirmation() -> None:
+    cluster = Cluster()
+    assert ask(cluster, is_waiting=False).got(wire.Granted)
+    assert confirm(cluster, era=0) == DONE
+    assert locks_wait(cluster) == [False] * 3
+    assert LOCKS_KEY not in cluster[1].disk.records
+
+
+def test_waiting_candidate_learns_the_command_and_gets_the_lock_after_the_confirmation() -> None:
+    cluster = recovered()
+    bob = ask(cluster)
+    cluster.run(LONG_MS)
+    assert [(type(one), COMMAND in one.text) for one in bob.inbox] == [(wire.Waits, True)]
+    assert locks_wait(cluster) == [True] * 3
+    bob.keepalive()
+    assert confirm(cluster) == DONE
+    assert [grant.term for grant in bob.got(wire.Granted)] == [FLOOR + 1]
+    assert bob.got(wire.Waits)[-1].text == ""
+    assert locks_wait(cluster) == [False] * 3
+
+
+def test_client_of_an_earlier_level_waits_without_a_message() -> None:
+    cluster = recovered()
+    bob = client_at(cluster, 2, level=wire.LOCKS_LEVEL - 1)
+    bob.acquire(BOB, duration_ms=None)
+    cluster.run(LONG_MS)
+    bob.keepalive()
+    confirm(cluster)
+    assert [type(one) for one in bob.inbox] == [wire.KeptAlive, wire.Granted]
+
+
+def test_candidate_that_has_gone_silent_does_not_get_the_lock_at_the_confirmation() -> None:
+    cluster = recovered()
+    bob = ask(cluster)
+    cluster.run(LONG_MS)
+    confirm(cluster)
+    assert not bob.got(wire.Granted)
+    bob.keepalive()
+    cluster.run(100)
+    assert bob.got(wire.Granted)
+
+
+def test_candidate_that_does_not_wait_is_refused_with_the_command() -> None:
+    (failed,) = ask(recovered(), is_waiting=False).inbox
+    assert (failed.code, COMMAND in failed.text, NAME in failed.text) == ("refused", True, True)
+
+
+def test_refusal_needs_a_majority() -> None:
+    cluster = recovered()
+    cluster.loses = about(LOCKS_KEY, Peek)
+    bob = ask(cluster, is_waiting=False)
+    cluster.run(1_000)
+    assert [failed.code for failed in bob.inbox] == ["quorum"]
+
+
+def test_timed_lease_does_not_wait_behind_a_barred_candidate() -> None:
+    cluster = recovered()
+    bob = ask(cluster, 1)
+    holding(cluster, 1, duration_ms=1_000)
+    assert not bob.got(wire.Granted)
+
+
+@pytest.mark.parametrize("successor", ["", BOB.name], ids=["standby", "transfer"])
+@pytest.mark.parametrize("member", [1, 2])
+def test_handover_grants_no_permanent_lock(member: int, successor: str) -> None:
+    cluster = recovered()
+    for node in cluster.nodes.values():
+        node.ping()
+    alice, bob = holding(cluster, 1), ask(cluster, member)
+    alice.release(ALICE, successor)
+    cluster.run(LONG_MS)
+    assert alice.got(wire.Done)
+    assert not bob.got(wire.Granted)
+    assert cluster[1].holder() == ALICE.name
+
+
+def test_former_holder_is_not_chosen_as_successor_while_it_presents_its_term() -> None:
+    cluster = recovered()
+    alice = holding(cluster, 1)
+    cluster.loses = about(KEY, Prepare)
+    bob = client_at(cluster, 1)
+    bob.acquire(BOB, duration_ms=None, held_term=1)
+    while cluster[1].leases.states[KEY].attempt is not None:
+        cluster.run(1)
+    cluster.loses = nowhere
+    alice.release(ALICE, BOB.name)
+    cluster.run(LONG_MS)
+    assert [type(one) for one in bob.inbox] == [wire.Denied]
+
+
+def test_candidate_is_barred_when_its_lease_is_declared_as_a_permanent_lock() -> None:
+    cluster = recovered()
+    alice, bob = holding(cluster, 1), ask(cluster, duration_ms=1_000)
+    declare(cluster, wire.Spec(None))
+    alice.release(ALICE)
+    cluster.run(LONG_MS)
+    assert [type(one) for one in bob.inbox] == [wire.Waits]
+    bob.keepalive()
+    declare(cluster, wire.Spec(1_000))
+    assert [grant.duration_ms for grant in bob.got(wire.Granted)] == [1_000]
+
+
+def test_candidate_that_does_not_wait_is_refused_when_the_declaration_bars_it() -> None:
+    cluster = recovered()
+    cluster.loses = about(KEY, Prepare)
+    bob = ask(cluster, duration_ms=1_000, is_waiting=False)
+    declare(cluster, wire.Spec(None))
+    assert [COMMAND in failed.text for failed in bob.inbox] == [True]
+
+
+def test_holder_of_a_timed_lease_can_move_after_it_is_declared_as_a_permanent_lock() -> None:
+    cluster = recovered()
+    holding(cluster, 1).cut()
+    declare(cluster, wire.Spec(None))
+    alice = client_at(cluster, 2)
+    alice.acquire(ALICE, held_term=FLOOR + 1)
+    cluster.run(100)
+    assert [grant.duration_ms for grant in alice.inbox] == [60_000]
+
+
+def test_holder_is_not_asked_to_step_down_for_a_barred_candidate() -> None:
+    cluster = recovered()
+    alice = holding(cluster, 1)
+    declare(cluster, wire.Spec(None, preference="Priority"))
+    client_at(cluster, 2).tell(wire.AcquireRequest(1, 1, NAME, BOB, 0, True, priority=9))
+    renew_for(cluster, alice, 3_000)
+    assert not alice.got(wire.StepDownRequested)
+
+
+@pytest.mark.parametrize("without_records", ["2", "23"])
+@pytest.mark.parametrize("is_waiting", [True, False])
+def test_member_that_lacks_the_register_grants_no_permanent_lock(without_records: str, is_waiting: bool) -> None:
+    cluster = Cluster()
+    cluster.loses = of_kind(SyncPage)
+    recover(cluster, without_records=without_records)
+    bob = ask(cluster, is_waiting=is_waiting)
+    cluster.run(LONG_MS)
+    assert LOCKS_KEY not in cluster[2].disk.records
+    assert [COMMAND in one.text for one in bob.inbox] == [True]
+
+
+def test_member_that_lacks_the_register_waits_until_it_has_read_it() -> None:
+    cluster = Cluster()
+    cluster.loses = lambda at, to, message: isinstance(message, SyncPage) or about(LOCKS_KEY, Peek)(at, to, message)
+    recover(cluster, without_records="2")
+    bob = ask(cluster)
+    cluster.run(LONG_MS)
+    assert bob.inbox == []
+
+
+def test_era_that_an_earlier_release_began_counts_as_confirmed() -> None:
+    cluster = Cluster()
+    recover(cluster, without_records="123")
+    assert ask(cluster, is_waiting=False).got(wire.Granted)
+    assert locks_wait(cluster) == [False] * 3
+
+
+def test_member_that_missed_the_confirmation_grants_at_once() -> None:
+    cluster = recovered()
+    cluster.loses = about(LOCKS_KEY, Accept, target="2")
+    assert confirm(cluster) == DONE
+    assert ask(cluster, is_waiting=False).got(wire.Granted)
+
+
+def test_waiting_candidate_gets_the_lock_at_a_member_that_missed_the_confirmation() -> None:
+    cluster = recovered()
+    bob = ask(cluster)
+    cluster.loses = about(LOCKS_KEY, Accept, target="2")
+    confirm(cluster, run_ms=2 * CHECK_MS)
+    assert bob.got(wire.Granted)
+
+
+@pytest.mark.parametrize("era", [0, 2, -1])
+def test_confirmation_of_another_era_changes_nothing(era: int) -> None:
+    cluster = recovered(is_held=True)
+    before = dict(cluster[1].disk.records)
+    (failed,) = confirm(cluster, era=era, run_ms=LONG_MS)
+    assert (failed.code, f"in era 1, not {era}" in failed.text) == ("invalid", True)
+    assert cluster[1].disk.records == before
+
+
+def test_confirmation_without_a_majority_is_not_applied_later() -> None:
+    cluster = recovered()
+    cluster.crash(2)
+    cluster.crash(3)
+    assert [failed.code for failed in confirm(cluster)] == ["quorum"]
+    cluster.restart(2)
+    cluster.restart(3)
+    cluster.run(LONG_MS)
+    assert locks_wait(cluster) == [True] * 3
+
+
+def test_number_of_waiting_confirmations_is_bounded() -> None:
+    cluster = recovered()
+    client = client_at(cluster, 1)
+    for request in range(CALLERS_MAX + 1):
+        client.tell(wire.ConfirmLocksRequest(request, 1))
+    cluster.run(100)
+    assert ([failed.request for failed in client.got(wire.Failed)], len(client.got(wire.Done))) == (
+        [CALLERS_MAX],
+        CALLERS_MAX,
+    )
+
+
+def test_confirmation_at_the_start_waits_for_a_majority() -> None:
+    cluster = recovered(is_held=True)
+    cluster.crash(2)
+    cluster.crash(3)
+    cluster[1].sessions.locks.confirm_when_possible()
+    cluster.run(LONG_MS)
+    assert cluster[1].sessions.status().locks_wait
+    cluster.restart(2)
+    cluster.run(2 * CHECK_MS)
+    assert ask(cluster, is_waiting=False).got(wire.Granted)
+
+
+def test_all_members_can_confirm_at_the_same_time() -> None:
+    cluster = recovered(is_held=True)
+    clients = [client_at(cluster, member) for member in (1, 2, 3)]
+    for client in clients:
+        client.tell(wire.ConfirmLocksRequest(1, 1))
+    cluster.run(2 * CHECK_MS)
+    assert [client.inbox for client in clients] == [DONE] * 3
+    assert [node.holder() for node in cluster.nodes.values()] == [""] * 3
+
+
+# --- carried locks ---------------------------------------------------------------------------------------------------
+
+
+def test_name_of_a_carried_lock_is_not_granted_as_a_timed_lease() -> None:
+    cluster = recovered(is_held=True)
+    (denied,) = ask(cluster, 3, duration_ms=1_000, is_waiting=False).inbox
+    assert (denied.holder.name, denied.retry_after_ms) == (f"{ALICE.name} (era 0)", None)
+    bob = ask(cluster, duration_ms=1_000)
+    cluster.run(LONG_MS)
+    assert [COMMAND in one.text for one in bob.inbox] == [True]
+    bob.keepalive()
+    confirm(cluster)
+    assert [grant.term for grant in bob.got(wire.Granted)] == [FLOOR + 1]
+
+
+@pytest.mark.parametrize("is_confirmed", [False, True])
+@pytest.mark.parametrize("is_held", [False, True], ids=["forgotten", "carried"])
+def test_former_holder_cannot_continue_and_its_term_is_not_current(is_held: bool, is_confirmed: bool) -> None:
+    cluster = recovered(is_held=is_held)
+    if is_confirmed:
+        confirm(cluster)
+    alice = client_at(cluster, 1)
+    alice.acquire(ALICE, duration_ms=None, held_term=1)
+    cluster.run(100)
+    alice.tell(wire.VerifyRequest(9, NAME, 1))
+    cluster.run(100)
+    denied, verified = alice.inbox
+    assert (type(denied), verified.is_current) == (wire.Denied, False)
+
+
+def test_nonce_of_carried_locks_cannot_acquire() -> None:
+    cluster = recovered(is_held=True)
+    client = client_at(cluster, 1)
+    client.acquire(Holder("eve", "", CARRIED_NONCE), held_term=FLOOR)
+    cluster.run(100)
+    assert [type(one) for one in client.inbox] == [wire.Failed]
+
+
+def test_revoking_a_carried_lock_does_not_confirm_the_era() -> None:
+    cluster = recovered(is_held=True)
+    admin = client_at(cluster, 1)
+    admin.tell(wire.RevokeRequest(1, NAME, FLOOR))
+    cluster.run(100)
+    assert admin.inbox == [wire.Done(1, FLOOR)]
+    assert ask(cluster, is_waiting=False).got(wire.Failed)
+    assert ask(cluster, duration_ms=1_000, is_waiting=False).got(wire.Granted)
+
+
+def test_confirmation_is_answered_when_all_carried_locks_have_ended() -> None:
+    cluster = Cluster()
+    alice = cluster[1].client()
+    for number in range(2 * ENDING_MAX + 1):
+        alice.acquire(ALICE, duration_ms=None, name=f"shop/lock-{number}")
+    cluster.run()
+    recover(cluster)
+    assert cluster[2].sessions.status().leases_held == 2 * ENDING_MAX + 1
+    holding(cluster, 1)
+    assert confirm(cluster, run_ms=0) == DONE
+    assert [info.name for info in cluster[2].sessions.local_view() if info.state == "held"] == [NAME]
+
+
+def test_confirmation_reports_a_carried_lock_that_could_not_be_ended() -> None:
+    cluster = recovered(is_held=True)
+    cluster.loses = about(KEY, Peek)
+    assert [failed.code for failed in confirm(cluster, run_ms=CHECK_MS)] == ["unknown"]
+    cluster.loses = nowhere
+    cluster.run(2 * CHECK_MS)
+    assert cluster[1].holder() == ""
+
+
+@pytest.mark.parametrize("member", [1, 3], ids=["same node", "node that missed the end"])
+def test_repeated_confirmation_keeps_a_lock_of_the_new_era(member: int) -> None:
+    cluster = recovered(is_held=True)
+    cluster.loses = lambda at, to, message: to == "3"
+    confirm(cluster, run_ms=CHECK_MS)
+    bob = ask(cluster)
+    cluster.loses = nowhere
+    assert is_carried_lock(cluster[3].register().value)
+    assert confirm(cluster, member, run_ms=LONG_MS) == DONE
+    assert [type(one) for one in bob.inbox] == [wire.Granted]
+    assert (cluster[1].holder(), cluster[2].holder()) == (BOB.name, BOB.name)
+
+
+def test_late_end_of_a_carried_lock_keeps_a_lock_of_the_new_era() -> None:
+    cluster = recovered(is_held=True)
+    cluster.holds = lambda at, to, message: at == "3" and about(KEY, Prepare)(at, to, message)
+    confirm(cluster, 3, run_ms=0)
+    assert cluster.held
+    assert confirm(cluster, 1) == DONE
+    bob = ask(cluster)
+    cluster.let_through()
+    cluster.run(LONG_MS)
+    assert [type(one) for one in bob.inbox] == [wire.Granted]
+    assert (cluster[1].holder(), cluster[2].holder()) == (BOB.name, BOB.name)
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("messages", range(26))
+def test_confirmation_is_all_or_nothing_wherever_its_node_crashes(messages: int, restarts: bool) -> None:
+    cluster = recovered(is_held=True)
+    sent = iter(range(10**6))
+    cluster.loses = lambda at, to, message: "1" in (at, to) and next(sent) >= messages
+    confirm(cluster, run_ms=0)
+    cluster.crash(1)
+    cluster.loses = nowhere
+    if restarts:
+        cluster.restart(1)
+    cluster.run(5 * CHECK_MS)
+    alive = [cluster[member] for member in ((1, 2, 3) if restarts else (2, 3))]
+    is_stored = any(node.register(LOCKS_KEY).value.body == CONFIRMED for node in alive)
+    assert {node.sessions.status().locks_wait for node in alive} == {not is_stored}
+    assert is_carried_lock(cluster[2].register().value) == (not is_stored)
+    assert bool(ask(cluster, is_waiting=False).got(wire.Granted)) == is_stored
+
+
+# --- later changes ---------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("is_confirmed", [False, True])
+def test_state_survives_restarts_a_compaction_and_the_replacement_of_every_member(is_confirmed: bool) -> None:
+    cluster = Cluster()
+    holding(cluster, duration_ms=None)
+    declare(cluster, wire.Spec(None))
+    recover(cluster)
+    if is_confirmed:
+        confirm(cluster)
+    for member in (1, 2, 3):
+        cluster.restart(member)
+    cluster[1].ping()
+    cluster.run(100)
+    assert not cluster.compact().step
+    for old, new, at in (("1", "4", "2"), ("2", "5", "3"), ("3", "6", "4")):
+        cluster.add_learner(new)
+        assert not cluster.change(at, add=new, remove=old).step
+        cluster.crash(old)
+    status = cluster[6].sessions.status()
+    assert (status.epoch, status.locks_wait, status.carried) == (5, not is_confirmed, 1)
+    assert is_carried_lock(getattr(cluster[6].driver.acceptor.registers.get(KEY), "value", None)) != is_confirmed
+    bob = ask(cluster, 6)
+    assert bool(bob.got(wire.Granted)) == is_confirmed
+    assert confirm(cluster, 5) == DONE
+    assert bob.got(wire.Granted)
+
+
+def test_confirmation_does_not_count_for_the_next_era() -> None:
+    cluster = recovered()
+    confirm(cluster)
+    recover(cluster, "123")
+    (failed,) = ask(cluster, is_waiting=False).inbox
+    assert "confirm-locks 2" in failed.text
+
+
+def test_declaration_is_listed_as_carried_until_it_is_declared_again() -> None:
+    cluster, spec = Cluster(), wire.Spec(2_000, identities=(ALICE.name,))
+    declare(cluster, spec)
+    recover(cluster)
+    assert "does not admit" in ask(cluster, duration_ms=1_000).got(wire.Failed)[0].text
+    admin = client_at(cluster, 2)
+    # A refused write stores the same value under a new ballot.
+    admin.tell(wire.DeclareRequest(1, NAME, wire.Spec(5_000), after=7))
+    cluster.run(100)
+    assert cluster[2].register(SPEC + NAME).accepted.counter > 1
+    admin.tell(wire.SpecsRequest(2))
+    admin.tell(wire.SpecsRequest(3, NAME, is_exact=True))
+    cluster.run(100)
+    assert [(page.items, page.carried) for page in admin.got(wire.DeclaredSpecs)] == [(((NAME, spec),), (NAME,))] * 2
+    assert cluster[3].sessions.status().carried == 1
+    declare(cluster, spec)
+    assert [node.sessions.status().carried for node in cluster.nodes.values()] == [0] * 3
+
+
+def test_carried_withdrawal_keeps_its_generation_and_is_not_counted() -> None:
+    cluster = Cluster()
+    declare(cluster, wire.Spec(2_000))
+    declare(cluster, None)
+    recover(cluster)
+    assert (cluster[2].sessions.declarations.generation(NAME), cluster[2].sessions.status().carried) == (2, 0)

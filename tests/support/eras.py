@@ -1,0 +1,49 @@
+"""Recovers a cluster of ``support.nodes``: its next era begins with what the surviving disks carry."""
+
+from typing import Any
+
+from leaderlease.node.lifecycle.carried import carry, first_records, merge
+from leaderlease.paxos.membership import MEMBER_KEY, configuration_value, first_configuration
+from leaderlease.paxos.register import Record
+from leaderlease.wire import session as wire
+from support.memory import MemoryDisk
+from support.nodes import CLUSTER, Client, Cluster, Node
+
+
+def recover(cluster: Cluster, survivors: str = "1", *, without_records: str = "") -> None:
+    """Stop all nodes, and found the next era on new disks.
+
+    Args:
+        survivors: The members whose disks are left.
+        without_records: Founders that store only the configuration, as earlier releases do.
+    """
+    era, names = cluster.configuration.era, list(cluster.nodes)
+    for name in names:
+        cluster.crash(name)
+    carried = merge(carry(cluster[name].disk.records.values(), era) for name in survivors)
+    cluster.configuration = first_configuration(CLUSTER, {name: (name, f"{name}:7401") for name in names}, era + 1)
+    ballot, value = configuration_value(cluster.configuration)
+    cluster.nodes = {}
+    for name in names:
+        disk = MemoryDisk(name)
+        records = [] if name in without_records else first_records(carried, cluster.configuration)
+        disk.records.update({record.key: record for record in (Record(MEMBER_KEY, ballot, ballot, value), *records)})
+        cluster.nodes[name] = Node(cluster, disk)
+    for name in names:
+        cluster._connect(name)
+    cluster.run()
+
+
+def client_at(cluster: Cluster, member: int, level: int = wire.LEVEL) -> Client:
+    """Return a client of this protocol level."""
+    client = cluster[member].client()
+    client.session.level = level
+    return client
+
+
+def confirm(cluster: Cluster, member: int = 1, era: int = 1, run_ms: int = 100) -> list[Any]:
+    """Ask a node to confirm an era, and return its answers."""
+    client = client_at(cluster, member)
+    client.tell(wire.ConfirmLocksRequest(1, era))
+    cluster.run(run_ms)
+    return client.inbox
