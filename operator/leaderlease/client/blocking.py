@@ -6,6 +6,7 @@ client.lead(...)`` block: it calls ``lease.check()`` before each action, waits o
 """
 
 import asyncio
+import builtins
 import os
 import threading
 from collections.abc import Callable, Coroutine, Iterator, Sequence
@@ -289,6 +290,10 @@ class Client:
     def declared(self, prefix: str = "") -> dict[str, wire.Spec]:
         """The same as ``leaderlease.Client.declared``."""
         return self._call(self._inner.declared(prefix))
+
+    def carried(self, prefix: str = "") -> "builtins.list[str]":
+        """The same as ``leaderlease.Client.carried``."""
+        return self._call(self._inner.carried(prefix))
 
     def declaration(self, name: str) -> Declaration:
         """The same as ``leaderlease.Client.declaration``."""

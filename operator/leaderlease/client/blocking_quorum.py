@@ -1,10 +1,19 @@
 """``client.quorum`` of the blocking SDK: lists and changes the members."""
 
-from collections.abc import Callable, Coroutine
-from typing import Any
+from collections.abc import Coroutine
+from typing import Any, Protocol, TypeVar
 
 from leaderlease.client import quorum
 from leaderlease.wire.members import Members
+
+T = TypeVar("T")
+
+
+class Call(Protocol):
+    """Runs a coroutine in the thread of the client, and waits for its result."""
+
+    def __call__(self, work: Coroutine[Any, Any, T], /) -> T:
+        """Return the result."""
 
 
 class Quorum:
@@ -15,7 +24,7 @@ class Quorum:
         call: Runs a coroutine in that thread, and waits for its result.
     """
 
-    def __init__(self, inner: quorum.Quorum, call: Callable[[Coroutine[Any, Any, Members]], Members]) -> None:
+    def __init__(self, inner: quorum.Quorum, call: Call) -> None:
         self._inner = inner
         self._call = call
 
@@ -42,3 +51,7 @@ class Quorum:
     def compact(self, **how: Any) -> Members:
         """Drop vacant leases from all nodes."""
         return self._call(self._inner.compact(**how))
+
+    def confirm_locks(self, era: int) -> None:
+        """Confirm that the holders of permanent locks from before the recovery to ``era`` have stopped."""
+        self._call(self._inner.confirm_locks(era))

@@ -95,13 +95,14 @@ class Campaign:
         lock_delay_ms: The lock delay of the granted term; None if the node has not said.
         renew_deadline_ms: As declared at the time of the grant, like ``retry_period_ms``; 0 if not set.
         retry: Start and length of the delay before the next request; None if no retry is scheduled.
+        obstacle: Why a node has said that the campaign waits for an administrator; otherwise empty.
         owner: For data of the caller that drives the core.
     """
 
     __slots__ = (
         "belief", "duration_ms", "failures", "holder", "is_inherited", "is_released", "is_unready", "is_waiting",
-        "lock_delay_ms", "may_be_granted", "name", "owner", "phase", "reason", "renew_deadline_ms", "request", "retry",
-        "retry_period_ms", "rho_ppm", "successor", "term",
+        "lock_delay_ms", "may_be_granted", "name", "obstacle", "owner", "phase", "reason", "renew_deadline_ms",
+        "request", "retry", "retry_period_ms", "rho_ppm", "successor", "term",
     )  # fmt: skip
 
     def __init__(self, name: str, holder: Holder, duration_ms: int | None, is_waiting: bool, rho_ppm: int) -> None:
@@ -114,7 +115,7 @@ class Campaign:
         self.term = 0
         self.request = 0
         self.belief: Belief | None = None
-        self.reason = ""
+        self.reason = self.obstacle = ""
         self.successor = ""
         self.failures = 0
         self.may_be_granted = self.is_released = self.is_inherited = self.is_unready = False
@@ -243,7 +244,7 @@ class Campaign:
     def disconnected(self) -> None:
         """Handle a lost connection. The node may still grant a pending request."""
         self.may_be_granted = self.may_be_granted or self.request != 0
-        self.request, self.retry = 0, None
+        self.request, self.retry, self.obstacle = 0, None, ""
 
     def woken(self, now: Instant) -> tuple[Do, ...]:
         """Handle the deadline or retry that is due."""

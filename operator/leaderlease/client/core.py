@@ -21,7 +21,19 @@ import msgspec
 from leaderlease.client.alarms import Alarms
 from leaderlease.client.campaign import Campaign, Do, Phase, pause_ms
 from leaderlease.client.clock import Instant, elapsed_ms
-from leaderlease.client.events import Ended, Event, Failure, Lapsed, Observed, Ready, Rejected, Replied, StepDown, Won
+from leaderlease.client.events import (
+    Blocked,
+    Ended,
+    Event,
+    Failure,
+    Lapsed,
+    Observed,
+    Ready,
+    Rejected,
+    Replied,
+    StepDown,
+    Won,
+)
 from leaderlease.client.greeting import objection, unsendable
 from leaderlease.client.keepalive import KeepAlives, Pace, Paces
 from leaderlease.client.requests import Request, Watch, error_of
@@ -163,6 +175,11 @@ class SessionCore:
                 self._refused(message.request, message, None, now)
             case wire.Failed() if message.request in self._asks:
                 self._refused(message.request, None, error_of(message), now)
+            case wire.Waits():
+                if (campaign := self._asks.get(message.request)) is not None and campaign.obstacle != message.text:
+                    campaign.obstacle = message.text
+                    if message.text:
+                        self.events.append(Blocked(campaign, message.text))
             case wire.Lost():
                 self._tenures.lost(message.nonce, message.ordinal)
                 if (campaign := self._campaigns.get(message.nonce)) is not None:

@@ -39,6 +39,14 @@ class Rejected:
 
 
 @dataclass(frozen=True, slots=True)
+class Blocked:
+    """The campaign waits until an administrator acts; ``text`` says how."""
+
+    campaign: Campaign
+    text: str
+
+
+@dataclass(frozen=True, slots=True)
 class Lapsed:
     """The campaign has lost its lease."""
 
@@ -78,4 +86,4 @@ class Observed:
     error: LeaderLeaseError | None = None
 
 
-Event = Ready | Ended | Won | Rejected | Lapsed | StepDown | Replied | Failure | Observed
+Event = Ready | Ended | Won | Rejected | Blocked | Lapsed | StepDown | Replied | Failure | Observed

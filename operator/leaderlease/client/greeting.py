@@ -1,6 +1,6 @@
 """Checks a node's hello before a session uses the node, and before it sends what an older node would misread."""
 
-from leaderlease.wire.session import PROTOCOL_MAX, PROTOCOL_MIN, Hello, ReleaseRequest
+from leaderlease.wire.session import LOCKS_LEVEL, PROTOCOL_MAX, PROTOCOL_MIN, ConfirmLocksRequest, Hello, ReleaseRequest
 
 
 def objection(hello: Hello, known: Hello | None) -> str:
@@ -34,4 +34,6 @@ def unsendable(message: object, hello: Hello | None) -> str:
             f"{message.name}: the connected node runs 0.1.0, which would free the lease while its holder may still "
             "work. Connect to a newer node; or, if the holder and all its work have ended, use --ended or release_for()"
         )
+    if isinstance(message, ConfirmLocksRequest) and hello is not None and hello.level < LOCKS_LEVEL:
+        return "the connected node runs a version that cannot confirm locks: connect to a newer node, or upgrade it"
     return ""
