@@ -301,11 +301,8 @@ def _check(directory: Path, contents: Contents, expected_cluster: str | None) ->
         raise corrupt(directory, contents.problems)
     found = contents.cluster
     era = contents.configuration.era if contents.configuration is not None else 0
-    if (
-        expected_cluster
-        and found
-        and found.lower() not in (expected_cluster.lower(), cluster_of(expected_cluster, era))
-    ):
+    origin = (expected_cluster or "").lower()
+    if origin and found and found.lower() not in (origin, cluster_of(origin, era)):
         raise OtherCluster(
             f"{directory} belongs to cluster {found}, but --cluster is {expected_cluster}: name the data directory "
             "of a member of this cluster, or an empty one for a new cluster"

@@ -46,7 +46,10 @@ def write_memory(data: Path, origin: str, memory: Memory) -> None:
     Raises:
         StorageError: The disk fails.
     """
-    _replace(data / MARKS, msgspec.json.encode({**_read_marks(data), origin: memory}) + b"\n")
+    marks = _read_marks(data)
+    # A node without --cluster learns its cluster when it joins, and has not read that mark.
+    marks[origin] = msgspec.structs.replace(memory, mark=max(memory.mark, marks.get(origin, memory).mark))
+    _replace(data / MARKS, msgspec.json.encode(marks) + b"\n")
 
 
 def read_copy(data: Path, name: str, origin: str) -> tuple[Carried, ...]:
@@ -103,7 +106,7 @@ def _read(path: Path, decoder: "msgspec.json.Decoder[T] | msgspec.msgpack.Decode
 def _replace(path: Path, content: bytes) -> None:
     scratch = path.with_name(f"{path.name}.new")
     try:
-        with open(os.open(scratch, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
+        with os.fdopen(os.open(scratch, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
             file.write(content)
             file.flush()
             os.fsync(file.fileno())

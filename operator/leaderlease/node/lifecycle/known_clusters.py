@@ -1,4 +1,4 @@
-"""The file of ``--known-clusters``: a copy of the mark outside the disk, so that a wiped disk does not found again (F4).
+"""The file of ``--known-clusters``: a copy of the mark outside the disk, which a wipe does not remove (F4).
 
 The file holds one cluster uuid per line, and each era has its own. A node adds its era and all earlier ones. If the
 file is read-only, as in a mounted ConfigMap, somebody else maintains it. Only people remove lines.

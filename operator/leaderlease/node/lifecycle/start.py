@@ -20,7 +20,7 @@ from leaderlease.node.lifecycle.carried import carry, first_records, merge
 from leaderlease.node.lifecycle.decision import Exit, Found, Join, Resume, SetAside, Stop, Wait, decide
 from leaderlease.node.lifecycle.disk import describe, open_disk, starts_met, store_configuration
 from leaderlease.node.lifecycle.evidence import bar, hear, is_related, note_own_disk, proof_against
-from leaderlease.node.lifecycle.facts import Disk, Facts
+from leaderlease.node.lifecycle.facts import Answer, Disk, Facts
 from leaderlease.node.lifecycle.known_clusters import listed_era, make_known
 from leaderlease.paxos.membership import Configuration
 from leaderlease.storage.aside import set_aside
@@ -146,7 +146,7 @@ class Lifecycle:
     async def ask_around(self) -> None:
         """Dial every known address once, and then those that the answers name."""
         self._read_known_clusters()
-        answers = {}
+        answers: dict[str, Answer] = {}
         for _ in range(2):
             hello = report.hello_without_vote(self.facts, self.standing())
             asking = (probe.ask(address, hello, self._tls) for address in sorted(self._addresses() - answers.keys()))
@@ -305,6 +305,6 @@ class Lifecycle:
             self._on_proof(f"{self._config.data}: {proof}")
 
     def _remember(self, facts: Facts) -> None:
-        if facts.origin and facts.memory != self.facts.memory:
+        if facts.memory != self.facts.memory:
             files.write_memory(self._config.data, facts.origin, facts.memory)
         self.facts = facts
