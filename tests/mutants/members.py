@@ -4,7 +4,7 @@ from typing import Final
 
 T_K = "rules/test_k.py"
 T_K9 = "rules/test_k9.py"
-T_DISK = "node/test_disk.py"
+T_DISK = "lifecycle/test_disk.py"
 
 MEMBERS: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     ("two configurations are chosen in one epoch", "K1 H28", "Membership.propose",
@@ -135,27 +135,21 @@ MEMBERS: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     ("what a member accepts after it copied is overlooked", "K3 H30", "Copy.compare",
      "number > self._began or ", "",
      (f"{T_K}::test_k3_a_register_that_changes_after_it_was_compared_is_compared_again",)),
-    ("a blank disk starts as a member", "R8e H24", "find_configuration",
-     "return _to_join(config, found)", "return await store_configuration(storage, found)",
+    ("a blank disk starts as a member", "R8e H24", "_as_blank",
+     "return Join(latest)", "return Found(latest, ())",
      (f"{T_DISK}::test_a_blank_disk_makes_a_learner",)),
-    ("a rolled-back disk stays in place", "R8e H24", "Node.serve",
-     "if exclusion:", "if False:",
-     (f"{T_DISK}::test_a_rolled_back_disk_is_set_aside",)),
-    ("one member has a disk set aside", "R8e H24", "Node._on_refused",
-     "self.membership.known.quorum().is_met(self._excluded_by)", "True",
-     (f"{T_DISK}::test_a_minority_cannot_make_a_node_give_up_its_disk",)),
-    ("a damaged disk is set aside without the flag", "R9b", "open_disk",
+    ("a refusal as restored or copied is ignored", "R8e H24", "Node._on_refused",
+     "refused.code == EXCLUDED", "False",
+     (f"{T_DISK}::test_one_witness_ends_a_vote_but_only_a_majority_has_the_disk_set_aside",)),
+    ("a damaged disk is set aside without the flag", "R9b", "Lifecycle.open",
      "if not config.replace_damaged:", "if False:",
      (f"{T_DISK}::test_a_damaged_disk_is_set_aside_on_request",)),
-    ("a disk is set aside without a majority", "R8e H24", "open_disk",
-     "not await has_majority(config, tls)", "False",
+    ("a damaged disk is set aside without a majority", "R8e H24", "decide",
+     "if _works_without_it(facts):", "if True:",
      (f"{T_DISK}::test_the_disk_of_another_member_is_set_aside_only_while_a_majority_works",)),
-    ("a disk of a later era is set aside", "R8e H24", "leave_era",
-     "if before.era > config.era:", "if False:",
-     (f"{T_DISK}::test_disks_of_a_cluster_that_was_given_up_are_set_aside",)),
-    ("a disk that was given up stays in place", "R8e H24", "open_disk",
-     "if not await leave_era(config, tls):", "if True:",
-     (f"{T_DISK}::test_disks_of_a_cluster_that_was_given_up_are_set_aside",)),
+    ("the disk of a removed member stays in place", "R8e H24", "Node.serve",
+     "if self._removal and", "if False and",
+     (f"{T_DISK}::test_the_disk_of_a_removed_member_is_set_aside_on_request",)),
     ("a disk that was half set aside is opened", "R8e H24", "open_storage",
      "finish_setting_aside(directory)", "pass",
      (f"{T_DISK}::test_an_interrupted_move_is_completed_and_one_folder_is_kept",)),

@@ -7,9 +7,9 @@ import msgspec
 import pytest
 
 from leaderlease.errors import ConfigError
-from leaderlease.node.bootstrap import decide_configuration
 from leaderlease.node.config import NodeConfig
 from leaderlease.node.engine.driver import Driver
+from leaderlease.node.lifecycle.decision import Exit, Found, Join, Wait
 from leaderlease.node.peer_directory import Directory
 from leaderlease.paxos.acceptor import Acceptor, Persist, Respond
 from leaderlease.paxos.ballot import ZERO, Ballot, first_counter
@@ -37,6 +37,7 @@ from leaderlease.paxos.quorum import quorum_of
 from leaderlease.wire.session import PROTOCOL_MAX, PROTOCOL_MIN, Granted, Hello
 from support import messages as said
 from support.core import ALICE, BOB, KEY, World, ballot_of
+from support.founders import decision_after
 from support.memory import MemoryDisk, MemoryStorage
 from support.nodes import Cluster
 from support.referee import Violation
@@ -147,7 +148,7 @@ def test_h24_an_emptied_disk_under_the_old_uuid_would_break_agreement() -> None:
 
 def _config(*, is_bootstrap: bool = True) -> NodeConfig:
     peers = tuple((name, f"{name}:7401") for name in NAMES.values())
-    return NodeConfig(name="n1", data=Path("data"), peers=peers, cluster=CLUSTER, bootstrap=is_bootstrap)
+    return NodeConfig(name="n1", data=Path("data"), peers=peers, cluster=CLUSTER, bootstrap=is_bootstrap, join=True)
 
 
 def _hello(uuid: str, **changes: Any) -> Hello:
@@ -166,29 +167,27 @@ def _running(uuid: str, configuration: Configuration = CONFIGURATION, **changes:
 def test_h24_an_empty_directory_alone_never_starts_a_cluster() -> None:
     """All others are blank, too, and without the flag nothing begins."""
     blank = {"n2": _hello("u2"), "n3": _hello("u3")}
-    assert decide_configuration(_config(is_bootstrap=False), _hello("u1"), blank) is None
+    assert isinstance(decision_after(_config(is_bootstrap=False), "u1", blank), Wait)
 
 
 def test_a_cluster_starts_when_all_initial_members_answer_and_are_blank() -> None:
     """One that is missing is waited for: it may have a disk that knows more."""
-    own = _hello("u1")
-    assert decide_configuration(_config(), own, {"n2": _hello("u2")}) is None
+    assert isinstance(decision_after(_config(), "u1", {"n2": _hello("u2")}), Wait)
     blank = {"n2": _hello("u2"), "n3": _hello("u3")}
-    assert decide_configuration(_config(), own, blank) == CONFIGURATION
+    assert decision_after(_config(), "u1", blank) == Found(CONFIGURATION, ("n2:7401", "n3:7401"))
 
 
 def test_a_blank_member_takes_the_configuration_that_lists_it() -> None:
     """Another one was a moment faster."""
     answers = {"n2": _running("u2")}
-    assert decide_configuration(_config(), _hello("u1"), answers) == CONFIGURATION
+    assert decision_after(_config(), "u1", answers) == Found(CONFIGURATION, ("n2:7401",), is_copy=True)
 
 
 def test_h24_a_lost_disk_does_not_come_back_as_the_member_that_it_was() -> None:
     """Its new uuid is in no configuration: it may not vote, whatever flags it is given."""
     for is_bootstrap in (True, False):
-        found = decide_configuration(_config(is_bootstrap=is_bootstrap), _hello("u1-new"), {"n2": _running("u2")})
-        assert found == CONFIGURATION
-        assert found.member("u1-new") is None
+        found = decision_after(_config(is_bootstrap=is_bootstrap), "u1-new", {"n2": _running("u2")})
+        assert found == Join(CONFIGURATION)
     driver = Driver(CONFIGURATION, "u1-new", 1, MemoryStorage(MemoryDisk("u1-new")), Cluster()[1].ports)
     assert driver.epoch == 0
     refused = driver.acceptor.handle("u2", Prepare(1, KEY, ballot_of(13), ""), 0)
@@ -198,15 +197,17 @@ def test_h24_a_lost_disk_does_not_come_back_as_the_member_that_it_was() -> None:
 
 def test_a_copied_disk_is_no_second_member() -> None:
     """Two initial members with one uuid would be one vote counted as two."""
-    with pytest.raises(ConfigError, match="same UUID"):
-        decide_configuration(_config(), _hello("u1"), {"n2": _hello("u2"), "n3": _hello("u2", name="n3")})
+    found = decision_after(_config(), "u1", {"n2": _hello("u2"), "n3": _hello("u2", name="n3")})
+    assert found == Exit(ConfigError, found.reason)
+    assert "same UUID" in found.reason
 
 
 def test_a_member_of_another_cluster_is_named() -> None:
     """Nothing is taken from it."""
     other = msgspec.structs.replace(CONFIGURATION, cluster="0" * 36)
-    with pytest.raises(ConfigError, match="0" * 36):
-        decide_configuration(_config(), _hello("u1"), {"n2": _running("u2", other)})
+    found = decision_after(_config(), "u1", {"n2": _running("u2", other)})
+    assert found == Exit(ConfigError, found.reason)
+    assert "0" * 36 in found.reason
 
 
 # --- hellos -------------------------------------------------------------------------------------------------------

@@ -174,7 +174,7 @@ async def test_h26_a_node_stops_answering_in_the_moment_in_which_its_disk_fails(
     node = Node(_single(tmp_path))
     task = await _serving(node)
     assert node.sessions is not None
-    node._disk_failed(StorageError("a write failed"))
+    node.lifecycle._on_failure(StorageError("a write failed"))
     assert node.sessions.driver.is_stopped
     with pytest.raises(StorageError):
         await task

@@ -69,7 +69,7 @@ class Roster:
         return latest if latest.epoch == 1 or latest.quorum().is_met(self.opened(latest)) else self.configurations[-2]
 
     def ask_peers(self, name: str) -> Configuration | None:
-        """As ``bootstrap.find_configuration``: return the latest configuration in the hellos that a blank node gets."""
+        """As ``lifecycle.decision``: return the latest configuration in the hellos that a blank node gets."""
         blocked = self._world.network.blocked
         found = [
             node.configuration

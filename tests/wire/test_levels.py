@@ -39,7 +39,8 @@ def test_messages_and_fields_of_lower_levels_keep_their_tags_and_positions(level
 
 
 def test_hello_of_an_earlier_release_has_level_0() -> None:
-    *earlier, level = msgspec.msgpack.decode(msgspec.msgpack.encode(own_hello("client")))
+    fields = msgspec.msgpack.decode(msgspec.msgpack.encode(own_hello("client")))
+    *earlier, level = fields[: Hello.__struct_fields__.index("level") + 2]  # the tag comes first
     assert level == LEVEL
     assert msgspec.msgpack.decode(msgspec.msgpack.encode(earlier), type=Hello).level == 0
 

@@ -9,7 +9,7 @@ from leaderlease.node.config import NodeConfig
 from leaderlease.node.engine.client_session import LEASE
 from leaderlease.node.lifecycle.facts import Disk
 from leaderlease.paxos.acceptor import Record
-from leaderlease.paxos.membership import MEMBER_KEY, Configuration, configuration_value
+from leaderlease.paxos.membership import MEMBER_KEY, Configuration, configuration_value, read_configuration
 from leaderlease.storage.base import Storage
 from leaderlease.storage.sqlite import SqliteStorage, open_storage
 from leaderlease.wire.standing import Start
@@ -49,6 +49,14 @@ def describe(storage: SqliteStorage, era: int) -> Disk:
         has_registers=bool(records),
         longest_grant_s=max(grants_ms, default=0) / 1_000,
     )
+
+
+def source_of_copy(storage: SqliteStorage) -> Configuration | None:
+    """Return the members from which a learner has copied. An earlier release has noted that nowhere else."""
+    values = [one.value for one in storage.load().records if one.key == MEMBER_KEY and one.value is not None]
+    found = read_configuration(values[0]) if values else None
+    # A founder that has crashed before it stored its configuration has this register, too.
+    return found if found is not None and found.member(storage.identity.member) is None else None
 
 
 def starts_met(storage: Storage, configuration: Configuration | None) -> tuple[Start, ...]:

@@ -18,8 +18,8 @@ from leaderlease.node.config import NodeConfig
 from leaderlease.node.lifecycle import files, probe, reasons, report
 from leaderlease.node.lifecycle.carried import carry, first_records, merge
 from leaderlease.node.lifecycle.decision import Exit, Found, Join, Resume, SetAside, Stop, Wait, decide
-from leaderlease.node.lifecycle.disk import describe, open_disk, starts_met, store_configuration
-from leaderlease.node.lifecycle.evidence import bar, hear, is_related, note_own_disk, proof_against
+from leaderlease.node.lifecycle.disk import describe, open_disk, source_of_copy, starts_met, store_configuration
+from leaderlease.node.lifecycle.evidence import bar, hear, is_era_of, is_related, note_own_disk, proof_against
 from leaderlease.node.lifecycle.facts import Answer, Disk, Facts
 from leaderlease.node.lifecycle.known_clusters import listed_era, make_known
 from leaderlease.paxos.membership import Configuration
@@ -93,6 +93,9 @@ class Lifecycle:
             self._damage, disk = error, Disk(is_damaged=True)
         facts = replace(self.facts, disk=disk)
         self.facts = replace(facts, memory=await asyncio.to_thread(files.read_memory, config.data, facts.origin))
+        source = source_of_copy(self.storage) if self.storage and disk.configuration is None else None
+        if source is not None and is_era_of(facts.origin, source):
+            self._note_copy(source)
         self._remember(note_own_disk(self.facts))
 
     async def run(self, on_waiting: Callable[[], Awaitable[None]]) -> Configuration:
@@ -216,12 +219,16 @@ class Lifecycle:
 
     def _enter(self, state: str, configuration: Configuration) -> Configuration:
         if state == LEARNING:
-            copied = (configuration.cluster, configuration.era)
-            self._remember(replace(self.facts, memory=replace(self.facts.memory, copied=copied)))
+            self._note_copy(configuration)
         make_known(self._config.known_clusters, self.facts.origin, configuration)
         self._read_known_clusters()
         self.state, self.reason, self._entered = state, "", configuration
         return configuration
+
+    def _note_copy(self, source: Configuration) -> None:
+        memory = self.facts.memory
+        mark = max(memory.mark, source.era) if self.facts.origin else memory.mark
+        self._remember(replace(self.facts, memory=replace(memory, mark=mark, copied=(source.cluster, source.era))))
 
     def _error_of(self, decision: Exit) -> LeaderLeaseError:
         if decision.error is not None:

@@ -1,14 +1,15 @@
-"""What a blank member does before it is one (``node/bootstrap.py``)."""
+"""What a blank member does before it is one."""
 
 import asyncio
 from pathlib import Path
 
 import pytest
 
-from leaderlease.node.bootstrap import decide_configuration, store_configuration
 from leaderlease.node.config import NodeConfig, parse_peers
+from leaderlease.node.lifecycle.disk import store_configuration
 from leaderlease.paxos.membership import MEMBER_KEY, first_configuration, read_configuration
 from leaderlease.wire.session import Hello
+from support.founders import decision_after
 from support.memory import MemoryDisk, MemoryStorage
 from support.nodes import CLUSTER
 
@@ -23,7 +24,7 @@ async def test_h28_a_member_begins_when_its_configuration_is_durable() -> None:
     await asyncio.sleep(0)
     assert not storing.done(), "nothing is on the disk yet"
     storage.flush()
-    assert await storing == CONFIGURATION
+    await storing
     storage.crash()
     loaded = MemoryStorage(disk).load()
     assert loaded.configuration == CONFIGURATION
@@ -40,12 +41,11 @@ def _blank(name: str, peers: str) -> Hello:
 
 @pytest.mark.parametrize("theirs", ["b=h:2", "a=h:1,b=h:2,c=h:3", "b=h:2,c=h:3"])
 def test_a_quorum_is_started_only_with_members_that_were_told_the_same(theirs: str) -> None:
-    """Rule 2: else each of two lists makes a quorum of its own, and two lead under one term."""
+    """Otherwise each of two lists makes a quorum of its own, and two lead under one term."""
     own = "a=h:1 b=h:2"
     config = NodeConfig(name="a", data=Path("d"), peers=parse_peers(own), cluster=CLUSTER, bootstrap=True)
-    assert decide_configuration(config, _blank("a", own), {"b": _blank("b", theirs)}) is None
-    found = decide_configuration(config, _blank("a", own), {"b": _blank("b", "b=other:2;a=h:1")})
-    assert found is not None
+    assert "its --peers differ" in decision_after(config, "a", {"b": _blank("b", theirs)}).reason
+    found = decision_after(config, "a", {"b": _blank("b", "b=other:2;a=h:1")}).configuration
     assert {member.name for member in found.members} == {"a", "b"}
 
 
@@ -55,5 +55,5 @@ def test_a_cluster_is_the_same_in_capital_letters() -> None:
     found = []
     for cluster in (CLUSTER.upper(), CLUSTER.lower()):
         config = NodeConfig(name="a", data=Path("d"), peers=peers, cluster=cluster, bootstrap=True)
-        found.append(decide_configuration(config, _blank("a", "a=h:1,b=h:2"), {"b": _blank("b", "a=h:1,b=h:2")}))
-    assert found[0] == found[1] is not None
+        found.append(decision_after(config, "a", {"b": _blank("b", "a=h:1,b=h:2")}).configuration)
+    assert found[0] == found[1]

@@ -1,4 +1,4 @@
-"""A new era after a majority of the disks was lost (``node/era.py``)."""
+"""A new era after a majority of the disks was lost."""
 
 import shutil
 from pathlib import Path
@@ -6,12 +6,13 @@ from pathlib import Path
 import pytest
 
 from leaderlease.client.blocking import connect
-from leaderlease.errors import ConfigError, QuorumUnavailable
+from leaderlease.errors import ConfigError
 from leaderlease.local.quorum import LocalQuorum
-from leaderlease.node.bootstrap import decide_configuration
 from leaderlease.node.config import NodeConfig, check_config, parse_peers
+from leaderlease.node.lifecycle.decision import Wait
 from leaderlease.parsing.eras import cluster_of
 from leaderlease.wire.session import Hello
+from support.founders import decision_after
 from support.nodes import CLUSTER
 
 LEASE = "shop/billing"
@@ -45,58 +46,16 @@ def test_terms_go_on_above_all_before_when_two_of_three_disks_are_lost(tmp_path:
     assert lease.term == ERA_1 + 2
 
 
-def test_a_majority_is_never_given_up(tmp_path: Path) -> None:
-    """A node that is restarted with a raised era while the others work has lost nothing, and is told so."""
-    with _begun(tmp_path) as quorum:
-        node = quorum.nodes[0]
-        quorum.kill(node)
-        with pytest.raises(QuorumUnavailable, match="replace the others"):
-            _restart(quorum, "--era", "1")
-        with connect(quorum.endpoints) as client, client.acquire(LEASE, "alice") as lease:
-            assert lease.term == 1
-
-
-@pytest.mark.parametrize(
-    ("duration", "options", "told"),
-    [("60s", ("--longest-grant", "2s"), "--longest-grant: 2s must be at least 1m"), ("never", (), "--locks-ended")],
-)
-def test_an_era_begins_when_the_leases_before_have_ended(
-    tmp_path: Path, duration: str, options: tuple[str, ...], told: str
-) -> None:
-    """A disk that is left knows better than the person who typed the time."""
-    with _begun(tmp_path) as quorum, connect(quorum.endpoints) as client:
-        client.acquire(LEASE, "alice", duration=duration)
-        for node in quorum.nodes:
-            quorum.kill(node)
-    for node in quorum.nodes[:2]:
-        shutil.rmtree(node.data)
-    with pytest.raises(QuorumUnavailable, match=told):
-        _restart(quorum, "--era", "1", *options, at=2)
-
-
-def _restart(quorum: LocalQuorum, *options: str, at: int = 0) -> None:
-    """Start one node with other options, and wait until it is ready or has ended."""
-    again = _begun(quorum.data, *options)
-    again._cluster = quorum._cluster
-    again.start_node(again.nodes[at])
-    try:
-        again.wait_ready()
-    finally:
-        again.stop()
-
-
 @pytest.mark.parametrize(("cluster", "software"), [(CLUSTER, "0.2.0"), ("", "0.1.0")])
 def test_a_quorum_is_started_only_with_members_of_the_same_era(cluster: str, software: str) -> None:
     """Each would compute another first configuration; a version that does not know eras would start its terms at 1."""
     peers = parse_peers("a=h:1,b=h:2")
     names = tuple(name for name, _ in peers)
-    config = NodeConfig(name="a", data=Path("d"), peers=peers, cluster=cluster_of(CLUSTER, 1), era=1, bootstrap=True)
-    own = Hello("peer", 1, 1, member="1", name="a", initial=names, initial_cluster=config.cluster)
+    config = NodeConfig(name="a", data=Path("d"), peers=peers, cluster=CLUSTER, era=1, bootstrap=True)
     other = Hello("peer", 1, 1, member="2", name="b", initial=names, initial_cluster=cluster, software=software)
-    assert decide_configuration(config, own, {"b": other}) is None
-    same = Hello("peer", 1, 1, member="2", name="b", initial=names, initial_cluster=config.cluster)
-    found = decide_configuration(config, own, {"b": same})
-    assert found is not None
+    assert isinstance(decision_after(config, "1", {"b": other}), Wait)
+    same = Hello("peer", 1, 1, member="2", name="b", initial=names, initial_cluster=cluster_of(CLUSTER, 1))
+    found = decision_after(config, "1", {"b": same}).configuration
     assert (found.era, found.cluster != CLUSTER) == (1, True)
 
 

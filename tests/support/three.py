@@ -1,0 +1,104 @@
+"""Three real nodes, with their sockets and disks, in this process, so that mutants reach them."""
+
+import asyncio
+import functools
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import Any
+
+import uvloop
+
+from leaderlease.local.quorum import LocalQuorum
+from leaderlease.node.config import NodeConfig
+from leaderlease.node.node import Node
+from support.nodes import CLUSTER
+
+WAIT_S = 20.0
+
+
+async def until(condition: Callable[[], object]) -> None:
+    async with asyncio.timeout(WAIT_S):
+        while not condition():  # noqa: ASYNC110  (a node sets no event)
+            await asyncio.sleep(0.01)
+
+
+class Three:
+    """Three nodes that may join."""
+
+    def __init__(self, folder: Path) -> None:
+        places = LocalQuorum(folder).nodes
+        self.data = [place.data for place in places]
+        self.peers = tuple((place.name, f"127.0.0.1:{place.peer_port}") for place in places)
+        self.endpoints = [place.endpoint for place in places]
+        self.nodes: dict[int, Node] = {}
+        self.tasks: dict[int, asyncio.Task[None]] = {}
+
+    def launch(self, *numbers: int, **settings: Any) -> None:
+        """Start nodes, and do not wait."""
+        for number in numbers:
+            name, address = self.peers[number]
+            places = {"peers": self.peers, "listen_peer": address, "listen_client": self.endpoints[number]}
+            usual = {"bootstrap": True, "join": True, "listen_s": 0, "longest_grant_s": 0}
+            config = NodeConfig(name=name, data=self.data[number], cluster=CLUSTER, **(places | usual | settings))
+            self.nodes[number] = Node(config)
+            self.tasks[number] = asyncio.create_task(self.nodes[number].serve())
+
+    async def start(self, *numbers: int, **settings: Any) -> None:
+        """Start nodes, and wait until each has found its cluster; raise what ends one before."""
+        self.launch(*numbers, **settings)
+        await self.started(*numbers)
+
+    async def started(self, *numbers: int) -> None:
+        """Wait until each node votes or learns; raise what ends one before."""
+        for number in numbers:
+            await until(lambda number=number: self.nodes[number].peers or self.tasks[number].done())
+            if self.tasks[number].done():
+                await self.ended(number)
+
+    async def waits(self, number: int, words: str) -> None:
+        """Wait until a node gives this reason for not serving."""
+        await until(lambda: words in self.nodes[number].standing().reason)
+
+    async def joined(self) -> None:
+        """Wait until every node has met the present start of the others."""
+        await until(lambda: all(node.peers and node.peers.is_joined() for node in self.nodes.values()))
+
+    async def ended(self, number: int) -> None:
+        """Wait for the end of a node, and raise its error."""
+        await asyncio.wait_for(self.tasks.pop(number), WAIT_S)
+
+    async def stop(self, *numbers: int) -> None:
+        """Stop nodes cleanly."""
+        for number in numbers:
+            self.nodes[number].ask_to_stop()
+            await self.ended(number)
+
+    async def is_learner(self, number: int) -> bool:
+        """Return whether a node has no vote, and wait until a member lists it under its new uuid."""
+        hello, changes = self.nodes[number].hello(), self.nodes[0].changes
+        assert changes is not None
+        await until(lambda: hello.role != "learner" or hello.member in changes.learners)
+        return hello.role == "learner"
+
+
+def running(test: Callable[..., Awaitable[None]]) -> Callable[..., None]:
+    """Run a test on a quorum whose last node is stopped.
+
+    It uses uvloop, as nodes do: asyncio's own loop leaks a connection that arrives while its server closes.
+    """
+
+    async def run(three: Three, **fixtures: Any) -> None:
+        try:
+            await three.start(0, 1, 2)
+            await three.joined()
+            await three.stop(2)
+            await test(three, **fixtures)
+        finally:
+            await three.stop(*three.tasks)
+
+    @functools.wraps(test)
+    def in_loop(**fixtures: Any) -> None:
+        with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+            runner.run(run(**fixtures))
+
+    return in_loop
