@@ -50,10 +50,13 @@ async def test_a_directory_of_an_earlier_release_takes_its_mark_from_the_data_se
 
 
 @running
-async def test_a_learner_of_an_earlier_release_takes_its_mark_from_its_copy(three: Three) -> None:
+async def test_a_learner_of_an_earlier_release_takes_its_mark_from_its_seal(three: Three) -> None:
     _wipe(three, 2)
     await three.start(2)
-    await until(lambda: three.nodes[2].membership.is_close())
+    assert await three.is_learner(2)
+    async with _connect(three) as client:
+        await client.quorum.compact()
+    await until(lambda: three.nodes[2].membership.known.epoch == 2)
     await three.stop(0, 1, 2)
     (three.data[2] / files.MARKS).unlink()
     three.launch(2, peers=three.peers[2:])

@@ -9,7 +9,7 @@ from leaderlease.node.config import NodeConfig
 from leaderlease.node.engine.client_session import LEASE
 from leaderlease.node.lifecycle.facts import Disk
 from leaderlease.paxos.acceptor import Record
-from leaderlease.paxos.membership import MEMBER_KEY, Configuration, configuration_value, read_configuration
+from leaderlease.paxos.membership import MEMBER_KEY, SEAL_KEY, Configuration, configuration_value, read_configuration
 from leaderlease.storage.base import Storage
 from leaderlease.storage.sqlite import SqliteStorage, open_storage
 from leaderlease.wire.standing import Start
@@ -52,11 +52,9 @@ def describe(storage: SqliteStorage, era: int) -> Disk:
 
 
 def source_of_copy(storage: SqliteStorage) -> Configuration | None:
-    """Return the members from which a learner has copied. An earlier release has noted that nowhere else."""
-    values = [one.value for one in storage.load().records if one.key == MEMBER_KEY and one.value is not None]
-    found = read_configuration(values[0]) if values else None
-    # A founder that has crashed before it stored its configuration has this register, too.
-    return found if found is not None and found.member(storage.identity.member) is None else None
+    """Return the members whose change a learner has recorded. An earlier release has noted its cluster nowhere else."""
+    seals = [one.value for one in storage.load().records if one.key == SEAL_KEY and one.value is not None]
+    return read_configuration(seals[0]) if seals else None
 
 
 def starts_met(storage: Storage, configuration: Configuration | None) -> tuple[Start, ...]:

@@ -16,7 +16,7 @@ class Disk(msgspec.Struct, frozen=True, kw_only=True):
         configuration: None if it has never been a member.
         boot: This start, and the earlier ones.
         starts: The latest start of each member that it has met.
-        has_registers: Without a configuration, these are a learner's copy.
+        has_registers: Without a configuration, these are a learner's seal, or its unfinished copy.
         longest_grant_s: The longest duration plus lock delay of a lease that it shows as held.
         is_damaged: It cannot be read, or it is another member's. Only with ``--replace-damaged``.
     """
