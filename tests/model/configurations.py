@@ -27,7 +27,9 @@ RULES = {
     "late pages": Configuration("B12", 2, steps="tick page interrupt", old="a1", new="a1 a2", floor=1),
     "times in late pages": Configuration("B12", 2, steps="tick renew page", old="a1", new="a2"),
     "times from an open member": Configuration("B12", 2, steps="tick page", old="a1", new="a2 a3 a4"),
+    "a holder's next ballot, copied": Configuration("B112", 3, new="a1"),
     "a chosen value is learned": Configuration("B12", 2, steps="tick renew learn"),
+    "learned, three to one": Configuration("B12", 2, steps="tick learn", new="a1"),
     "a permanent lock is learned": Configuration("B112", 3, steps="vacate learn", never="1 2"),
     "compaction, one member": Configuration("B12", 2, steps="tick renew restart", old="a1", new="a1", floor=1),
     "compaction, three to one": Configuration("B12", 2, steps="tick renew", new="a1", floor=2),
@@ -87,7 +89,7 @@ MUTANTS = {
     "timeearly": ("F10", "the time is taken after sealing",
                   Configuration("B12", 2, steps="tick renew page", old="a1", new="a2"), "Belief"),
     "timeone": ("F10", "it is the longest of a majority", SHRINKS, "Belief"),
-    "timebest": ("F10", "the holder's earlier ballots count, too", Configuration("B112", 3, new="a1"), "Belief"),
+    "timebest": ("F10", "the holder's earlier ballots count, too", RULES["a holder's next ballot, copied"], "Belief"),
     "timeopen": ("F10", "an open source passes its time on", Configuration("B12", 2, old="a1", new="a2 a3 a4"),
                  "Belief"),
     "wholetimer": ("F10", "no timer starts again", COMPACTED, "OnTime"),
@@ -155,10 +157,7 @@ LARGE = {
     "all of time": Configuration("B12", 2, steps="tick restart repeat renew release", holders="1 2"),
     "three ballots in time": Configuration("B112", 3, steps="tick restart"),
     "one of three replaced, renewed": Configuration("B12", 2, steps="tick renew", new="a1 a2 a4"),
-    "a holder's next ballot, three to one": Configuration("B112", 3, steps="tick", new="a1"),
-    "times in late pages, three to one": Configuration("B12", 2, steps="tick page", new="a1"),
     "a longer lease, late pages": Configuration("B12", 2, 3, steps="tick renew page", old="a1", new="a2"),
-    "learned, three to one": Configuration("B12", 2, steps="tick learn", new="a1"),
     "three to five": Configuration("B12", 2, new="a1 a2 a3 a4 a5"),
     "two replacements": Configuration("B12", 2, mid="a1 a2 a4", new="a1 a4 a5"),
     "compaction, renewed": Configuration("B12", 2, steps="tick renew interrupt", new="a1 a2 a3", floor=2),
@@ -169,7 +168,7 @@ LARGE = {
 
 QUICK = frozenset(
     {"three to one", "one to three", "compaction, one member"}
-    | {"sealvotes", "copyone", "unopened", "notimercopy", "timeearly", "dropany", "nofloor"}
+    | {"sealvotes", "copyone", "unopened", "notimercopy", "wholetimer", "dropany", "nofloor"}
 )
 """Checks of a second or two, which ``make model`` runs; ``make nightly`` runs the others."""
 

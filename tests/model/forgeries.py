@@ -122,7 +122,8 @@ def proposed_without_promises(trace: Trace) -> Trace | None:
         ballot = seen.event.get("b")
         if seen.event["kind"] == "propose":
             given = [event for event in trace.events[: seen.at] if event.get("prom") == ballot]
-            if len(given) == len(trace.members) // 2 + 1 and all(event["kind"] == "promise" for event in given):
+            majority = len(trace.members[ballot.epoch - 1]) // 2 + 1
+            if len(given) == majority and all(event["kind"] == "promise" for event in given):
                 last = max(at for at, event in enumerate(trace.events[: seen.at]) if event is given[-1])
                 forged = replace(trace, events=trace.events[:last] + trace.events[last + 1 :])
                 return _forge(forged, seen.at - 1, seen.event)

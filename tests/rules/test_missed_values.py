@@ -94,8 +94,8 @@ def test_a_value_that_only_a_minority_accepted_is_not_stored() -> None:
     cluster.loses = of_kind(Accept, target="2")
     cluster[1].client().acquire(ALICE, duration_ms=None)
     cluster.run(10)
+    cluster.crash(2)
     cluster.restart(1)
-    cluster.restart(2)
     _return_3(cluster)
     assert (cluster[1].holder(), cluster[3].holder()) == ("alice", "")
 
