@@ -19,6 +19,9 @@ GRANT_CHARS: Final = 16
 """Hex digits kept of a grant's digest: 64 of 256 bits, too few to recover the 128-bit nonce."""
 GRANT_NAME_CHARS: Final = 8
 """How many of these digits are in the name of an Event."""
+INFERRED_MAX: Final = 1_000_000
+"""The most unobserved grants that one update of a status counts."""
+INT32_MAX: Final = 2**31 - 1
 
 
 def holder_of(history: LeaseHistory, pod: Pod | None, old: Json) -> Json | None:
@@ -42,21 +45,35 @@ def holder_of(history: LeaseHistory, pod: Pod | None, old: Json) -> Json | None:
     return found
 
 
+def latest_term(history: LeaseHistory, status: Json) -> int:
+    """Return ``status.term``. A compaction, a new era and a recreated quorum forget the term; the status keeps it."""
+    return history.term or int(status.get("term", 0))
+
+
 def transitions(history: LeaseHistory, status: Json, floor: int) -> int:
     """Count the grants since the object was created. Unobserved grants are inferred from the term.
 
     Terms jump to the start of a new era, and to the ``floor`` of a compaction. The terms in between do not count.
     """
-    before, counted = status.get("term"), status.get("transitions", 0)
+    before, counted = status.get("term"), int(status.get("transitions", 0))
     if before is None:
         return int(history.holder is not None)
     if is_recreated(history, status.get("history") or []):
-        return int(counted + history.term)
-    if history.term >= before:
-        era_start = history.term >> ERA_BITS << ERA_BITS
-        return int(counted + history.term - max(before, era_start, floor if floor < history.term else 0))
-    # A lower term comes from a recreated quorum, which may not have granted the lease yet.
-    return int(counted) + int(history.holder is not None)
+        before = 0
+    if history.term < before:
+        # A lower term comes from a recreated quorum, which may not have granted the lease yet.
+        return counted + int(history.holder is not None)
+    era_start = history.term >> ERA_BITS << ERA_BITS
+    inferred = history.term - max(before, era_start, floor if floor < history.term else 0)
+    if inferred > INFERRED_MAX:
+        # The term has jumped to a floor that is not known yet, or that a later compaction has replaced.
+        return counted + sum(term.term > before for term in history.terms)
+    return counted + int(inferred)
+
+
+def mirrored_transitions(history: LeaseHistory, status: Json, floor: int) -> int:
+    """Return ``leaseTransitions`` of the mirror Lease. Earlier versions may have stored a count that does not fit."""
+    return min(transitions(history, status, floor), INT32_MAX)
 
 
 def grant_of(term: Term) -> str:

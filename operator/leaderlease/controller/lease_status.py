@@ -24,7 +24,7 @@ from leaderlease.controller.conditions import (
     merge,
 )
 from leaderlease.controller.failures import failed_condition, failed_event, stops_traffic
-from leaderlease.controller.history import events, holder_of, transitions
+from leaderlease.controller.history import events, holder_of, latest_term, transitions
 from leaderlease.controller.observed import Foreign, Observed, slice_name
 from leaderlease.controller.quorum_view import QuorumView
 from leaderlease.controller.resource import LEADER_LEASE, Json, is_admitted
@@ -54,9 +54,7 @@ def _status(seen: Observed) -> Json:
         is_declared = old.get("observedGeneration") == generation
     status: Json = {"observedGeneration": generation if is_declared else old.get("observedGeneration", 0)}
     if seen.is_quorum_available:
-        # A compaction and a new era drop a vacant lease together with its term.
-        is_dropped = not seen.history.term and 0 < old.get("term", 0) <= seen.floor
-        status["term"] = old["term"] if is_dropped else seen.history.term
+        status["term"] = latest_term(seen.history, old)
         status["transitions"] = transitions(seen.history, old, seen.floor)
         status["history"] = seen.terms
         holder = holder_of(seen.history, seen.holder_pod, old.get("holder") or {})

@@ -14,7 +14,7 @@ from typing import Final
 
 from leaderlease.controller.actions import Action, Apply, Declare, Delete, Label, Merge, Withdraw, covers
 from leaderlease.controller.attempts import READ
-from leaderlease.controller.history import transitions
+from leaderlease.controller.history import latest_term, mirrored_transitions
 from leaderlease.controller.observed import Child, Foreign, Observed, slice_name
 from leaderlease.controller.resource import (
     ANNOTATION_HINT,
@@ -242,13 +242,13 @@ def _mirror(seen: Observed) -> Iterator[Action]:
         return
     status = seen.body.get("status") or {}
     holder = seen.history.holder
-    spec: Json = {"leaseTransitions": transitions(seen.history, status, seen.floor)}
+    spec: Json = {"leaseTransitions": mirrored_transitions(seen.history, status, seen.floor)}
     if seen.wanted.duration_ms is not None:
         spec["leaseDurationSeconds"] = max(1, -(-seen.wanted.duration_ms // 1000))
     acquired = seen.latest.get("acquireTime") if holder is not None else None
     spec["holderIdentity"] = holder.name if holder is not None else None
     spec["acquireTime"] = acquired.replace("Z", "000Z") if acquired else None
     metadata = _metadata(seen, seen.body["metadata"]["name"], {})
-    metadata["annotations"] = {ANNOTATION_HINT: HINT, f"{GROUP}/term": str(seen.history.term)}
+    metadata["annotations"] = {ANNOTATION_HINT: HINT, f"{GROUP}/term": str(latest_term(seen.history, status))}
     wanted = {"apiVersion": LEASE.api_version, "kind": LEASE.name, "metadata": metadata, "spec": spec}
     yield from _write(LEASE, seen.lease, wanted)

@@ -1,0 +1,42 @@
+"""Terms that jump, or are above 2^40, in the status of a LeaderLease and in its mirror Lease."""
+
+import pytest
+from msgspec.structs import replace
+
+from leaderlease.controller.history import INT32_MAX
+from leaderlease.controller.observed import Observed
+from leaderlease.controller.quorum_view import EMPTY, LeaseHistory, Term
+from leaderlease.controller.resource import LEASE
+from support.observations import AT_MS, HEALTHY, done, held, holder, observed, of, plan, status
+
+FIRST = (1 << 40) + 1
+
+
+def mirrored(seen: Observed) -> tuple[str, int]:
+    (mirror,) = of(LEASE, plan(replace(seen, lease=None)))
+    return mirror.body["metadata"]["annotations"]["leaderlease.dev/term"], mirror.body["spec"]["leaseTransitions"]
+
+
+def test_a_repeated_term_of_a_later_era_counts_as_one_grant() -> None:
+    again = LeaseHistory((Term(FIRST, replace(holder(), nonce="f" * 32), AT_MS),))
+    seen = replace(done(observed(held(term=FIRST))), history=again)
+    assert status(seen)["transitions"] == 2
+    assert mirrored(seen) == (str(FIRST), 2)
+
+
+@pytest.mark.parametrize("floor", [0, 5_000_000_001], ids=["floor not read yet", "floor raised again"])
+def test_a_jump_to_an_unknown_floor_counts_as_one_grant(floor: int) -> None:
+    seen = replace(done(observed(held(term=5))), history=held(term=5_000_000_001), quorum=replace(HEALTHY, floor=floor))
+    assert status(seen)["transitions"] == 2
+
+
+def test_a_stored_count_above_32_bits_still_fits_the_mirror() -> None:
+    seen = observed(held(term=FIRST))
+    body = {**seen.body, "status": {"term": FIRST, "transitions": FIRST}}
+    assert mirrored(replace(seen, body=body)) == (str(FIRST), INT32_MAX)
+
+
+def test_the_term_stays_while_the_quorum_knows_none() -> None:
+    seen = replace(done(observed(held(term=FIRST))), history=EMPTY, holder_pod=None)
+    assert (status(seen)["term"], status(seen)["transitions"]) == (FIRST, 1)
+    assert mirrored(seen) == (str(FIRST), 1)
