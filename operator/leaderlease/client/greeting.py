@@ -1,5 +1,6 @@
 """Checks a node's hello before a session uses the node, and before it sends what an older node would misread."""
 
+from leaderlease.wire.members import MembersRequest
 from leaderlease.wire.session import PROTOCOL_MAX, PROTOCOL_MIN, Hello, ReleaseRequest
 
 
@@ -34,4 +35,6 @@ def unsendable(message: object, hello: Hello | None) -> str:
             f"{message.name}: the connected node runs 0.1.0, which would free the lease while its holder may still "
             "work. Connect to a newer node; or, if the holder and all its work have ended, use --ended or release_for()"
         )
+    if isinstance(message, MembersRequest) and message.above and hello is not None and hello.level < 3:
+        return "the connected node runs a version that cannot raise terms: upgrade it first"
     return ""

@@ -15,6 +15,7 @@ class MembersRequest(msgspec.Struct, frozen=True, array_like=True, tag="mem", gc
         remove: Members to remove, in the same form.
         is_dry_run: Only check whether the change is possible now.
         compact: The present epoch, to end it with a compaction; 0 asks for none.
+        above: With ``compact``: every new term must be above this one. Nodes below level 3 ignore it.
     """
 
     request: int
@@ -22,6 +23,7 @@ class MembersRequest(msgspec.Struct, frozen=True, array_like=True, tag="mem", gc
     remove: tuple[str, ...] = ()
     is_dry_run: bool = False
     compact: int = 0
+    above: int = 0
 
 
 class MemberInfo(msgspec.Struct, frozen=True, array_like=True):

@@ -16,7 +16,7 @@ from leaderlease.wire.members import Members, MembersRequest
 
 PROTOCOL_MIN = PROTOCOL_MAX = 1
 """Versions of the session and peer protocols that this code speaks."""
-LEVEL = 2
+LEVEL = 3
 """The level of the protocol that this code speaks. Every change of a message raises it; see ``docs/protocol.md``."""
 CANDIDATES_SHOWN = 16
 """Maximum number of candidates in an answer about a lease."""

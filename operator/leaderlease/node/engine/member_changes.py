@@ -16,6 +16,7 @@ import msgspec
 from leaderlease.errors import ConfigError, LeaderLeaseError, LeaseRefused, OutcomeUnknown, QuorumUnavailable
 from leaderlease.node.engine.client_session import Session
 from leaderlease.node.engine.driver import PER_BOOT_BITS, Driver
+from leaderlease.node.engine.floor import check_raise
 from leaderlease.node.engine.membership import Membership
 from leaderlease.paxos.membership import Configuration, Member, encode_configuration
 from leaderlease.paxos.messages import Following, FollowRequest
@@ -46,6 +47,8 @@ class Wanted(msgspec.Struct, frozen=True):
     add: tuple[str, ...] = ()
     remove: tuple[str, ...] = ()
     compact: int = 0
+    above: int = 0
+    """The lowest floor that the compaction may have."""
 
 
 class Learner:
@@ -96,16 +99,17 @@ def next_compaction(known: Configuration, wanted: Wanted, term_max: int) -> Conf
     """Return the configuration that a compaction leads to, or has led to. Pure.
 
     Raises:
-        ConfigError: The request also changes members, or names an epoch that has not begun.
+        ConfigError: The request also changes members, names an epoch that has not begun, or too high a floor.
         LeaseRefused: Another change has ended that epoch.
     """
     if wanted.add or wanted.remove:
         raise ConfigError("compact: a compaction keeps the members; add or remove them in a separate request")
     if not 0 < wanted.compact <= known.epoch:
         raise ConfigError(f"compact: {wanted.compact} must be the present epoch, {known.epoch}")
+    check_raise(wanted.above, known.era)
     if wanted.compact == known.epoch:
-        return known.next(known.members, term_max)
-    if not known.is_compaction:
+        return known.next(known.members, max(term_max, wanted.above))
+    if not known.is_compaction or known.floor < wanted.above:
         raise _overtaken(known)
     return known
 
@@ -315,8 +319,9 @@ class MemberChanges:
             return
         now_ms = driver.ports.now_ms()
         known, target = self._membership.known, change.target
-        if known.epoch >= target.epoch and known.is_compaction and target.is_compaction:
-            # Two compactions are the same change, whichever floor was chosen.
+        is_high_enough = known.floor >= change.wanted.above
+        if known.epoch >= target.epoch and known.is_compaction and target.is_compaction and is_high_enough:
+            # Two compactions are the same change, unless the chosen floor is below the requested one.
             change.target = target = known
         if known.epoch >= target.epoch and known != target:
             self._end(_overtaken(known))
@@ -426,7 +431,7 @@ class MemberChanges:
             LeaderLeaseError: As ``change``.
         """
         driver, known = self._driver, self._membership.known
-        wanted = Wanted(tuple(sorted(message.add)), tuple(sorted(message.remove)), message.compact)
+        wanted = Wanted(tuple(sorted(message.add)), tuple(sorted(message.remove)), message.compact, message.above)
         change = self.change(wanted, is_dry_run=message.is_dry_run) if wanted != Wanted() else None
         nodes = [MemberInfo(*_plain(one), "Member", one.uuid in driver.connected) for one in known.members]
         for learner in self.learners.values():

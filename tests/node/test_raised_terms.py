@@ -1,0 +1,83 @@
+"""An administrator raises the terms of all leases with a compaction, but never into another era (K9)."""
+
+from typing import Any
+
+import pytest
+
+from leaderlease.client.greeting import unsendable
+from leaderlease.errors import ConfigError, LeaseRefused
+from leaderlease.node.engine.driver import ATTEMPT_TIMEOUT_MS
+from leaderlease.node.engine.floor import RAISE_MAX
+from leaderlease.node.engine.member_changes import STEP_MS, WATCH_MS, Wanted, next_compaction
+from leaderlease.parsing.bounds import TERM_MAX
+from leaderlease.paxos.membership import ERA_BITS, ERA_MAX, Configuration, first_configuration
+from leaderlease.paxos.messages import Prepare
+from leaderlease.wire.members import MembersRequest
+from leaderlease.wire.session import Hello
+from node.traffic import Traffic
+from support.nodes import CLUSTER, Cluster, of_kind
+from support.refusals import raises, refused
+
+
+def in_era(era: int) -> Configuration:
+    return first_configuration(CLUSTER, {"1": ("a", "a:7401")}, era)
+
+
+def ask(cluster: Cluster, at: int, above: int = 0) -> Any:
+    client = cluster[at].client()
+    client.tell(MembersRequest(1, compact=1, above=above))
+    (answer,) = client.inbox
+    return answer
+
+
+@pytest.mark.parametrize(("above", "floor"), [(0, 50), (7, 50), (4711, 4711)])
+def test_the_floor_is_the_higher_of_the_requested_and_the_granted_terms(above: int, floor: int) -> None:
+    assert next_compaction(in_era(0), Wanted(compact=1, above=above), 50).floor == floor
+
+
+def test_a_term_of_an_earlier_era_leaves_the_floor_alone() -> None:
+    assert next_compaction(in_era(2), Wanted(compact=1, above=(1 << ERA_BITS) + 5), 0).floor == 2 << ERA_BITS
+
+
+@pytest.mark.parametrize("era", [0, 1, ERA_MAX])
+def test_the_highest_floor_keeps_the_era(era: int) -> None:
+    assert next_compaction(in_era(era), Wanted(compact=1, above=(era << ERA_BITS) + RAISE_MAX), 0).era == era
+
+
+@pytest.mark.parametrize(
+    ("era", "above", "step"),
+    [
+        (0, RAISE_MAX + 1, "begin era 1"),
+        (0, (1 << ERA_BITS) - 1, "begin era 1"),
+        (1, (3 << ERA_BITS) + 5, "begin era 4"),
+        (0, TERM_MAX, "No era"),
+    ],
+)
+def test_a_floor_near_or_in_a_later_era_is_refused_with_the_next_step(era: int, above: int, step: str) -> None:
+    with raises(ConfigError, str(above), step):
+        next_compaction(in_era(era), Wanted(compact=1, above=above), 0)
+
+
+def test_a_repeated_request_is_done_only_if_the_floor_is_high_enough() -> None:
+    first = in_era(0)
+    compacted = first.next(first.members, 50)
+    assert next_compaction(compacted, Wanted(compact=1, above=50), 0) == compacted
+    with raises(LeaseRefused, "try again"):
+        next_compaction(compacted, Wanted(compact=1, above=51), 0)
+
+
+def test_a_raise_fails_if_another_compaction_wins_with_a_lower_floor() -> None:
+    cluster = Cluster()
+    Traffic(cluster, of_kind(Prepare, source="1", target="2"), lost=of_kind(Prepare, source="1"))
+    ask(cluster, 1, above=4711)
+    cluster.run(ATTEMPT_TIMEOUT_MS + STEP_MS + 10)
+    ask(cluster, 2)
+    cluster.run(2 * WATCH_MS)
+    refused(ask(cluster, 1, above=4711), "refused", "compacted")
+
+
+def test_a_node_that_would_ignore_the_floor_is_not_asked() -> None:
+    old, new = (Hello("node", 1, 1, level=level) for level in (2, 3))
+    assert "upgrade" in unsendable(MembersRequest(1, compact=1, above=7), old)
+    assert not unsendable(MembersRequest(1, compact=1, above=7), new)
+    assert not unsendable(MembersRequest(1, compact=1), old)
