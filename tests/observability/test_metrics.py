@@ -23,6 +23,7 @@ from leaderlease.paxos.lease import Holder
 from leaderlease.paxos.membership import Member
 from leaderlease.wire import session as wire
 from leaderlease.wire import tls
+from leaderlease.wire.members import MembersRequest
 from leaderlease.wire.reload import Reloader
 from support.levels import require
 from support.nodes import NAME, Client, Cluster
@@ -237,6 +238,21 @@ def test_terms_that_holders_did_not_end_are_told_apart() -> None:
     client.cut()
     cluster.run(5_000)
     assert f"{taken} {HISTORY_MAX + 1}.0" in _served(cluster[1])
+
+
+def test_the_taken_term_is_exact_after_terms_have_jumped() -> None:
+    cluster = Cluster()
+    client, successor = cluster[1].client(), cluster[1].client()
+    client.acquire(_holder(1), duration_ms=60_000)
+    cluster.run()
+    cluster[1].changes.answer(MembersRequest(1, compact=1, above=4711))
+    cluster.run(800)
+    successor.acquire(_holder(2))
+    cluster.run()
+    client.release(_holder(1), successor=_holder(2).name)
+    cluster.run(1_000)
+    assert 'leaderlease_term{lease="lock",namespace="shop"} 4712.0' in _served(cluster[1])
+    assert 'leaderlease_term_taken{lease="lock",namespace="shop"} 1.0' in _served(cluster[1])
 
 
 def test_clock_rates_of_peers_are_served() -> None:

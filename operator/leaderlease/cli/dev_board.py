@@ -104,11 +104,12 @@ def _node(node: LocalNode) -> Text:
 
 def table_of(leases: list[LeaseInfo], rows_max: int, width: int) -> Table:
     """Draw leases. Names share the width that the other columns leave, so that no column is pushed out."""
-    share = max(SHARE_MIN, (width - TERM_DIGITS - REMAINING_CELLS - 4 * PADDING) // 3)
+    digits = max([TERM_DIGITS, *(len(str(info.term)) for info in leases[:rows_max])])
+    share = max(SHARE_MIN, (width - digits - REMAINING_CELLS - 4 * PADDING) // 3)
     table = Table(box=None, pad_edge=False, header_style="bold", padding=(0, PADDING, 0, 0))
     table.add_column("LEASE", overflow="ellipsis", no_wrap=True, max_width=share)
     table.add_column("LEADER", overflow="ellipsis", no_wrap=True, max_width=share)
-    table.add_column("TERM", justify="right", no_wrap=True, min_width=TERM_DIGITS)
+    table.add_column("TERM", justify="right", no_wrap=True, min_width=digits)
     table.add_column("REMAINING", no_wrap=True, min_width=REMAINING_CELLS)
     table.add_column("CANDIDATES", overflow="ellipsis", no_wrap=True, max_width=share)
     for info in leases[:rows_max]:

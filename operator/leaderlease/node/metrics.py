@@ -214,11 +214,12 @@ def _used(registers: Mapping[str, Register], keys: Iterable[str]) -> Iterator[tu
 def _taken(view: View) -> int | None:
     """Return the latest term that its holder did not end itself; 0 if there was none, None if it is no longer known."""
     history = view.history or []
-    for transition in reversed(history):
+    for place, transition in reversed(list(enumerate(history))):
         if transition.kind in ("expired", "revoked"):
             return transition.term
         if transition.kind == "transferred":
-            return transition.term - 1
+            # Terms jump at a floor, so the previous term is not always one less.
+            return history[place - 1].term if place else transition.term - 1
     return 0 if len(history) < HISTORY_MAX else None
 
 
