@@ -17,7 +17,7 @@ FAST = "fast"
 """Marks every test that is of no level."""
 
 HOW_TO_ENABLE: Mapping[str, str] = {
-    "process": "run as root, with iproute2, iptables, util-linux, strace, faketime, systemd and prometheus installed",
+    "process": "run as root, with iproute2, iptables, util-linux, strace, faketime, systemd, prometheus, postgresql",
     "chart": "needs Helm on PATH, which make chart installs with micromamba, mamba or conda",
     "apiserver": "needs Helm, kube-apiserver and etcd on PATH, which make apiserver installs with micromamba",
     "e2e": "needs a Kubernetes cluster that may be broken, which make e2e starts as root",
