@@ -15,7 +15,6 @@ import click
 import pytest
 import yaml
 
-from leaderlease import blocking
 from leaderlease.cli import root
 from leaderlease.local.quorum import LocalQuorum
 
@@ -143,21 +142,6 @@ def test_programs_of_the_sdk_run(page: str, number: int, text: str, endpoints: s
     )
     assert (done.returncode, done.stderr) == (0, ""), f"{page}[{number}]\n{done.stdout}{done.stderr}"
     assert done.stdout
-
-
-def test_a_lease_under_a_new_name_goes_on_above_the_old_terms(endpoints: str) -> None:
-    """By the program of the page: a resource that compares terms takes the next holder."""
-    (program,) = [text for _, _, text in PROGRAMS if "NEW" in text]
-    old, new = re.findall(r'"(shop/\w+)"', program)[:2]
-    with blocking.connect(endpoints) as client:
-        for _ in range(3):
-            with client.lead(old, "alice") as lease:
-                before = lease.term
-        subprocess.run(
-            [sys.executable, "-c", program], env={**os.environ, "LEADERLEASE_ENDPOINTS": endpoints}, check=True
-        )
-        with client.lead(new, "alice") as lease:
-            assert lease.term > before >= 3
 
 
 @pytest.mark.parametrize("page", PAGES, ids=named)

@@ -1,5 +1,6 @@
 """What the manual prints for other programs works with them: SQL, Prometheus and kustomize."""
 
+import ast
 import os
 import re
 import shutil
@@ -17,11 +18,20 @@ from support.manual import ROOT, block, blocks
 POSTGRES = sorted(Path("/usr/lib/postgresql").glob("*/bin"))
 NOBODY = 65534
 """PostgreSQL refuses to run as root."""
+WRITERS = ((7, True), (7, True), (2**40 + 1, True), (7, False), (2**53 - 1, True), (2**53 - 2, False))
+"""Terms in the order of their writes, and whether each may write."""
 
 
 def _in_turn(statement: str) -> list[tuple[str, bool]]:
     """Return the statement under other terms, and whether that leader may write."""
-    return [(statement.replace("7", term), may) for term, may in (("7", True), ("7", True), ("8", True), ("7", False))]
+    return [(statement.replace("7", str(term)), may) for term, may in WRITERS]
+
+
+def _constant(program: str, pattern: str) -> str:
+    """Return the one string of a Python program that matches."""
+    strings = [node.value for node in ast.walk(ast.parse(program)) if isinstance(node, ast.Constant)]
+    (found,) = [text for text in strings if isinstance(text, str) and re.match(pattern, text)]
+    return found
 
 
 def test_the_table_of_terms_refuses_former_leaders() -> None:
@@ -68,14 +78,22 @@ def postgres(tmp_path: Path) -> Iterator[list[str]]:
 
 @pytest.mark.process
 def test_postgresql_refuses_former_leaders(postgres: list[str]) -> None:
-    """The same in the database that the page names."""
+    """Every SQL recipe. Unlike SQLite, PostgreSQL has only 32 bits in an INTEGER."""
     table, statement = blocks("fencing.md", "sql")
 
     def ask(text: str) -> str:
         return subprocess.run([*postgres, "-c", text], check=True, capture_output=True, text=True).stdout.strip()
 
     ask(table)
-    assert [bool(ask(text)) for text, _ in _in_turn(statement)] == [may for _, may in _in_turn(statement)]
+    assert [bool(ask(text)) for text, _ in _in_turn(statement)] == [may for _, may in WRITERS]
+    service = (ROOT / "examples" / "python" / "fenced_service.py").read_text()
+    for program, first_row in ((block("fencing.md", "python", "sqlite3"), "0, 0"), (service, "1, '0', 0")):
+        ask(f"{_constant(program, 'CREATE')}; INSERT INTO till VALUES ({first_row})")
+        write = _constant(program, "(?s).*UPDATE") + " RETURNING term"
+        answers = [ask(re.sub(r"\?|:term", str(term), re.sub(r"(?<=amount = )\?|:amount", "'1'", write)))
+                   for term, _ in WRITERS]  # fmt: skip
+        assert answers == [str(term) if may else "" for term, may in WRITERS]
+        ask("DROP TABLE till")
 
 
 @pytest.mark.process

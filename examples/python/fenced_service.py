@@ -7,9 +7,9 @@ import sqlite3
 import sys
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
-CREATE = "CREATE TABLE IF NOT EXISTS till (id INTEGER PRIMARY KEY, amount TEXT, term INTEGER)"
+CREATE = "CREATE TABLE IF NOT EXISTS till (id INTEGER PRIMARY KEY, amount TEXT, term BIGINT)"
 WRITE = """INSERT INTO till VALUES (1, :amount, :term)
-ON CONFLICT (id) DO UPDATE SET amount = :amount, term = :term WHERE term <= :term"""
+ON CONFLICT (id) DO UPDATE SET amount = :amount, term = :term WHERE till.term <= :term"""
 
 
 class Handler(BaseHTTPRequestHandler):

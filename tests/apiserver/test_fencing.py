@@ -28,3 +28,4 @@ def test_objects_refuse_former_leaders(api: ApiServer, namespace: str) -> None:
     label = f"kubectl -n {namespace} label configmap till by=another"
     between = f'read() {{ builtin read "$@"; {label}; }}'
     assert run(f"{between}\nwrite 9 20") != 0, "somebody changed it in between"
+    assert [run(f"write {2**53 - below} 30") == 0 for below in (1, 2)] == [True, False]

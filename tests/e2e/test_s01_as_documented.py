@@ -4,7 +4,6 @@ import base64
 import json
 import re
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -12,7 +11,7 @@ import pytest
 from support import e2e
 from support.documented import commands, kubernetes_command, shown, type_in
 from support.e2e_report import Report
-from support.manual import DOCS, block
+from support.manual import DOCS
 
 pytestmark = [pytest.mark.e2e, pytest.mark.alone, pytest.mark.xdist_group("s01_as_documented")]
 
@@ -109,21 +108,11 @@ def test_upgrade(first_steps: int) -> None:
 
 
 @pytest.mark.nightly
-def test_commands_in_a_node(first_steps: int, tmp_path: Path) -> None:
-    """The pod of a node has the command line and the SDK, with an administrator's certificate."""
+def test_commands_in_a_node(first_steps: int) -> None:
+    """The pod of a node has the command line, with an administrator's certificate."""
     assert "3 of 3" in type_in(kubernetes_command("cli.md", "leaderlease status"))
-    example = e2e.get("ll", "billing", "-n", SPACE)
-    post = {key: example[key] for key in ("apiVersion", "kind", "spec")}
-    e2e.apply({**post, "metadata": {"name": "post", "namespace": SPACE}})
-
-    def is_declared() -> bool:
-        found = (e2e.get("ll", "post", "-n", SPACE).get("status") or {}).get("conditions", ())
-        return bool(found) and all(one["type"] != "Reconciling" for one in found)
-
-    e2e.until("it is declared", is_declared)
-    (tmp_path / "rename.py").write_text(block("fencing.md", "python", "OLD, NEW"))
-    assert "shop/post: term 1," in type_in(kubernetes_command("fencing.md", "rename.py"), tmp_path)
-    e2e.kubectl("delete", "ll", "post", "-n", SPACE)
+    # A real compaction would change the terms of the scenarios that run beside this one.
+    assert "a compaction is possible" in type_in(kubernetes_command("fencing.md", "--above").strip() + " --dry-run")
 
 
 @pytest.mark.nightly

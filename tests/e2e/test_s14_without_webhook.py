@@ -64,18 +64,5 @@ def test_a_pod_on_its_hosts_network_leads(space: str) -> None:
     e2e.until("it leads", lambda: holder(space, "billing"))
 
 
-def test_a_new_name_goes_on_above_the_old_terms(space: str) -> None:
-    """The program of the manual runs in a node's pod, which may hold any lease."""
-    page = (ROOT / "docs" / "fencing.md").read_text()
-    programs = re.findall(r"^```python\n(.*?)^```", page, re.MULTILINE | re.DOTALL)
-    (program,) = [text for text in programs if "NEW = " in text]
-    metadata = {"name": "post", "namespace": space}
-    e2e.apply({"apiVersion": "leaderlease.dev/v1alpha1", "kind": "LeaderLease", "metadata": metadata})
-    e2e.kubectl("wait", "ll/post", "-n", space, "--for=condition=QuorumAvailable", "--timeout=60s")
-    place = ("-i", "leaderlease-node-0", "-n", e2e.NAMESPACE, "-c", "node")
-    told = e2e.kubectl("exec", *place, "--", "python3", "-", stdin=program.replace("shop/", f"{space}/"))
-    assert f"{space}/post: term 1," in told
-
-
 def _deployment(bodies: list[Any]) -> Any:
     return next(body for body in bodies if body["kind"] == "Deployment")

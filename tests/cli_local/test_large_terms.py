@@ -1,0 +1,43 @@
+"""Real nodes in era 1: terms are raised by the manual's command, and commands and metrics show every digit."""
+
+import json
+import shlex
+import urllib.request
+from pathlib import Path
+
+import pytest
+from prometheus_client.parser import text_string_to_metric_families
+
+from leaderlease import blocking
+from leaderlease.cli import main
+from leaderlease.local.quorum import LocalQuorum
+from support.manual import blocks
+
+START = 1 << 40
+OLD_TERM = START + 5_000_000_001
+
+
+def test_one_command_raises_the_terms_within_the_era(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    options = ("--era", "1", "--longest-grant", "0")
+    with LocalQuorum(tmp_path, 1, options=options) as quorum, blocking.connect(quorum.endpoints) as client:
+
+        def run(command: str, code: int = 0) -> str:
+            assert main([*shlex.split(command)[1:], "--endpoints", quorum.endpoints[0]]) == code
+            return "".join(capsys.readouterr())
+
+        command = blocks("fencing.md", "sh", "--above")[0]
+        with client.acquire("shop/kept", "alice", duration="30s") as kept:
+            assert "begin era 3" in run(command.replace("4711", str(2 * START + 1)), code=2)
+            assert client.quorum.members().epoch == 1
+            assert f"above {OLD_TERM}" in run(command.replace("4711", str(OLD_TERM)))
+            assert kept.term == START + 1
+            assert client.verify("shop/kept", kept.term)
+        with client.acquire("shop/post", "bob", duration="30s") as post:
+            assert post.term == OLD_TERM + 1
+            assert str(post.term) in run("leaderlease get").split()
+            assert json.loads(run("leaderlease get shop/post -o json"))["term"] == post.term
+            run(f"leaderlease verify shop/post {post.term}")
+            with urllib.request.urlopen(f"http://127.0.0.1:{quorum.nodes[0].http_port}/metrics") as answer:
+                families = {family.name: family for family in text_string_to_metric_families(answer.read().decode())}
+            assert {one.labels["lease"]: one.value for one in families["leaderlease_term"].samples}["post"] == post.term
+        assert client.status().era == 1
