@@ -1,0 +1,138 @@
+"""What ``status`` and ``quorum recover`` conclude from the answers of several nodes (F2, F4)."""
+
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from leaderlease.cli.findings import next_era, second_quorum
+from leaderlease.cli.status import summarize
+from leaderlease.cli.survey import Seen
+from leaderlease.errors import ConfigError, ConnectionFailed
+from leaderlease.parsing.eras import cluster_of
+from leaderlease.paxos.membership import Configuration, Member, first_configuration
+from leaderlease.wire.reasons import DISKS_LOST
+from leaderlease.wire.session import NodeStatus
+from leaderlease.wire.standing import STOPPED, VOTING, WAITING, Standing
+from support.refusals import names, raises
+
+ORIGIN = "0b7e3f0a-58c1-4d55-9c1e-3f1f6a0d2c77"
+OTHER = "f840c71a-f244-42b5-9ac0-461d9bdf7afc"
+RECOVER = f"`leaderlease quorum recover --give-up {ORIGIN}`"
+SILENT = Seen("silent:7400", failure="connection refused")
+
+
+def founded(disks: str, era: int = 0, origin: str = ORIGIN) -> Configuration:
+    """Each letter is a disk. ``a`` and ``A`` are two disks of the node ``a``."""
+    return first_configuration(cluster_of(origin, era), {one: (one.lower(), f"{one}:7401") for one in disks}, era)
+
+
+def changed(before: Configuration, disks: str) -> Configuration:
+    return before.next(Member(one, one.lower(), f"{one}:7401") for one in disks)
+
+
+def voter(disk: str, of: Configuration, *, works: bool = True, origin: str = ORIGIN, **standing: Any) -> Seen:
+    name, total = disk.lower(), len(of.members)
+    healthy = total if works else 1
+    status = NodeStatus(
+        request=0, name=name, member=disk, cluster=of.cluster, incarnation=1, epoch=of.epoch, version="",
+        ballot_highest=0, fsync_p99_ms=0.0, leases_held=0, sessions=0, members_total=total, members_healthy=healthy,
+        can_lose=healthy - total // 2 - 1, is_quorum_available=works, era=of.era,
+        peers=tuple((one.name, one.uuid, works, 0.0) for one in of.members if one.uuid != disk),
+    )  # fmt: skip
+    return Seen(f"{disk}:7400", status, Standing(name, "", disk, VOTING, origin, of, True, mark=of.era, **standing))
+
+
+def waiter(disk: str, state: str = WAITING, origin: str = ORIGIN, **standing: Any) -> Seen:
+    return Seen(f"{disk}:7400", standing=Standing(disk.lower(), "", disk, state, origin, **standing), failure="refused")
+
+
+GROWN = changed(changed(founded("a"), "ab"), "abc")
+
+
+@pytest.mark.parametrize(
+    "nodes",
+    [
+        pytest.param([voter("A", founded("A")), voter("b", GROWN)], id="the first node has founded again"),
+        pytest.param([voter("b", changed(founded("a"), "abc")), voter("A", founded("A"))], id="one epoch apart"),
+        pytest.param([voter("a", founded("abc")), voter("A", founded("ABC"), works=False)], id="in the same epoch"),
+        pytest.param([replace(voter(*one), standing=None) for one in (("A", founded("A")), ("b", GROWN))], id="old"),
+    ],
+)
+def test_two_quorums_with_one_uuid_fail_the_status(nodes: list[Seen]) -> None:
+    summary = summarize(nodes)
+    assert not summary["is_available"]
+    names(summary["summary"], "two quorums", ORIGIN, "A:7400")
+
+
+@pytest.mark.parametrize(
+    "nodes",
+    [
+        pytest.param([voter("a", founded("a")), voter("b", changed(founded("a"), "b"))], id="the only member moves"),
+        pytest.param([voter("a", founded("abc")), voter("b", GROWN)], id="a member is behind"),
+        pytest.param([voter("x", founded("xyz"), works=False), voter("b", GROWN)], id="a removed member is behind"),
+        pytest.param([waiter("a", STOPPED, configuration=founded("abc"), mark=1), voter("A", founded("ABC", 1))],
+                     id="a node of the old era has stopped"),
+        pytest.param([voter("a", founded("abc")), waiter("B", era=1)], id="a node only asks for the next era"),
+        pytest.param([voter("a", founded("abc")), waiter("x", origin=OTHER, mark=3)], id="another cluster's mark"),
+    ],
+)  # fmt: skip
+def test_one_history_is_not_reported_as_two(nodes: list[Seen]) -> None:
+    assert second_quorum(nodes) == ""
+
+
+@pytest.mark.parametrize("new", [voter("C", founded("CDE", 1)), waiter("C", mark=1)], ids=["votes", "waits"])
+def test_an_old_era_beside_a_new_one_fails_the_status(new: Seen) -> None:
+    summary = summarize([new, voter("a", founded("abc"))])
+    assert not summary["is_available"]
+    names(summary["summary"], "a:7400", "Stop every node of era 0")
+
+
+def test_unrelated_clusters_fail_the_status() -> None:
+    summary = summarize([voter("a", founded("a")), voter("x", founded("x", 1, OTHER), origin=OTHER)])
+    assert not summary["is_available"]
+    names(summary["summary"], "2 clusters")
+
+
+def test_two_lost_disks_are_reported_with_the_command() -> None:
+    summary = summarize([voter("a", founded("abc", 2), works=False), waiter("B"), waiter("C")])["summary"]
+    names(summary, DISKS_LOST, "b, c of 3", RECOVER)
+
+
+def test_a_silent_member_is_not_reported_as_lost() -> None:
+    summary = summarize([voter("a", founded("abc"), works=False), waiter("B"), SILENT])["summary"]
+    assert DISKS_LOST not in summary
+    names(summary, "If a majority", RECOVER)
+
+
+def test_each_warning_is_shown_once() -> None:
+    nodes = [voter(disk, GROWN, warnings=("a has --bootstrap",)) for disk in "ab"]
+    assert summarize([*nodes, SILENT])["warnings"] == ["a has --bootstrap"]
+
+
+@pytest.mark.parametrize("cluster", [ORIGIN, cluster_of(ORIGIN, 2)], ids=["of --cluster", "of the era"])
+@pytest.mark.parametrize("record", ["mark", "listed"])
+def test_the_next_era_is_above_the_highest_mark_of_any_node(cluster: str, record: str) -> None:
+    nodes = [voter("a", founded("abc", 2), works=False), waiter("B", **{record: 4}), waiter("C", era=9), SILENT]
+    assert next_era(cluster, nodes) == 5
+
+
+def test_a_node_of_an_earlier_release_knows_its_era() -> None:
+    old = replace(voter("a", founded("abc", 1), works=False), standing=None)
+    assert next_era(cluster_of(ORIGIN, 1), [old]) == 2
+
+
+@pytest.mark.parametrize("nodes", [[SILENT], [SILENT, waiter("B", era=1)]], ids=["silent", "blank"])
+def test_the_era_is_never_guessed(nodes: list[Seen]) -> None:
+    with raises(ConnectionFailed, "connection refused", "node inspect", str(1 << 40)):
+        next_era(ORIGIN, nodes)
+
+
+@pytest.mark.parametrize("node", [voter("a", founded("abc"), works=False), waiter("a", mark=0)])
+def test_the_uuid_of_another_cluster_is_refused(node: Seen) -> None:
+    with raises(ConfigError, OTHER, ORIGIN):
+        next_era(OTHER, [node])
+
+
+def test_the_mark_of_another_cluster_does_not_count() -> None:
+    assert next_era(ORIGIN, [waiter("a", mark=0), waiter("x", origin=OTHER, mark=7)]) == 1
