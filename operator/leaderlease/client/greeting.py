@@ -1,7 +1,7 @@
 """Checks a node's hello before a session uses the node, and before it sends what an older node would misread."""
 
 from leaderlease.wire.members import MembersRequest
-from leaderlease.wire.session import PROTOCOL_MAX, PROTOCOL_MIN, Hello, ReleaseRequest
+from leaderlease.wire.session import LOCKS_LEVEL, PROTOCOL_MAX, PROTOCOL_MIN, ConfirmLocksRequest, Hello, ReleaseRequest
 
 
 def objection(hello: Hello, known: Hello | None) -> str:
@@ -37,4 +37,6 @@ def unsendable(message: object, hello: Hello | None) -> str:
         )
     if isinstance(message, MembersRequest) and message.above and hello is not None and hello.level < 3:
         return "the connected node runs a version that cannot raise terms: upgrade it first"
+    if isinstance(message, ConfirmLocksRequest) and hello is not None and hello.level < LOCKS_LEVEL:
+        return "the connected node runs a version that cannot confirm locks: connect to a newer node, or upgrade it"
     return ""
