@@ -51,7 +51,7 @@ async def ask_standing(
             answer.name, answer.address, answer.member, VOTING,
             origin=answer.origin or answer.cluster, has_data=True, mark=answer.era, era=answer.era, is_inferred=True,
         )  # fmt: skip
-    if answer.code == "disks_lost":
+    if answer.code in ("disks_lost", "waiting"):
         return Standing("", "", "", WAITING, is_inferred=True, reason=answer.text)
     raise ConnectionFailed(f"{endpoint} refuses this client: {answer.text}", {endpoint: answer.text})
 
