@@ -40,6 +40,15 @@ def read_memory(data: Path, origin: str) -> Memory:
     return found if found is not None else Memory(mark=_era_set_aside(data, origin))
 
 
+def highest_mark(data: Path) -> int:
+    """Return the highest mark of any cluster in a directory, without its present data. It writes nothing.
+
+    Raises:
+        StorageError: The file cannot be read.
+    """
+    return max([_era_set_aside(data, None), *(memory.mark for memory in _read_marks(data).values())])
+
+
 def write_memory(data: Path, origin: str, memory: Memory) -> None:
     """Make the memory of one cluster durable.
 
@@ -75,14 +84,14 @@ def _read_marks(data: Path) -> dict[str, Memory]:
     return _read(data / MARKS, msgspec.json.Decoder(dict[str, Memory])) or {}
 
 
-def _era_set_aside(data: Path, origin: str) -> int:
+def _era_set_aside(data: Path, origin: str | None) -> int:
     eras = [NO_ERA]
     for folder in (*data.glob(SET_ASIDE), *data.glob(f"{BEFORE_ERA}*")):
         try:
             configuration = inspect(folder).configuration
         except StorageError:
             continue  # it was set aside because it is damaged
-        if configuration is not None and is_era_of(origin, configuration):
+        if configuration is not None and (origin is None or is_era_of(origin, configuration)):
             eras.append(configuration.era)
     return max(eras)
 
