@@ -99,6 +99,11 @@ def test_two_lost_disks_are_reported_with_the_command() -> None:
     names(summary, DISKS_LOST, "b, c of 3", RECOVER)
 
 
+def test_a_voter_reports_lost_disks_that_no_endpoint_leads_to() -> None:
+    reason = f"{DISKS_LOST}: b, c"
+    assert summarize([voter("a", founded("abc"), works=False, reason=reason)])["summary"].endswith(reason)
+
+
 def test_a_silent_member_is_not_reported_as_lost() -> None:
     summary = summarize([voter("a", founded("abc"), works=False), waiter("B"), SILENT])["summary"]
     assert DISKS_LOST not in summary

@@ -11,6 +11,7 @@ from leaderlease.node.lifecycle.reasons import recover_command
 from leaderlease.node.lifecycle.report import lost_majority
 from leaderlease.parsing.eras import cluster_of
 from leaderlease.paxos.membership import ERA_BITS
+from leaderlease.wire.reasons import DISKS_LOST
 from leaderlease.wire.session import NodeStatus
 from leaderlease.wire.standing import NO_ERA, VOTING, Standing
 
@@ -73,13 +74,25 @@ def without_majority(nodes: Sequence[Seen]) -> str:
         return ""
     voter, configuration = max(voters, key=lambda one: one[1].epoch)
     command = recover_command(voter.origin or configuration.cluster)
-    lost = lost_majority(voter.origin, configuration, standings)
+    # A voter has also heard nodes that are not among the endpoints.
+    reports = (one.reason for one, _ in voters if one.reason.startswith(DISKS_LOST))
+    lost = lost_majority(voter.origin, configuration, standings) or next(reports, "")
     return lost or f"If a majority of the disks is lost: `{command}`"
 
 
 def settings_warnings(standings: Iterable[Standing | None]) -> list[str]:
     """Return the warnings of all nodes about the members' settings, each once."""
     return sorted({warning for standing in standings if standing is not None for warning in standing.warnings})
+
+
+def locks_warnings(nodes: Sequence[Seen]) -> list[str]:
+    """Return a warning for each era in which permanent locks wait for a confirmation (F8)."""
+    eras = {node.status.era for node in nodes if node.status is not None and node.status.locks_wait}
+    return [
+        f"era {era} grants no permanent lock yet. When all holders from before the recovery have stopped, run "
+        f"`leaderlease quorum confirm-locks {era}`"
+        for era in sorted(eras)
+    ]
 
 
 def next_era(cluster: str, nodes: Sequence[Seen]) -> int:
@@ -98,7 +111,7 @@ def next_era(cluster: str, nodes: Sequence[Seen]) -> int:
     if others := sorted({uuid for node in strangers for uuid in _uuids(node)}):
         raise ConfigError(f"--give-up: {cluster} is not the cluster of these nodes, which is {', '.join(others)}")
     if latest == NO_ERA:
-        why = "; ".join(f"{node.endpoint}: {'it knows no era' if node.standing else node.failure}" for node in nodes)
+        why = "; ".join(f"{node.endpoint}: {'it reports no era' if node.standing else node.failure}" for node in nodes)
         raise ConnectionFailed(
             f"no node that knows the era of cluster {cluster} answers ({why}). Start a node that has its disk, and "
             "repeat this command. Or find the last era yourself: it is the highest mark that `leaderlease node "
