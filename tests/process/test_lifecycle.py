@@ -1,0 +1,238 @@
+"""An administrator follows ``docs/disks.md`` with real nodes. No lease has two holders, and terms rise (F1 to F9)."""
+
+import json
+import re
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+import pytest
+
+from leaderlease import blocking
+from leaderlease.errors import LeaseRefused
+from leaderlease.wire.reasons import DISKS_LOST
+from support.administrator import Site, lose_disks, power_off, restore_snapshots, take_snapshots
+from support.checkers.history import Kind
+from support.manual import block
+from support.processes import Holder, Node, Place, boot_ms
+from support.refusals import names, refused
+from support.waiting import until
+
+pytestmark = pytest.mark.process
+
+LEASE = "shop/billing"
+ERA = 1 << 40
+DURATION = "3s"
+PAGE_UUID = re.compile(r"[0-9a-f]{8}-[0-9a-f-]{27}")
+
+
+@pytest.fixture
+def site(tmp_path: Path) -> Iterator[Site]:
+    """Five machines. Whatever a test does, belief and terms are checked at its end."""
+    made = Site(tmp_path, [Place() for _ in range(5)])
+    try:
+        yield made
+        made.check_holders()
+    finally:
+        made.close()
+
+
+def found(site: Site, nodes: Sequence[Node], *flags: str, duration: str = DURATION) -> Holder:
+    """Start a first quorum, and return a holder that leads. It campaigns again whenever it loses the lease."""
+    site.serve(nodes, "--bootstrap", *flags)
+    site.succeed(f"leaderlease declare {LEASE} --duration {duration} --identity holder-0 --identity holder-1", nodes)
+    holder = site.hold(LEASE, "--duration", duration)
+    assert holder.wait(Kind.BELIEVE).term == 1
+    return holder
+
+
+def recover(site: Site, nodes: Sequence[Node]) -> list[str]:
+    """Run the manual's command, and return the settings of the next era."""
+    line = block("disks.md", "console", "quorum recover").splitlines()[0].removeprefix("$ ").partition("#")[0]
+    settings = json.loads(site.succeed(f"{PAGE_UUID.sub(site.cluster, line)} -o json", nodes).out)["settings"]
+    return [*settings, "--longest-grant", DURATION]
+
+
+def wait_for_era(site: Site, era: int) -> None:
+    """Wait until somebody leads with a term of this era."""
+    believed = (Kind.BELIEVE, era)
+    until(f"a leader in era {era}", lambda: any((one.kind, one.term // ERA) == believed for one in site.history()))
+
+
+def check_still_leads(holder: Holder) -> None:
+    holder.wait(Kind.RENEWED, boot_ms())
+    assert Kind.UNBELIEVE not in holder.kinds()
+
+
+@pytest.mark.parametrize(
+    ("flag", "state"), [("--join", "learning"), pytest.param("--bootstrap", "waiting", marks=pytest.mark.nightly)]
+)
+def test_two_of_three_disks_are_lost(site: Site, flag: str, state: str) -> None:
+    nodes = site.nodes[:3]
+    found(site, nodes)
+    lose_disks(nodes[1:])
+    site.boot(nodes[1:], nodes, flag)
+    site.wait_for_state(state, nodes[1:])
+
+    status = site.wait_for(f"{DISKS_LOST}: node-1, node-2 of 3", nodes)
+    assert status.code == 75
+    assert [row.split()[2] for row in status.out.splitlines()[1:4]] == ["reachable", state, state]
+    (command,) = re.findall(r"`(.*?)`", status.out.splitlines()[-1])
+    printed = site.succeed(command, nodes).out.splitlines()
+    assert set(block("disks.md", "console", "quorum recover").splitlines()[1:]) <= set(printed)
+
+    power_off(nodes)
+    site.serve(nodes, "--bootstrap", "--era", "1", "--longest-grant", DURATION)
+    wait_for_era(site, 1)
+    with blocking.connect(nodes[1].endpoint) as client, pytest.raises(LeaseRefused, match="mallory"):
+        client.try_acquire(LEASE, "mallory")
+
+    confirm = block("disks.md", "sh", "confirm-locks").strip()
+    assert f"`{confirm}`" in site.succeed("leaderlease status", nodes).out
+    site.succeed(confirm, nodes)
+    until("status no longer warns", lambda: site.status(nodes)["quorum"]["warnings"] == [])
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("fate", ["is removed", "loses its disk"])
+def test_the_first_node_of_a_grown_quorum_founds_no_second_one(site: Site, fate: str) -> None:
+    nodes, flags = site.nodes[:3], ("--join", "--replace-damaged")
+    first, others = nodes[:1], nodes[1:]
+    holder = found(site, first, *flags, duration="20s")
+    for size in (2, 3):
+        site.boot(nodes[size - 1 : size], nodes[:size], *flags)
+        site.wait_for("copied 100 %", first, "leaderlease quorum members")
+        assert "node-0 has --bootstrap" in site.succeed(f"leaderlease quorum add node-{size - 1}", first).err
+    site.wait_for("warning: node-0 has --bootstrap", others)
+
+    if fate == "is removed":
+        site.succeed("leaderlease quorum remove node-0", others)
+    else:
+        lose_disks(first)
+        site.boot(first, first, "--bootstrap", *flags)
+    site.hold(LEASE, "--duration", "20s", at=0).wait(Kind.ASKED)
+    site.wait_for_state("learning", first)
+    site.succeed(f"leaderlease quorum {'add' if fate == 'is removed' else 'replace'} node-0", others)
+    assert site.wait_for("3 of 3 nodes work", nodes).code == 0
+    check_still_leads(holder)
+
+
+@pytest.mark.nightly
+def test_the_warning_about_bootstrap_ends_with_the_step_that_it_names(site: Site) -> None:
+    nodes = site.nodes[:2]
+    found(site, nodes[:1])
+    site.boot(nodes[1:], nodes, "--join")
+    site.wait_for("copied 100 %", nodes[:1], "leaderlease quorum members")
+    site.succeed("leaderlease quorum add node-1", nodes)
+    site.wait_for("warning: node-0 has --bootstrap", nodes)
+    power_off(nodes[:1])
+    site.boot(nodes[:1], nodes, "--join")
+    assert "warning" not in site.wait_for("2 of 2 nodes work", nodes).out
+
+
+@pytest.mark.nightly
+def test_status_fails_if_a_wiped_founder_has_started_out_of_contact(site: Site) -> None:
+    """The first case under "Never". The second quorum has another peer port, so nobody can stop it."""
+    nodes, second = site.nodes[:3], site.nodes[3:4]
+    found(site, nodes)
+    site.serve(second, "--bootstrap")
+    refused(site.type_in("leaderlease status", [*nodes, *second]), 75, ("two quorums", site.cluster))
+    lose_disks(second)
+    site.boot(second, [*nodes, *second], "--join")
+    site.wait_for_state("learning", second)
+    site.succeed("leaderlease status", [*nodes, *second])
+
+
+@pytest.mark.nightly
+def test_old_machines_that_boot_again_do_not_vote(site: Site) -> None:
+    old, new, returning = site.nodes[:3], site.nodes[2:], site.nodes[:2]
+    found(site, old)
+    power_off(returning)
+    site.wait_for("no quorum", old)
+    settings = recover(site, old)
+    power_off(old[2:])
+    site.serve(new, *settings)
+    wait_for_era(site, 1)
+
+    site.boot(returning, old, "--bootstrap")
+    site.hold(LEASE, "--duration", DURATION, at=0).wait(Kind.ASKED)
+    site.wait_for_state("stopped", returning)
+    names(site.succeed("leaderlease status", site.nodes).out, "given up for era 1", "--join")
+    power_off(returning)
+    site.boot(returning, site.nodes, "--join")
+    site.wait_for_state("learning", returning)
+
+
+@pytest.mark.nightly
+def test_two_restored_disks_do_not_vote_and_the_next_era_follows(site: Site) -> None:
+    nodes = site.nodes[:3]
+    holder = found(site, nodes)
+    take_snapshots(nodes[:2])
+    holder.wait(Kind.UNBELIEVE)
+    since_ms = boot_ms()
+    site.boot(nodes[:2], nodes)
+    site.wait_for("3 of 3 nodes work", nodes)
+    assert holder.wait(Kind.BELIEVE, since_ms).term > 1
+
+    restore_snapshots(nodes[:2])
+    site.boot(nodes[:2], nodes)
+    site.hold(LEASE, "--duration", DURATION, at=0)
+    site.wait_for_state("stopped", nodes[:2])
+    status = site.wait_for(f"{DISKS_LOST}: node-0, node-1 of 3", nodes)
+    assert status.code == 75
+    assert "restored or copied" in status.out
+    settings = recover(site, nodes)
+    power_off(nodes)
+    site.serve(nodes, *settings)
+    wait_for_era(site, 1)
+
+
+@pytest.mark.nightly
+def test_all_disks_are_restored_twice_from_one_snapshot(site: Site) -> None:
+    """The second time, the disks know nothing of era 1. Only the highest term shows it."""
+    nodes = site.nodes[:3]
+    holder = found(site, nodes)
+    take_snapshots(nodes)
+    for era in (1, 2):
+        restore_snapshots(nodes)
+        site.boot(nodes[:1], nodes)
+        site.wait_for("no quorum", nodes)
+        advice = site.succeed(f"leaderlease quorum recover --give-up {site.cluster}", nodes).out
+        assert f"New terms are above {ERA}. If a resource has seen a higher term" in advice
+        assert max(event.term for event in holder.history()) // ERA + 1 == era
+        power_off(nodes[:1])
+        site.serve(nodes, "--bootstrap", "--era", str(era), "--longest-grant", DURATION)
+        wait_for_era(site, era)
+
+
+@pytest.mark.nightly
+def test_after_a_recovery_nodes_restart_with_the_default_era_and_recover_again(site: Site) -> None:
+    nodes = site.nodes[:3]
+    holder = found(site, nodes)
+    lose_disks(nodes[1:])
+    site.wait_for("no quorum", nodes)
+    settings = recover(site, nodes)
+    power_off(nodes[:1])
+    site.boot(nodes[:2], nodes, *settings)
+    site.wait_for_state("waiting", nodes[:2])
+    waiting = site.wait_for("era 1 begins", nodes)
+    assert waiting.code == 69
+    assert "is a node running there?" not in waiting.err
+    site.boot(nodes[2:], nodes, *settings)
+    wait_for_era(site, 1)
+
+    power_off(nodes)
+    refused(site.type_in(f"leaderlease quorum recover --give-up {site.cluster}", nodes), 69, "node inspect")
+    inspected = site.succeed(f"leaderlease node inspect {nodes[0].data}").out
+    assert set(block("disks.md", "console", "node inspect").splitlines()[1:]) <= set(inspected.splitlines())
+    since_ms = boot_ms()
+    site.serve(nodes, "--bootstrap")
+    assert holder.wait(Kind.RENEWED, since_ms).term // ERA == 1
+
+    (present,) = site.status(nodes)["quorum"]["clusters"]
+    lose_disks(nodes[:2])
+    site.wait_for("no quorum", nodes)
+    assert site.succeed(f"leaderlease quorum recover --give-up {present} -o name", nodes).out == "2\n"
+    settings = recover(site, nodes)
+    power_off(nodes[2:])
+    site.serve(nodes, *settings)
+    wait_for_era(site, 2)
