@@ -16,6 +16,7 @@ from leaderlease.wire import session as wire
 from support import messages as said
 from support.commands import Cli
 from support.refusals import names, refused
+from support.waiting import until
 
 NOBODY = "127.0.0.1:9"
 """Nothing listens at the discard port."""
@@ -172,6 +173,18 @@ def test_tls_client_is_served(cli: Cli, secured: str, files: Files) -> None:
     ran = cli("status", "--endpoints", secured, *files.flags())
     assert ran.code == 0, ran.err
     assert "1 node" in ran.out
+
+
+def test_status_without_a_certificate_shows_why_a_node_waits(cli: Cli, files: Files, tmp_path: Path) -> None:
+    """A node that waits cannot verify tokens, so it tells such a client only its reason."""
+    quorum = LocalQuorum(tmp_path, 1, options=(*files.flags(), "--auth", "tokens", "--era", "1"))
+    try:
+        quorum.launch()
+        status = ("status", "--endpoints", quorum.endpoints[0], "--tls-ca", files.ca)
+        until("the node says why it waits", lambda: "era 1 begins" in cli(*status).err)
+        assert cli(*status).out.splitlines()[1].split()[2] == "waiting"
+    finally:
+        quorum.stop()
 
 
 def test_tls_mismatches_are_one_sentence(cli: Cli, secured: str, files: Files, endpoints: str, tmp_path: Path) -> None:

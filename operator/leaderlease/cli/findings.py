@@ -47,8 +47,8 @@ def second_quorum(nodes: Sequence[Seen]) -> str:
             )
             return (
                 f"two quorums have the cluster UUID {clusters[0]}, so a lease can have two holders: {first} and "
-                f"{second} have different members. Stop the quorum that was founded last now (see `leaderlease help "
-                "disks`)"
+                f"{second} have different members. Stop the quorum that was founded last now "
+                "(see `leaderlease help disks`)"
             )
     return ""
 
