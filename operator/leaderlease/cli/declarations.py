@@ -1,0 +1,165 @@
+"""``leaderlease declarations``: lists the declarations, exports them, and applies an export (F9)."""
+
+import asyncio
+import sys
+from collections.abc import Awaitable, Callable, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+import click
+import msgspec
+
+from leaderlease.cli.connection import Connection, connection_options
+from leaderlease.cli.output import Table, output_option, plain, show
+from leaderlease.client import arguments
+from leaderlease.errors import ConfigError, LeaderLeaseError
+from leaderlease.parsing.files import decode, read_text
+from leaderlease.parsing.times import format_duration
+from leaderlease.wire.session import Spec
+
+if TYPE_CHECKING:
+    from leaderlease.client.sdk import Client
+
+T = TypeVar("T")
+
+FILE_BYTES_MAX: Final = 64 << 20
+REQUESTS_MAX: Final = 32
+"""Declarations that are read or written at the same time."""
+COLUMNS: Final = ("NAME", "DURATION", "MODE", "IDENTITIES", "STATE")
+EXPORT: Final = "leaderlease declarations -o yaml"
+OUT_OF_DATE: Final = (
+    "warning: {} of these come from before a recovery, and may be out of date. Apply a backup with --apply, or check "
+    "each one and declare or withdraw it"
+)
+
+
+@click.command(short_help="List, export and apply the declarations.")
+@click.option("--apply", "file", type=click.Path(path_type=Path, readable=False), metavar="FILE",
+              help="Declare everything in this export; - reads standard input. Other declarations stay.")  # fmt: skip
+@connection_options
+@output_option
+def declarations(file: Path | None, connection: Connection, output: str) -> None:
+    """List the declarations. With -o yaml or -o json, the output is a backup that --apply restores.
+
+    After a recovery, a declaration is possibly out of date until you declare it again.
+
+    \b
+    leaderlease declarations -o yaml > declarations.yaml
+    leaderlease declarations --apply declarations.yaml
+    """
+    if file is not None:
+        wanted = _read(file)
+        connection.run(lambda client: _apply(client, wanted))
+        show(output, _content(wanted, set()), f"declarations applied: {len(wanted)}", wanted)
+        return
+    found, carried = connection.run(lambda client: _export(connection, client))
+    if not found and output == "table":
+        click.echo("no leases are declared", err=True)
+        return
+    rows = [_row(name, spec, name in carried) for name, spec in found.items()]
+    show(output, _content(found, carried), Table(COLUMNS, rows, shrinking=("IDENTITIES",), together=3), found)
+    if carried:
+        click.echo(OUT_OF_DATE.format(len(carried)), err=True)
+
+
+def _content(specs: dict[str, Spec], carried: set[str]) -> dict[str, Any]:
+    return {"items": [{"name": name, **plain(spec), "is_carried": name in carried} for name, spec in specs.items()]}
+
+
+def _row(name: str, spec: Spec, is_carried: bool) -> tuple[str, ...]:
+    state = "possibly out of date" if is_carried else "current"
+    return name, format_duration(spec.duration_ms), spec.mode, ", ".join(spec.identities) or "all", state
+
+
+async def _export(connection: Connection, client: "Client") -> tuple[dict[str, Spec], set[str]]:
+    """Return the declarations as a majority has them, and the names of those that were carried over."""
+
+    async def names_at(endpoint: str) -> list[str]:
+        try:
+            async with connection.connected([endpoint]) as other:
+                return list(await other.declared())
+        except LeaderLeaseError:
+            # A backup must be possible while a node is down. The reads below fail without a majority.
+            return []
+
+    # One node may have missed a declaration, so every endpoint contributes names.
+    elsewhere = await asyncio.gather(*map(names_at, connection.endpoints))
+    names = sorted(set(await client.declared()).union(*elsewhere))
+    answers = await _for_each(names, client.declaration)
+    found = {name: answer.spec for name, answer in zip(names, answers, strict=True) if answer.spec is not None}
+    return found, found.keys() & await client.carried()
+
+
+async def _apply(client: "Client", wanted: dict[str, Spec]) -> None:
+    try:
+        await _for_each(list(wanted), lambda name: client.declare(name, **_arguments(wanted[name])))
+    except LeaderLeaseError as error:
+        raise type(error)(f"{error}. A part of the file may have been applied; you can repeat the command") from error
+
+
+def _arguments(spec: Spec) -> dict[str, Any]:
+    """Return the arguments of ``Client.declare``, which takes times as texts."""
+    return {
+        field.removesuffix("_ms"): format_duration(value) if field.endswith("_ms") else value
+        for field, value in msgspec.structs.asdict(spec).items()
+    }
+
+
+async def _for_each(names: Sequence[str], request: Callable[[str], Awaitable[T]]) -> list[T]:
+    answers: list[T] = []
+    for first in range(0, len(names), REQUESTS_MAX):
+        for answer in await asyncio.gather(*map(request, names[first : first + REQUESTS_MAX]), return_exceptions=True):
+            if isinstance(answer, BaseException):
+                raise answer
+            answers.append(answer)
+    return answers
+
+
+def _read(file: Path) -> dict[str, Spec]:
+    """Return the declarations of an export. All are checked before the first is written.
+
+    Raises:
+        ConfigError: Names the item and the field.
+    """
+    from leaderlease.parsing.manifests import load
+
+    if str(file) == "-":
+        what = "--apply: standard input"
+        text = decode(sys.stdin.buffer.read(FILE_BYTES_MAX + 1), what, FILE_BYTES_MAX)
+    else:
+        what, text = f"--apply: {file}", read_text(file, "--apply:", FILE_BYTES_MAX)
+    content = load(text, what)
+    if not isinstance(content, dict) or not isinstance(content.get("items"), list):
+        raise ConfigError(f"{what} must have a list named items, like the output of `{EXPORT}`")
+    wanted: dict[str, Spec] = {}
+    for number, item in enumerate(content["items"], 1):
+        try:
+            name, spec = _read_item(item)
+            if name in wanted:
+                raise ConfigError(f"{name} is listed twice")
+        except ConfigError as error:
+            raise ConfigError(f"{what}, item {number}: {error}; nothing was applied") from None
+        wanted[name] = spec
+    return wanted
+
+
+def _read_item(item: object) -> tuple[str, Spec]:
+    from leaderlease.client.queries import checked_spec
+    from leaderlease.node.engine.declarations import check_spec
+
+    if not isinstance(item, dict) or not {"name", "duration_ms"} <= item.keys():
+        raise ConfigError(f"it must have a name and a duration_ms, like the items of `{EXPORT}`")
+    types = {field.name: field.type for field in msgspec.structs.fields(Spec)}
+    fields: dict[str, Any] = {}
+    for key, value in item.items():
+        if key in types:
+            try:
+                fields[key] = msgspec.convert(value, types[key])
+            except msgspec.ValidationError as error:
+                raise ConfigError(f"{key}: {error}") from None
+        elif key not in ("name", "is_carried"):
+            raise ConfigError(f"the field {key!r} is unknown; use {', '.join(types)}")
+    spec = Spec(**fields)
+    check_spec(spec)
+    checked_spec(**_arguments(spec))
+    return arguments.lease_name(item["name"]), spec

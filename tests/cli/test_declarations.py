@@ -1,0 +1,83 @@
+"""``leaderlease declarations``: the backup of the declarations, against real nodes."""
+
+import io
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from leaderlease import blocking
+from leaderlease.cli.declarations import REQUESTS_MAX
+from support.commands import Cli
+
+EVERYTHING: dict[str, Any] = {
+    "duration": "90s", "lock_delay": "1500ms", "identities": ["Doe, Jane", "no", "1e3", "\u00e4: b"], "mode": "Paused",
+    "service_accounts": ["billing"], "pods": [], "source": "kubernetes", "renew_deadline": "1m", "retry_period": "10s",
+    "preference": "Priority", "no_failback": "87600h",
+}  # fmt: skip
+GOOD = {"name": "refused/good", "duration_ms": 1_000}
+
+
+@pytest.mark.parametrize("form", ["json", "yaml"])
+def test_applying_an_export_restores_every_field(ask: Cli, endpoints: str, tmp_path: Path, form: str) -> None:
+    prefix, file = f"backup-{form}/", tmp_path / "backup"
+    with blocking.connect(endpoints) as client:
+        client.declare(f"{prefix}all", **EVERYTHING)
+        for number in range(REQUESTS_MAX + 1):
+            client.declare(f"{prefix}lock-{number}", duration="never")
+        names = [f"{prefix}all", *(f"{prefix}lock-{number}" for number in range(REQUESTS_MAX + 1))]
+        before = [client.declaration(name).spec for name in names]
+        file.write_text(ask("declarations", "-o", form).out)
+        client.withdraw(names[0])
+        client.declare(names[-1], duration="1s")
+        client.declare(f"{prefix}later")
+        assert ask("declarations", "--apply", file).code == 0
+        assert [client.declaration(name).spec for name in names] == before
+        assert client.declaration(f"{prefix}later").spec is not None
+
+
+def test_export_is_read_from_standard_input_and_listed(ask: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
+    text = b"items:\n- {name: piped/x, duration_ms: 2000, identities: [a, b]}\n"
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(text)))
+    assert ask("declarations", "--apply", "-").out == "declarations applied: 1\n"
+    listed = ask("declarations")
+    assert ["piped/x", "2s", "Active", "a,", "b", "current"] in [line.split() for line in listed.out.splitlines()]
+    assert listed.err == ""
+
+
+@pytest.mark.parametrize(
+    ("item", "why"),
+    [
+        (GOOD, "listed twice"),
+        ("refused/x", "must have a name"),
+        ({"name": "refused/x"}, "duration_ms"),
+        ({"name": "Bad Name", "duration_ms": 1_000}, "Bad Name"),
+        ({"name": "refused/x", "duration_ms": "3s"}, "duration_ms: Expected `int | null`"),
+        ({"name": "refused/x", "duration_ms": 1}, "duration"),
+        ({"name": "refused/x", "duration_ms": 1_000, "identites": ["a"]}, "'identites' is unknown"),
+        ({"name": "refused/x", "duration_ms": 1_000, "renew_deadline_ms": 2_000}, "renew_deadline"),
+        ({"name": "refused/x", "duration_ms": 1_000, "lock_delay_ms": 5}, "lock_delay"),
+    ],
+)
+def test_file_with_an_invalid_item_changes_nothing(ask: Cli, tmp_path: Path, item: object, why: str) -> None:
+    file = tmp_path / "backup.json"
+    file.write_text(json.dumps({"items": [GOOD, item]}))
+    ran = ask("declarations", "--apply", file)
+    assert (ran.code, "item 2" in ran.err, why in ran.err) == (2, True, True), ran.err
+    assert "refused/" not in ask("declarations", "-o", "name").out
+
+
+@pytest.mark.parametrize("text", [None, "", "NAME  DURATION\n", "items: {", "[]"])
+def test_file_that_is_not_an_export_is_refused(ask: Cli, tmp_path: Path, text: str | None) -> None:
+    file = tmp_path / "backup.yaml"
+    if text is not None:
+        file.write_text(text)
+    ran = ask("declarations", "--apply", file)
+    assert (ran.code, "backup.yaml" in ran.err) == (2, True), ran.err
+
+
+def test_quorum_that_was_never_recovered_needs_no_confirmation(ask: Cli) -> None:
+    assert ask("quorum", "confirm-locks", "0").code == 0
+    ran = ask("quorum", "confirm-locks", "1")
+    assert (ran.code, "in era 0, not 1" in ran.err) == (2, True)
