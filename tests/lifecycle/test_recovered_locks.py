@@ -1,0 +1,105 @@
+"""Permanent locks and declarations through a recovery of real nodes (F8, F9)."""
+
+import contextlib
+import json
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+
+from leaderlease.client.blocking import connect
+from leaderlease.errors import LeaseRefused
+from leaderlease.local.quorum import LocalQuorum
+from support.waiting import PATIENCE_S, until
+
+LOCK, DECLARED_LOCK, BILLING = "shop/migration", "shop/schema", "shop/billing"
+COMMAND = "leaderlease quorum confirm-locks 1"
+FLOOR = 1 << 40
+
+
+@contextlib.contextmanager
+def recovered(old: LocalQuorum, *options: str, lost: int = 2, era: int = 1) -> Iterator[LocalQuorum]:
+    """Stop all nodes, delete some disks, and begin an era on the same ports."""
+    for node in old.nodes:
+        old.kill(node)
+    for node in old.nodes[:lost]:
+        shutil.rmtree(node.data)
+    with LocalQuorum(old.data, options=("--era", str(era), "--longest-grant", "1s", *options)) as quorum:
+        assert quorum.endpoints == old.endpoints
+        yield quorum
+
+
+def cli(quorum: LocalQuorum, *arguments: str | Path) -> subprocess.CompletedProcess[str]:
+    command = [sys.executable, "-m", "leaderlease", *arguments, "--endpoints", ",".join(quorum.endpoints)]
+    return subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+
+
+def test_locks_wait_for_the_confirmation_and_declarations_survive(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    with LocalQuorum(tmp_path) as old, connect(old.endpoints[2:], timeout=PATIENCE_S) as former:
+        former.declare(BILLING, duration="1s", identities=["alice"])
+        former.declare(DECLARED_LOCK, duration="never")
+        alice = former.acquire(LOCK, "alice", duration="never")
+        until("the surviving node has all registers", lambda: len(former.declared()) == 2 and former.list(LOCK))
+        with (
+            recovered(old) as quorum,
+            ThreadPoolExecutor() as threads,
+            connect(quorum.endpoints[:1], timeout=PATIENCE_S) as client,
+        ):
+            assert alice.lost.wait(PATIENCE_S)
+            assert not client.verify(LOCK, alice.term)
+            holders = {info.name: info.holder.name for info in client.list()}
+            assert holders == {LOCK: "alice (era 0)", DECLARED_LOCK: "unknown (era 0)"}
+
+            with pytest.raises(LeaseRefused, match="does not admit bob"):
+                client.try_acquire(BILLING, "bob")
+            assert client.acquire(BILLING, "alice", timeout=PATIENCE_S).term == FLOOR + 1
+            assert not client.try_acquire(LOCK, "bob", duration="1s")
+            with pytest.raises(LeaseRefused, match=COMMAND):
+                client.try_acquire("shop/other", "bob", duration="never")
+            bob = threads.submit(client.acquire, LOCK, "bob", duration="never", timeout=PATIENCE_S)
+            until("the candidate logs the command", lambda: COMMAND in caplog.text)
+            assert (client.status().locks_wait, client.status().carried, bob.done()) == (True, 2, False)
+
+            listed = cli(quorum, "declarations", "-o", "json")
+            assert [item["is_carried"] for item in json.loads(listed.stdout)["items"]] == [True, True]
+            assert "may be out of date" in listed.stderr
+            (tmp_path / "backup.json").write_text(listed.stdout)
+            assert cli(quorum, "declarations", "--apply", tmp_path / "backup.json").returncode == 0
+            until("no declaration is carried", lambda: client.carried() == [])
+
+            assert cli(quorum, *COMMAND.split()[1:]).returncode == 0
+            assert bob.result(PATIENCE_S).term == FLOOR + 1
+            client.quorum.confirm_locks(1)
+            assert client.verify(LOCK, FLOOR + 1)
+            assert client.try_acquire(DECLARED_LOCK, "carol")
+
+
+@pytest.mark.nightly
+def test_lock_that_no_disk_shows_waits_too(tmp_path: Path) -> None:
+    with LocalQuorum(tmp_path) as old, connect(old.endpoints, timeout=PATIENCE_S) as client:
+        alice = client.acquire(LOCK, "alice", duration="never")
+        with recovered(old, lost=3):
+            assert alice.lost.wait(PATIENCE_S)
+            with pytest.raises(TimeoutError, match=COMMAND):
+                client.acquire(LOCK, "bob", duration="never", timeout=5)
+            client.quorum.confirm_locks(1)
+            assert client.try_acquire(LOCK, "bob", duration="never")
+
+
+@pytest.mark.nightly
+def test_flag_confirms_one_era_and_its_lock_is_carried_through_two_more(tmp_path: Path) -> None:
+    with LocalQuorum(tmp_path) as old, connect(old.endpoints[2:], timeout=PATIENCE_S) as client:
+        client.acquire(LOCK, "alice", duration="never")
+        until("the surviving node has the lock", client.list)
+        with recovered(old, "--locks-ended") as first:
+            assert client.acquire(LOCK, "bob", duration="never", timeout=PATIENCE_S).term == FLOOR + 1
+            until("the surviving node has the lock", lambda: client.list()[0].term == FLOOR + 1)
+            with recovered(first, "--locks-ended", era=2) as second, recovered(second, era=3):
+                assert client.get(LOCK).holder.name == "bob (era 1)"
+                assert client.status().locks_wait
