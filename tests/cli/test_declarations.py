@@ -55,7 +55,7 @@ def test_export_is_read_from_standard_input_and_listed(ask: Cli, monkeypatch: py
         ({"name": "Bad Name", "duration_ms": 1_000}, "Bad Name"),
         ({"name": "refused/x", "duration_ms": "3s"}, "duration_ms: Expected `int | null`"),
         ({"name": "refused/x", "duration_ms": 1}, "duration"),
-        ({"name": "refused/x", "duration_ms": 1_000, "identites": ["a"]}, "'identites' is unknown"),
+        ({"name": "refused/x", "duration_ms": 1_000, "identity": ["a"]}, "'identity' is unknown"),
         ({"name": "refused/x", "duration_ms": 1_000, "renew_deadline_ms": 2_000}, "renew_deadline"),
         ({"name": "refused/x", "duration_ms": 1_000, "lock_delay_ms": 5}, "lock_delay"),
     ],

@@ -55,6 +55,7 @@ def test_locks_wait_for_the_confirmation_and_declarations_survive(
             assert not client.verify(LOCK, alice.term)
             holders = {info.name: info.holder.name for info in client.list()}
             assert holders == {LOCK: "alice (era 0)", DECLARED_LOCK: "unknown (era 0)"}
+            assert cli(quorum, "get", DECLARED_LOCK).stdout.split()[-4:] == ["never", "ends", "-", "-"]
 
             with pytest.raises(LeaseRefused, match="does not admit bob"):
                 client.try_acquire(BILLING, "bob")

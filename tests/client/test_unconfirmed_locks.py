@@ -1,0 +1,36 @@
+"""A client at a quorum whose permanent locks wait for a confirmation (F8)."""
+
+import pytest
+
+from leaderlease.client.events import Blocked, Won
+from leaderlease.client.greeting import unsendable
+from leaderlease.wire import session as wire
+from support.session import World, granted
+
+
+def test_reason_for_waiting_is_reported_once_and_does_not_end_the_request() -> None:
+    world = World()
+    campaign, asked = world.ask(None)
+    for _ in range(2):
+        world.hear(wire.Waits(asked.request, "confirm the era"))
+    assert world.told(Blocked) == [Blocked(campaign, "confirm the era")]
+    world.hear(granted(asked))
+    assert world.told(Won) == [Won(campaign)]
+
+
+@pytest.mark.parametrize("is_cut", [False, True], ids=["confirmed", "disconnected"])
+def test_reason_for_waiting_is_forgotten_when_it_may_have_ended(is_cut: bool) -> None:
+    world = World()
+    campaign, asked = world.ask(None)
+    world.hear(wire.Waits(asked.request, "confirm the era"))
+    if is_cut:
+        world.cut()
+    else:
+        world.hear(wire.Waits(asked.request, ""))
+    assert (campaign.obstacle, len(world.told(Blocked))) == ("", 1)
+
+
+def test_confirmation_is_not_sent_to_a_node_of_an_earlier_level() -> None:
+    request = wire.ConfirmLocksRequest(1, 1)
+    assert "upgrade" in unsendable(request, wire.Hello("node", 1, 1, level=wire.LOCKS_LEVEL - 1))
+    assert unsendable(request, wire.own_hello("node")) == ""
