@@ -62,6 +62,9 @@ def test_one_lost_disk_waits_for_those_who_know(cli: Cli, tmp_path: Path) -> Non
         quorum.start_node(blank)
         until("it waits", lambda: "node-0 of its 3 members" in _get(blank, "/readyz")[1])
         quorum.start_node(whole)
+        until("it hears one member", lambda: "node-1 (" in (text := _get(blank, "/readyz")[1]) and "voting" in text)
+        assert "needs --join" in _get(blank, "/readyz")[1]
+        quorum.start_node(quorum.nodes[2])
         assert blank.process is not None
         assert blank.process.wait(30) == 78
         assert said.BLANK in blank.complaint()
