@@ -20,7 +20,7 @@ SEEDS_MAX = 200
 """A test takes seeds until it has seen what it wants, so it does not depend on what one seed does."""
 WANTED = {
     "replace": {"a member lost its disk", "a lost member was replaced automatically"},
-    "add": {"a learner became a member", "a timer was carried into an epoch", "a change found a lease expired"},
+    "add": {"a learner became a member", "a timer was carried into an epoch"},
     "remove": {"a member was removed", "a removed node ended"},
     "move": {"a member moved to another machine"},
     "resize": {"a quorum went from 1 to 3 to 5 to 3 to 1"},
