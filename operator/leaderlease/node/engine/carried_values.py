@@ -25,7 +25,7 @@ def carried_lock(before: Value | None, era: int, floor: int) -> Value:
     """Return a permanent lock that nobody can renew.
 
     Its term is the floor of the new era, which no client ever holds. Its holder is named like ``alice (era 0)``, so
-    that neither a program nor the operator takes it for the process or pod ``alice``.
+    that neither a program nor the operator treats it as the process or pod ``alice``.
 
     Args:
         before: The lock on a disk of ``era``; None if it was only declared.

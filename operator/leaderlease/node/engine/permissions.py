@@ -30,7 +30,7 @@ def status_without_report(pod: Principal, message: wire.StatusRequest) -> str:
 
 
 def own_release(pod: Principal, message: wire.ReleaseRequest) -> str:
-    """Allow a release in the pod's namespace. The nonce of carried locks is no secret, so it proves nothing (F8)."""
+    """Allow a release in the pod's namespace. The nonce of carried locks is public, so it proves nothing (F8)."""
     return administrators(pod, message) if message.nonce == CARRIED_NONCE else _in_namespace(pod, message.name)
 
 
