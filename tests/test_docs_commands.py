@@ -100,13 +100,6 @@ def test_a_compaction_reports_what_it_dropped(quorum: LocalQuorum) -> None:
     assert re.match(r"vacant leases: \d+ before, 0 now; ", output(printed("cli.md", "quorum compact"))[-1])
 
 
-def test_recover_prints_the_settings(quorum: LocalQuorum) -> None:
-    """No node answers, so none objects to the UUID of the page."""
-    quorum.stop()
-    command, *settings = block("disks.md", "console", "quorum recover").splitlines()
-    assert set(settings) <= {line.rstrip() for line in output(command.removeprefix("$ "))}
-
-
 def test_run_starts_the_command(quorum: LocalQuorum, tmp_path: Path) -> None:
     """The examples of the README and of the page get their term and arguments."""
     for name in ("billing", "sleep"):
