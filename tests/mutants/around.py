@@ -143,7 +143,7 @@ AROUND: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      "        for _, name, nonce in self._cancels:\n            self._release_at_node(name, nonce)\n", "",
      (f"{T_ENDS}::test_r6_h35_a_cancel_that_the_node_may_not_have_read_is_followed_by_a_release",)),
     ("a client follows a node of another cluster", "R8a H28", "objection",
-     "    if not hello.origin or hello.origin != known.origin or hello.era < known.era:", "    if False:",
+     "    if not _has_same_leases(hello, known):", "    if False:",
      (f"{T_NONCES}::test_h28_a_node_of_another_cluster_is_left_and_not_remembered",)),
     ("the bound of a clock is not counted", "R6d H31", "Campaign.believe",
      "Belief(seq, basis, _validity_ms(self.duration_ms, self.rho_ppm))",

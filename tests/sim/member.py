@@ -9,7 +9,9 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from leaderlease.errors import DiskFailed, InvariantViolated, LeaderLeaseError, RemoteProtocolError, StorageError
+from leaderlease.node.addresses import BACKOFF_FIRST_S, BACKOFF_MAX_S
 from leaderlease.node.connection import Connection
+from leaderlease.node.dialer import CONNECT_TIMEOUT_S
 from leaderlease.node.engine.client_session import Session
 from leaderlease.node.engine.driver import Driver
 from leaderlease.node.engine.lease.state import ForCandidate, Lease
@@ -17,7 +19,7 @@ from leaderlease.node.engine.lease.turn import key_of
 from leaderlease.node.engine.wiring import connect_parts
 from leaderlease.node.node import LEAVE_TIMEOUT_S, LINGER_S, MOVED_LINGER_S
 from leaderlease.node.peer_directory import LEARNER, Directory
-from leaderlease.node.peers import BACKOFF_FIRST_S, BACKOFF_MAX_S, CONNECT_TIMEOUT_S, PING_PERIOD_S, PeerLink, Peers
+from leaderlease.node.peers import PING_PERIOD_S, PeerLink, Peers
 from leaderlease.node.server import Server
 from leaderlease.paxos.acceptor import Acceptor, AcceptorRequest, Effect, Record
 from leaderlease.paxos.ballot import Ballot
@@ -49,7 +51,7 @@ class Link(PeerLink):
         """Try once; whatever the end, it is tried again."""
         node = self._node
         self._waiting = None
-        if self.has_heir():
+        if not self.addresses():
             self._again()
             return
         connection = Connection(node.loop, PEER, self)  # type: ignore[arg-type]

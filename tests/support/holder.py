@@ -139,11 +139,14 @@ async def main() -> None:
     parser.add_argument("--seed", type=int, default=0)
     parser.add_argument("--ask", action="store_true")
     parser.add_argument("--once", action="store_true")
+    for name in ("cert", "key", "ca"):
+        parser.add_argument(f"--tls-{name}")
     args = parser.parse_args()
+    tls = (args.tls_cert, args.tls_key, args.tls_ca) if args.tls_ca else None
     log = Log(args.log, args.lease)
     tell_renewals(lambda c, until_ms, at_ms: log.note("renewed", c.holder.nonce, c.term, until_ms, at_ms))
     waking = Waking(log)
-    async with leaderlease.connect(args.endpoints, name=args.identity, wait=60.0) as client:
+    async with leaderlease.connect(args.endpoints, name=args.identity, wait=60.0, tls=tls) as client:
         running = asyncio.ensure_future(campaign(args, client, log, waking))
         asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, running.cancel)
         await asyncio.wait({running})

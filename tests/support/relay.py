@@ -7,11 +7,14 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Self
 
+from leaderlease.wire.codec import CLIENT, NODE
+from leaderlease.wire.members import Endpoints
+
 CHUNK_BYTES = 64 << 10
 
 
 class Relay:
-    """Forwards connections to the nodes.
+    """Forwards plain connections to the nodes. It hides their endpoints, so that its clients have no other way.
 
     Attributes:
         endpoints: Where the client connects.
@@ -68,7 +71,7 @@ class Relay:
             ends.add(requests)
             self._writers |= ends
             if not self._is_cut:
-                await asyncio.gather(_copy(reader, requests), _copy(answers, writer))
+                await asyncio.gather(_copy(reader, requests), _copy_answers(answers, writer))
         self._writers -= ends
         for end in ends:
             end.transport.abort()
@@ -79,4 +82,14 @@ async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> N
         while chunk := await reader.read(CHUNK_BYTES):
             writer.write(chunk)
             await writer.drain()
+    writer.close()
+
+
+async def _copy_answers(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    decoder = CLIENT.decoder()
+    with contextlib.suppress(OSError):
+        while chunk := await reader.read(CHUNK_BYTES):
+            if messages := [one for one in decoder.feed(chunk) if not isinstance(one, Endpoints)]:
+                writer.write(NODE.encode_many(messages))
+                await writer.drain()
     writer.close()

@@ -12,8 +12,8 @@ import pytest
 
 from leaderlease.client import dialing, sdk
 from leaderlease.client.clock import Instant
-from leaderlease.client.names import Addresses
 from leaderlease.paxos.lease import RHO_PPM_DEFAULT
+from leaderlease.wire.names import Addresses
 
 START_S = 1_000.0
 TEST_MAX_S = 600.0

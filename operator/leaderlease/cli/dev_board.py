@@ -12,7 +12,7 @@ from rich.table import Table
 from rich.text import Text
 
 from leaderlease.cli.layout import shorten_middle
-from leaderlease.client.sdk import Client
+from leaderlease.client.sdk import Client, NodeClient
 from leaderlease.errors import LeaderLeaseError
 from leaderlease.local.quorum import LocalNode, LocalQuorum
 from leaderlease.parsing.values import printable
@@ -47,7 +47,7 @@ class Board:
         async with contextlib.AsyncExitStack() as stack:
             clients = []
             for node in self._quorum.nodes:
-                client = Client(node.endpoint, name="dev", wait=CONNECT_WAIT_S, timeout=ANSWER_TIMEOUT_S)
+                client = NodeClient(node.endpoint, name="dev", wait=CONNECT_WAIT_S, timeout=ANSWER_TIMEOUT_S)
                 clients.append(await stack.enter_async_context(client))
             live = stack.enter_context(Live(console=self._console, transient=True, auto_refresh=False))
             while True:

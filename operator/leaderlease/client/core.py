@@ -21,14 +21,27 @@ import msgspec
 from leaderlease.client.alarms import Alarms
 from leaderlease.client.campaign import Campaign, Do, Phase, pause_ms
 from leaderlease.client.clock import Instant, elapsed_ms
-from leaderlease.client.events import Ended, Event, Failure, Lapsed, Observed, Ready, Rejected, Replied, StepDown, Won
-from leaderlease.client.greeting import objection, unsendable
+from leaderlease.client.events import (
+    Announced,
+    Ended,
+    Event,
+    Failure,
+    Lapsed,
+    Observed,
+    Ready,
+    Rejected,
+    Replied,
+    StepDown,
+    Won,
+)
+from leaderlease.client.greeting import objection, remembered, unsendable
 from leaderlease.client.keepalive import KeepAlives, Pace, Paces
 from leaderlease.client.requests import Request, Watch, error_of
 from leaderlease.client.tenures import Tenures
 from leaderlease.errors import ConfigError, ConnectionFailed, LeaderLeaseError, LeaseRefused, OutcomeUnknown
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire
+from leaderlease.wire.members import Endpoints
 
 LEASES_MAX: Final = 65_536
 """Maximum number of campaigns in one session."""
@@ -104,7 +117,7 @@ class SessionCore:
         """Send this bearer token on new connections."""
         self._hello = msgspec.structs.replace(self._hello, token=token)
 
-    def open(self, now: Instant) -> None:
+    def open(self, now: Instant, *, sends_token: bool = True) -> None:
         """Record a new connection and say hello on it.
 
         Pending releases follow immediately, so that a slow node can still read them after this process has exited.
@@ -114,7 +127,7 @@ class SessionCore:
         self._keepalives.reset()
         self._tenures, self._is_vouching = Tenures(), False
         self._counted = self._listing = 0
-        self.outgoing = [self._hello]
+        self.outgoing = [self._hello if sends_token else msgspec.structs.replace(self._hello, token="")]
         for request in self._releases.values():
             self._send(request)
 
@@ -176,6 +189,8 @@ class SessionCore:
                 watch = self._watches.get(message.request)
                 if watch is not None and watch.take(message):
                     self.events.append(Observed(watch))
+            case Endpoints():
+                self.events.append(Announced(message))
             case wire.GoAway():
                 self.close(f"the node asked its clients to use another node: {message.reason}", now)
             case wire.Failed():
@@ -498,8 +513,7 @@ class SessionCore:
         if text := objection(hello, self._known):
             self.close(text, now)
             return
-        if hello.cluster:
-            self._known = hello
+        self._known = remembered(hello, self._known)
         self.hello = hello
         self.is_ready = True
         self.events.append(Ready(hello))

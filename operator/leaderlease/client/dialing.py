@@ -10,33 +10,33 @@ from collections.abc import Callable, Sequence
 
 from aiohappyeyeballs import start_connection
 
-from leaderlease.client.endpoints import Endpoint
-from leaderlease.client.names import Names
+from leaderlease.client.routes import Route
+from leaderlease.wire.names import Names
 from leaderlease.wire.reasons import reason_of
 
 
 async def first_to_answer(
-    endpoints: Sequence[Endpoint], names: Names, limit_s: float, on_failure: Callable[[Endpoint, str], None]
-) -> tuple[Endpoint, socket.socket] | None:
-    """Return an endpoint and its connected socket, or None if all have failed. Earlier endpoints have a head start.
+    routes: Sequence[Route], names: Names, limit_s: float, on_failure: Callable[[Route, str], None]
+) -> tuple[Route, socket.socket] | None:
+    """Return a route and its connected socket, or None if all have failed. Earlier routes have a head start.
 
     Args:
         limit_s: The timeout of each attempt.
-        on_failure: Called with each endpoint that has failed, and the reason. One that is only slower has not failed.
+        on_failure: Called with each route that has failed, and the reason. One that is only slower has not failed.
     """
-    waiting, head_start_s = list(endpoints), limit_s / len(endpoints)
-    attempts: dict[asyncio.Task[socket.socket | str], Endpoint] = {}
+    waiting, head_start_s = list(routes), limit_s / len(routes)
+    attempts: dict[asyncio.Task[socket.socket | str], Route] = {}
     try:
         while waiting or attempts:
             if waiting:
-                endpoint = waiting.pop(0)
-                attempts[asyncio.create_task(_attempt(endpoint, names, limit_s))] = endpoint
+                route = waiting.pop(0)
+                attempts[asyncio.create_task(_attempt(route, names, limit_s))] = route
             await asyncio.wait(attempts, timeout=head_start_s, return_when=asyncio.FIRST_COMPLETED)
             for task in [task for task in attempts if task.done()]:
-                endpoint, result = attempts.pop(task), task.result()
+                route, result = attempts.pop(task), task.result()
                 if not isinstance(result, str):
-                    return endpoint, result
-                on_failure(endpoint, result)
+                    return route, result
+                on_failure(route, result)
         return None
     finally:
         for task in attempts:
@@ -49,11 +49,11 @@ def timed_out(limit_s: float) -> str:
     return f"could not connect within {limit_s * 1000:.0f} ms"
 
 
-async def _attempt(endpoint: Endpoint, names: Names, limit_s: float) -> socket.socket | str:
+async def _attempt(route: Route, names: Names, limit_s: float) -> socket.socket | str:
     """Return a connected socket, or the reason why there is none. The addresses of one name overlap, too."""
     try:
         async with asyncio.timeout(limit_s):
-            found = await names.addresses(endpoint)
+            found = await names.addresses(*route.endpoint)
             return await start_connection(found, happy_eyeballs_delay=limit_s / (len(found) + 1), interleave=1)
     except TimeoutError:
         return timed_out(limit_s)

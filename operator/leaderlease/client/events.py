@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from leaderlease.client.campaign import Campaign
 from leaderlease.client.requests import Request, Watch
 from leaderlease.errors import LeaderLeaseError
+from leaderlease.wire.members import Endpoints
 from leaderlease.wire.session import Denied, Hello
 
 
@@ -13,6 +14,13 @@ class Ready:
     """A node has sent its hello, so requests can be sent."""
 
     hello: Hello
+
+
+@dataclass(frozen=True, slots=True)
+class Announced:
+    """The node has said where the members serve clients."""
+
+    endpoints: Endpoints
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,4 +86,4 @@ class Observed:
     error: LeaderLeaseError | None = None
 
 
-Event = Ready | Ended | Won | Rejected | Lapsed | StepDown | Replied | Failure | Observed
+Event = Ready | Announced | Ended | Won | Rejected | Lapsed | StepDown | Replied | Failure | Observed

@@ -1,5 +1,8 @@
 """Checks a node's hello before a session uses the node, and before it sends what an older node would misread."""
 
+from msgspec.structs import replace
+
+from leaderlease.parsing.eras import cluster_of
 from leaderlease.wire.session import PROTOCOL_MAX, PROTOCOL_MIN, Hello, ReleaseRequest
 
 
@@ -17,9 +20,38 @@ def objection(hello: Hello, known: Hello | None) -> str:
         )
     if known is None or hello.cluster in ("", known.cluster) or not known.cluster:
         return ""
-    if not hello.origin or hello.origin != known.origin or hello.era < known.era:
-        return f"it belongs to cluster {hello.cluster}, but this client is connected to cluster {known.cluster}"
+    text = f"it belongs to cluster {hello.cluster}, but this client is connected to cluster {known.cluster}"
+    if not _has_same_leases(hello, known):
+        return text
+    if hello.era < known.era:
+        return f"{text}, which is era {known.era} of the same leases: era {hello.era} was given up, so stop that node"
     return ""
+
+
+def remembered(hello: Hello, known: Hello | None) -> Hello | None:
+    """Return the hello with which later ones are compared, after the session has accepted this one (F5).
+
+    A node of 0.1.0, or one without ``--cluster``, may not know the era or the origin that another has stated.
+    """
+    if not hello.cluster:
+        return known
+    if known is None:
+        return hello
+    origin = _origin(known) if _origin(hello) == hello.cluster else hello.origin
+    return replace(hello, origin=origin, era=max(hello.era, known.era))
+
+
+def _has_same_leases(one: Hello, other: Hello) -> bool:
+    """Return whether two clusters are eras of one origin."""
+    return (
+        _origin(one) == _origin(other)
+        or cluster_of(_origin(one), other.era) == other.cluster
+        or cluster_of(_origin(other), one.era) == one.cluster
+    )
+
+
+def _origin(hello: Hello) -> str:
+    return hello.origin or hello.cluster
 
 
 def frees_at_every_release(hello: Hello | None) -> bool:

@@ -1,7 +1,8 @@
 """The asyncio side of a session: one connection at a time, failover and timers. The core makes all decisions.
 
 The session tries endpoints in list order, so the nearest node should come first; ``spread`` starts at a random one. It
-stays with a node until the connection fails, and then tries the others (``dialing``).
+stays with a node until the connection fails, and then tries the others (``dialing``). The endpoints of the members,
+which it learns from the nodes, come last (``routes``).
 """
 
 import asyncio
@@ -17,10 +18,11 @@ from leaderlease.client.clock import Clock, Instant, elapsed_ms
 from leaderlease.client.core import SessionCore
 from leaderlease.client.dialing import first_to_answer, timed_out
 from leaderlease.client.endpoints import Endpoint
-from leaderlease.client.events import Ended, Event, Failure, Ready, Replied
-from leaderlease.client.names import Names
+from leaderlease.client.events import Announced, Ended, Event, Failure, Ready, Replied
+from leaderlease.client.routes import Route, Routes
 from leaderlease.errors import ConfigError, ConnectionFailed, LocalProtocolError, RemoteProtocolError
 from leaderlease.wire.codec import CLIENT
+from leaderlease.wire.names import Names
 from leaderlease.wire.reasons import CLOSED, reason_of
 from leaderlease.wire.session import Failed
 
@@ -68,8 +70,9 @@ class Pause(NamedTuple):
 class _Link(asyncio.Protocol):
     """One connection."""
 
-    def __init__(self, session: "Session") -> None:
+    def __init__(self, session: "Session", *, sends_token: bool = True) -> None:
         self._session = session
+        self.sends_token = sends_token
         self._decoder = CLIENT.decoder()
         self.transport: asyncio.Transport | None = None
         self.reason = ""
@@ -111,9 +114,10 @@ class Session:
     """Keeps one core connected to one of the endpoints.
 
     Args:
-        on_event: Called with every event of the core except ``Ready``, ``Ended``, ``Replied`` and ``Failure``.
+        on_event: Called with every event of the core about a lease or a watch.
         tls: Called for each connection, so that renewed files are used.
         token: Called for each connection, so that a renewed token is used. ``OSError`` fails the attempt.
+        learns: Also connect to the members that the nodes announce.
 
     Attributes:
         pause: The last detected pause of this process.
@@ -129,6 +133,7 @@ class Session:
         tls: "Callable[[], ssl.SSLContext | None]" = lambda: None,
         spread: bool = False,
         token: Callable[[], str | None] | None = None,
+        learns: bool = True,
     ) -> None:
         self.endpoints = tuple(endpoints)
         self.core = core
@@ -136,7 +141,9 @@ class Session:
         self._on_event = on_event
         self._tls = tls
         self._token = token
-        self._current = random.choice(self.endpoints) if spread else self.endpoints[0]
+        self._learns = learns
+        self._routes = Routes(self.endpoints, has_tls=tls() is not None)
+        self._current = random.choice(self._routes.own) if spread else self._routes.own[0]
         self._link: _Link | None = None
         self._ending: set[asyncio.Future[None]] = set()
         self._task: asyncio.Task[None] | None = None
@@ -145,7 +152,7 @@ class Session:
         self._planned: tuple[Instant, float, float] | None = None
         self.pause: Pause | None = None
         self._flush: asyncio.Handle | None = None
-        self._reasons: dict[Endpoint, str] = {}
+        self._reasons: dict[Route, str] = {}
         self._names = Names()
         self.log_level = logging.INFO
         """The level at which the session logs where it connects, and why it disconnects."""
@@ -159,7 +166,7 @@ class Session:
     @property
     def endpoint(self) -> Endpoint | None:
         """The endpoint of the current connection; None while disconnected."""
-        return self._current if self.core.is_ready else None
+        return self._current.endpoint if self.core.is_ready else None
 
     async def start(self, wait_s: float = 0.0) -> None:
         """Connect to the first endpoint that accepts this client, and reconnect whenever the connection is lost.
@@ -214,11 +221,13 @@ class Session:
     def unreachable(self) -> ConnectionFailed:
         """Return an error that lists the endpoints and why each one failed."""
         names = ", ".join(str(endpoint) for endpoint in self.endpoints)
-        reasons = {str(e): self._reasons.get(e, "not tried yet") for e in self.endpoints}
+        reasons = {str(route): self._reasons.get(route, "not tried yet") for route in self._routes.own}
         if len(set(reasons.values())) == 1:
             why = next(iter(reasons.values()))
         else:
             why = "; ".join(f"{endpoint}: {reason}" for endpoint, reason in reasons.items())
+        if learned := {str(route): self._reasons[route] for route in self._routes.learned if route in self._reasons}:
+            why += "".join(f"; the member at {endpoint}: {reason}" for endpoint, reason in learned.items())
         if any("refuses" in reason or "versions" in reason for reason in reasons.values()):
             return ConnectionFailed(f"none of {names} accepts this client: {why}", reasons)
         return ConnectionFailed(f"none of {names} answers: {why}; is a node running there?", reasons)
@@ -258,7 +267,7 @@ class Session:
         self._link = link
         self._ending.add(link.ended)
         link.ended.add_done_callback(self._ending.discard)
-        self.core.open(self._now())
+        self.core.open(self._now(), sends_token=link.sends_token)
         self.pump()
 
     def received(self, link: _Link, messages: Sequence[Any]) -> None:
@@ -299,6 +308,9 @@ class Session:
                 self._is_up, self._left_at = True, None
                 self._reasons.clear()
                 self._tell_first(True)
+            case Announced(endpoints):
+                if self._learns:
+                    self._routes.learn(endpoints)
             case Ended():
                 link, self._link = self._link, None
                 if self._is_up:
@@ -375,34 +387,34 @@ class Session:
 
     async def _run(self) -> None:
         loop = asyncio.get_running_loop()
-        order = self._starting_with(self._current)
-        untried, turn = order.copy(), 0
+        first, turn = self._current, 0
+        failed: set[Route] = set()
 
-        def on_failure(endpoint: Endpoint, reason: str) -> None:
-            untried.remove(endpoint)
-            if self._reasons.get(endpoint) != reason:
-                logger.log(self.log_level, "%s: %s", endpoint, reason)
-            self._reasons[endpoint] = reason
+        def untried() -> list[Route]:
+            return [route for route in self._routes.in_order(first) if route not in failed]
+
+        def on_failure(route: Route, reason: str) -> None:
+            failed.add(route)
+            if self._reasons.get(route) != reason:
+                logger.log(self.log_level, "%s: %s", route, reason)
+            self._reasons[route] = reason
 
         while True:
             limit_s = min(CONNECT_TIMEOUT_MS, max(CONNECT_MIN_MS, self.core.pace.answer_ms)) / 1000
-            if reached := await first_to_answer(untried, self._names, limit_s, on_failure):
+            if reached := await first_to_answer(untried(), self._names, limit_s, on_failure):
                 began, (self._current, connected) = loop.time(), reached
                 reason = await self._use(connected, limit_s)
                 if (loop.time() - began) * 1000 > STABLE_MS + CONNECT_TIMEOUT_MS:
-                    order = self._starting_with(self._current)
-                    untried, turn = order.copy(), 0
+                    first, turn = self._current, 0
+                    failed.clear()
                 on_failure(self._current, reason)
-            if not untried:
+            if not untried():
                 self._tell_first(False)
                 self._say_why(loop.time())
-                untried, turn = order.copy(), turn + 1
+                failed.clear()
+                turn += 1
                 pause_ms = min(BACKOFF_MAX_MS, BACKOFF_FIRST_MS << min(turn, 10))
                 await asyncio.sleep(random.uniform(pause_ms / 2, pause_ms) / 1000)
-
-    def _starting_with(self, first: Endpoint) -> list[Endpoint]:
-        at = self.endpoints.index(first)
-        return [*self.endpoints[at:], *self.endpoints[:at]]
 
     def _say_why(self, now_s: float) -> None:
         """Log once why the client has been disconnected for a long time. Otherwise the user would see only a wait."""
@@ -413,12 +425,14 @@ class Session:
     async def _use(self, connected: socket.socket, limit_s: float) -> str:
         """Use a connection to the current endpoint until it ends, and return the reason."""
         loop = asyncio.get_running_loop()
-        link = _Link(self)
+        route, tls = self._current, self._tls()
+        link = _Link(self, sends_token=route.may_get_token(has_tls=tls is not None))
         options: dict[str, Any] = {}
-        if (tls := self._tls()) is not None:
+        if tls is not None:
             from leaderlease.wire.tls_dial import dial_options
 
-            options |= dial_options(tls, self._current.host)
+            by_certified = {"ssl": tls, "server_hostname": route.certified}
+            options |= by_certified if route.certified else dial_options(tls, route.endpoint.host)
         try:
             async with asyncio.timeout(limit_s):
                 await loop.create_connection(lambda: link, sock=connected, **options)

@@ -205,7 +205,9 @@ class QuorumLink:
                     self.client = client
                     self.connected.set()
                     logger.info("quorum %s: connected to %s", self.name, client.endpoint)
-                    await self._serve(client)
+                    # The client remembers the latest era and the members' endpoints, so it is never replaced.
+                    while True:
+                        await self._serve(client)
             except LeaderLeaseError as error:
                 self._lost(str(error), is_blank([error]))
             finally:
@@ -214,7 +216,7 @@ class QuorumLink:
             await asyncio.sleep(RETRY_S)
 
     async def _serve(self, client: Client) -> None:
-        """Follow a quorum until it turns out to be recreated. A new client then reads everything again."""
+        """Follow a quorum until it turns out to be recreated. The next call reads everything again."""
         self._outdate()
         try:
             async with asyncio.TaskGroup() as group:

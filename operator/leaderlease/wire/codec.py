@@ -19,6 +19,7 @@ import msgspec
 
 from leaderlease.errors import LocalProtocolError, RemoteProtocolError
 from leaderlease.paxos.messages import Message
+from leaderlease.wire.members import Endpoints
 from leaderlease.wire.session import ClientMessage, Hello, NodeMessage, Refused
 
 FRAME_VERSION: Final = 1
@@ -28,7 +29,7 @@ HEADER_BYTES: Final = 9
 BODY_BYTES_MAX: Final = FRAME_BYTES_MAX - HEADER_BYTES
 MESSAGES_PER_FRAME_MAX: Final = 4096
 
-PeerMessage = Message | Hello | Refused
+PeerMessage = Message | Endpoints | Hello | Refused
 """The messages between members."""
 
 _HEADER = struct.Struct(">IBI")

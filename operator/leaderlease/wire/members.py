@@ -4,6 +4,9 @@ import msgspec
 
 from leaderlease.errors import ConfigError
 
+ENDPOINTS_LEVEL = 3
+"""The first protocol level that knows ``Endpoints``."""
+
 
 class MembersRequest(msgspec.Struct, frozen=True, array_like=True, tag="mem", gc=False):
     """List the members, and optionally change them.
@@ -41,6 +44,29 @@ class MemberInfo(msgspec.Struct, frozen=True, array_like=True):
     is_reachable: bool
     copied: int = 0
     registers: int = 0
+
+
+class MemberEndpoint(msgspec.Struct, frozen=True, array_like=True):
+    """Where a member serves clients.
+
+    Attributes:
+        member: Its uuid.
+        address: ``host:port``; empty if the sender does not know it.
+        peer_host: Its host in its own ``--peers``. If that is a name, its certificate has it.
+    """
+
+    member: str
+    address: str = ""
+    peer_host: str = ""
+
+
+class Endpoints(msgspec.Struct, frozen=True, array_like=True, tag="EP", gc=False):
+    """Where members serve clients (F11). Sent after the hello and after each change, from ``ENDPOINTS_LEVEL`` on.
+
+    A client gets all members. A node that has dialled gets the answering node alone.
+    """
+
+    members: tuple[MemberEndpoint, ...]
 
 
 class Members(msgspec.Struct, frozen=True, array_like=True, tag="MB", gc=False):

@@ -12,11 +12,11 @@ import msgspec
 
 from leaderlease.errors import HIDDEN
 from leaderlease.paxos.lease import Holder
-from leaderlease.wire.members import Members, MembersRequest
+from leaderlease.wire.members import Endpoints, Members, MembersRequest
 
 PROTOCOL_MIN = PROTOCOL_MAX = 1
 """Versions of the session and peer protocols that this code speaks."""
-LEVEL = 2
+LEVEL = 3
 """The level of the protocol that this code speaks. Every change of a message raises it; see ``docs/protocol.md``."""
 CANDIDATES_SHOWN = 16
 """Maximum number of candidates in an answer about a lease."""
@@ -513,6 +513,7 @@ NodeMessage = (
     | Verified
     | NodeStatus
     | Members
+    | Endpoints
     | GoAway
     | Hello
     | Refused

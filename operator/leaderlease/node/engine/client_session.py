@@ -42,11 +42,12 @@ class Session:
         can_be_asked: The client answers ``KeptAlive.asks``; clients of earlier versions do not.
         asked: The leases that wait for this session's next message.
         waits: Its requests that are neither granted nor refused yet, and their registers.
+        awaits_change: It has asked for a change of members, and has not heard the outcome yet.
     """
 
-    __slots__ = ("asked", "boot", "can_be_asked", "heard_ms", "is_closed", "items", "last_seq", "level", "mark",
-                 "name", "never_ms", "number", "opened_ms", "ordinal", "outbox", "principal", "shortest_ms", "tenures",
-                 "waits", "watches")  # fmt: skip
+    __slots__ = ("asked", "awaits_change", "boot", "can_be_asked", "heard_ms", "is_closed", "items", "last_seq",
+                 "level", "mark", "name", "never_ms", "number", "opened_ms", "ordinal", "outbox", "principal",
+                 "shortest_ms", "tenures", "waits", "watches")  # fmt: skip
 
     def __init__(
         self,
@@ -76,6 +77,7 @@ class Session:
         self.asked: set[str] = set()
         self.waits: dict[int, str] = {}
         self.watches: dict[int, Any] = {}
+        self.awaits_change = False
         self.is_closed = False
 
     def hold(self, key: str, tenure: Tenure) -> None:
@@ -120,6 +122,10 @@ class Session:
         """Ask the client to go to another node."""
         if now_ms - self.opened_ms >= SETTLED_MS:
             self.push(GoAway(why))
+
+    def only_awaits_change(self) -> bool:
+        """Return whether a removed node keeps this client until it has heard the outcome: it may reach no other."""
+        return self.awaits_change and not (self.tenures or self.waits)
 
     def shown(self, holder: Holder | None) -> Holder | None:
         """Return a holder as this client may see it: only administrators see nonces (H19)."""

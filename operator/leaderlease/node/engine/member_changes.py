@@ -5,10 +5,12 @@ Rule 2: a repeated request is the same change. Of two different changes at the s
 Rule 3: nothing of this is stored. A client that repeats its request, at any node, learns the outcome.
 Rule 4: removed members are the source of the copy. Until a majority of the next members reports that it has opened, no
         node calls the change done, and no removed node ends.
+Rule 5: a majority of the next members must reach each other. A node that reports nothing counts as connected (F11).
 """
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Mapping
+from itertools import combinations
 from typing import Final
 
 import msgspec
@@ -19,8 +21,9 @@ from leaderlease.node.engine.driver import PER_BOOT_BITS, Driver
 from leaderlease.node.engine.membership import Membership
 from leaderlease.paxos.membership import Configuration, Member, encode_configuration
 from leaderlease.paxos.messages import Following, FollowRequest
+from leaderlease.paxos.quorum import majority
 from leaderlease.wire.members import MemberInfo, Members, MembersRequest
-from leaderlease.wire.session import Failed
+from leaderlease.wire.session import Failed, GoAway
 
 STEP_MS: Final = 50
 """Interval at which the state of a change is checked."""
@@ -28,6 +31,10 @@ WATCH_MS: Final = 1_000
 """Interval at which the progress of learners and the reachability of members are polled."""
 PREPARE_MAX_MS: Final = 600_000
 """How long a change waits for a node to catch up."""
+RECONNECT_MAX_MS: Final = 1_000
+"""How long a change waits for missing connections between the next members."""
+INTRODUCE_MAX_MS: Final = 5_000
+"""The same if it adds several learners, which connect to each other only now."""
 CHOOSE_MAX_MS: Final = 10_000
 """After this the outcome of a proposal is reported as unknown."""
 OPEN_MAX_MS: Final = 60_000
@@ -36,6 +43,8 @@ REMEMBER_MS: Final = 60_000
 """How long clients that repeat a request learn that its change has ended."""
 LEARNERS_MAX: Final = 16
 """Nodes that wait to become members."""
+LINKS_SHOWN: Final = 6
+"""Missing connections that an error names."""
 
 logger = logging.getLogger("leaderlease.members")
 
@@ -110,6 +119,31 @@ def next_compaction(known: Configuration, wanted: Wanted, term_max: int) -> Conf
     return known
 
 
+def why_divided(target: Configuration, alive: Collection[str], reaches: Mapping[str, Collection[str] | None]) -> str:
+    """Return why no majority of these members could work together; empty if one can (rule 5). Pure.
+
+    Args:
+        alive: The nodes that answer.
+        reaches: The nodes that each one reaches; None or missing if it reports nothing.
+    """
+    members = sorted((one for one in target.members if one.uuid in alive), key=lambda one: one.name)
+    broken = [
+        (one, other)
+        for one in members
+        for other in members
+        if one != other and (reached := reaches.get(one.uuid)) is not None and other.uuid not in reached
+    ]
+    apart = {frozenset((one.uuid, other.uuid)) for one, other in broken}
+    groups = combinations([one.uuid for one in members], majority(len(target.members)))
+    if not broken or any(apart.isdisjoint(map(frozenset, combinations(group, 2))) for group in groups):
+        return ""
+    shown = ", ".join(f"{one.name} does not reach {other.name}" for one, other in broken[:LINKS_SHOWN])
+    return (
+        f"after this change no majority of the members would reach each other: {shown}; nothing was changed. Check "
+        "the network and --peers of these nodes"
+    )
+
+
 def _overtaken(known: Configuration) -> LeaseRefused:
     names = ", ".join(member.name for member in known.members)
     what = "compacted the quorum" if known.is_compaction else "changed the members"
@@ -128,6 +162,8 @@ class _Change:
         self.target = target
         self.step = "copying"
         self.since_ms = now_ms
+        self.divided_ms: int | None = None
+        """Since when no majority of the next members reach each other."""
         self.is_proposed = False
         self.progress = (0, 0)
         self.states: dict[str, Following] = {}
@@ -139,6 +175,7 @@ class MemberChanges:
     Attributes:
         learners: Nodes that wait to become members, by uuid.
         on_dismissed: Called once, when this node is removed and nobody needs its registers any more.
+        address_of: Returns the address to show for a node.
     """
 
     def __init__(self, driver: Driver, membership: Membership) -> None:
@@ -146,6 +183,7 @@ class MemberChanges:
         self._membership = membership
         self.learners: dict[str, Learner] = {}
         self.on_dismissed: list[Callable[[], None]] = []
+        self.address_of: Callable[[Member], str] = lambda member: member.address
         self._old: set[str] = set()
         """Members whose last answer showed no support for member changes."""
         self._opened: dict[str, int] = {}
@@ -225,9 +263,9 @@ class MemberChanges:
                     logger.warning("%s is lost and not replaced yet: %s", lost.name, error)
                 return
 
-    def _ask(self, member: str, *, is_report_only: bool = False) -> None:
+    def _ask(self, member: str, *, is_report_only: bool = False, learners: tuple[Member, ...] = ()) -> None:
         self._request += 1
-        self._driver.send(member, FollowRequest(self._request, is_report_only))
+        self._driver.send(member, FollowRequest(self._request, is_report_only, learners))
 
     # --- changes ---------------------------------------------------------------------------------------------
 
@@ -281,6 +319,22 @@ class MemberChanges:
                     "until it has caught up"
                 )
 
+    def _check_connected(self, target: Configuration) -> None:
+        """Refuse a dry run by the answers to the last pings. Learners connect to each other only in a real change."""
+        driver, added = self._driver, [one.uuid for one in _added(target)]
+        reaches = {
+            uuid: (*reached, *added) if reached is not None and uuid in added else reached
+            for uuid, reached in driver.reaches.items()
+        }
+        if text := self._why_divided(target, reaches):
+            raise QuorumUnavailable(text)
+
+    def _why_divided(self, target: Configuration, reaches: Mapping[str, Collection[str] | None]) -> str:
+        driver = self._driver
+        if target.is_compaction:
+            return ""
+        return why_divided(target, driver.reachable | {driver.member}, {**reaches, driver.member: driver.reachable})
+
     def change(self, wanted: Wanted, *, is_dry_run: bool = False) -> _Change | None:
         """Begin a change, or return its progress; None if nothing is left to do.
 
@@ -300,6 +354,7 @@ class MemberChanges:
         if is_dry_run:
             if target is not None:
                 self._check_caught_up(target)
+                self._check_connected(target)
             return None
         self._change = change = _Change(wanted, target or self._membership.known, now_ms)
         if target is None:
@@ -339,7 +394,7 @@ class MemberChanges:
             return
         late = []
         for member in sorted(awaited):
-            self._ask(member)
+            self._ask(member, learners=_added(change.target))
             state = change.states.get(member)
             if state is None or not state.is_close:
                 late.append(member)
@@ -362,9 +417,22 @@ class MemberChanges:
                 text = f"{names}: not caught up after {PREPARE_MAX_MS // 60_000} min; nothing was changed"
                 self._end(QuorumUnavailable(text))
             return
+        if self._waits_for_connections(change, now_ms):
+            return
         change.is_proposed = True
         change.step, change.progress = "changing", (0, 0)
         self._propose(change, now_ms + CHOOSE_MAX_MS)
+
+    def _waits_for_connections(self, change: _Change, now_ms: int) -> bool:
+        """Return whether the next members cannot work together yet. End the change if that lasts (rule 5)."""
+        text = self._why_divided(change.target, {uuid: state.reaches for uuid, state in change.states.items()})
+        if not text:
+            return False
+        if change.divided_ms is None:
+            change.divided_ms = now_ms
+        if now_ms - change.divided_ms >= (INTRODUCE_MAX_MS if len(_added(change.target)) > 1 else RECONNECT_MAX_MS):
+            self._end(QuorumUnavailable(text))
+        return True
 
     def _propose(self, change: _Change, until_ms: int) -> None:
         driver = self._driver
@@ -413,11 +481,17 @@ class MemberChanges:
             self._ended = (change.wanted, error, self._driver.ports.now_ms() + REMEMBER_MS)
 
     def on_request(self, session: Session, message: MembersRequest) -> None:
-        """Answer a client."""
+        """Answer a client. A removed node sends it away once it has the outcome of its change."""
+        answer: Members | Failed
         try:
-            session.push(self.answer(message))
+            answer = self.answer(message)
         except LeaderLeaseError as error:
-            session.push(Failed(message.request, error.code, str(error)))
+            answer = Failed(message.request, error.code, str(error))
+        session.push(answer)
+        if message.add or message.remove:
+            session.awaits_change = isinstance(answer, Members) and bool(answer.step)
+            if not session.awaits_change and not self._membership.is_member:
+                session.push(GoAway("this node is not a member any more"))
 
     def answer(self, message: MembersRequest) -> Members:
         """Return the members, once the requested change has taken effect.
@@ -428,7 +502,10 @@ class MemberChanges:
         driver, known = self._driver, self._membership.known
         wanted = Wanted(tuple(sorted(message.add)), tuple(sorted(message.remove)), message.compact)
         change = self.change(wanted, is_dry_run=message.is_dry_run) if wanted != Wanted() else None
-        nodes = [MemberInfo(*_plain(one), "Member", one.uuid in driver.connected) for one in known.members]
+        alive = driver.reachable | {driver.member}
+        nodes = [
+            MemberInfo(one.name, one.uuid, self.address_of(one), "Member", one.uuid in alive) for one in known.members
+        ]
         for learner in self.learners.values():
             if known.member(learner.member.uuid) is not None:
                 continue
@@ -441,6 +518,10 @@ class MemberChanges:
         return Members(
             message.request, known.cluster, known.epoch, tuple(nodes), *told, driver.acceptor.vacant, known.floor
         )
+
+
+def _added(target: Configuration) -> tuple[Member, ...]:
+    return tuple(one for one in target.members if one not in target.before)
 
 
 def _plain(member: Member) -> tuple[str, str, str]:

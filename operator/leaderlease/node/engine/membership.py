@@ -215,7 +215,8 @@ class Membership:
             self._follow_until_ms = driver.ports.now_ms() + FOLLOW_MS
             self._follow()
         is_close = self.is_close() and not to_check
-        driver.reply(origin, Following(message.request, driver.acceptor.epoch, is_close, *self.progress(), to_check))
+        epoch, reaches = driver.acceptor.epoch, tuple(sorted(driver.reachable))
+        driver.reply(origin, Following(message.request, epoch, is_close, *self.progress(), to_check, reaches))
 
     def progress(self) -> tuple[int, int]:
         """Return how many registers this node has copied, and how many the most complete member has."""

@@ -11,8 +11,6 @@ import socket
 import threading
 from typing import Any, Final, NamedTuple
 
-from leaderlease.client.endpoints import Endpoint
-
 KEPT_S: Final = 30.0
 """How long an answer that came too late for its attempt may be used."""
 
@@ -27,12 +25,12 @@ class _Answer(NamedTuple):
 
 
 class Names:
-    """The lookups of one session: at most one under way for each endpoint."""
+    """The lookups of one session or node: at most one under way for each host and port."""
 
     def __init__(self) -> None:
-        self._asked: dict[Endpoint, asyncio.Future[_Answer]] = {}
+        self._asked: dict[tuple[str, int], asyncio.Future[_Answer]] = {}
 
-    async def addresses(self, endpoint: Endpoint) -> Addresses:
+    async def addresses(self, host: str, port: int) -> Addresses:
         """Return the addresses of an endpoint.
 
         Raises:
@@ -40,33 +38,29 @@ class Names:
             UnicodeError: It is not a valid name.
         """
         with contextlib.suppress(socket.gaierror):  # It is a name, not an address.
-            return socket.getaddrinfo(
-                endpoint.host, endpoint.port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST
-            )
+            return socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
         loop = asyncio.get_running_loop()
-        asked = self._asked.get(endpoint)
+        asked = self._asked.get((host, port))
         if (
             asked is None
             or asked.get_loop() is not loop
             or (asked.done() and asked.result().at_s < loop.time() - KEPT_S)
         ):
-            asked = self._asked[endpoint] = loop.create_future()
-            work = threading.Thread(
-                target=_ask, args=(endpoint, loop, asked), name=f"resolve {endpoint.host}", daemon=True
-            )
+            asked = self._asked[host, port] = loop.create_future()
+            work = threading.Thread(target=_ask, args=(host, port, loop, asked), name=f"resolve {host}", daemon=True)
             work.start()
         answer = await asyncio.shield(asked)
-        self._asked.pop(endpoint, None)
+        self._asked.pop((host, port), None)
         if answer.error is not None:
             raise answer.error
         return answer.found
 
 
-def _ask(endpoint: Endpoint, loop: asyncio.AbstractEventLoop, asked: "asyncio.Future[_Answer]") -> None:
+def _ask(host: str, port: int, loop: asyncio.AbstractEventLoop, asked: "asyncio.Future[_Answer]") -> None:
     found: Addresses = []
     failed: OSError | UnicodeError | None = None
     try:
-        found = socket.getaddrinfo(endpoint.host, endpoint.port, type=socket.SOCK_STREAM)
+        found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
     except (OSError, UnicodeError) as error:
         failed = error
     with contextlib.suppress(RuntimeError):  # the loop was closed meanwhile

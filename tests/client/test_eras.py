@@ -1,0 +1,54 @@
+"""A client follows its cluster into later eras, and never returns to an earlier one (F5)."""
+
+import pytest
+from msgspec.structs import replace
+
+from leaderlease.client.clock import Instant
+from leaderlease.client.core import SessionCore
+from leaderlease.parsing.eras import cluster_of
+from leaderlease.wire.session import Hello
+from support.fakenode import HELLO
+
+ORIGIN = "6f1c1a52-6a3c-4b0f-8a0b-2f0c7d9e1a11"
+STRANGER = "00000000-6a3c-4b0f-8a0b-2f0c7d9e1a11"
+
+
+def era(number: int, origin: str = ORIGIN) -> Hello:
+    return replace(HELLO, cluster=cluster_of(origin, number), origin=origin, era=number)
+
+
+def without_cluster_flag(number: int, *, stated_era: int) -> Hello:
+    """Return the hello of a node that takes its cluster for the origin. Earlier releases also state era 0."""
+    return replace(era(number), origin=cluster_of(ORIGIN, number), era=stated_era)
+
+
+FIRST_RELEASE = replace(era(0), origin="", level=0)
+
+
+@pytest.mark.parametrize(
+    ("accepted", "refused"),
+    [
+        ([era(1)], era(0)),
+        ([era(0), era(1)], era(0)),
+        ([era(0), era(2), era(3)], era(2)),
+        ([FIRST_RELEASE, era(1)], FIRST_RELEASE),
+        ([era(0), FIRST_RELEASE, era(1)], era(0)),
+        ([era(1), replace(era(1), era=0)], era(0)),
+        ([era(1), replace(HELLO, cluster="")], era(0)),
+        ([era(1), without_cluster_flag(1, stated_era=0), era(2)], era(1)),
+        ([without_cluster_flag(1, stated_era=0), era(1), era(2)], without_cluster_flag(1, stated_era=0)),
+        ([without_cluster_flag(1, stated_era=1), era(2)], era(1)),
+        ([era(0), without_cluster_flag(1, stated_era=1)], era(0)),
+        ([era(0), without_cluster_flag(1, stated_era=1), without_cluster_flag(2, stated_era=2)], era(1)),
+        ([era(0)], era(1, STRANGER)),
+    ],
+)
+def test_a_client_follows_later_eras_of_its_own_cluster_only(accepted: list[Hello], refused: Hello) -> None:
+    core, now = SessionCore(rho_ppm=500), Instant(0, 0)
+    outcomes = []
+    for hello in (*accepted, refused):
+        core.open(now)
+        core.receive(hello, now)
+        outcomes.append(core.is_ready)
+        core.close("the node has stopped", now)
+    assert outcomes == [True] * len(accepted) + [False]

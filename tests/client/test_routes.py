@@ -1,0 +1,119 @@
+"""A client learns where the members serve, and tries them with the checks of its own endpoints (F11)."""
+
+import ssl
+
+import pytest
+import trustme
+from msgspec.structs import replace
+
+import leaderlease
+from leaderlease.client.endpoints import parse_endpoints
+from leaderlease.client.routes import LEARNED_MAX, Routes
+from leaderlease.client.sdk import NodeClient
+from leaderlease.wire import session as wire
+from leaderlease.wire.members import Endpoints, MemberEndpoint
+from support.fakenode import HELLO, FakeNode, FakeQuorum
+from support.waiting import until_async
+
+TOKEN = "the-token"
+
+
+def members(**addresses: str) -> Endpoints:
+    return Endpoints(tuple(MemberEndpoint(member, address) for member, address in addresses.items()))
+
+
+def order(routes: Routes) -> list[str]:
+    return [str(route) for route in routes.in_order(routes.own[0])]
+
+
+async def announce_and_stop(client: leaderlease.Client, node: FakeNode, endpoints: Endpoints) -> None:
+    node.push(endpoints)
+    await client.status()
+    await node.stop()
+
+
+def tokens_at(node: FakeNode) -> set[str]:
+    return {message.token for at, message in node.quorum.log if at is node and isinstance(message, wire.Hello)}
+
+
+def test_learned_endpoints_come_after_the_own_ones_also_when_one_is_in_use() -> None:
+    routes = Routes(parse_endpoints("a:1,b:1"), has_tls=False)
+    routes.learn(members(b="b:1", c="c:1", d="d:1"))
+    assert order(routes) == ["a:1", "b:1", "c:1", "d:1"]
+    assert [str(route) for route in routes.in_order(routes.learned[1])] == ["a:1", "b:1", "d:1", "c:1"]
+
+
+def test_former_members_are_forgotten_and_an_unknown_address_keeps_the_last_one() -> None:
+    routes = Routes(parse_endpoints("a:1"), has_tls=False)
+    routes.learn(members(b="b:1", c="c:1", d="d:1"))
+    routes.learn(members(c="", d="d:2", e=""))
+    assert order(routes) == ["a:1", "c:1", "d:2"]
+
+
+def test_invalid_and_excess_endpoints_are_ignored() -> None:
+    routes = Routes(parse_endpoints("a:1"), has_tls=False)
+    routes.learn(members(b="b:0", c="user:secret@c:1", d="d\n:1", e="e:1"))
+    assert order(routes) == ["a:1", "e:1"]
+    routes.learn(members(**{f"m{number}": f"m{number}:1" for number in range(100)}))
+    assert len(routes.learned) == LEARNED_MAX
+
+
+async def test_a_holder_moves_to_a_learned_member_and_sends_no_token_without_tls(quorum: FakeQuorum) -> None:
+    own, other = await quorum.node(), await quorum.node()
+    async with leaderlease.connect(own.endpoint, token=TOKEN) as client:
+        lease = await client.acquire("shop/x", "alice", duration="30s")
+        await announce_and_stop(client, own, members(other=other.endpoint))
+        await client.status()
+        assert (client.endpoint, lease.lost.is_set()) == (other.endpoint, False)
+    assert (tokens_at(own), tokens_at(other)) == ({TOKEN}, {""})
+
+
+async def test_a_learned_endpoint_of_another_cluster_is_refused(quorum: FakeQuorum) -> None:
+    own, other = await quorum.node(), await quorum.node()
+    other.hello = replace(HELLO, cluster="another")
+    async with leaderlease.connect(own.endpoint) as client:
+        await announce_and_stop(client, own, members(other=other.endpoint))
+        await until_async(lambda: f"{other.endpoint}: it belongs to cluster" in str(client._session.unreachable()))
+        assert list(client._session.unreachable().reasons) == [own.endpoint]
+
+
+async def test_a_client_for_one_node_learns_nothing(quorum: FakeQuorum) -> None:
+    own, other = await quorum.node(), await quorum.node()
+    async with NodeClient(own.endpoint) as client:
+        await announce_and_stop(client, own, members(other=other.endpoint))
+        assert order(client._session._routes) == [own.endpoint]
+
+
+@pytest.mark.parametrize(
+    ("own_host", "peer_host", "certified", "is_accepted"),
+    [
+        ("localhost", "b.example", "b.example", True),
+        ("localhost", "b.example", "stranger.example", False),
+        ("localhost", "127.0.0.1", "127.0.0.1", True),
+        ("localhost", "127.0.0.1", "localhost", True),
+        ("localhost", "127.0.0.1", "stranger.example", False),
+        ("127.0.0.1", "127.0.0.1", "stranger.example", True),
+        ("127.0.0.1", "127.0.0.1", "another CA", False),
+    ],
+)
+async def test_a_learned_address_gets_the_token_only_after_the_tls_checks_of_the_own_endpoints(
+    quorum: FakeQuorum, own_host: str, peer_host: str, certified: str, is_accepted: bool
+) -> None:
+    authority, trusting = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    authority.configure_trust(trusting)
+    own, other = await quorum.node(), await quorum.node()
+    others = trustme.CA().issue_cert("localhost") if certified == "another CA" else authority.issue_cert(certified)
+    for node, issued in ((own, authority.issue_cert("localhost")), (other, others)):
+        node.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        issued.configure_cert(node.tls)
+        await node.stop()
+        await node.start()
+    async with leaderlease.connect(f"{own_host}:{own.port}", tls=trusting, token=TOKEN, wait=30) as client:
+        await announce_and_stop(client, own, Endpoints((MemberEndpoint("other", other.endpoint, peer_host),)))
+        session = client._session
+
+        def is_refused() -> bool:
+            return all("certificate" in session._reasons.get(route, "") for route in session._routes.learned)
+
+        await until_async(lambda: client.endpoint == other.endpoint or is_refused())
+    assert tokens_at(other) == ({TOKEN} if is_accepted else set())

@@ -1,0 +1,216 @@
+"""Where members are dialled, how often, and what they announce (F3, F11)."""
+
+import asyncio
+import contextlib
+import socket
+from collections import defaultdict
+from collections.abc import AsyncIterator
+from itertools import pairwise
+from typing import Any
+
+import pytest
+
+from leaderlease.node import dialer
+from leaderlease.node.addresses import addresses_to_dial, own_endpoint, passed_on
+from leaderlease.node.peer_directory import LEARNER, Directory
+from leaderlease.node.peers import Peers
+from leaderlease.paxos.membership import Configuration, Member
+from leaderlease.paxos.messages import FollowRequest
+from leaderlease.wire.members import Endpoints, MemberEndpoint
+from leaderlease.wire.names import Addresses, Names
+from leaderlease.wire.session import LEVEL, PROTOCOL_MAX, PROTOCOL_MIN, Hello
+from support.memory import MemoryDisk, MemoryStorage
+from support.program import free_ports
+from support.virtual_time import VirtualTime
+from support.waiting import until_async
+
+
+class End:
+    """The peer connections of one node, and what they report."""
+
+    def __init__(self, name: str, address: str, stored: dict[str, str], level: int = LEVEL, **configured: str) -> None:
+        self.address = address
+        self.changes: list[tuple[str, bool]] = []
+        self.told = Endpoints(())
+        configuration = Configuration("cluster", 1, tuple(Member(one, one, stored[one]) for one in stored))
+        role = "peer" if name in stored else LEARNER
+        hello = Hello(role, PROTOCOL_MIN, PROTOCOL_MAX, "cluster", name, 1, "boot", 1, name, address, level=level)
+        self.peers = Peers(
+            Directory(configuration, MemoryStorage(MemoryDisk(name)), lambda: hello),
+            name,
+            on_message=lambda member, message: None,
+            on_change=lambda member, is_up: self.changes.append((member, is_up)),
+            on_refused=lambda member, refused: None,
+            now_us=lambda: 0,
+            client_tls=None,
+            configured=configured,
+            on_endpoints=lambda endpoints: setattr(self, "told", endpoints),
+        )
+
+    def reaches(self, *names: str) -> bool:
+        return all(name in self.peers.links and self.peers.links[name].is_up for name in names)
+
+
+def addresses(count: int) -> list[str]:
+    return [f"127.0.0.1:{port}" for port in free_ports(count)]
+
+
+@contextlib.asynccontextmanager
+async def listening(*ends: End) -> AsyncIterator[None]:
+    loop = asyncio.get_running_loop()
+    servers = [await loop.create_server(end.peers.accept, "127.0.0.1", int(end.address.split(":")[1])) for end in ends]
+    try:
+        yield
+    finally:
+        for server in servers:
+            server.close()
+        for _ in range(2):
+            await asyncio.gather(*(end.peers.stop() for end in ends))
+            await until_async(lambda: len(asyncio.all_tasks()) == 1)
+        await until_async(lambda: not any(end.peers._accepted for end in ends))
+
+
+def test_the_last_address_comes_first_and_those_of_other_nodes_are_left_out() -> None:
+    known = {"announced": "announced:1", "configured": "configured:1", "stored": "stored:1"}
+    assert addresses_to_dial(**known, last_used="stored:1", taken=()) == ["stored:1", "announced:1", "configured:1"]
+    assert addresses_to_dial(**known, last_used="", taken={"stored:1"}) == ["announced:1", "configured:1"]
+    assert addresses_to_dial(announced="", configured="a:1", stored="a:1", last_used="", taken=()) == ["a:1"]
+
+
+@pytest.mark.parametrize(
+    ("listen", "peer", "bound_port", "announced"),
+    [
+        ("10.1.0.1:7400", "a.example:7401", 0, "10.1.0.1:7400"),
+        ("0.0.0.0:7400", "a.example:7401", 0, "a.example:7400"),
+        (":7400", "10.0.0.1:7401", 0, "10.0.0.1:7400"),
+        ("[::]:7400", "[fd00::1]:7401", 0, "[fd00::1]:7400"),
+        ("0.0.0.0:0", "a.example:7401", 0, ""),
+        ("0.0.0.0:0", "a.example:7401", 40_000, "a.example:40000"),
+        ("0.0.0.0:7400", "0.0.0.0:7401", 0, ""),
+    ],
+)
+def test_a_node_announces_an_address_that_can_be_dialled(
+    listen: str, peer: str, bound_port: int, announced: str
+) -> None:
+    assert own_endpoint("a", listen_client=listen, peer_address=peer, bound_port=bound_port).address == announced
+
+
+def test_a_loopback_address_does_not_leave_its_machine() -> None:
+    loopback, other = MemberEndpoint("a", "127.0.0.1:7400"), MemberEndpoint("a", "10.0.0.1:7400")
+    assert [passed_on(one, is_local=True) for one in (loopback, other)] == [loopback, other]
+    assert [passed_on(one, is_local=False) for one in (loopback, other)] == [MemberEndpoint("a"), other]
+
+
+@pytest.mark.parametrize("right", ["configured", "stored", "announced"])
+async def test_a_member_is_found_at_whichever_address_is_right(right: str) -> None:
+    at_a, at_b, nowhere = addresses(3)
+    stored = {"a": at_a, "b": at_b if right == "stored" else nowhere}
+    a, b = End("a", at_a, stored, b=at_b if right == "configured" else nowhere), End("b", at_b, stored)
+    async with listening(a, b):
+        a.peers.start()
+        if right == "announced":
+            b.peers.start()
+        await until_async(lambda: a.reaches("b"), 10)
+        assert a.peers.address_of(a.peers.links["b"].member) == at_b
+
+
+async def test_members_that_swapped_their_addresses_find_each_other() -> None:
+    at_a, at_b, at_c = addresses(3)
+    stored, now = {"a": at_b, "b": at_a, "c": at_c}, {"a": at_a, "b": at_b, "c": at_c}
+    ends = [End(name, now[name], stored, LEVEL, **now) for name in now]
+    async with listening(*ends):
+        for end in ends:
+            end.peers.start()
+        await until_async(lambda: all(end.reaches(*now.keys() - {end.peers.member}) for end in ends), 10)
+
+
+async def test_the_search_for_a_missing_member_does_not_disturb_the_member_that_has_its_address() -> None:
+    """The address is written in another way, so only the open connection shows that it is the same."""
+    at_a, at_b = addresses(2)
+    stored = {"a": at_a, "b": at_b, "c": at_b.replace("127.0.0.1", "localhost")}
+    a, b = End("a", at_a, stored), End("b", at_b, stored)
+    async with listening(a, b):
+        a.peers.begin(a.peers.links["b"])
+        await until_async(lambda: a.reaches("b"))
+        a.peers.start()
+        await until_async(lambda: a.peers.links["c"]._failures >= 3)
+        assert (a.changes, a.peers.links["c"].last_error) == ([("b", True)], "")
+
+
+async def test_an_address_that_never_answers_hides_no_other() -> None:
+    at_a, at_b = addresses(2)
+    with socket.create_server(("127.0.0.1", 0)) as hanging:
+        stored = {"a": at_a, "b": f"127.0.0.1:{hanging.getsockname()[1]}"}
+        a, b = End("a", at_a, stored, b=at_b), End("b", at_b, stored)
+        async with listening(a, b):
+            a.peers.start()
+            await until_async(lambda: a.reaches("b"))
+            await until_async(lambda: a.peers.links["b"]._calls == 1)
+            assert a.changes == [("b", True)], "the end of the other attempt changes nothing"
+
+
+async def test_the_address_in_peers_belongs_to_the_member_with_that_name() -> None:
+    a = End("a", "a:1", {"a": "a:1", "b": "old:1"}, b="new:1")
+    assert [a.peers.configured_address(Member(uuid, "b", "old:1")) for uuid in ("b", "heir")] == ["new:1", ""]
+
+
+@pytest.mark.parametrize("fault", ["refuses", "drops packets", "has no name server"])
+async def test_a_missing_member_is_dialled_every_two_seconds_at_each_address(
+    fault: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """In virtual time. A wiped founder listens for only 2.5 s before it may begin a second quorum."""
+    time = VirtualTime(monkeypatch)
+    dialled: dict[int, list[float]] = defaultdict(list)
+
+    async def look_up(names: Names, host: str, port: int) -> Addresses:
+        if fault == "has no name server" and len(dialled[port]) % 3:
+            await asyncio.Event().wait()
+        return [(socket.AF_INET, socket.SOCK_STREAM, 6, "", ("127.0.0.1", port))]
+
+    async def connect(found: Addresses, **options: Any) -> socket.socket:
+        dialled[found[0][-1][1]].append(time.now_s)
+        if fault != "refuses":
+            await asyncio.Event().wait()
+        raise ConnectionRefusedError
+
+    monkeypatch.setattr(Names, "addresses", look_up)
+    monkeypatch.setattr(dialer, "start_connection", connect)
+    a = End("a", "a:9", {"a": "a:9", "b": "stored:1"}, b="configured:2")
+    a.peers.links["b"].announced = "announced:3"
+    began_s = time.now_s
+    a.peers.start()
+    await asyncio.sleep(120)
+    await a.peers.stop()
+    longest_s = {
+        port: max(b - a for a, b in pairwise([began_s, *times, time.now_s])) for port, times in dialled.items()
+    }
+    assert longest_s.keys() == {1, 2, 3}
+    assert max(longest_s.values()) < 2
+    assert max(map(len, dialled.values())) < 150, "the pauses grow"
+
+
+async def test_a_node_tells_clients_where_the_latest_members_serve() -> None:
+    stored = dict(zip("abc", addresses(3), strict=True))
+    a, b, c = (End(name, stored[name], stored, level) for name, level in (("a", LEVEL), ("b", LEVEL), ("c", 2)))
+    own, others = MemberEndpoint("a", "a:7400"), MemberEndpoint("b", "b:7400")
+    a.peers.announce(own)
+    async with listening(a, b, c):
+        for end in (a, c):
+            end.peers.start()
+        await until_async(lambda: a.reaches("b") and c.reaches("a"))
+        b.peers.announce(others)
+        await until_async(lambda: a.told == Endpoints((own, others, MemberEndpoint("c"))), 10)
+        assert c.told == Endpoints(()), "a node of an earlier release would close the connection"
+        configuration = a.peers.directory.configuration
+        a.peers.follow(configuration.next(configuration.members[1:2]))
+        assert a.told == Endpoints((others,))
+
+
+async def test_the_learners_of_one_change_connect_to_each_other() -> None:
+    at = dict(zip("abc", addresses(3), strict=True))
+    a, b, c = (End(name, at[name], {"a": at["a"]}) for name in at)
+    async with listening(a, b, c):
+        b.peers.start()
+        await until_async(lambda: a.reaches("b"))
+        a.peers.send("b", FollowRequest(1, learners=tuple(Member(name, name, at[name]) for name in "bc")))
+        await until_async(lambda: b.reaches("c") and c.reaches("b"), 10)
