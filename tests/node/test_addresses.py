@@ -9,6 +9,7 @@ from itertools import pairwise
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from leaderlease.node import dialer
 from leaderlease.node.addresses import addresses_to_dial, own_endpoint, passed_on
@@ -19,6 +20,7 @@ from leaderlease.paxos.messages import FollowRequest
 from leaderlease.wire.members import Endpoints, MemberEndpoint
 from leaderlease.wire.names import Addresses, Names
 from leaderlease.wire.session import LEVEL, PROTOCOL_MAX, PROTOCOL_MIN, Hello
+from leaderlease.wire.standing import Inquiry
 from support.memory import MemoryDisk, MemoryStorage
 from support.program import free_ports
 from support.virtual_time import VirtualTime
@@ -135,6 +137,24 @@ async def test_the_search_for_a_missing_member_does_not_disturb_the_member_that_
         a.peers.start()
         await until_async(lambda: a.peers.links["c"]._failures >= 3)
         assert (a.changes, a.peers.links["c"].last_error) == ([("b", True)], "")
+
+
+async def test_a_call_for_another_member_replaces_no_connection() -> None:
+    """The caller cannot always know that two addresses lead to one node."""
+    b = End("b", "b:1", {"a": "a:1", "b": "b:1", "c": "c:1"})
+    hello = End("a", "a:1", {"a": "a:1", "b": "b:1", "c": "c:1"}).peers.directory.hello()
+    calls = {member: b.peers.accept() for member in "bc"}
+    for member, connection in calls.items():
+        b.peers.on_hello(connection, replace(hello, inquiry=Inquiry(expects=member)))
+    assert b.peers._inbound == {"a": calls["b"]}
+
+
+async def test_a_node_that_dials_itself_reports_no_cloned_disk() -> None:
+    (at_a,) = addresses(1)
+    a = End("a", at_a, {"a": at_a, "b": at_a.replace("127.0.0.1", "localhost")})
+    async with listening(a):
+        a.peers.start()
+        assert await until_async(lambda: a.peers.links["b"].last_error) == "this address leads to this node itself"
 
 
 async def test_an_address_that_never_answers_hides_no_other() -> None:
