@@ -161,6 +161,17 @@ def test_a_command_that_reaches_only_the_node_that_it_removes_succeeds(hosts: Ho
 
 
 @pytest.mark.nightly
+def test_the_guard_of_a_killed_wrapper_releases_at_the_new_hosts(hosts: Hosts, tmp_path: Path) -> None:
+    members = hosts.found("a")
+    wrapper = start_wrapper(hosts, tmp_path, members, "--duration", "10m", "--release-on-death")
+    until("the command runs", lambda: "works under 1" in wrapper.output)
+    members = replace_each(hosts, members)
+    wrapper.kill()
+    with blocking.connect(hosts.endpoints(*members)) as client:
+        assert client.acquire("shop/wrapper", "bob", timeout=PATIENCE_S).term == 2
+
+
+@pytest.mark.nightly
 async def test_two_learners_replace_the_only_member_at_once(hosts: Hosts) -> None:
     """The learners are not in each other's ``--peers``. One listens on every address, and on any port."""
     (first,) = hosts.found("a")
@@ -170,7 +181,7 @@ async def test_two_learners_replace_the_only_member_at_once(hosts: Hosts) -> Non
         while len((await client.quorum.members()).nodes) < 3:
             await asyncio.sleep(0.05)
         await client.quorum.change(add=["b", "c"], remove=["a"])
-        await until_async(lambda: len(client._session._routes.learned) == 2)
+        await until_async(lambda: len(client._session.routes.learned) == 2)
         learners[1].kill()
         first.kill()
         await until_async(lambda: client.endpoint not in ("", *hosts.endpoints(first, learners[1])))

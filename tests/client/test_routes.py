@@ -81,7 +81,7 @@ async def test_a_client_for_one_node_learns_nothing(quorum: FakeQuorum) -> None:
     own, other = await quorum.node(), await quorum.node()
     async with NodeClient(own.endpoint) as client:
         await announce_and_stop(client, own, members(other=other.endpoint))
-        assert order(client._session._routes) == [own.endpoint]
+        assert order(client._session.routes) == [own.endpoint]
 
 
 @pytest.mark.parametrize(
@@ -113,7 +113,7 @@ async def test_a_learned_address_gets_the_token_only_after_the_tls_checks_of_the
         session = client._session
 
         def is_refused() -> bool:
-            return all("certificate" in session._reasons.get(route, "") for route in session._routes.learned)
+            return all("certificate" in session._reasons.get(route, "") for route in session.routes.learned)
 
         await until_async(lambda: client.endpoint == other.endpoint or is_refused())
     assert tokens_at(other) == ({TOKEN} if is_accepted else set())

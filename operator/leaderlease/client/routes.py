@@ -53,6 +53,11 @@ class Routes:
         self._compares_names = has_tls and not any(_is_address(endpoint.host) for endpoint in own)
         self._members: dict[str, MemberEndpoint] = {}
 
+    @property
+    def members(self) -> tuple[MemberEndpoint, ...]:
+        """The members that were announced last."""
+        return tuple(self._members.values())
+
     def learn(self, message: Endpoints) -> None:
         """Forget former members. A member for which the node knows no address keeps its last one."""
         self._members = {

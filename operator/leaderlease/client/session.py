@@ -121,6 +121,8 @@ class Session:
 
     Attributes:
         pause: The last detected pause of this process.
+        routes: Where it connects.
+        on_learned: Called when a node has announced the members.
     """
 
     def __init__(
@@ -142,8 +144,9 @@ class Session:
         self._tls = tls
         self._token = token
         self._learns = learns
-        self._routes = Routes(self.endpoints, has_tls=tls() is not None)
-        self._current = random.choice(self._routes.own) if spread else self._routes.own[0]
+        self.on_learned: Callable[[], None] = lambda: None
+        self.routes = Routes(self.endpoints, has_tls=tls() is not None)
+        self._current = random.choice(self.routes.own) if spread else self.routes.own[0]
         self._link: _Link | None = None
         self._ending: set[asyncio.Future[None]] = set()
         self._task: asyncio.Task[None] | None = None
@@ -221,12 +224,12 @@ class Session:
     def unreachable(self) -> ConnectionFailed:
         """Return an error that lists the endpoints and why each one failed."""
         names = ", ".join(str(endpoint) for endpoint in self.endpoints)
-        reasons = {str(route): self._reasons.get(route, "not tried yet") for route in self._routes.own}
+        reasons = {str(route): self._reasons.get(route, "not tried yet") for route in self.routes.own}
         if len(set(reasons.values())) == 1:
             why = next(iter(reasons.values()))
         else:
             why = "; ".join(f"{endpoint}: {reason}" for endpoint, reason in reasons.items())
-        if learned := {str(route): self._reasons[route] for route in self._routes.learned if route in self._reasons}:
+        if learned := {str(route): self._reasons[route] for route in self.routes.learned if route in self._reasons}:
             why += "".join(f"; the member at {endpoint}: {reason}" for endpoint, reason in learned.items())
         if any("refuses" in reason or "versions" in reason for reason in reasons.values()):
             return ConnectionFailed(f"none of {names} accepts this client: {why}", reasons)
@@ -310,7 +313,8 @@ class Session:
                 self._tell_first(True)
             case Announced(endpoints):
                 if self._learns:
-                    self._routes.learn(endpoints)
+                    self.routes.learn(endpoints)
+                    self.on_learned()
             case Ended():
                 link, self._link = self._link, None
                 if self._is_up:
@@ -391,7 +395,7 @@ class Session:
         failed: set[Route] = set()
 
         def untried() -> list[Route]:
-            return [route for route in self._routes.in_order(first) if route not in failed]
+            return [route for route in self.routes.in_order(first) if route not in failed]
 
         def on_failure(route: Route, reason: str) -> None:
             failed.add(route)

@@ -3,6 +3,7 @@
 Rule 1: death never releases a permanent lock, or a lease whose lock delay is not known to be 0.
 Rule 2: the release comes after ``--hold-at-least``. Nobody renews meanwhile, so the lease may expire first.
 Rule 3: the status file is removed first, because the next holder begins before the deadline in it.
+Rule 4: the will names the members that the wrapper has learned, because its own endpoints may all be gone (F11).
 """
 
 import asyncio
@@ -12,11 +13,14 @@ import time
 from collections.abc import Callable
 from typing import Final
 
+import msgspec
+
 from leaderlease.client.lease import Lease
 from leaderlease.client.sdk import Client
 from leaderlease.errors import LeaderLeaseError, NotHolder
-from leaderlease.run.guard import boot_ms
+from leaderlease.run.guard import GuardLink, boot_ms
 from leaderlease.run.status_file import StatusFile
+from leaderlease.wire.members import Endpoints, MemberEndpoint
 
 RELEASE_LIMIT_S: Final = 3.0
 """How long the guard tries to reach a node and to get its answer. After that, the lease expires."""
@@ -33,9 +37,26 @@ def why_not_released(duration_s: float | None, lock_delay_s: float | None) -> st
     return "it has a lock delay" if lock_delay_s else ""
 
 
-def will_of(lease: Lease, hold_until_ms: float) -> tuple[object, ...]:
-    """Return the fields that :class:`ReleaseOnDeath` needs. ``hold_until_ms`` is a time of CLOCK_BOOTTIME."""
-    return lease.name, lease.nonce, lease.duration, hold_until_ms
+def leave_will(guard: GuardLink, client: Client, lease: Lease, hold_until_ms: float) -> None:
+    """Send the fields that :class:`ReleaseOnDeath` needs, now and whenever the members change (rule 4).
+
+    Args:
+        hold_until_ms: A time of CLOCK_BOOTTIME.
+    """
+    session = client._session
+
+    def send() -> None:
+        members = (msgspec.json.encode(member).decode() for member in session.routes.members)
+        guard.send("will", lease.name, lease.nonce, lease.duration, hold_until_ms, *members)
+
+    session.on_learned = send
+    send()
+
+
+def withdraw_will(guard: GuardLink, client: Client) -> None:
+    """Tell the guard that there is nothing to release."""
+    client._session.on_learned = lambda: None
+    guard.send("will")
 
 
 class ReleaseOnDeath:
@@ -52,8 +73,10 @@ class ReleaseOnDeath:
         self._complain = complain
 
     def __call__(self, will: list[str]) -> None:
-        """Release the lease that ``will_of`` has described."""
-        name, nonce, duration_s, hold_until_ms = will
+        """Release the lease that ``leave_will`` has described."""
+        name, nonce, duration_s, hold_until_ms, *members = will
+        known = tuple(msgspec.json.decode(member, type=MemberEndpoint) for member in members)
+        self._client._session.routes.learn(Endpoints(known))
         try:
             self._status.remove()
             hold_s = (float(hold_until_ms) - boot_ms()) / 1000
