@@ -1,24 +1,21 @@
 """Asks other nodes for their standing and their carried registers, before this node has links to them (F2, F9)."""
 
 import asyncio
-import ssl
 from collections.abc import Callable
 from typing import Any, Final
 
 import google_crc32c
 import msgspec
 
-from leaderlease.errors import ConfigError
 from leaderlease.node.connection import Connection
+from leaderlease.node.dialer import Dialer
 from leaderlease.node.lifecycle.carried import Carried
 from leaderlease.node.lifecycle.facts import Answer
 from leaderlease.node.lifecycle.report import standing_in
-from leaderlease.parsing.hosts import parse_address
 from leaderlease.wire.codec import PEER
 from leaderlease.wire.reasons import reason_of
 from leaderlease.wire.session import Hello, Refused
 from leaderlease.wire.standing import CarriedPart, Inquiry
-from leaderlease.wire.tls_dial import dial_options
 
 PROBE_TIMEOUT_S: Final = 1.0
 PART_TIMEOUT_S: Final = 10.0
@@ -49,16 +46,16 @@ class _Probe:
             self.answer.set_result(reason)
 
 
-async def ask(address: str, hello: Hello, tls: ssl.SSLContext | None) -> Answer:
+async def ask(address: str, hello: Hello, dialer: Dialer) -> Answer:
     """Return the standing of the node at an address, or why there is none."""
     try:
-        return Answer(address, standing_in(await _exchange(address, hello, tls, PROBE_TIMEOUT_S)))
-    except (OSError, UnicodeError, ConfigError) as error:
+        return Answer(address, standing_in(await _exchange(address, hello, dialer, PROBE_TIMEOUT_S)))
+    except OSError as error:
         return Answer(address, silence=reason_of(error))
 
 
 async def fetch_carried(
-    address: str, hello: Hello, tls: ssl.SSLContext | None, is_founder: Callable[[str], object]
+    address: str, hello: Hello, dialer: Dialer, is_founder: Callable[[str], object]
 ) -> tuple[Carried, ...]:
     """Return the registers that the founder at an address carries over. An earlier release carries none.
 
@@ -68,7 +65,7 @@ async def fetch_carried(
     data = b""
     while True:
         asking = msgspec.structs.replace(hello, inquiry=Inquiry(carried_from=len(data)))
-        answer = await _exchange(address, asking, tls, PART_TIMEOUT_S)
+        answer = await _exchange(address, asking, dialer, PART_TIMEOUT_S)
         if not is_founder(answer.member):
             raise ConnectionError("it has another disk now")
         if answer.standing is None:
@@ -92,14 +89,14 @@ def part_of(carried: tuple[Carried, ...], start: int) -> CarriedPart:
     return CarriedPart(len(data), google_crc32c.value(data), data[start : start + PART_BYTES])
 
 
-async def _exchange(address: str, hello: Hello, tls: ssl.SSLContext | None, timeout_s: float) -> Hello:
+async def _exchange(address: str, hello: Hello, dialer: Dialer, timeout_s: float) -> Hello:
     loop = asyncio.get_running_loop()
     probe = _Probe()
     connection = Connection(loop, PEER, probe)
-    host, port = parse_address(address, "address")
     try:
         async with asyncio.timeout(timeout_s):
-            await loop.create_connection(lambda: connection, host, port, **dial_options(tls, host))
+            if reason := await dialer.dial(connection, address):
+                raise ConnectionError(reason)
             connection.push(hello)
             answer = await probe.answer
     finally:

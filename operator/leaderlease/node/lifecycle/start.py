@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from leaderlease.errors import CorruptRecord, LeaderLeaseError, OtherMember, QuorumUnavailable, StorageError
 from leaderlease.node.config import NodeConfig
+from leaderlease.node.dialer import Dialer
 from leaderlease.node.lifecycle import files, probe, reasons, report
 from leaderlease.node.lifecycle.carried import carry, first_records, merge
 from leaderlease.node.lifecycle.decision import Exit, Found, Join, Resume, SetAside, Stop, Wait, decide
@@ -62,7 +63,7 @@ class Lifecycle:
         on_proof: Callable[[str], None],
     ) -> None:
         self._config = config
-        self._tls = tls
+        self._dialer = Dialer(tls)
         self._on_failure = on_failure
         self._on_proof = on_proof
         self.facts = Facts(settings=config, disk=Disk())
@@ -149,7 +150,7 @@ class Lifecycle:
         answers: dict[str, Answer] = {}
         for _ in range(2):
             hello = report.hello_without_vote(self.facts, self.standing())
-            asking = (probe.ask(address, hello, self._tls) for address in sorted(self._addresses() - answers.keys()))
+            asking = (probe.ask(address, hello, self._dialer) for address in sorted(self._addresses() - answers.keys()))
             answers |= {answer.address: answer for answer in await asyncio.gather(*asking)}
             self.facts = replace(self.facts, answers=tuple(answers.values()))
             for answer in answers.values():
@@ -172,7 +173,7 @@ class Lifecycle:
         hello = report.hello_without_vote(self.facts, self.standing())
         for address in decision.sources if configuration.era else ():
             try:
-                copies.append(await probe.fetch_carried(address, hello, self._tls, configuration.member))
+                copies.append(await probe.fetch_carried(address, hello, self._dialer, configuration.member))
             except OSError as error:
                 return f"copies the declarations of the founder at {address}: {reason_of(error)}"
         if self.facts.is_barred or self.facts.latest_era > configuration.era:
