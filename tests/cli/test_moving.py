@@ -176,10 +176,9 @@ async def test_two_learners_replace_the_only_member_at_once(hosts: Hosts) -> Non
     """The learners are not in each other's ``--peers``. One listens on every address, and on any port."""
     (first,) = hosts.found("a")
     learners = [hosts.join("b", [first], "--listen-client", "0.0.0.0:0"), hosts.join("c", [first])]
+    until("both are learners", lambda: hosts.status(first, "learners") == 2)
     async with leaderlease.connect(hosts.endpoints(first), timeout=PATIENCE_S) as client:
         lease = await client.acquire("shop/x", "alice", duration="30s")
-        while len((await client.quorum.members()).nodes) < 3:
-            await asyncio.sleep(0.05)
         await client.quorum.change(add=["b", "c"], remove=["a"])
         await until_async(lambda: len(client._session.routes.learned) == 2)
         learners[1].kill()

@@ -6,6 +6,7 @@
 from pathlib import Path
 from typing import NamedTuple
 
+from mutants.addresses import ADDRESSES
 from mutants.around import AROUND
 from mutants.holding import HOLDING_ON
 from mutants.members import MEMBERS
@@ -423,5 +424,5 @@ MUTANTS = (
     Mutant("the mirror is no hint", "H37", "_mirror",
            "{ANNOTATION_HINT: HINT, f\"{GROUP}/term\"", "{f\"{GROUP}/term\"",
            ("controller/test_plan.py::test_h37_the_mirror_says_that_it_is_a_hint_and_nothing_is_read_from_it",)),
-    *(Mutant(*one) for one in (*AROUND, *HOLDING_ON, *STANDBY, *MEMBERS)),
+    *(Mutant(*one) for one in (*ADDRESSES, *AROUND, *HOLDING_ON, *STANDBY, *MEMBERS)),
 )  # fmt: skip

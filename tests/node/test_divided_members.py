@@ -6,12 +6,15 @@ import pytest
 from msgspec.structs import replace
 
 from leaderlease.errors import QuorumUnavailable
+from leaderlease.node.connection import Connection
 from leaderlease.node.engine.member_changes import INTRODUCE_MAX_MS, RECONNECT_MAX_MS, why_divided
+from leaderlease.node.server import Server
 from leaderlease.paxos.membership import first_configuration
 from leaderlease.paxos.messages import Following, Pong
-from leaderlease.wire.members import Members, MembersRequest
-from leaderlease.wire.session import GoAway
-from support.nodes import CLUSTER, Cluster, between, holding, nowhere
+from leaderlease.wire.members import Endpoints, MemberEndpoint, Members, MembersRequest
+from leaderlease.wire.session import LEVEL, AcquireRequest, GoAway, own_hello
+from support.core import ALICE
+from support.nodes import CLUSTER, NAME, Cluster, between, nowhere
 
 
 def set_link(cluster: Cluster, one: str, other: str, *, is_up: bool) -> None:
@@ -79,14 +82,37 @@ def test_members_of_earlier_releases_report_nothing_and_block_no_change(monkeypa
     assert cluster.change(1, remove="1").epoch == 2
 
 
-def test_a_removed_node_keeps_the_caller_until_it_has_the_outcome() -> None:
+def connect(server: Server, level: int = LEVEL) -> Connection:
+    """Return a client's connection without a socket. What the node sends stays in ``_out``."""
+    connection = server.accept()
+    server.on_made(connection)
+    server.on_hello(connection, replace(own_hello("client"), level=level))
+    return connection
+
+
+def server_of(cluster: Cluster) -> Server:
+    return Server(cluster[1].sessions, lambda: own_hello("node"), cluster[1].authenticator)
+
+
+async def test_a_removed_node_keeps_the_caller_until_it_has_the_outcome() -> None:
     """A caller with a lease leaves at once, because this node renews nothing any more."""
     cluster, request = Cluster(), MembersRequest(1, remove=("1",))
-    caller, holder = cluster[1].client(), holding(cluster)
-    for client in (caller, holder):
-        client.tell(request)
-    assert [client.session.only_awaits_change() for client in (caller, holder)] == [True, False]
+    server = server_of(cluster)
+    caller, holder, bystander = connect(server), connect(server), connect(server)
+    server.on_message(holder, AcquireRequest(2, 1, NAME, ALICE, 60_000, True))
+    for connection in (caller, holder):
+        server.on_message(connection, request)
     cluster.run(2_000)
-    caller.tell(request)
-    outcome, farewell = caller.inbox[-2:]
-    assert (type(outcome), outcome.epoch, outcome.step, type(farewell)) == (Members, 2, "", GoAway)
+    server.leave(is_member=False)
+    assert [type(one._out[-1]) for one in (caller, holder, bystander)] == [Members, GoAway, GoAway]
+    server.on_message(caller, request)
+    outcome, farewell = caller._out[-2:]
+    assert (outcome.epoch, outcome.step, type(farewell)) == (2, "", GoAway)
+
+
+async def test_clients_get_the_endpoints_if_their_level_knows_them() -> None:
+    server, endpoints = server_of(Cluster()), Endpoints((MemberEndpoint("1", "a:7400"),))
+    early = [connect(server), connect(server, 2)]
+    server.announce(endpoints)
+    late = [connect(server), connect(server, 2)]
+    assert [one._out[1:] for one in (*early, *late)] == [[endpoints], [], [endpoints], []]

@@ -80,7 +80,7 @@ class Hosts:
         """Start a learner on a new host, and wait until all members list it."""
         new = self.host(name)
         self.start(new, [*(one for one in members if one.name != name), new], "--join", *options)
-        until(f"{name} is a learner", lambda: all(self._status(one, "learners") for one in members), poll_s=0.1)
+        until(f"{name} is a learner", lambda: all(self.status(one, "learners") for one in members), poll_s=0.1)
         return new
 
     def until_healthy(self, members: Sequence[Host]) -> None:
@@ -88,7 +88,7 @@ class Hosts:
         for one in members:
             until(
                 f"{one.name} reaches all members",
-                lambda one=one: self._status(one, "members_healthy") == len(members),  # type: ignore[misc]
+                lambda one=one: self.status(one, "members_healthy") == len(members),  # type: ignore[misc]
                 poll_s=0.1,
             )
 
@@ -97,7 +97,8 @@ class Hosts:
         command = [*COMMAND, *words, "--endpoints", *self.endpoints(host), "--timeout", "30s", *self.tls_options]
         return subprocess.run(command, env=ENVIRONMENT, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
 
-    def _status(self, host: Host, field: str) -> Any:
+    def status(self, host: Host, field: str) -> Any:
+        """Return one field of a node's status; None if it does not answer."""
         assert host.is_running, host.tail()
         try:
             with blocking.connect(self.endpoints(host), tls=self.tls) as client:
