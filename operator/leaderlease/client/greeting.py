@@ -3,6 +3,7 @@
 from msgspec.structs import replace
 
 from leaderlease.parsing.eras import cluster_of
+from leaderlease.wire.members import MembersRequest
 from leaderlease.wire.session import LOCKS_LEVEL, PROTOCOL_MAX, PROTOCOL_MIN, ConfirmLocksRequest, Hello, ReleaseRequest
 
 
@@ -66,6 +67,8 @@ def unsendable(message: object, hello: Hello | None) -> str:
             f"{message.name}: the connected node runs 0.1.0, which would free the lease while its holder may still "
             "work. Connect to a newer node; or, if the holder and all its work have ended, use --ended or release_for()"
         )
+    if isinstance(message, MembersRequest) and message.above and hello is not None and hello.level < 3:
+        return "the connected node runs a version that cannot raise terms: upgrade it first"
     if isinstance(message, ConfirmLocksRequest) and hello is not None and hello.level < LOCKS_LEVEL:
         return "the connected node runs a version that cannot confirm locks: connect to a newer node, or upgrade it"
     return ""
