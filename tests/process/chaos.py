@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 import leaderlease
+from leaderlease.client.sdk import NodeClient
 from leaderlease.parsing.times import parse_duration
 from leaderlease.wire.session import LeaseInfo
 from process.faults import KINDS, LEASES, Field, Kind, Steps, Which
@@ -239,7 +240,7 @@ class Observer(threading.Thread):
         asyncio.run(self._watch())
 
     async def _watch(self) -> None:
-        async with leaderlease.connect(self._node.endpoint, timeout=1.0, wait=60.0) as client:
+        async with NodeClient(self._node.endpoint, timeout=1.0, wait=60.0) as client:
             while not self.stop.is_set():
                 for lease in (*LEASES, LOCK):
                     began_ms = boot_ms()
