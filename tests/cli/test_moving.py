@@ -165,9 +165,12 @@ def test_the_guard_of_a_killed_wrapper_releases_at_the_new_hosts(hosts: Hosts, t
     members = hosts.found("a")
     wrapper = start_wrapper(hosts, tmp_path, members, "--duration", "10m", "--release-on-death")
     until("the command runs", lambda: "works under 1" in wrapper.output)
-    members = replace_each(hosts, members)
+    new = hosts.join("b", members)
+    for words in (("add", "b"), ("remove", "a")):
+        assert hosts.cli(members[0], "quorum", *words).returncode == 0
+    assert members[0].exit_code() == 79
     wrapper.kill()
-    with blocking.connect(hosts.endpoints(*members)) as client:
+    with blocking.connect(hosts.endpoints(new)) as client:
         assert client.acquire("shop/wrapper", "bob", timeout=PATIENCE_S).term == 2
 
 
