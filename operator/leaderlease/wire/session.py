@@ -12,7 +12,7 @@ import msgspec
 
 from leaderlease.errors import HIDDEN
 from leaderlease.paxos.lease import Holder
-from leaderlease.wire.members import Members, MembersRequest
+from leaderlease.wire.members import Endpoints, Members, MembersRequest
 from leaderlease.wire.standing import CarriedPart, Inquiry, Standing
 
 PROTOCOL_MIN = PROTOCOL_MAX = 1
@@ -545,6 +545,7 @@ NodeMessage = (
     | Verified
     | NodeStatus
     | Members
+    | Endpoints
     | GoAway
     | Hello
     | Refused

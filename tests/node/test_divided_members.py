@@ -1,0 +1,118 @@
+"""A change of members needs a next majority that can work together (F11), and its caller learns the outcome."""
+
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from leaderlease.errors import QuorumUnavailable
+from leaderlease.node.connection import Connection
+from leaderlease.node.engine.member_changes import INTRODUCE_MAX_MS, RECONNECT_MAX_MS, why_divided
+from leaderlease.node.server import Server
+from leaderlease.paxos.membership import first_configuration
+from leaderlease.paxos.messages import Following, Pong
+from leaderlease.wire.members import Endpoints, MemberEndpoint, Members, MembersRequest
+from leaderlease.wire.session import LEVEL, AcquireRequest, GoAway, own_hello
+from support.core import ALICE
+from support.nodes import CLUSTER, NAME, Cluster, between, nowhere
+
+
+def set_link(cluster: Cluster, one: str, other: str, *, is_up: bool) -> None:
+    cluster.loses = nowhere if is_up else between(one + other)
+    cluster[one].driver.peer_changed(other, is_up)
+    cluster[other].driver.peer_changed(one, is_up)
+
+
+@pytest.mark.parametrize(
+    ("reaches", "is_divided"),
+    [
+        ({"a": "bc", "b": "ac", "c": "ab", "d": "", "e": ""}, False),
+        ({"a": "bcde", "b": "a", "c": "a", "d": "a", "e": "a"}, True),
+        ({"a": "bc", "b": "ac", "c": "a", "d": "", "e": ""}, True),
+        ({"a": "bc", "b": None, "d": "", "e": ""}, False),
+        ({"a": "b", "b": None, "d": "", "e": ""}, True),
+    ],
+    ids=["a majority", "a star", "one direction", "no reports", "a report against one that reports nothing"],
+)
+def test_a_majority_must_reach_each_other_in_both_directions(reaches: dict[str, str | None], is_divided: bool) -> None:
+    target = first_configuration(CLUSTER, {name: (name, f"{name}:7401") for name in "abcde"})
+    assert bool(why_divided(target, "abcde", reaches)) == is_divided
+
+
+def test_removing_the_member_that_joins_the_others_is_refused() -> None:
+    cluster = Cluster()
+    set_link(cluster, "2", "3", is_up=False)
+    with pytest.raises(QuorumUnavailable, match="2 does not reach 3"):
+        cluster.change(1, remove="1")
+    assert [node.membership.known.epoch for node in cluster.nodes.values()] == [1, 1, 1]
+    with pytest.raises(QuorumUnavailable, match="2 does not reach 3"):
+        cluster[1].changes.answer(MembersRequest(1, remove=("1",), is_dry_run=True))
+    assert cluster.change(1, remove="3").epoch == 2
+
+
+def test_a_change_waits_for_a_connection_that_returns() -> None:
+    cluster = Cluster()
+    set_link(cluster, "2", "3", is_up=False)
+    assert cluster.change(1, remove="1", run_ms=RECONNECT_MAX_MS // 2).step == "copying"
+    set_link(cluster, "2", "3", is_up=True)
+    assert cluster.change(1, remove="1").epoch == 2
+
+
+def test_several_learners_have_time_to_connect_to_each_other() -> None:
+    cluster = Cluster(1)
+    for name in "23":
+        cluster.add_learner(name)
+    set_link(cluster, "2", "3", is_up=False)
+    cluster[1].ping()
+    cluster.run()
+    assert cluster[1].changes.answer(MembersRequest(1, ("2", "3"), ("1",), is_dry_run=True)).epoch == 1
+    assert cluster.change(1, add="23", remove="1", run_ms=INTRODUCE_MAX_MS - 500).step == "copying"
+    with pytest.raises(QuorumUnavailable, match="2 does not reach 3"):
+        cluster.change(1, add="23", remove="1")
+
+
+def test_members_of_earlier_releases_report_nothing_and_block_no_change(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = Cluster()
+    send = cluster.send
+
+    def without_report(source: str, target: str, message: Any) -> None:
+        send(source, target, replace(message, reaches=None) if isinstance(message, Following | Pong) else message)
+
+    monkeypatch.setattr(cluster, "send", without_report)
+    assert cluster.change(1, remove="1").epoch == 2
+
+
+def connect(server: Server, level: int = LEVEL) -> Connection:
+    """Return a client's connection without a socket. What the node sends stays in ``_out``."""
+    connection = server.accept()
+    server.on_made(connection)
+    server.on_hello(connection, replace(own_hello("client"), level=level))
+    return connection
+
+
+def server_of(cluster: Cluster) -> Server:
+    return Server(cluster[1].sessions, lambda: own_hello("node"), cluster[1].authenticator)
+
+
+async def test_a_removed_node_keeps_the_caller_until_it_has_the_outcome() -> None:
+    """A caller with a lease leaves at once, because this node renews nothing any more."""
+    cluster, request = Cluster(), MembersRequest(1, remove=("1",))
+    server = server_of(cluster)
+    caller, holder, bystander = connect(server), connect(server), connect(server)
+    server.on_message(holder, AcquireRequest(2, 1, NAME, ALICE, 60_000, True))
+    for connection in (caller, holder):
+        server.on_message(connection, request)
+    cluster.run(2_000)
+    server.leave(is_member=False)
+    assert [type(one._out[-1]) for one in (caller, holder, bystander)] == [Members, GoAway, GoAway]
+    server.on_message(caller, request)
+    outcome, farewell = caller._out[-2:]
+    assert (outcome.epoch, outcome.step, type(farewell)) == (2, "", GoAway)
+
+
+async def test_clients_get_the_endpoints_if_their_level_knows_them() -> None:
+    server, endpoints = server_of(Cluster()), Endpoints((MemberEndpoint("1", "a:7400"),))
+    early = [connect(server), connect(server, 2)]
+    server.announce(endpoints)
+    late = [connect(server), connect(server, 2)]
+    assert [one._out[1:] for one in (*early, *late)] == [[endpoints], [], [endpoints], []]
