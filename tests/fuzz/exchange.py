@@ -86,7 +86,7 @@ class World:
     @property
     def client_port(self) -> int:
         """Where the node serves clients."""
-        port: int = self.node._listening[1].sockets[0].getsockname()[1]
+        port: int = self.node.listeners.client_port
         return port
 
     def run(self, work: Coroutine[Any, Any, T]) -> T:

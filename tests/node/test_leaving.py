@@ -70,7 +70,7 @@ async def test_a_node_that_leaves_answers_members_when_its_clients_have_gone(
     monkeypatch.setattr(node_module, "LINGER_S", FAR_S)
     loop = asyncio.get_running_loop()
     node, task = await _serving(tmp_path / "data")
-    peers, clients = node._listening.values()
+    peers, clients = node.listeners.peers, node.listeners.clients
     client, peer = await _greeted(clients, is_peer=False), await _greeted(peers, is_peer=True)
     await _is_told_to_leave(node, client)
     for number in range(1, 11):
@@ -90,7 +90,7 @@ async def test_a_node_that_leaves_and_that_nobody_can_ask_stays_for_nobody(
     """No member has dialled it: nobody would hear its vote."""
     monkeypatch.setattr(node_module, "LINGER_S", FAR_S)
     node, task = await _serving(tmp_path / "data")
-    client = await _greeted(node._listening["--listen-client"], is_peer=False)
+    client = await _greeted(node.listeners.clients, is_peer=False)
     await _is_told_to_leave(node, client)
     async with asyncio.timeout(WAIT_S):
         await task

@@ -49,7 +49,7 @@ async def test_s9_a_release_is_written_to_the_peers_before_it_is_confirmed(
     try:
         await asyncio.gather(*(node.start() for node in nodes))
         await until_async(lambda: all(node.peers.is_joined() and node.catchup.is_caught_up() for node in nodes))
-        _, port = nodes[0]._listening["--listen-client"].sockets[0].getsockname()
+        _, port = nodes[0].listeners.clients.sockets[0].getsockname()
         async with leaderlease.connect(f"127.0.0.1:{port}") as client:
             lease = await client.acquire(NAME, "alice", duration="1m")
             await lease.release()

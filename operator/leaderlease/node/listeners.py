@@ -1,0 +1,94 @@
+"""The peer port and the client port of a node, and its certificates."""
+
+import asyncio
+import ssl
+from collections.abc import Callable
+from typing import Final
+
+from leaderlease.node.config import NodeConfig
+from leaderlease.node.connection import HELLO_TIMEOUT_S
+from leaderlease.parsing.hosts import parse_listen
+from leaderlease.wire.reasons import cannot_listen
+from leaderlease.wire.reload import Reloader
+
+LISTEN_BACKLOG: Final = 1024
+
+Accept = Callable[[], asyncio.Protocol]
+
+
+class Listeners:
+    """Opens each port once, and follows the certificate files until ``close``.
+
+    Attributes:
+        peers, clients: None until the port is open.
+        certificates, dial_tls: None without TLS.
+    """
+
+    def __init__(self, config: NodeConfig) -> None:
+        self._config = config
+        self.peers: asyncio.Server | None = None
+        self.clients: asyncio.Server | None = None
+        self.certificates: Reloader | None = None
+        self.dial_tls: ssl.SSLContext | None = None
+        self._peer_tls: ssl.SSLContext | None = None
+        self._client_tls: ssl.SSLContext | None = None
+        self._following: asyncio.Task[None] | None = None
+        if config.has_tls:
+            self._load_tls()
+
+    @property
+    def client_port(self) -> int:
+        """The number of the client port; 0 until it is open."""
+        return self.clients.sockets[0].getsockname()[1] if self.clients is not None else 0
+
+    async def open_for_peers(self, accept: Accept) -> None:
+        """Open the peer port.
+
+        Raises:
+            ConfigError: It cannot be opened.
+        """
+        self.peers = await _listen("--listen-peer", self._config.listen_peer, self._peer_tls, accept)
+
+    async def open_for_clients(self, accept: Accept) -> None:
+        """Open the client port, unless it is open already.
+
+        Raises:
+            ConfigError: It cannot be opened.
+        """
+        if self.clients is None:
+            self.clients = await _listen("--listen-client", self._config.listen_client, self._client_tls, accept)
+
+    def close(self) -> None:
+        """Accept no more connections."""
+        if self._following is not None:
+            self._following.cancel()
+        for listening in (self.peers, self.clients):
+            if listening is not None:
+                listening.close()
+
+    def _load_tls(self) -> None:
+        from leaderlease.wire import tls
+
+        config = self._config
+        assert config.tls_cert is not None
+        assert config.tls_key is not None
+        assert config.tls_ca is not None
+        files = (config.tls_cert, config.tls_key, config.tls_ca)
+        self._peer_tls = tls.server_context(*files, require_client=True)
+        self._client_tls = tls.server_context(*files, require_client=config.tls_client_auth)
+        self.dial_tls = tls.client_context(*files)
+        self.certificates = Reloader(files, (self._peer_tls, self._client_tls, self.dial_tls))
+        self._following = asyncio.get_running_loop().create_task(self.certificates.run())
+
+
+async def _listen(flag: str, address: str, tls: ssl.SSLContext | None, accept: Accept) -> asyncio.Server:
+    host, port = parse_listen(address, flag)
+    # The hello has its own timeout. By default, a TLS handshake could hang for 60 s, and a shutdown for 30 s.
+    limit_s = HELLO_TIMEOUT_S if tls is not None else None
+    try:
+        return await asyncio.get_running_loop().create_server(
+            accept, host, port,
+            ssl=tls, ssl_handshake_timeout=limit_s, ssl_shutdown_timeout=limit_s, backlog=LISTEN_BACKLOG,
+        )  # fmt: skip
+    except OSError as error:
+        raise cannot_listen(flag, address, error) from error
