@@ -71,6 +71,16 @@ async def test_a_damaged_mark_is_an_error_and_not_a_blank_one(three: Three) -> N
 
 
 @running
+async def test_a_learner_says_that_no_member_reaches_its_address(three: Three) -> None:
+    _wipe(three, 2)
+    await three.start(2, listen_peer="127.0.0.1:0")
+    await three.waits(2, f"no member has reached it at {three.peers[2][1]}")
+    await three.stop(2)
+    await three.start(2)
+    await until(lambda: three.nodes[2].standing().reason.endswith("1 of 1 registers"))
+
+
+@running
 async def test_a_raised_era_on_one_node_changes_nothing(three: Three) -> None:
     """The others still vote. Without the setting, the node is the member that it was."""
     member = inspect(three.data[2]).identity.member

@@ -91,7 +91,9 @@ def next_members(known: Configuration, learners: dict[str, Member], wanted: Want
         if not waiting:
             who = ", ".join(one.name for one in learners.values()) or "nobody"
             raise ConfigError(
-                f"{name} does not wait to become a member ({who} does): start it with --join and an empty --data"
+                f"{name} does not wait to become a member ({who} does): start it with --join and an empty --data. If "
+                "it runs already, check that the members can reach its address in --peers, and that it has no later "
+                "--era; `leaderlease status` with its endpoint shows the reason"
             )
         members[waiting[-1].uuid] = waiting[-1]
     if members.keys() == {member.uuid for member in known.members}:
