@@ -9,14 +9,16 @@ from leaderlease.storage.base import Boot
 from leaderlease.wire.standing import VOTING, Standing
 
 
-def hear(facts: Facts, peer: Standing, expects: str = "") -> Facts:
+def hear(facts: Facts, peer: Standing, expects: str = "", at_s: float = 0.0) -> Facts:
     """Return the facts after one hello. The caller makes a changed ``memory`` durable before it acts on it.
 
     Args:
         expects: If the peer has called, the member that it meant to reach.
+        at_s: When the hello has arrived, on the clock of ``waited_s``, which can be one round behind.
     """
     if not facts.origin or not is_related(facts, peer):
         return facts
+    facts = _restart_wait(facts, peer, max(at_s, facts.waited_s))
     memory = facts.memory
     # F4: the mark spreads. Merely asking for an era proves nothing, so ``peer.era`` does not count.
     memory = replace(memory, mark=max(facts.mark, peer.mark))
@@ -75,6 +77,19 @@ def is_era_of(origin: str, configuration: Configuration | None) -> bool:
     if not origin or configuration is None:
         return False
     return configuration.cluster.lower() in (origin, cluster_of(origin, configuration.era))
+
+
+def _restart_wait(facts: Facts, peer: Standing, at_s: float) -> Facts:
+    """Count the longest grant from now if this peer may just have renewed a lease (F3).
+
+    A founder of an earlier release answers blank as soon as it has stopped voting, and does not wait by itself first.
+    """
+    if peer.is_inferred and peer.name in dict(facts.settings.peers):
+        known = dict(facts.earlier_founders)
+        if known.get(peer.name) != peer.member:
+            known[peer.name] = peer.member
+            return replace(facts, quiet_from_s=at_s, earlier_founders=frozenset(known.items()))
+    return replace(facts, quiet_from_s=at_s) if peer.state == VOTING else facts
 
 
 def _is_founder(facts: Facts, peer: Standing) -> bool:

@@ -66,6 +66,8 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
         permit: The latest one from an operator.
         answers: Of the latest attempt to reach every known address; None before the first.
         waited_s: How long this process has listened without voting.
+        quiet_from_s: The part of that time before it last heard that an old lease may have been renewed (F3).
+        earlier_founders: Name and disk identity of each founder of an earlier release that it has heard.
         veto: A voter that is not a founder, if one was heard since this process started (F3).
     """
 
@@ -76,6 +78,8 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     permit: Permit | None = None
     answers: tuple[Answer, ...] | None = None
     waited_s: float = 0.0
+    quiet_from_s: float = 0.0
+    earlier_founders: frozenset[tuple[str, str]] = frozenset()
     veto: str = ""
 
     @property

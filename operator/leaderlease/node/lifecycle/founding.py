@@ -33,7 +33,9 @@ def is_ready(facts: Facts) -> bool:
     A blank node needs no ``--bootstrap`` to let another node found the cluster with it.
     """
     is_willing = asks_to_found(facts) or (not facts.has_data and facts.settings.era > facts.latest_era)
-    return is_willing and facts.answers is not None and not facts.veto and facts.waited_s >= wait_s(facts)
+    # The first era follows no lease, so it only has to listen.
+    waited_s = facts.waited_s - (facts.quiet_from_s if facts.settings.era else 0.0)
+    return is_willing and facts.answers is not None and not facts.veto and waited_s >= wait_s(facts)
 
 
 def obstacle(facts: Facts, answer: Answer) -> str:

@@ -7,6 +7,7 @@ itself. A changed memory is durable before the node acts on it, or tells anybody
 import asyncio
 import contextlib
 import logging
+import math
 import ssl
 from collections.abc import Awaitable, Callable
 from typing import Final
@@ -72,6 +73,7 @@ class Lifecycle:
         self._damage: StorageError | None = None
         self._heard: dict[tuple[str, str], Standing] = {}
         self._entered: Configuration | None = None
+        self._began_s = math.inf
         self._woken = asyncio.Event()
 
     # --- the start -------------------------------------------------------------------------------------------
@@ -105,12 +107,12 @@ class Lifecycle:
             LeaderLeaseError: The node cannot start; the text says what to do.
         """
         now_s = asyncio.get_running_loop().time
-        began_s = changed_s = untimed_s = now_s()
+        self._began_s = changed_s = untimed_s = now_s()
         self.reason = reasons.FIRST_TRY
         while True:
             self._woken.clear()
             # The wait counts only up to the start of the round, so that the round has heard all of it.
-            waited_s = now_s() - began_s
+            waited_s = now_s() - self._began_s
             await self.ask_around()
             self.facts = replace(self.facts, waited_s=waited_s)
             match decision := decide(self.facts):
@@ -287,7 +289,7 @@ class Lifecycle:
             self._heard[peer.name, peer.address] = peer
             if len(self._heard) > HEARD_MAX:
                 del self._heard[next(iter(self._heard))]
-        self._conclude(hear(self.facts, peer, expects))
+        self._conclude(hear(self.facts, peer, expects, asyncio.get_running_loop().time() - self._began_s))
 
     def _conclude(self, facts: Facts) -> None:
         """Adopt new facts, and end the vote if they prove that it must end."""
