@@ -163,7 +163,9 @@ def _as_blank(facts: Facts) -> Decision:
         return Wait(reasons.has_run_before(facts), needs_person=True)
     if len(settings.peers) == 1 and not settings.join:
         return Exit(QuorumUnavailable, reasons.nothing_to_join(facts))
-    return Wait(reasons.nothing_to_join(facts), is_timed=True)
+    # Another node may found with this one. A restart would begin its wait again, and forget its veto (F3).
+    is_founder = settings.era and any(one.standing and one.standing.era == settings.era for one in facts.answers or ())
+    return Wait(reasons.nothing_to_join(facts), is_timed=not is_founder and not facts.veto)
 
 
 def _members(facts: Facts) -> list[tuple[str, Standing, Configuration]]:

@@ -6,7 +6,7 @@ from leaderlease.node.lifecycle.facts import Facts
 from leaderlease.parsing.eras import cluster_of
 from leaderlease.paxos.membership import Configuration
 from leaderlease.storage.base import Boot
-from leaderlease.wire.standing import VOTING, Standing
+from leaderlease.wire.standing import NO_ERA, VOTING, Standing
 
 
 def hear(facts: Facts, peer: Standing, expects: str = "", at_s: float = 0.0) -> Facts:
@@ -16,8 +16,11 @@ def hear(facts: Facts, peer: Standing, expects: str = "", at_s: float = 0.0) -> 
         expects: If the peer has called, the member that it meant to reach.
         at_s: When the hello has arrived, on the clock of ``waited_s``, which can be one round behind.
     """
-    if not facts.origin or not is_related(facts, peer):
+    if not is_related(facts, peer):
         return facts
+    if not facts.origin:
+        # It cannot keep a mark, but another node could found the cluster with it.
+        return _veto(facts, peer) if peer.mark > NO_ERA else facts
     facts = _restart_wait(facts, peer, max(at_s, facts.waited_s))
     memory = facts.memory
     # F4: the mark spreads. Merely asking for an era proves nothing, so ``peer.era`` does not count.
@@ -25,8 +28,8 @@ def hear(facts: Facts, peer: Standing, expects: str = "", at_s: float = 0.0) -> 
     if peer.locks_flag_era is not None:
         memory = replace(memory, locks_flag_era=_first(memory.locks_flag_era, peer.locks_flag_era))
     facts = replace(facts, memory=memory)
-    if peer.state == VOTING and not facts.veto and not _is_founder(facts, peer):
-        facts = replace(facts, veto=f"{peer.name} at {peer.address}")
+    if peer.state == VOTING and not _is_founder(facts, peer):
+        facts = _veto(facts, peer)
     if _knows_another_start(facts, peer):
         return bar(facts, f"{peer.name} has met a start of this node that the disk lacks: it was restored or copied")
     if _expects_another_disk(facts, peer, expects):
@@ -77,6 +80,10 @@ def is_era_of(origin: str, configuration: Configuration | None) -> bool:
     if not origin or configuration is None:
         return False
     return configuration.cluster.lower() in (origin, cluster_of(origin, configuration.era))
+
+
+def _veto(facts: Facts, peer: Standing) -> Facts:
+    return replace(facts, veto=facts.veto or f"{peer.name} at {peer.address}")
 
 
 def _restart_wait(facts: Facts, peer: Standing, at_s: float) -> Facts:
