@@ -128,7 +128,7 @@ def _as_founder(facts: Facts) -> Decision:
     if not is_ready(facts):
         return Wait(reasons.own_wait(facts))
     if facts.has_data:
-        return SetAside(f"{BEFORE_ERA}{settings.era}", reasons.given_up(facts), carries=True)
+        return SetAside(f"{BEFORE_ERA}{settings.era}", reasons.given_up(facts), carries=settings.era > 0)
     if any(peer.has_data for peer in peers):
         return Wait(reasons.OTHERS_SET_ASIDE)
     if settings.await_permit and facts.permit != Permit(settings.era, tuple(sorted(identities))):
