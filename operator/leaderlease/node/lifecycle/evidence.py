@@ -1,5 +1,8 @@
 """What a node concludes from the standing of one peer, while it waits and while it votes (F3 to F5, F8). Pure."""
 
+from collections.abc import Sequence
+from typing import Final
+
 from msgspec.structs import replace
 
 from leaderlease.node.lifecycle.facts import Facts
@@ -7,6 +10,18 @@ from leaderlease.parsing.eras import cluster_of
 from leaderlease.paxos.membership import Configuration
 from leaderlease.storage.base import Boot
 from leaderlease.wire.standing import NO_ERA, VOTING, Standing
+
+HEARD_MAX: Final = 64
+"""Nodes whose latest standing is kept, and addresses that are dialled because of them."""
+
+
+def addresses_to_dial(facts: Facts, heard: Sequence[Standing]) -> set[str]:
+    """Return where a node that does not vote looks for evidence, after it has heard these peers (F3)."""
+    stored = facts.disk.configuration.members if facts.disk.configuration else ()
+    own = {*dict(facts.settings.peers).values(), *(one.address for one in stored), *facts.memory.addresses}
+    named = [peer.address for peer in heard]
+    named += [one.address for peer in heard if (theirs := peer.configuration) for one in theirs.members]
+    return {*own, *list(dict.fromkeys(named))[:HEARD_MAX]} - {facts.settings.address}
 
 
 def hear(facts: Facts, peer: Standing, expects: str = "", at_s: float = 0.0) -> Facts:

@@ -20,7 +20,15 @@ from leaderlease.node.lifecycle import files, probe, reasons, report
 from leaderlease.node.lifecycle.carried import carry, first_records, merge
 from leaderlease.node.lifecycle.decision import Exit, Found, Join, Resume, SetAside, Stop, Wait, decide
 from leaderlease.node.lifecycle.disk import describe, open_disk, starts_met, store_configuration
-from leaderlease.node.lifecycle.evidence import bar, hear, is_related, note_own_disk, proof_against
+from leaderlease.node.lifecycle.evidence import (
+    HEARD_MAX,
+    addresses_to_dial,
+    bar,
+    hear,
+    is_related,
+    note_own_disk,
+    proof_against,
+)
 from leaderlease.node.lifecycle.facts import Answer, Disk, Facts
 from leaderlease.node.lifecycle.known_clusters import listed_era, make_known
 from leaderlease.paxos.membership import Configuration
@@ -34,8 +42,6 @@ PAUSE_S: Final = 0.1
 """Pause between two decisions, while the reason for waiting is new."""
 LONG_PAUSE_S: Final = 0.5
 NEW_FOR_S: Final = 10.0
-HEARD_MAX: Final = 64
-"""Nodes whose latest standing is kept, and addresses that are dialled because of them."""
 
 logger = logging.getLogger("leaderlease.bootstrap")
 
@@ -159,12 +165,7 @@ class Lifecycle:
                     self._hear(answer.standing)
 
     def _addresses(self) -> set[str]:
-        facts = self.facts
-        stored = facts.disk.configuration.members if facts.disk.configuration else ()
-        own = {*dict(facts.settings.peers).values(), *(one.address for one in stored), *facts.memory.addresses}
-        named = [peer.address for peer in self._heard.values()]
-        named += [one.address for peer in self._heard.values() if (c := peer.configuration) for one in c.members]
-        return {*own, *list(dict.fromkeys(named))[:HEARD_MAX]} - {facts.settings.address}
+        return addresses_to_dial(self.facts, self.others())
 
     async def _found(self, decision: Found) -> str:
         """Store a first configuration with the carried registers of all founders; return what prevents that."""
