@@ -1,0 +1,216 @@
+"""What people, and accidents, do. An action is a verb and its words, such as ``found abc 1``.
+
+An action that is impossible in a world returns that world.
+"""
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from leaderlease.node.lifecycle.facts import Disk, Memory
+from leaderlease.paxos.lease import Holder, Value
+from leaderlease.paxos.membership import Member
+from leaderlease.wire.session import Spec
+from leaderlease.wire.standing import LEARNING, NO_ERA, WAITING, Start
+from lifecycle.explore import kubernetes
+from lifecycle.explore.network import standing
+from lifecycle.explore.node import entered, started
+from lifecycle.explore.registers import DECLARATION_KEY, LOCK_KEY, confirmed, is_confirmed, written
+from lifecycle.explore.world import (
+    DOWN,
+    GRANT_S,
+    HOSTS,
+    LONG_GRANT_S,
+    Host,
+    Quorum,
+    Truth,
+    World,
+    address_of,
+    name_at,
+    peers_of,
+    quorums,
+)
+
+OPTIONS: Final[dict[str, dict[str, Any]]] = {
+    "no-join": {"join": False, "replace_damaged": False},
+    "replace-damaged": {"join": True, "replace_damaged": True},
+    "known-clusters": {"known_clusters": Path("/known")},
+    "long-grant": {"longest_grant_s": LONG_GRANT_S},
+}
+
+# --- processes -------------------------------------------------------------------------------------------------------
+
+
+def found(world: World, names: str, era: str, *, bootstrap: bool = True) -> World:
+    """``found abc 1`` restarts these with ``--bootstrap --peers abc --era 1``; ``found c/abc 1`` restarts only c."""
+    restarted, _, peers = names.partition("/")
+    settings = {"peers": peers_of(peers or names), "era": int(era), "bootstrap": bootstrap}
+    return world.put(*(started(host.with_settings(**settings)) for host in world.named(restarted)))
+
+
+def join(world: World, names: str, era: str = "0") -> World:
+    """Like ``found``, without ``--bootstrap``. ``join d`` has all hosts in ``--peers``."""
+    return found(world, names if "/" in names else f"{names}/{HOSTS}", era, bootstrap=False)
+
+
+def start(world: World, names: str) -> World:
+    if world.kubernetes is None:
+        return world.put(*map(started, world.named(names)))
+    pods = (host for host in world.named(names) if host.name in world.kubernetes.pods)
+    return world.put(*(kubernetes.pod_started(world, host) for host in pods))
+
+
+def stop(world: World, names: str) -> World:
+    return world.put(*(host.stopped() for host in world.named(names)))
+
+
+def configure(world: World, names: str, option: str) -> World:
+    """Stop these nodes, and change their settings."""
+    return world.put(*(host.stopped().with_settings(**OPTIONS[option]) for host in world.named(names)))
+
+
+def downgrade(world: World, names: str) -> World:
+    """Stop these nodes, and install an earlier release."""
+    return world.put(*(host.stopped().but(is_earlier=True) for host in world.named(names)))
+
+
+def wait(world: World) -> World:
+    """The usual longest grant passes."""
+    return world.put(*(_later(host).but(holder_s=max(0.0, host.holder_s - GRANT_S)) for host in world.hosts))
+
+
+def _later(host: Host) -> Host:
+    if host.state != WAITING or host.is_earlier:
+        return host
+    # More time changes nothing for the others, and would only multiply the states.
+    is_counting = host.settings.era > host.facts.latest_era and not host.facts.veto and not standing(host).is_ready
+    return host.with_facts(waited_s=host.facts.waited_s + GRANT_S) if is_counting else host
+
+
+def timeout(world: World) -> World:
+    """``--bootstrap-timeout`` ends the nodes that it applies to, and a supervisor starts them again."""
+    return world.put(*(started(host).but(saw_quorum=host.saw_quorum) for host in world.hosts if host.is_timed))
+
+
+def cut(world: World, some: str = "", others: str = "") -> World:
+    """``cut ab cd`` replaces the previous cut; ``heal`` ends it."""
+    pairs = frozenset(pair for x in some for y in others for pair in (x + y, y + x))
+    return kubernetes.without_deleted_pods(world._replace(cut=pairs))
+
+
+# --- disks -----------------------------------------------------------------------------------------------------------
+
+
+def wipe(world: World, names: str) -> World:
+    """The whole data directory is lost. ``--known-clusters`` is elsewhere."""
+    wiped = (host.stopped().formatted().with_facts(memory=Memory()) for host in world.named(names))
+    # A longer grant was known only to the disk, or to the operator.
+    known_s = GRANT_S if world.kubernetes is None else LONG_GRANT_S
+    return world.put(*(host.but(truth=Truth(), holder_s=min(host.holder_s, known_s)) for host in wiped))
+
+
+def damage(world: World, names: str) -> World:
+    """The data becomes unreadable. The mark is in another file."""
+    damaged = (host.stopped().formatted().with_facts(disk=Disk(is_damaged=True)) for host in world.named(names))
+    return world.put(*(host.with_truth(has_lock=False, declared=Truth().declared) for host in damaged))
+
+
+def snapshot(world: World) -> World:
+    """All disks are copied. Then each node restarts, and meets the other members."""
+    boots = {host.member: host.facts.disk.boot.next("second") for host in world.hosts}
+
+    def restarted(host: Host) -> Host:
+        members = [one.uuid for one in host.configuration.members] if host.configuration else []
+        starts = tuple(Start(one, boots[one].incarnation, "second") for one in members if one != host.member)
+        return host.with_disk(boot=boots[host.member], starts=starts)
+
+    return world.put(*map(restarted, world.hosts))._replace(snapshot=world.hosts)
+
+
+def restore(world: World, names: str) -> World:
+    for name in names:
+        old, now = world.snapshot[HOSTS.index(name)].stopped(), world.host(name)
+        old = old.with_facts(settings=now.settings, listed=now.facts.listed).with_truth(is_restored=True)
+        old = old.with_disk(boot=old.facts.disk.boot.next("restored"))
+        world = world.put(old.but(formats=now.formats, holder_s=now.holder_s))
+    return world
+
+
+# --- requests to a quorum --------------------------------------------------------------------------------------------
+
+
+def add(world: World, quorum: Quorum, names: str) -> World:
+    """Make learners members. Each replaces a member of its name."""
+    reached = world.reached(quorum.voters[0].name, names)
+    new = [host for host in reached if host.state == LEARNING and host.truth.history == quorum.history]
+    return _change_members(world, quorum, names, new) if len(new) == len(names) else world
+
+
+def remove(world: World, quorum: Quorum, names: str) -> World:
+    return _change_members(world, quorum, names, [])
+
+
+def _change_members(world: World, quorum: Quorum, leaving: str, new: list[Host]) -> World:
+    """The voters enter the next epoch, if a majority of it is there. The learners follow by themselves."""
+    members = [one for one in quorum.configuration.members if name_at(one.address) not in leaving]
+    members += [Member(host.member, host.settings.name, address_of(host.name)) for host in new]
+    staying = [host for host in quorum.voters if host.name not in leaving]
+    if not staying or 2 * len(staying + new) <= len(members) or set(members) == set(quorum.configuration.members):
+        return world
+    changed = quorum.configuration.next(members)
+    removed = (host.but(is_removed=True) for host in quorum.voters if host.name in leaving)
+    return world.put(*removed, *(entered(host, changed, [host]) for host in staying))
+
+
+def lease(world: World, quorum: Quorum) -> World:
+    """A client takes a lease that is longer than the usual ``--longest-grant``."""
+    if world.kubernetes is not None:
+        world = kubernetes.changed(world, longest_grant_s=LONG_GRANT_S)
+    return world.put(*(host.with_disk(longest_grant_s=LONG_GRANT_S) for host in quorum.voters))
+
+
+def declare(world: World, quorum: Quorum, kind: str = "") -> World:
+    """``declare`` writes a new declaration of one lease, and ``declare nothing`` withdraws it."""
+    number = world.declarations + 1
+    body = b"" if kind else msgspec.msgpack.encode(Spec(1_000 + number))
+    voters = written(quorum.voters, DECLARATION_KEY, Value(1, None, None, body=body))
+    world = world.put(*(host.with_truth(declared=(quorum.era, number, body)) for host in voters))
+    return world._replace(declarations=number)
+
+
+def lock(world: World, quorum: Quorum) -> World:
+    """A client takes the permanent lock."""
+    if world.locked_in > NO_ERA or not is_confirmed(quorum):
+        return world
+    voters = written(quorum.voters, LOCK_KEY, Value(quorum.configuration.floor + 1, Holder("job", "", "0" * 32), None))
+    return world.put(*(host.with_truth(has_lock=True) for host in voters))._replace(locked_in=quorum.era)
+
+
+def confirm(world: World, quorum: Quorum, how: str = "") -> World:
+    """Stop the holder of an earlier era and confirm this one. ``confirm bare`` sets ``--locks-ended`` everywhere."""
+    if quorum.era <= max(world.locked_in, 0):
+        return world
+    if world.kubernetes is not None:
+        world = kubernetes.changed(world, locks_ended="true" if how else str(quorum.era))
+    elif how:
+        flagged = (host.with_settings(locks_ended=True) for host in world.hosts)
+        world = world.put(*(host if host.state == DOWN else started(host) for host in flagged))
+    elif not is_confirmed(quorum):
+        world = world.put(*confirmed(quorum))
+    return world.put(*(host.with_truth(has_lock=False) for host in world.hosts))._replace(locked_in=NO_ERA)
+
+
+def _at_quorum(request: Callable[..., World]) -> Callable[..., World]:
+    return lambda world, *words: request(world, quorums(world)[0], *words) if quorums(world) else world
+
+
+VERBS: Final[dict[str, Callable[..., World]]] = {
+    "heal": cut,
+    "give-up": kubernetes.give_up,
+    **{one.__name__: one for one in (kubernetes.install, kubernetes.uninstall, kubernetes.forget)},
+    **{one.__name__: one for one in (found, join, start, stop, configure, downgrade, wait, timeout, cut)},
+    **{one.__name__: one for one in (wipe, damage, snapshot, restore)},
+    **{one.__name__: _at_quorum(one) for one in (add, remove, lease, declare, lock, confirm)},
+}

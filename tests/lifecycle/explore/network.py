@@ -1,0 +1,90 @@
+"""Who exchanges hellos with whom, and what a hello says."""
+
+from functools import cache
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from leaderlease.node.config import NodeConfig
+from leaderlease.node.lifecycle.evidence import addresses_to_dial
+from leaderlease.node.lifecycle.facts import Disk, Facts
+from leaderlease.node.lifecycle.report import standing_in, standing_of
+from leaderlease.parsing.eras import cluster_of
+from leaderlease.paxos.membership import Configuration, encode_configuration
+from leaderlease.wire.session import own_hello
+from leaderlease.wire.standing import WAITING, Standing
+from lifecycle.explore.world import CLUSTER, DOWN, Host, World, member_on, name_at, peers_of
+
+_STRANGER: Final = Facts(settings=NodeConfig(name="x", data=Path("/data"), peers=peers_of("x")), disk=Disk())
+"""A node that knows no address."""
+
+
+@cache
+def standing(host: Host) -> Standing:
+    """Return what the others read in a hello of this host."""
+    if not host.is_earlier:
+        return standing_of(host.facts, host.state)
+    settings, configuration = host.settings, host.configuration
+    hello = own_hello(
+        "peer",
+        member=host.member,
+        name=host.name,
+        address=settings.address,
+        cluster=configuration.cluster if configuration else "",
+        configuration=encode_configuration(configuration) if configuration else b"",
+        initial=tuple(dict(settings.peers)),
+        initial_cluster=cluster_of(CLUSTER, settings.era),
+    )
+    return standing_in(hello)
+
+
+def expected_at(caller: Host, name: str) -> str:
+    """Return the member that a caller means to reach on a host. A node that waits means none."""
+    return member_on(caller.joined or caller.configuration, name) if caller.state != WAITING else ""
+
+
+class Dialer(NamedTuple):
+    """A running node.
+
+    Attributes:
+        dials: The hosts that it dials by itself.
+        names: The hosts that a searching node dials after it has heard this one.
+        is_searching: It does not vote or learn.
+    """
+
+    name: str
+    dials: frozenset[str]
+    names: frozenset[str]
+    is_searching: bool
+
+
+def contacts(world: World, me: Host, *, has_listened: bool = True) -> tuple[Host, ...]:
+    """Return the hosts that this one dials by itself. After it has listened: all that exchange hellos with it."""
+    dialed, linked = _links(tuple(_dialer(host) for host in world.hosts if host.state != DOWN), world.cut)[me.name]
+    return tuple(world.named(linked if has_listened else dialed))
+
+
+@cache
+def _dialer(host: Host) -> Dialer:
+    if host.state == WAITING:
+        dials = addresses_to_dial(host.facts, [])
+    else:
+        dials = {member.address for member in (host.joined or host.configuration).members}
+    names = addresses_to_dial(_STRANGER, [standing(host)])
+    is_searching = host.state == WAITING and not host.is_earlier
+    return Dialer(host.name, frozenset(map(name_at, dials)), frozenset(map(name_at, names)), is_searching)
+
+
+@cache
+def _links(dialers: tuple[Dialer, ...], cut: frozenset[str]) -> dict[str, tuple[str, ...]]:
+    """Return for each node the hosts that it reaches by itself, and all with which it ever exchanges hellos."""
+    pairs = {(me, one) for me in dialers for one in dialers if one is not me and me.name + one.name not in cut}
+    first = {(me, one) for me, one in pairs if one.name in me.dials}
+    linked, more = set(), first
+    while more:
+        linked |= more | {(one, me) for me, one in more}
+        named = {(me, name) for me, one in linked if me.is_searching for name in one.names}
+        more = {(me, one) for me, one in pairs - linked if (me, one.name) in named}
+    return {
+        me.name: tuple("".join(one.name for one in dialers if (me, one) in links) for links in (first, linked))
+        for me in dialers
+    }
