@@ -1,66 +1,358 @@
-"""What the operator does about a cluster that was given up (``controller/recovery.py``)."""
+"""The operator's plan for the first start, a reinstall and a recovery (``controller/recovery.py``, F6 to F8)."""
+
+from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
-from leaderlease.controller.nodes import NodePod
-from leaderlease.controller.quorum_view import QuorumView
-from leaderlease.controller.recovery import (
-    ANNOTATION_GIVE_UP,
-    ANNOTATION_LOCKS_ENDED,
-    Recovery,
-    plan_recovery,
-    remember,
+from leaderlease.controller.record import Pod, Record, Site
+from leaderlease.controller.recovery import VERDICTS_MAX, Plan, plan_recovery
+from leaderlease.parsing.eras import cluster_of
+from leaderlease.paxos.membership import first_configuration
+from leaderlease.wire.standing import LEARNING, STOPPED, VOTING, WAITING, Permit, Standing
+
+UID = "5f0c1c2e-0c1a-4b0e-9d5e-3f6b1d7a9c11"
+NAMES = ("node-0", "node-1", "node-2")
+HOSTS = frozenset(f"host of {name}" for name in NAMES)
+
+
+def pod(name: str, standing: Standing | None = None, life: str = "first", **more: Any) -> Pod:
+    """Return a pod on the host of its name."""
+    return Pod(name, f"{life} {name}", f"host of {name}", standing, **more)
+
+
+def voters(era: int = 0, names: tuple[str, ...] = NAMES, disk: str = "old") -> tuple[Pod, ...]:
+    """Return the pods of a working quorum."""
+    members = {f"{disk} {name}": (name, name) for name in names}
+    configuration = first_configuration(cluster_of(UID, era), members, era)
+    return tuple(
+        pod(name, Standing(name, name, f"{disk} {name}", VOTING, UID, configuration, True, era, era=era), is_ready=True)
+        for name in names
+    )
+
+
+def blanks(era: int = 0, names: tuple[str, ...] = NAMES, disk: str = "new") -> tuple[Pod, ...]:
+    """Return pods that are ready to found an era."""
+    return tuple(
+        pod(name, Standing(name, name, f"{disk} {name}", WAITING, UID, era=era, founders=names, is_ready=True), disk)
+        for name in names
+    )
+
+
+def saying(one: Pod, **fields: Any) -> Pod:
+    """Return a pod whose answer differs."""
+    assert one.standing is not None
+    return replace(one, standing=replace(one.standing, **fields))
+
+
+def settle(record: Record | None, pods: tuple[Pod, ...], **more: Any) -> Plan:
+    """Store each new record and plan again, as the operator does."""
+    site = Site(**{"origin": UID, "installation": "first", "size": 3, "ready_hosts": HOSTS, **more}, pods=pods)
+    for _ in range(3):
+        plan = plan_recovery(record, site)
+        if plan.record == record:
+            return plan
+        assert (plan.permit, plan.restart, plan.confirms) == (None, (), None), "it acts on a record that is not stored"
+        assert plan.data is None or not plan.record.is_founding
+        record = plan.record
+    raise AssertionError("the record never comes to rest")
+
+
+def running(era: int = 0) -> Record:
+    """Return the record of a working quorum."""
+    return settle(None, voters(era), longest_grant_ms=60_000).record
+
+
+def two_lost(era: int = 0) -> tuple[Pod, ...]:
+    """Return one member, and two learners that have lost their disks."""
+    return (voters(era)[0], *(saying(one, state=LEARNING, has_data=True, is_ready=False) for one in blanks(era)[1:]))
+
+
+SILENT = tuple(map(pod, NAMES))
+
+
+# --- the first start -----------------------------------------------------------------------------------------
+
+
+def test_first_start_is_permitted_for_the_disks_that_are_ready() -> None:
+    plan = settle(None, blanks())
+    assert plan.permit == Permit(0, ("new node-0", "new node-1", "new node-2"))
+    assert (plan.restart, plan.reason) == ((), "")
+    after = settle(plan.record, voters(disk="new"))
+    assert (after.permit, after.data) == (None, {"clusters": f"{UID}\n"})
+
+
+@pytest.mark.parametrize("answer", [{"is_ready": False}, {"has_data": True}, {"era": 1}, {"founders": NAMES[:1]}])
+def test_no_permit_unless_every_founder_is_blank_and_ready(answer: dict[str, Any]) -> None:
+    first, *others = blanks()
+    assert settle(None, (saying(first, **answer), *others)).permit is None
+    assert settle(None, (pod("node-0"), *others)).permit is None
+
+
+def test_an_era_gets_one_permit() -> None:
+    """The first disks may have founded it without the operator seeing that."""
+    first = settle(None, blanks())
+    second = settle(first.record, blanks(disk="other"))
+    assert (second.permit, second.reason) == (first.permit, "DisksLost")
+
+
+def test_nodes_without_bootstrap_begin_nothing() -> None:
+    assert settle(None, blanks(), may_found=False).permit is None
+    assert settle(running(), blanks(), may_found=False, installation="second").era == 0
+    plan = settle(running(), two_lost(), may_found=False, give_up=UID)
+    assert plan.era == 0
+    assert "quorum.bootstrap=true" in plan.refusal
+
+
+# --- give-up -------------------------------------------------------------------------------------------------
+
+
+def test_two_lost_disks_are_reported_and_the_printed_command_recovers() -> None:
+    lost = settle(running(), two_lost())
+    assert (lost.reason, lost.era) == ("DisksLost", 0)
+    assert "(node-1, node-2)" in lost.message
+    assert f"kubectl annotate --overwrite leaderquorum default leaderlease.dev/give-up={UID} " in lost.message
+    accepted = settle(lost.record, two_lost(), give_up=UID)
+    assert (accepted.restart, accepted.reason, accepted.refusal) == (two_lost(), "NewEra", "")
+    assert accepted.data == {"clusters": f"{UID}\n", "era": "1", "longest-grant": "60", "locks-ended": "false"}
+    permitted = settle(accepted.record, blanks(1, disk="next"), give_up=UID)
+    assert (permitted.restart, permitted.permit) == ((), Permit(1, tuple(f"next {name}" for name in NAMES)))
+    founded = settle(permitted.record, voters(1, disk="next"), give_up=UID, data=accepted.data)
+    assert founded.data == {**accepted.data, "clusters": f"{UID}\n{cluster_of(UID, 1)}\n"}
+    assert settle(founded.record, SILENT, give_up=UID).era == 1
+
+
+def test_silent_pods_are_not_lost() -> None:
+    assert settle(running(), SILENT).reason == ""
+    assert settle(running(), (*SILENT[:2], blanks()[2])).reason == ""
+
+
+def test_disks_that_may_not_vote_are_lost() -> None:
+    pods = (SILENT[0], saying(voters()[1], state=STOPPED), pod("node-2", is_disk_lost=True))
+    assert settle(running(), pods).reason == "DisksLost"
+
+
+@pytest.mark.parametrize(
+    "pods",
+    [
+        tuple(replace(one, is_ready=False) for one in voters()[:2]),
+        tuple(pod(name, is_ready=True) for name in NAMES[:2]),
+    ],
+    ids=["answers", "is Ready"],
 )
-
-OLD, NEW = "5f0c1c2e-0c1a-4b0e-9d5e-3f6b1d7a9c11", "6f0c1c2e-0c1a-4b0e-9d5e-3f6b1d7a9c11"
-LOST = QuorumView(is_known=True, healthy=1, total=3)
-WORKS = QuorumView(is_known=True, healthy=3, total=3, is_available=True, cluster=OLD, epoch=1)
-GIVEN_UP = {ANNOTATION_GIVE_UP: OLD}
-
-
-def _pod(name: str, uid: str) -> NodePod:
-    return NodePod(name, uid, "host", "one", True, 1.0, False, False)
-
-
-PODS = (_pod("node-0", "a"), _pod("node-1", "b"))
+def test_give_up_of_a_working_quorum_is_refused_for_good(pods: tuple[Pod, ...]) -> None:
+    refused = settle(running(), pods, give_up=UID)
+    assert (refused.era, refused.restart) == (0, ())
+    assert "majority" in refused.refusal
+    removed = settle(refused.record, voters())
+    assert removed.refusal == ""
+    later = settle(removed.record, two_lost(), give_up=UID)
+    assert (later.era, later.restart) == (0, ())
+    assert later.command.endswith(f"give-up={UID}/2")
+    assert settle(later.record, two_lost(), give_up=f"{UID}/2").era == 1
 
 
-def test_a_cluster_is_given_up_once_and_all_its_pods_are_made_anew() -> None:
-    """Another replica may go on at any step: what is left to do is in the ConfigMap."""
-    data = {"clusters": f"{OLD}\n", "longest-grant": "60"}
-    first = plan_recovery(GIVEN_UP, data, LOST, PODS)
-    assert first.data is not None
-    assert {key: first.data[key] for key in ("era", "longest-grant", "locks-ended")} == {
-        "era": "1", "longest-grant": "60", "locks-ended": "false",
-    }  # fmt: skip
-    assert plan_recovery(GIVEN_UP, first.data, LOST, PODS).pods == PODS
-    assert plan_recovery({}, first.data, LOST, (PODS[1], _pod("node-0", "c"))).pods == (PODS[1],)
-    anew = (_pod("node-0", "c"), _pod("node-1", "d"))
-    assert plan_recovery(GIVEN_UP, first.data, LOST, anew) == Recovery()
-    view = QuorumView(is_known=True, healthy=3, total=3, is_available=True, cluster=NEW, epoch=1, era=1)
-    after = remember(first.data, view, 3_000)
-    assert after is not None
-    for _ in range(2):
-        after = remember(after, view, 3_000) or after
-    assert after == {"clusters": f"{OLD}\n{NEW}\n", "era": "1", "longest-grant": "60", "locks-ended": "false"}
-    assert plan_recovery(GIVEN_UP, after, LOST, anew) == Recovery(), "the annotation stays, and names an ended cluster"
-    second = plan_recovery({ANNOTATION_GIVE_UP: NEW, ANNOTATION_LOCKS_ENDED: "true"}, after, LOST, ())
-    assert second.data is not None
-    assert (second.data["era"], second.data["locks-ended"]) == ("2", "true")
-    assert plan_recovery({ANNOTATION_GIVE_UP: NEW}, second.data, LOST, ()) == Recovery(), "also without any pod"
+@pytest.mark.parametrize("value", [UID, "true", "/restored", cluster_of(UID, 2), f"{UID}/restored", "x" * 10_000])
+def test_give_up_of_another_cluster_or_era_is_refused(value: str) -> None:
+    plan = settle(running(1), two_lost(1), give_up=value)
+    assert plan.era == 1
+    assert f"which is {cluster_of(UID, 1)}" in plan.refusal
+    assert len(plan.refusal) < 1_000
 
 
-@pytest.mark.parametrize(("asked", "view", "told"), [(NEW, LOST, OLD), (OLD, WORKS, "majority")])
-def test_a_cluster_that_works_or_another_one_is_not_given_up(asked: str, view: QuorumView, told: str) -> None:
-    """The refusal names the right value."""
-    found = plan_recovery({ANNOTATION_GIVE_UP: asked}, {"clusters": f"{OLD}\n"}, view, PODS)
-    assert (found.data, found.pods) == (None, ())
-    assert told in found.refusal
+def test_restored_disks_are_given_up_although_they_work() -> None:
+    plan = settle(running(), voters(), give_up=f" {UID.upper()}/restored ")
+    assert (plan.era, plan.restart) == (1, voters())
+
+
+def test_acceptance_is_final() -> None:
+    accepted = settle(running(), SILENT, give_up=UID)
+    plan = settle(accepted.record, voters())
+    assert (plan.era, plan.restart) == (1, voters())
+
+
+def test_new_era_is_above_every_mark() -> None:
+    pods = (saying(voters()[0], state=STOPPED, mark=4), *SILENT[1:])
+    value = settle(running(), pods).command.rpartition("=")[2]
+    assert settle(running(), pods, give_up=value).era == 5
+
+
+def test_fresh_value_replaces_a_founding_that_is_stuck() -> None:
+    permitted = settle(settle(running(), SILENT, give_up=UID).record, blanks(1))
+    stuck = settle(permitted.record, blanks(1, disk="other"))
+    again = settle(stuck.record, blanks(1, disk="other"), give_up=stuck.command.rpartition("=")[2])
+    assert (again.era, again.permit, len(again.restart)) == (2, None, 3)
+
+
+def test_verdicts_are_bounded_and_a_fresh_value_is_left() -> None:
+    plan = settle(running(), voters())
+    for _ in range(2 * VERDICTS_MAX):
+        plan = settle(plan.record, voters(), give_up=plan.command.rpartition("=")[2])
+    assert len(plan.record.verdicts) == VERDICTS_MAX
+    assert settle(plan.record, SILENT, give_up=plan.command.rpartition("=")[2]).era == 1
+
+
+def test_pod_that_started_with_old_settings_restarts() -> None:
+    accepted = settle(running(), SILENT, give_up=UID).record
+    late, *others = blanks(1)
+    for stale in (saying(late, era=0), saying(late, founders=NAMES[:1])):
+        plan = settle(accepted, (stale, *others), founders=NAMES)
+        assert (plan.restart, plan.permit) == ((stale,), None)
+
+
+def test_founder_that_heard_an_old_pod_restarts_once_and_one_that_heard_a_stranger_never() -> None:
+    accepted = settle(running(), (*SILENT, pod("node-3")), give_up=UID).record
+    first, *others = blanks(1)
+
+    def refusing(name: str) -> Pod:
+        return saying(first, is_ready=False, reason=f"refuses to begin era 1, because {name} at a:1 was voting")
+
+    stranger = settle(accepted, (refusing("other"), *others))
+    assert stranger.restart == ()
+    assert "because other at" in stranger.message
+    assert settle(accepted, (refusing("node-3"), *others, pod("node-3"))).restart == (pod("node-3"),)
+    once = settle(accepted, (refusing("node-3"), *others))
+    assert once.restart == (refusing("node-3"),)
+    assert settle(once.record, (replace(refusing("node-3"), uid="again"), *others)).restart == ()
+
+
+# --- a new installation --------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("era", [0, 3])
+def test_new_installation_with_blank_disks_begins_the_next_era(era: int) -> None:
+    begun = settle(running(era), blanks(), installation="second")
+    assert (begun.era, begun.permit, begun.restart) == (era + 1, None, blanks())
+    assert begun.data is not None
+    assert (begun.data["era"], begun.data["longest-grant"]) == (str(era + 1), "60")
+    assert settle(begun.record, blanks(), installation="third").era == era + 1
+
+
+def test_new_installation_with_its_disks_resumes() -> None:
+    plan = settle(running(2), voters(2), installation="second")
+    assert (plan.era, plan.restart, plan.permit) == (2, (), None)
+    assert settle(plan.record, blanks(), installation="second").reason == "DisksLost"
+
+
+def test_blank_disks_wait_for_a_person_within_one_installation() -> None:
+    plan = settle(running(), blanks())
+    assert (plan.era, plan.permit, plan.reason) == (0, None, "DisksLost")
+
+
+@pytest.mark.parametrize(
+    "more",
+    [
+        {"pods": (SILENT[0], *blanks()[1:])},
+        {"pods": (saying(blanks()[0], has_data=True), *blanks()[1:])},
+        {"pods": blanks(names=NAMES[:1]), "size": 1},
+        {"pods": blanks(), "size": 5},
+        {"pods": blanks(), "ready_hosts": HOSTS - {"host of node-1"}},
+    ],
+    ids=["silent", "has data", "fewer pods", "a pod is missing", "host"],
+)
+def test_new_installation_waits_while_an_old_member_may_exist(more: dict[str, Any]) -> None:
+    plan = settle(running(), installation="second", **more)
+    assert (plan.era, plan.permit, plan.restart) == (0, None, ())
+
+
+def test_former_host_counts_and_not_the_present_one() -> None:
+    moved = tuple(replace(one, host="spare") for one in blanks())
+    plan = settle(running(), moved, installation="second", ready_hosts=frozenset({"spare", "host of node-0"}))
+    assert plan.unready_hosts == ("host of node-1", "host of node-2")
+    assert "host of node-1, host of node-2" in plan.message
+    assert plan.command in plan.message
+
+
+def test_unused_permit_serves_the_next_installation() -> None:
+    first = settle(None, blanks())
+    assert settle(first.record, blanks(), installation="second").permit == first.permit
+    assert settle(first.record, blanks(disk="other"), installation="second").era == 1
+
+
+def test_release_with_another_name_continues_above_its_predecessor() -> None:
+    waiting = settle(None, blanks(), predecessor=running(2), ready_hosts=frozenset())
+    assert (waiting.permit, waiting.reason) == (None, "DisksLost")
+    plan = settle(waiting.record, blanks(), predecessor=running(2))
+    assert (plan.era, plan.record.longest_grant_ms) == (3, 60_000)
+
+
+# --- earlier releases ----------------------------------------------------------------------------------------
+
+
+def test_record_begins_with_what_an_earlier_operator_has_left() -> None:
+    data = {"clusters": f"{UID}\n{cluster_of(UID, 1)}\n", "era": "1", "longest-grant": "90.5", "locks-ended": "true"}
+    plan = settle(None, blanks(1), data=data, give_up=UID, locks_ended="true")
+    assert (plan.era, plan.permit, plan.reason, plan.refusal) == (1, None, "DisksLost", "")
+    after = settle(plan.record, blanks(1), data=data, give_up=cluster_of(UID, 1), locks_ended="true")
+    assert (after.confirms, after.data) == (None, {**data, "era": "2", "locks-ended": "false"})
+
+
+def test_recovery_that_an_earlier_operator_has_begun_is_completed() -> None:
+    data = {"clusters": f"{UID}\n", "era": "1", "longest-grant": "3", "restart": "a b c"}
+    assert settle(None, voters()[:1], data=data, give_up=UID).restart == voters()[:1]
+    plan = settle(None, blanks(1), data=data, give_up=UID)
+    assert (plan.era, plan.refusal) == (1, "")
+    assert plan.permit is not None
+
+
+def test_surviving_status_prevents_a_second_first_start() -> None:
+    plan = settle(None, blanks(), shown_cluster=cluster_of(UID, 2))
+    assert (plan.era, plan.permit, plan.reason) == (2, None, "DisksLost")
+
+
+def test_quorum_that_an_earlier_release_has_installed_again_is_not_stopped() -> None:
+    data = {"clusters": f"{UID}\n"}
+    plan = settle(running(2), voters(disk="new"), installation="second", data=data)
+    assert plan.data == {**data, "longest-grant": "60"}
+    assert settle(plan.record, SILENT, installation="second", give_up=UID).era == 3
+
+
+def test_nodes_of_an_earlier_release_are_recorded_with_their_hosts() -> None:
+    old = tuple(saying(one, configuration=None, is_inferred=True) for one in voters())
+    assert settle(None, old).record.members == running().members
 
 
 def test_the_longest_grant_is_never_shortened() -> None:
     """A holder may still believe for as long as it was granted before its LeaderLease was changed."""
-    data = remember({}, WORKS, 60_000)
-    assert data == {"clusters": f"{OLD}\n", "longest-grant": "60"}
-    assert remember(data, WORKS, 3_000) is None
-    assert remember({**data, "era": ""}, QuorumView(cluster=OLD, era=3), 3_000) == {**data, "era": "3"}
+    plan = settle(running(), voters(), longest_grant_ms=3_000)
+    assert plan.data == {"clusters": f"{UID}\n", "longest-grant": "60"}
+
+
+@pytest.mark.parametrize("text", ["", "two", "-1", "1e99", "nan", "²", "9" * 400, "7"])
+def test_edited_settings_of_a_working_quorum_are_corrected(text: str) -> None:
+    plan = settle(running(3), voters(3), data={"era": text, "longest-grant": text})
+    assert plan.data is not None
+    assert (plan.data["era"], plan.data["longest-grant"], plan.restart) == ("3", "60", ())
+
+
+# --- permanent locks -----------------------------------------------------------------------------------------
+
+
+def test_confirmation_names_one_era_and_may_come_later() -> None:
+    for value, confirms in (("", None), ("1", None), ("2", 2), ("3", None), ("true", 2), ("false", None)):
+        plan = settle(running(2), voters(2), locks_ended=value)
+        assert (plan.confirms, plan.restart) == (confirms, ())
+
+
+@pytest.mark.parametrize("value", ["1", "true"])
+def test_leftover_confirmation_confirms_no_later_era(value: str) -> None:
+    confirmed = settle(running(1), voters(1), locks_ended=value)
+    plan = settle(confirmed.record, two_lost(1), locks_ended=value, give_up=cluster_of(UID, 1))
+    assert plan.data is not None
+    assert (plan.era, plan.confirms, plan.data["locks-ended"]) == (2, None, "false")
+
+
+def test_bare_confirmation_counts_before_with_and_after_the_give_up() -> None:
+    """Nodes of earlier releases read it from the ConfigMap."""
+    before = settle(running(), two_lost(), locks_ended="true").record
+    after = settle(running(), two_lost(), give_up=UID).record
+    for record in (before, running(), after):
+        plan = settle(record, two_lost(), locks_ended="true", give_up=UID)
+        assert plan.data is not None
+        assert (plan.confirms, plan.data["locks-ended"]) == (1, "true")
+
+
+def test_bare_confirmation_ends_with_the_outage_in_which_it_was_set() -> None:
+    in_outage = settle(running(), SILENT, locks_ended="true")
+    recovered = settle(in_outage.record, voters(), locks_ended="true")
+    assert settle(recovered.record, two_lost(), locks_ended="true", give_up=UID).confirms is None

@@ -128,6 +128,10 @@ spec:
             - {name: LEADERLEASE_DATA, value: /var/lib/leaderlease/data}
             - {name: LEADERLEASE_CLUSTER, value: {{ include "leaderlease.clusterUID" $ | quote }}}
             - {name: LEADERLEASE_BOOTSTRAP, value: {{ $.Values.quorum.bootstrap | quote }}}
+            {{- if $.Values.operator.replicas }}
+            # Blank nodes start a cluster only when the operator has recorded it: that record outlives the installation.
+            - {name: LEADERLEASE_AWAIT_PERMIT, value: "true"}
+            {{- end }}
             - {name: LEADERLEASE_KNOWN_CLUSTERS, value: /etc/leaderlease/known/clusters}
             - {name: LEADERLEASE_BOOTSTRAP_TIMEOUT, value: {{ .bootstrapTimeoutSeconds | quote }}}
             - {name: LEADERLEASE_JOIN, value: "true"}
@@ -144,7 +148,7 @@ spec:
             - {name: LEADERLEASE_TLS_KEY, value: /etc/leaderlease/tls/tls.key}
             - {name: LEADERLEASE_TLS_CA, value: /etc/leaderlease/tls/ca.crt}
             - {name: LEADERLEASE_LOG_LEVEL, value: {{ .logLevel }}}
-            # Written by the operator when somebody gives up a cluster that lost the majority of its disks.
+            # Written by the operator when a new era begins, because the majority of the disks is lost.
             {{- range $key := list "era" "longest-grant" "locks-ended" }}
             - name: LEADERLEASE_{{ $key | upper | replace "-" "_" }}
               valueFrom: {configMapKeyRef: {name: {{ include "leaderlease.node" $ }}-clusters, key: {{ $key }}, optional: true}}

@@ -20,6 +20,10 @@ rules:
     resources: [clusterroles]
     resourceNames: [{{ $name }}]
     verbs: [get]
+  # A new installation with blank disks begins only if the hosts of the earlier nodes are Ready.
+  - apiGroups: [""]
+    resources: [nodes]
+    verbs: [get]
   # Events about LeaderQuorums, which have no namespace, are written to `default`.
   - apiGroups: [events.k8s.io]
     resources: [events]

@@ -163,7 +163,7 @@ def changed_field(action: Action, answer: Json | None) -> str | None:
                 wanted["spec"] = without(body["spec"], "endpoints")
             return difference(answer, wanted)
         case Merge(kind, _, _, body) if answer is not None and kind is LEADER_QUORUM:
-            return difference(answer, body)
+            return difference(answer, {**body, "metadata": without(body.get("metadata", {}), "resourceVersion")})
         case Label(_, role) if answer is not None:
             return difference(answer["metadata"].get("labels") or {}, {LABEL_ROLE: role}, "metadata.labels")
         case Annotate(_, name, value) if answer is not None:

@@ -64,7 +64,7 @@ def tells(action: Action) -> bool:
     Such an action reports that the leader is unknown, starts a node that does not run and that the quorum may need,
     or gives the nodes what they need for that.
     """
-    if isinstance(action, Apply):
+    if isinstance(action, Apply | Merge):
         return action.kind in (CONFIG_MAP, LEADER_QUORUM)
     if isinstance(action, Label):
         return action.role == UNKNOWN_ROLE

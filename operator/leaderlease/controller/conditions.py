@@ -22,6 +22,7 @@ OWN_TYPES: Final = frozenset(
         *(READY, LEADER_ELECTED, QUORUM_AVAILABLE, RECONCILING, STALLED, LEADER_NOT_READY, WRITE_FAILED),
         *("Available", "MembershipSettled", "UnknownMember", "AcceptorAmnesia", "Spread", "NodesUpdated"),
         *("NodeFailing", "TokenKeysStale", "NamespacesUnreadable", "WatchesRefused", "CertificateExpiresSoon"),
+        *("GiveUpRefused", "LocksWaiting"),
     )
 )
 """The conditions that the operator writes, of LeaderLeases and LeaderQuorums. Others may add further ones."""

@@ -8,9 +8,9 @@ from collections.abc import Mapping
 from typing import Final
 
 from leaderlease.controller.actions import Action, Apply, Merge
-from leaderlease.controller.nodes import CONFIG_MAP, KEY_CLUSTERS
+from leaderlease.controller.nodes import CONFIG_MAP
 from leaderlease.controller.own_quorum import is_owned
-from leaderlease.controller.recovery import KEY_ERA, KEY_LOCKS_ENDED, KEY_LONGEST, KEY_RESTART
+from leaderlease.controller.record import KEY_CLUSTERS, KEY_ERA, KEY_LOCKS_ENDED, KEY_LONGEST, KEY_RESTART
 from leaderlease.controller.resize import KEY_ENDPOINTS, KEY_PEERS
 from leaderlease.controller.resource import Json
 

@@ -1,9 +1,6 @@
-"""Manages the nodes of the operator's own quorum: resizes, restarts and moves them; prevents a second bootstrap.
+"""Manages the nodes of the operator's own quorum: resizes, restarts and moves them. ``recoverer`` lets them start.
 
-Rule 1: a ConfigMap lists every cluster that has run, and nodes with empty disks never bootstrap a listed cluster. The
-        operator adds entries only while the quorum works, so it does not undo an administrator's edit during an outage.
-Rule 2: the same ConfigMap records that an administrator has given up a cluster (``recovery``).
-Rule 3: each step of a check fails alone, and no step depends on an Event. The next check tries again.
+Each step of a check fails alone, and no step depends on an Event. The next check tries again.
 """
 
 import asyncio
@@ -11,22 +8,20 @@ import contextlib
 import logging
 import math
 import time
-import zlib
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
 from msgspec.structs import replace
 
-from leaderlease.controller.actions import Action, ChangeMembers, Compact, Evict, Merge, Post, Scale
+from leaderlease.controller.actions import Action, ChangeMembers, Compact, Evict, Merge, Scale
 from leaderlease.controller.apiserver import Api
+from leaderlease.controller.cache import Cache
 from leaderlease.controller.compaction import is_compaction_due
-from leaderlease.controller.config_maps import own_data, plan_config_map
+from leaderlease.controller.config_maps import own_data
 from leaderlease.controller.history import event
 from leaderlease.controller.leadership import Leadership
 from leaderlease.controller.nodes import (
-    CONFIG_MAP,
     STATEFUL_SET,
-    SUFFIX_CLUSTERS,
     SUFFIX_PEERS,
     NodeSet,
     Restart,
@@ -37,22 +32,22 @@ from leaderlease.controller.nodes import (
     without_scale_owners,
 )
 from leaderlease.controller.observe import now_text
-from leaderlease.controller.own_quorum import find_owner_uid, owners_for
 from leaderlease.controller.quorum_link import QuorumLink
 from leaderlease.controller.quorum_view import QuorumView
 from leaderlease.controller.rebalance import is_calm
 from leaderlease.controller.rebalancer import Rebalancer
-from leaderlease.controller.recovery import KEY_ERA, plan_recovery, remember
+from leaderlease.controller.recoverer import Recoverer
+from leaderlease.controller.recovery import DISKS_LOST, Plan
 from leaderlease.controller.resize import KEY_PEERS, Step, node_environment, plan_resize, plan_restore
-from leaderlease.controller.resource import POD, Json, quorum_spec
-from leaderlease.controller.writer import WriteFailed
+from leaderlease.controller.resource import LEADER_QUORUM, POD, Json, quorum_spec
+from leaderlease.controller.steps import Objects, step
 from leaderlease.errors import LeaderLeaseError
 from leaderlease.parsing.values import split_list
 
 PERIOD_S: Final = 10.0
 """How often the pods are checked."""
 UPDATE_PERIOD_S: Final = 1.0
-"""How often the pods are checked during an update or a resize."""
+"""How often the pods are checked during an update, a resize or an outage."""
 
 logger = logging.getLogger("leaderlease.operator.nodes")
 
@@ -69,9 +64,9 @@ class Installation:
         name: The name of the StatefulSet.
         namespace: The operator's namespace.
         own_quorum: The desired LeaderQuorum. Its owners also own the ConfigMaps.
+        cache: Has the LeaderQuorums.
         on_change: Called when there is something new to report.
-        body: Returns the LeaderQuorum; None if it does not exist.
-        longest_ms: Returns the duration of the longest declared lease.
+        longest_ms: Returns the longest grant of the leases that are declared, or about to be.
         compact_threshold: Vacant leases at which the quorum is compacted; 0 never compacts.
 
     Attributes:
@@ -93,7 +88,7 @@ class Installation:
         namespace: str,
         own_quorum: Json | None,
         on_change: Callable[[], None],
-        body: Callable[[], Json | None],
+        cache: Cache,
         longest_ms: Callable[[], int],
         compact_threshold: int,
     ) -> None:
@@ -104,10 +99,10 @@ class Installation:
         self._quorum = quorum
         self._name = name
         self._namespace = namespace
-        self._own_quorum = own_quorum
+        self._objects = Objects(api, apply, name=name, namespace=namespace, own_quorum=own_quorum)
         self._on_change = on_change
-        self._body = body
-        self._longest_ms = longest_ms
+        self._cache = cache
+        self._recoverer = Recoverer(self._objects, cache, longest_ms)
         self._compact_threshold = compact_threshold
         self._compacted_at = -math.inf
         self._rebalancer = Rebalancer(api)
@@ -121,6 +116,10 @@ class Installation:
     def nodes_of(self, quorum: str) -> tuple[NodeSet | None, Restart, str]:
         """Return the known pods of a quorum; none if it is not our own."""
         return (self.nodes, self.restart, self.progress) if quorum == self._quorum else (None, Restart(), "")
+
+    def recovery_of(self, quorum: str) -> Plan | None:
+        """Return the latest plan for the record of a quorum; None if there is none, or it is not our own."""
+        return self._recoverer.plan if quorum == self._quorum else None
 
     def gauges(self) -> dict[str, tuple[str, float]]:
         """Return name -> (help, value); empty unless this replica is active and knows the pods."""
@@ -140,49 +139,55 @@ class Installation:
             self._wake.clear()
             if self._name and self._leadership.may_tell():
                 await self.check()
-                with _step("post refused Events"):
+                with step("post refused Events"):
                     await self.after_check()
             else:
                 self.nodes, self.restart, self.progress = None, Restart(), ""
-            is_busy = self.progress or (self.nodes is not None and self.nodes.old)
+                self._recoverer.plan = None
+                if (link := self._link()) is not None:
+                    link.note_lost(None)
+            is_busy = self.progress or (self.nodes is not None and (self.nodes.old or not self._leadership.is_held))
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(UPDATE_PERIOD_S if is_busy else PERIOD_S):
                     await self._wake.wait()
 
     async def check(self) -> None:
-        """Run one check: restart the next pod, record the cluster, resize, move a node, and compact (rule 3)."""
+        """Run one check: restart the next pod, record the cluster, resize, move a node, and compact."""
         link = self._link()
         view = link.view if link is not None else QuorumView()
+        body = self._cache.get(LEADER_QUORUM, "", self._quorum)
         nodes: NodeSet | None = None
         pods: list[Json] = []
-        with _step("read the nodes' pods"):
+        with step("read the nodes' pods"):
             seen, pods = await self._find()
             self._show(seen, await self._next_restart(seen, link, view))
             nodes = seen
         if nodes is not None:
             nodes = await self._restart(nodes, view)
-        body = self._body()
-        if body is not None and not view.is_available and nodes is not None:
-            with _step("begin a new era"):
-                await self._recover(body, view, nodes)
-        if self._leadership.is_held and view.is_available and view.epoch:
-            with _step("record the cluster"):
-                found = await self._config_map(SUFFIX_CLUSTERS)
-                data = remember(own_data(found), view, self._longest_ms()) or own_data(found)
-                await self._write(SUFFIX_CLUSTERS, found, data)
         if link is None or body is None or nodes is None:
             return
+        with step("keep the record of the cluster"):
+            await self._recover(link, body, nodes)
         if nodes.is_resizable:
-            with _step("resize the quorum"):
+            with step("resize the quorum"):
                 await self._resize(link, body, nodes)
         if not self._leadership.is_held or not view.is_available or self.progress or self.restart.pod is not None:
             return
         if self._compact_threshold:
-            with _step("compact the quorum"):
+            with step("compact the quorum"):
                 await self._compact(link, body, nodes)
         if nodes.is_rebalanced and is_calm(nodes, link.view, time.time()):
-            with _step("move a node to a free host"):
+            with step("move a node to a free host"):
                 await self._rebalance(link, body, nodes, pods)
+
+    async def _recover(self, link: QuorumLink, body: Json, nodes: NodeSet) -> None:
+        before = self._recoverer.plan
+        try:
+            await self._recoverer.check(link, body, nodes)
+        finally:
+            if (plan := self._recoverer.plan) != before and plan is not None:
+                link.note_lost(plan.reason == DISKS_LOST)
+                self._on_change()
 
     def _show(self, nodes: NodeSet | None, restart: Restart) -> None:
         if nodes is not None and nodes.is_rebalanced:
@@ -212,7 +217,7 @@ class Installation:
         self._evicted_uid = pod.uid
         # The disruption budget of a quorum that was scaled to one node allows no eviction.
         is_free = self.restart.is_free or (view.is_available and view.total == 1)
-        with _step(f"restart {pod.name}"):
+        with step(f"restart {pod.name}"):
             await self._apply([Evict(self._namespace, pod.name, pod.uid, is_free)])
         pods = tuple(replace(one, is_terminating=True) if one == pod else one for one in nodes.pods)
         return replace(nodes, pods=pods)
@@ -231,7 +236,7 @@ class Installation:
         self._rebalancer.attempts = move.attempts
         note = f"{pod.name} was evicted, so that it leaves the shared host {pod.host}"
         logger.info("%s", note)
-        await self._post(event(body, "NodeMoved", "Rebalance", note, f"{pod.uid}.moved", now_text()))
+        await self._objects.post(event(body, "NodeMoved", "Rebalance", note, f"{pod.uid}.moved", now_text()))
 
     async def _compact(self, link: QuorumLink, body: Json, nodes: NodeSet) -> None:
         report = await link.quorum.members()
@@ -240,40 +245,40 @@ class Installation:
             await self._apply([Compact(self._quorum)])
             note = f"the quorum was compacted, because {report.vacant} leases had no holder"
             key = f"{report.cluster[:8]}.{report.epoch}.compacted"
-            await self._post(event(body, "QuorumCompacted", "Compact", note, key, now_text()))
+            await self._objects.post(event(body, "QuorumCompacted", "Compact", note, key, now_text()))
 
     async def _resize(self, link: QuorumLink, body: Json, nodes: NodeSet) -> None:
         """Take one step towards ``spec.replicas``. The peers are written first: a new pod must be among them."""
-        found = await self._config_map(SUFFIX_PEERS)
+        found = await self._objects.config_map(SUFFIX_PEERS)
         recorded = len(split_list(own_data(found).get(KEY_PEERS, "")))
         if self._leadership.is_held and link.view.is_available:
             report = await link.quorum.members()
-            step = plan_resize(quorum_spec(body).replicas, nodes, report, link.view.epoch)
+            move = plan_resize(quorum_spec(body).replicas, nodes, report, link.view.epoch)
         else:
-            step = plan_restore(nodes, recorded, link.view)
-        if step.pods is not None:
+            move = plan_restore(nodes, max(recorded, self._recoverer.pods_wanted), link.view)
+        if move.pods is not None:
             known = recorded
-            with _step("write the list of peers"):
-                await self._write(SUFFIX_PEERS, found, node_environment(nodes, step.pods))
-                known = step.pods
-            if step.pods != nodes.replicas and step.pods <= max(known, nodes.replicas):
-                with _step(f"scale StatefulSet {self._name}"):
-                    await self._apply([Scale(self._namespace, self._name, step.pods)])
+            with step("write the list of peers"):
+                await self._objects.write(SUFFIX_PEERS, found, node_environment(nodes, move.pods))
+                known = move.pods
+            if move.pods != nodes.replicas and move.pods <= max(known, nodes.replicas):
+                with step(f"scale StatefulSet {self._name}"):
+                    await self._apply([Scale(self._namespace, self._name, move.pods)])
                     self.wake()
-                    if step.pods == recorded:
-                        await self._post(_scale_undone(body, nodes, recorded))
-        await self._change_members(step)
+                    if move.pods == recorded:
+                        await self._objects.post(_scale_undone(body, nodes, recorded))
+        await self._change_members(move)
 
-    async def _change_members(self, step: Step) -> None:
-        if not step.add and not step.remove:
-            self._report(step.progress)
+    async def _change_members(self, move: Step) -> None:
+        if not move.add and not move.remove:
+            self._report(move.progress)
             return
-        if not self.progress.startswith(step.progress):  # a failure stays visible while the step is repeated
-            self._report(step.progress)
+        if not self.progress.startswith(move.progress):  # a failure stays visible while the step is repeated
+            self._report(move.progress)
         try:
-            await self._apply([ChangeMembers(self._quorum, step.add, step.remove)])
+            await self._apply([ChangeMembers(self._quorum, move.add, move.remove)])
         except LeaderLeaseError as error:
-            self._report(f"{step.progress}: {error}")
+            self._report(f"{move.progress}: {error}")
             raise
 
     def _report(self, progress: str) -> None:
@@ -288,53 +293,11 @@ class Installation:
         if body is None:
             return None, []
         if (patch := without_scale_owners(body)) is not None:
-            with _step("release the ownership of spec.replicas"):
+            with step("release the ownership of spec.replicas"):
                 await self._apply([Merge(STATEFUL_SET, self._namespace, self._name, patch)])
         labels = body["spec"]["selector"].get("matchLabels") or {}
         pods, _ = await self._api.list(POD, self._namespace, ",".join(f"{k}={v}" for k, v in labels.items()))
         return node_set_of(body, pods, time.time()), pods
-
-    async def _recover(self, body: Json, view: QuorumView, nodes: NodeSet) -> None:
-        """Start a new era if an administrator has given up the cluster (rule 2)."""
-        clusters = await self._config_map(SUFFIX_CLUSTERS)
-        found = plan_recovery(body["metadata"].get("annotations") or {}, own_data(clusters), view, nodes.pods)
-        if found.refusal:
-            key = f"{zlib.crc32(found.refusal.encode()):08x}.refused"
-            await self._post(event(body, "GiveUpRefused", "Recover", found.refusal, key, now_text(), kind="Warning"))
-        if found.data is not None:
-            logger.warning("%s: the cluster is given up, and era %s begins", self._quorum, found.data[KEY_ERA])
-            note = f"the cluster is given up: era {found.data[KEY_ERA]} begins when its longest lease has ended"
-            key = f"{found.data[KEY_ERA]}.era"
-            await self._write(SUFFIX_CLUSTERS, clusters, found.data)
-            await self._post(event(body, "QuorumGivenUp", "Recover", note, key, now_text(), kind="Warning"))
-            found = plan_recovery({}, found.data, view, nodes.pods)
-        for pod in found.pods:
-            with _step(f"restart {pod.name}"):
-                await self._apply([Evict(self._namespace, pod.name, pod.uid, True)])
-
-    async def _config_map(self, suffix: str) -> Json | None:
-        return await self._api.get(CONFIG_MAP, self._namespace, self._name + suffix)
-
-    async def _write(self, suffix: str, found: Json | None, data: dict[str, str]) -> None:
-        """Bring a ConfigMap up to date, if it is not."""
-        named = self._own_quorum or {}
-        owners = owners_for(named, found, await find_owner_uid(self._api, named, is_required=found is None))
-        if actions := plan_config_map(found, data, name=self._name + suffix, namespace=self._namespace, owners=owners):
-            await self._apply(actions)
-
-    async def _post(self, body: Json) -> None:
-        with _step(f"post the Event {body['reason']}"):
-            await self._apply([Post(body)])
-
-
-@contextlib.contextmanager
-def _step(what: str) -> Iterator[None]:
-    """Log the failure of a step, and continue after it (rule 3)."""
-    try:
-        with contextlib.suppress(WriteFailed):  # it was logged, and the LeaderQuorum quotes it
-            yield
-    except LeaderLeaseError as error:
-        logger.warning("the operator cannot %s: %s", what, error)
 
 
 def _scale_undone(body: Json, nodes: NodeSet, replicas: int) -> Json:

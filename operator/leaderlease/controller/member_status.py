@@ -33,12 +33,14 @@ def member_entries(view: QuorumView, wanted: int, nodes: NodeSet | None, old: Js
 def member_events(body: Json, status: Json, now: str) -> Iterator[Json]:
     """Yield an Event for each change of members between the status of a LeaderQuorum and its next one."""
     old = body.get("status") or {}
+    if old.get("clusterUID") != status.get("clusterUID"):
+        return  # a new era has other members, and replaces none
     known = {one["name"]: one for one in old.get("members") or ()}
     for member in status["members"]:
         name, uid = member["name"], member["uid"]
         before = known.get(name, member)
         had_vote = before.get("role") != "Learner" or before["health"] != "Healthy"
-        is_replaced = had_vote and before["uid"] != uid and old.get("clusterUID") == status.get("clusterUID")
+        is_replaced = had_vote and before["uid"] != uid
         if (_is_lost(member) or is_replaced) and not _is_lost(before):
             note = f"{name} lost its disk, and started with an empty one"
             yield event(body, "MemberLost", "Watch", note, f"{before['uid']}.lost", now, kind="Warning")

@@ -27,7 +27,6 @@ CONFIG_MAP: Final = Kind("ConfigMap", "", "v1", "configmaps")
 SUFFIX_CLUSTERS: Final = "-clusters"
 SUFFIX_PEERS: Final = "-peers"
 """The two ConfigMaps that the operator writes are named after the StatefulSet, with these suffixes."""
-KEY_CLUSTERS: Final = "clusters"
 ANNOTATION_UPDATE: Final = f"{GROUP}/update-from"
 """On the StatefulSet: the operator restarts its pods for a new revision, from this ordinal on."""
 ANNOTATION_REBALANCE: Final = f"{GROUP}/rebalance"
@@ -84,6 +83,8 @@ class NodeSet(msgspec.Struct, frozen=True):
         release: The Helm release that installed it; empty if Helm did not.
         is_rebalanced: The operator may move its pods away from a shared host.
         rebalance_note: What the operator does about a shared host, or why it does nothing; empty if not known.
+        uid: It differs between two installations.
+        may_found: Its nodes are not forbidden to start a cluster.
     """
 
     name: str
@@ -98,6 +99,8 @@ class NodeSet(msgspec.Struct, frozen=True):
     release: str = ""
     is_rebalanced: bool = False
     rebalance_note: str = ""
+    uid: str = ""
+    may_found: bool = True
 
     @property
     def old(self) -> tuple[NodePod, ...]:
@@ -133,6 +136,7 @@ def node_set_of(body: Mapping[str, Any], pods: Iterable[Mapping[str, Any]], now_
     owned = [one for one in pods if _is_owned(one, metadata["uid"])]
     containers = spec.get("template", {}).get("spec", {}).get("containers", ())
     sources = {source.get("configMapRef", {}).get("name") for one in containers for source in one.get("envFrom", ())}
+    settings = {variable["name"]: variable.get("value") for one in containers for variable in one.get("env", ())}
     return NodeSet(
         name=metadata["name"],
         replicas=spec.get("replicas", 1),
@@ -145,6 +149,8 @@ def node_set_of(body: Mapping[str, Any], pods: Iterable[Mapping[str, Any]], now_
         namespace=metadata.get("namespace", ""),
         release=annotations.get("meta.helm.sh/release-name", ""),
         is_rebalanced=is_seen and annotations.get(ANNOTATION_REBALANCE) == "true",
+        uid=metadata["uid"],
+        may_found=settings.get("LEADERLEASE_BOOTSTRAP") != "false",
     )
 
 

@@ -18,12 +18,14 @@ import msgspec
 import leaderlease
 from leaderlease.client.quorum import Quorum
 from leaderlease.client.sdk import Client
+from leaderlease.client.standing import ask_standing
 from leaderlease.controller.lease_histories import LeaseHistories
 from leaderlease.controller.quorum_view import LeaseHistory, Member, QuorumView, learners_of, view_of
-from leaderlease.controller.resize import member_endpoints
+from leaderlease.controller.resize import member_endpoints, pod_endpoints
 from leaderlease.errors import ConnectionFailed, LeaderLeaseError, LeaseRefused
 from leaderlease.wire.reasons import DISKS_LOST
 from leaderlease.wire.session import UNREADY_MAX, NodeStatus, Spec
+from leaderlease.wire.standing import Permit, Standing
 
 POLL_S: Final = 1.0
 """How often the status of the nodes is polled."""
@@ -101,6 +103,7 @@ class QuorumLink:
         self._floor_of = ("", 0)
         """The cluster and the epoch whose floor is in the view."""
         self.members: frozenset[str] = frozenset()
+        self._is_lost: bool | None = None
         self._task: asyncio.Task[None] | None = None
 
     def start(self) -> None:
@@ -130,6 +133,30 @@ class QuorumLink:
     def readiness_changed(self) -> None:
         """Report soon to the nodes which pods are not ready."""
         self._readiness_changed.set()
+
+    async def standings(self, pods: Sequence[str], permit: Permit | None = None) -> dict[str, Standing]:
+        """Ask each of these pods about its disk, and return the answers by name. Silence proves nothing (F2)."""
+
+        async def ask(endpoint: str) -> Standing | None:
+            try:
+                return await ask_standing(
+                    endpoint, timeout_s=POLL_TIMEOUT_S, tls=self._options.get("tls"), permit=permit
+                )
+            except LeaderLeaseError as error:
+                logger.debug("quorum %s: %s", self.name, error)
+                return None
+
+        endpoints = pod_endpoints(self.endpoints, self._stateful_set, pods)
+        answers = zip(endpoints, await asyncio.gather(*map(ask, endpoints)), strict=True)
+        # A DNS cache may lead to another pod. A blank node of an earlier release does not say its name.
+        named = {one.name or endpoint.partition(".")[0]: one for endpoint, one in answers if one is not None}
+        return {name: one for name, one in named.items() if name in pods}
+
+    def note_lost(self, is_lost: bool | None) -> None:
+        """Take in whether the record shows that too many disks are lost; None if there is no record."""
+        is_changed, self._is_lost = is_lost != self._is_lost, is_lost
+        if is_changed and not self.settled_view.is_available and self.view != QuorumView():
+            self._see(self.view, is_settled=not self.view.is_available)
 
     # --- declarations ----------------------------------------------------------------------------------------
 
@@ -360,6 +387,8 @@ class QuorumLink:
         self._see(msgspec.structs.replace(self.view, **changes), is_settled=True)
 
     def _see(self, view: QuorumView, *, is_settled: bool) -> None:
+        if self._is_lost is not None:
+            view = msgspec.structs.replace(view, is_lost=self._is_lost and not view.is_available)
         before = self.view.is_available, self.settled_view.shown
         is_outage = is_settled and self.settled_view.is_available and not view.is_available
         if is_outage or (self.view.cluster and (view.cluster, view.era) != (self.view.cluster, self.view.era)):

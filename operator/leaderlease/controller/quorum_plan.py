@@ -16,7 +16,16 @@ from leaderlease.controller.member_status import member_entries, member_events
 from leaderlease.controller.nodes import NodeSet, Restart, crowded, failures_tolerated, why_not_ready
 from leaderlease.controller.pod_trouble import NOT_WRITABLE
 from leaderlease.controller.quorum_view import QuorumView
-from leaderlease.controller.resource import GROUP, LEADER_QUORUM, Json, QuorumSpec
+from leaderlease.controller.recovery import (
+    ANNOTATION_GIVE_UP,
+    ANNOTATION_LOCKS_ENDED,
+    DISKS_LOST,
+    NEW_ERA,
+    Plan,
+    annotate_command,
+    disks_lost,
+)
+from leaderlease.controller.resource import LEADER_QUORUM, Json, QuorumSpec
 from leaderlease.parsing.eras import cluster_of
 
 AVAILABLE = "Available"
@@ -31,6 +40,9 @@ DISK_LOST = "DiskLost"
 STARTING = "Starting"
 """The reason for a quorum that has never been available. It causes no QuorumLost or QuorumRestored Event."""
 SILENT = "no node answers"
+GIVE_UP_REFUSED = "GiveUpRefused"
+LOCKS_WAITING = "LocksWaiting"
+_RECOVERY_PROGRESS = {DISKS_LOST: "disks lost: see kubectl describe", NEW_ERA: "beginning a new era"}
 
 
 def plan_quorum(
@@ -42,6 +54,7 @@ def plan_quorum(
     restart: Restart = Restart(),  # noqa: B008  frozen
     progress: str = "",
     problems: Sequence[Condition] = (),
+    recovery: Plan | None = None,
 ) -> list[Action]:
     """Return the actions for a LeaderQuorum; none if its status is up to date.
 
@@ -54,12 +67,15 @@ def plan_quorum(
         restart: The next step of their update.
         progress: The current step of a resize.
         problems: Conditions that are present only while they are true. Each gets a warning Event when it appears.
+        recovery: What the record of the cluster says, where it is known.
     """
     old = body.get("status") or {}
-    progress = _replacing(view) or progress
+    name = body["metadata"]["name"]
+    available = _available(view, old, name, recovery)
+    progress = _RECOVERY_PROGRESS.get(available.reason) or _replacing(view) or progress
     numbers, of_pods = _pods(nodes, restart, view, old)
-    problems = [*_failing(nodes, old), *problems]
-    conditions = [_available(view, old, body["metadata"]["name"]), _settled(spec, view, nodes, progress), *of_pods]
+    problems = [*_failing(nodes, old), *_locks_waiting(view, old, name, recovery), *problems]
+    conditions = [available, _settled(spec, view, nodes, progress), *of_pods, *_refused(old, recovery)]
     generation = body["metadata"].get("generation", 1)
     status = {"observedGeneration": generation, **numbers, **_numbers(spec, view, nodes, old, now)}
     if progress:
@@ -113,6 +129,26 @@ def _failing(nodes: NodeSet | None, old: Json) -> list[Condition]:
         message = f"{names}: Permission denied on the volume, which probably ignores fsGroup. To fix it: {command}"
         return [Condition(NODE_FAILING, TRUE, "VolumeNotWritable", message)]
     return [Condition(NODE_FAILING, TRUE, "CannotRun", "; ".join(map(why_not_ready, pods)))] if pods else []
+
+
+def _refused(old: Json, recovery: Plan | None) -> list[Condition]:
+    """Return the condition for a refused ``give-up``. Its Event is posted with the verdict."""
+    if recovery is None:
+        return [_again(before)] if (before := find(old, GIVE_UP_REFUSED)) else []
+    return [Condition(GIVE_UP_REFUSED, TRUE, "Refused", recovery.refusal)] if recovery.refusal else []
+
+
+def _locks_waiting(view: QuorumView, old: Json, name: str, recovery: Plan | None) -> list[Condition]:
+    """Return the condition for an era that grants no permanent lock yet (F8)."""
+    if not view.is_available:
+        return [_again(before)] if (before := find(old, LOCKS_WAITING)) else []
+    if not view.locks_wait or (recovery is not None and recovery.confirms == view.era):
+        return []
+    message = (
+        f"era {view.era} grants no permanent lock, because holders from before it may still work. Other leases do not "
+        f"wait. When these holders have stopped: {annotate_command(name, ANNOTATION_LOCKS_ENDED, view.era)}"
+    )
+    return [Condition(LOCKS_WAITING, TRUE, "NotConfirmed", message)]
 
 
 def _pods(nodes: NodeSet | None, restart: Restart, view: QuorumView, old: Json) -> tuple[Json, list[Condition]]:
@@ -177,15 +213,12 @@ def _numbers(spec: QuorumSpec, view: QuorumView, nodes: NodeSet | None, old: Jso
     return {**kept, "healthy": 0, "nodeFailuresTolerated": 0, "canLose": 0, "summary": f"0/{total}", "members": members}
 
 
-def _available(view: QuorumView, old: Json, name: str) -> Condition:
-    if view.is_lost:
-        cluster = old.get("clusterUID", view.cluster)
-        message = (
-            f"too many disks are lost, and cluster {cluster} does not start again by itself, because old holders may "
-            "still work. To continue with the same leases: kubectl annotate --overwrite leaderquorum "
-            f"{name} {GROUP}/give-up={cluster} (see `leaderlease help disks`)"
-        )
-        return Condition(AVAILABLE, FALSE, "DisksLost", message)
+def _available(view: QuorumView, old: Json, name: str, recovery: Plan | None) -> Condition:
+    if not view.is_available and recovery is not None and recovery.reason:
+        return Condition(AVAILABLE, FALSE, recovery.reason, recovery.message)
+    if view.is_lost or (not view.is_available and 2 * len(_replaced(view)) >= view.total > 0):
+        command = annotate_command(name, ANNOTATION_GIVE_UP, old.get("clusterUID", view.cluster))
+        return Condition(AVAILABLE, FALSE, DISKS_LOST, disks_lost(command if recovery is None else recovery.command))
     before = find(old, AVAILABLE)
     is_new = before.get("reason", STARTING) == STARTING
     if not view.is_known:
@@ -200,11 +233,16 @@ def _available(view: QuorumView, old: Json, name: str) -> Condition:
     return Condition(AVAILABLE, TRUE, "MajorityAnswers", message)
 
 
-def _replacing(view: QuorumView) -> str:
-    """Name the lost members for which a learner waits; empty if there are none."""
+def _replaced(view: QuorumView) -> list[str]:
+    """Return the lost members for which a learner waits."""
     learners = {one.name for one in view.learners if view.is_known}
-    lost = [one.name for one in view.members if one.name in learners and one.health != "Healthy"]
-    return f"replacing {', '.join(lost)}" if lost else ""
+    return [one.name for one in view.members if one.name in learners and one.health != "Healthy"]
+
+
+def _replacing(view: QuorumView) -> str:
+    """Name the members that are being replaced, which takes a majority; empty if there are none."""
+    lost = _replaced(view)
+    return f"replacing {', '.join(lost)}" if lost and view.is_available else ""
 
 
 def _settled(spec: QuorumSpec, view: QuorumView, nodes: NodeSet | None, progress: str) -> Condition:

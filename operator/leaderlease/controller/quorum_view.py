@@ -153,10 +153,11 @@ class QuorumView(msgspec.Struct, frozen=True):
         is_known: A node answered. Otherwise the fields that describe the quorum are not current.
         error: Why no node answered.
         strangers: Nodes that answered but are not members: (endpoint, uuid).
-        is_lost: Its nodes wait with blank disks, though the cluster has run before.
+        is_lost: Too many of its disks are lost.
         era: Rises when a cluster is given up.
         floor: Every new term is above this one; a compaction raises it.
         knows_ready: Its nodes put candidates last whose pods are not ready; earlier versions do not.
+        locks_wait: Permanent locks wait for the confirmation of this era.
     """
 
     is_known: bool = False
@@ -175,6 +176,7 @@ class QuorumView(msgspec.Struct, frozen=True):
     era: int = 0
     floor: int = 0
     learners: tuple[Learner, ...] = ()
+    locks_wait: bool = False
 
     @property
     def summary(self) -> str:
@@ -227,6 +229,7 @@ def view_of(status: NodeStatus, before: QuorumView) -> QuorumView:
         strangers=before.strangers,
         knows_ready=status.unready is not None,
         era=status.era,
+        locks_wait=status.locks_wait,
         floor=before.floor if status.epoch > 1 else 0,
     )
 

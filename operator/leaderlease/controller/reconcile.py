@@ -116,7 +116,9 @@ class Reconciler:
             if body is not None and link is not None:
                 nodes = self._installation.nodes_of(name)
                 problems = [found for check in self.problems if (found := check(name)) is not None]
-                reports = plan_quorum(body, quorum_spec(body), link.settled_view, now_text(), *nodes, problems)
+                recovery = self._installation.recovery_of(name)
+                view = link.settled_view
+                reports = plan_quorum(body, quorum_spec(body), view, now_text(), *nodes, problems, recovery)
                 await self._write(subject, reports)
                 actions += reports
                 if reports:

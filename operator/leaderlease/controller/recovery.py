@@ -1,93 +1,311 @@
-"""Replaces a quorum that has lost a majority of its disks: a person gives it up, and its nodes begin a new era. Pure.
+"""The operator's part in the first start and in a recovery: one plan from the record and the pods (F6 to F8). Pure.
 
-Rule 1: only a person gives up a cluster, by its uuid, and never one that works.
-Rule 2: the nodes read the new settings from a ConfigMap, and then all their pods are recreated. It also lists the pods
-        that are still to be deleted, so that another replica can continue.
-Rule 3: the longest lease duration is recorded while the quorum works, and never reduced. A holder of the old cluster
-        may keep working for the duration that it was granted, whatever its LeaderLease says now.
+Rule 1: a plan either changes the record or acts on it. So nothing happens that was not stored first, and any replica
+        can take the next step.
+Rule 2: a value of ``give-up`` is judged once. It is refused while a majority votes or is Ready, unless it says that
+        the disks were restored.
+Rule 3: a new era is above every recorded one and above every mark. All pods restart for it.
+Rule 4: an era gets one permit, for disks that are all blank and ready.
+Rule 5: only a new installation begins an era by itself: if all members answer blank, and their former hosts are Ready.
+Rule 6: ``locks-ended`` confirms one era. The bare ``true`` is bound to an era when it is first seen.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Sequence
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
-from leaderlease.controller.nodes import KEY_CLUSTERS, NodePod
-from leaderlease.controller.quorum_view import QuorumView
+from leaderlease.controller.record import (
+    KEY_LOCKS_ENDED,
+    Member,
+    Pod,
+    Record,
+    Site,
+    Verdict,
+    era_among,
+    node_settings,
+    observe,
+    works,
+)
 from leaderlease.controller.resource import GROUP
+from leaderlease.parsing.eras import cluster_of
+from leaderlease.wire.standing import NO_ERA, STOPPED, Permit
 
 ANNOTATION_GIVE_UP: Final = f"{GROUP}/give-up"
-"""On the LeaderQuorum: the clusterUID that is lost."""
+"""On the LeaderQuorum: the clusterUID that is lost, alone or with ``/`` and any suffix."""
 ANNOTATION_LOCKS_ENDED: Final = f"{GROUP}/locks-ended"
-"""On the LeaderQuorum: ``true`` confirms that no holder of a permanent lock works any more."""
-KEY_ERA: Final = "era"
-KEY_LONGEST: Final = "longest-grant"
-KEY_LOCKS_ENDED: Final = "locks-ended"
-KEY_RESTART: Final = "restart"
-NONE: Final = "none"
+"""On the LeaderQuorum: the era before which no holder of a permanent lock works any more, or ``true``."""
+RESTORED: Final = "restored"
+BARE: Final = "true"
+VERDICTS_MAX: Final = 32
+VALUE_CHARS_MAX: Final = 128
+"""Of a value of ``give-up``, so many characters are compared and stored."""
+DISKS_LOST: Final = "DisksLost"
+NEW_ERA: Final = "NewEra"
 
 
-class Recovery(msgspec.Struct, frozen=True):
-    """The next step of a recovery.
+class Plan(msgspec.Struct, frozen=True, kw_only=True):
+    """The next step.
+
+    If ``record`` differs from the stored one, the caller stores it with compare-and-swap and plans again. Otherwise
+    it writes ``data``, then restarts the pods, and sends the permit to all pods.
 
     Attributes:
-        data: The wanted content of the ConfigMap; None if it is up to date.
-        pods: The pods to recreate.
-        refusal: Why the request to give up the cluster is refused; otherwise empty.
+        data: The ConfigMap of the nodes; None while it would begin an era that is not stored yet.
+        unready_hosts: If these were Ready, a new installation would begin the next era.
+        verdict: On the present value of ``give-up``.
+        confirms: The era whose permanent locks a person has confirmed as ended.
+        reason: Why no majority works, as one word; empty if the record does not explain it.
+        message: The same for people, with the next step.
+        command: Gives up the cluster, with a value that was never judged.
     """
 
+    record: Record
     data: dict[str, str] | None = None
-    pods: tuple[NodePod, ...] = ()
-    refusal: str = ""
+    restart: tuple[Pod, ...] = ()
+    permit: Permit | None = None
+    verdict: Verdict | None = None
+    confirms: int | None = None
+    unready_hosts: tuple[str, ...] = ()
+    reason: str = ""
+    message: str = ""
+    command: str = ""
+
+    @property
+    def era(self) -> int:
+        """The era that a pod gets when it starts."""
+        return self.record.era
+
+    @property
+    def refusal(self) -> str:
+        """Why the present value of ``give-up`` was refused, and the next step; empty if it was not."""
+        if self.verdict is None or not self.verdict.refusal:
+            return ""
+        return (
+            f"{ANNOTATION_GIVE_UP}={self.verdict.value} was refused, and never takes effect: {self.verdict.refusal}. "
+            f"Remove the annotation; or, if a majority is lost: {self.command}"
+        )
 
 
-def plan_recovery(
-    annotations: Mapping[str, str], data: Mapping[str, str], view: QuorumView, pods: Iterable[NodePod]
-) -> Recovery:
-    """Return what to do about a cluster that may have been given up.
-
-    Args:
-        annotations: The annotations of the LeaderQuorum.
-        data: The data of the ConfigMap.
-        view: The state of the quorum.
-        pods: The pods of its nodes.
-    """
-    asked = annotations.get(ANNOTATION_GIVE_UP, "").strip().lower()
-    known = data.get(KEY_CLUSTERS, "").split()
-    leaving = data.get(KEY_RESTART, "").split()
-    found = tuple(pod for pod in pods if pod.uid in leaving and not pod.is_terminating)
-    if found or not asked:
-        return Recovery(pods=found)
-    if asked in known[:-1] or (leaving and asked == known[-1]):
-        return Recovery()  # done before
-    if not known or asked != known[-1]:
-        return Recovery(refusal=f"{ANNOTATION_GIVE_UP}: {asked} is not the cluster of these nodes, which is "
-                                f"{known[-1] if known else 'not known'}")  # fmt: skip
-    if view.is_available:
-        return Recovery(refusal=f"{ANNOTATION_GIVE_UP}: {view.healthy} of {view.total} nodes answer, which is a "
-                                "majority: nothing is lost")  # fmt: skip
-    locks_ended = annotations.get(ANNOTATION_LOCKS_ENDED, "").strip().lower() == "true"
-    return Recovery(
-        data={
-            **data,
-            KEY_ERA: str(int(data.get(KEY_ERA) or 0) + 1),
-            KEY_LOCKS_ENDED: str(locks_ended).lower(),
-            KEY_RESTART: " ".join(pod.uid for pod in pods) or NONE,
-        }
+def plan_recovery(stored: Record | None, site: Site) -> Plan:
+    """Return the next step for an installation."""
+    record = observe(stored, site)
+    record = _bind_bare(record, site, is_new=stored is None)
+    record = _judge(record, site, is_new=stored is None)
+    unready_hosts: tuple[str, ...] = ()
+    if _is_reinstalled_blank(record, site) and not (unready_hosts := _unready_hosts(record, site)):
+        record = _begin_era(record, site)
+    record = _permit(_retry_vetoed(record, site), site)
+    confirms = _confirmed(record, site)
+    data = node_settings(record, site, is_confirmed=confirms is not None)
+    command = annotate_command(site.quorum, ANNOTATION_GIVE_UP, fresh_value(record, site.origin))
+    verdict = next((one for one in record.verdicts if one.value == _asked(site)), None)
+    plan = Plan(record=record, verdict=verdict, unready_hosts=unready_hosts, command=command)
+    if record != stored:
+        return plan if record.is_founding else replace(plan, data=data)
+    reason, message = _explain(record, site, unready_hosts, command)
+    identities = tuple(sorted(one.identity for one in record.members))
+    return replace(
+        plan,
+        data=data,
+        restart=tuple(pod for pod in site.pods if _must_restart(record, site, pod)),
+        permit=Permit(record.era, identities) if record.is_permitted else None,
+        confirms=confirms,
+        reason=reason,
+        message=message,
     )
 
 
-def remember(data: Mapping[str, str], view: QuorumView, longest_ms: int) -> dict[str, str] | None:
-    """Return the ConfigMap data for a working quorum; None if it is up to date (rule 3)."""
-    known, cluster = data.get(KEY_CLUSTERS, "").split(), view.cluster
-    longest = max(longest_ms, round(float(data.get(KEY_LONGEST) or 0) * 1_000))
-    wanted = {
-        **data,
-        KEY_CLUSTERS: "".join(f"{one}\n" for one in ([*known, cluster] if cluster not in known else known)),
-        KEY_LONGEST: f"{longest / 1_000:g}",
+def fresh_value(record: Record, origin: str) -> str:
+    """Return a value of ``give-up`` for the latest cluster that was never judged."""
+    cluster, judged = cluster_of(origin, max(0, record.founded)), {one.value for one in record.verdicts}
+    values = (cluster, *(f"{cluster}/{number}" for number in range(2, VERDICTS_MAX + 2)))
+    return next(value for value in values if value not in judged)
+
+
+def annotate_command(quorum: str, annotation: str, value: object) -> str:
+    """Return the command that sets an annotation of a LeaderQuorum."""
+    return f"kubectl annotate --overwrite leaderquorum {quorum} {annotation}={value}"
+
+
+# --- give-up (F6) --------------------------------------------------------------------------------------------
+
+
+def _asked(site: Site) -> str:
+    return site.give_up.strip().lower()[:VALUE_CHARS_MAX]
+
+
+def _judge(record: Record, site: Site, *, is_new: bool) -> Record:
+    value = _asked(site)
+    if not value or any(one.value == value for one in record.verdicts):
+        return record
+    cluster, _, suffix = value.partition("/")
+    era = era_among(site.origin, [cluster])
+    if is_new and NO_ERA < era < record.era:
+        # An operator of an earlier release has carried it out.
+        return replace(record, verdicts=(Verdict(value),))
+    refusal = ""
+    if not max(0, record.founded) <= era <= record.era:
+        present = cluster_of(site.origin, max(0, record.founded))
+        refusal = f"{cluster} is not the cluster of these nodes, which is {present}"
+    elif suffix != RESTORED and works(record, site, counts_ready=True):
+        refusal = "a majority of the nodes answered or was Ready, so nothing was lost"
+    elif not site.may_found:
+        refusal = "the nodes may not begin an era: set quorum.bootstrap=true first"
+    record = replace(record, verdicts=(*record.verdicts, Verdict(value, refusal))[-VERDICTS_MAX:])
+    return record if refusal else _begin_era(record, site)
+
+
+def _begin_era(record: Record, site: Site) -> Record:
+    before = site.predecessor or Record()
+    era = 1 + max(record.highest, before.highest)
+    is_bare_unused = record.bare_era is not None and record.bare_era > record.founded and not record.is_permitted
+    return replace(
+        record,
+        installation=site.installation,
+        era=era,
+        highest=era,
+        is_permitted=False,
+        longest_grant_ms=max(record.longest_grant_ms, before.longest_grant_ms),
+        restart=tuple((pod.name, pod.uid) for pod in site.pods),
+        bare_era=era if is_bare_unused else record.bare_era,
+    )
+
+
+def _must_restart(record: Record, site: Site, pod: Pod) -> bool:
+    if (pod.name, pod.uid) in record.restart:
+        return True
+    # A pod may have started between the decision and the write of its settings.
+    standing = pod.standing
+    if standing is None or not record.is_founding:
+        return False
+    has_other_peers = bool(site.founders and standing.founders) and set(site.founders) != set(standing.founders)
+    return standing.era < record.era or has_other_peers
+
+
+def _retry_vetoed(record: Record, site: Site) -> Record:
+    """Restart founders once more if they have heard a pod that was about to restart, and is not a founder (F3)."""
+    if not record.is_founding or any((pod.name, pod.uid) in record.restart for pod in site.pods):
+        return record
+    vetoed = [
+        pod
+        for pod in site.pods
+        if pod.standing is not None
+        and any(f"because {name} at " in pod.standing.reason for name, _ in record.restart)
+        and set(pod.standing.founders) <= site.answers.keys()
+    ]
+    return replace(record, restart=tuple((pod.name, pod.uid) for pod in vetoed)) if vetoed else record
+
+
+# --- a new installation, and the permit (F7) -----------------------------------------------------------------
+
+
+def _is_reinstalled_blank(record: Record, site: Site) -> bool:
+    """Return whether an earlier installation may have granted leases, and none of its disks is here."""
+    if record.has_begun:
+        is_begun_already = record.is_founding and not record.is_permitted
+        if record.installation == site.installation or is_begun_already:
+            return False
+    elif site.predecessor is None:
+        return False
+    answers, identities = site.answers, {one.identity for one in record.members}
+    return (
+        site.may_found
+        and len(answers) >= site.size
+        and all(one.name in answers for one in record.members)
+        and not any(one.has_data or one.member in identities for one in answers.values())
+    )
+
+
+def _unready_hosts(record: Record, site: Site) -> tuple[str, ...]:
+    """Return the former hosts on which a node of an earlier installation may still run."""
+    before = site.predecessor if site.predecessor and site.predecessor.highest >= record.highest else Record()
+    return tuple(sorted({one.host for one in (*record.members, *before.members)} - site.ready_hosts))
+
+
+def _permit(record: Record, site: Site) -> Record:
+    if not record.is_founding or record.is_permitted or not site.may_found:
+        return record
+    if site.predecessor is not None and not record.has_begun:
+        return record
+    ready = {
+        pod.name: (pod, standing)
+        for pod in site.pods
+        if (standing := pod.standing) is not None and not _must_restart(record, site, pod)
+        if standing.is_ready and not standing.has_data and standing.era == record.era
     }
-    if view.era:
-        wanted[KEY_ERA] = str(view.era)  # nodes need the era to recognize their own disks
-    if known and known[-1] == cluster:
-        wanted.pop(KEY_RESTART, None)
-    return wanted if wanted != dict(data) else None
+    if not ready or any(set(standing.founders) != ready.keys() for _, standing in ready.values()):
+        return record
+    members = tuple(Member(name, standing.member, pod.host) for name, (pod, standing) in sorted(ready.items()))
+    return replace(record, installation=site.installation, members=members, epoch=0, is_permitted=True)
+
+
+# --- permanent locks (F8) ------------------------------------------------------------------------------------
+
+
+def _bind_bare(record: Record, site: Site, *, is_new: bool) -> Record:
+    if site.locks_ended.strip().lower() != BARE:
+        return replace(record, bare_era=None)
+    is_working = works(record, site, counts_ready=True)
+    if record.bare_era is not None:
+        # It was set in an outage that has ended without a new era.
+        return replace(record, bare_era=min(record.bare_era, record.era)) if is_working else record
+    is_left_over = is_new and site.data.get(KEY_LOCKS_ENDED) == BARE
+    is_for_next_era = not (is_working or record.is_founding or is_left_over)
+    return replace(record, bare_era=record.highest + 1 if is_for_next_era else record.era)
+
+
+def _confirmed(record: Record, site: Site) -> int | None:
+    is_named = site.locks_ended.strip() == str(record.era)
+    return record.era if record.era and (is_named or record.bare_era == record.era) else None
+
+
+# --- what the status says ------------------------------------------------------------------------------------
+
+
+def disks_lost(command: str, names: Sequence[str] = ()) -> str:
+    """Return the message for a lost majority."""
+    whose = f" ({', '.join(names)})" if names else ""
+    return (
+        f"too many disks are lost{whose}, and the cluster does not start again by itself, because old holders may "
+        f"still work. To continue with the same leases: {command} (see `leaderlease help disks`)"
+    )
+
+
+def _explain(record: Record, site: Site, unready_hosts: tuple[str, ...], command: str) -> tuple[str, str]:
+    """Return a reason and a message if the record explains why no majority works."""
+    step = f"{command} (see `leaderlease help disks`)"
+    if unready_hosts:
+        hosts = ", ".join(host or "an unknown host" for host in unready_hosts)
+        return DISKS_LOST, (
+            f"all disks are blank, and nodes of the earlier installation may still run on {hosts}, which the operator "
+            f"does not see as Ready. If they have stopped: {step}"
+        )
+    if (not record.is_founding or record.is_permitted) and (lost := _lost_majority(record, site)):
+        return DISKS_LOST, disks_lost(command, lost)
+    if record.is_founding and record.era:
+        reasons = {pod.name: pod.standing.reason if pod.standing else "does not answer" for pod in site.pods}
+        first = next((f" {name}: {why}." for name, why in reasons.items() if why.startswith("refuses")), "")
+        silent = ", ".join(pod.name for pod in site.pods if pod.standing is None)
+        return NEW_ERA, (
+            f"era {record.era} begins when all nodes have restarted and waited {record.longest_grant_ms / 1_000:g} s, "
+            f"the longest lease.{first}{f' No answer from {silent}.' if silent else ''} If it is stuck: {step}"
+        )
+    return "", ""
+
+
+def _lost_majority(record: Record, site: Site) -> list[str]:
+    """Return the members that are known to lack their disks, if the others are not a majority (F2)."""
+    identities = {one.name: one.identity for one in record.members}
+
+    def is_lost(pod: Pod) -> bool:
+        standing = pod.standing
+        if standing is None:
+            return pod.is_disk_lost
+        if standing.state == STOPPED:
+            return True
+        return standing.member != identities[pod.name] if identities else not standing.has_data
+
+    lost = [pod.name for pod in site.pods if (not identities or pod.name in identities) and is_lost(pod)]
+    return lost if 2 * len(lost) >= (len(identities) or site.size) and not works(record, site) else []

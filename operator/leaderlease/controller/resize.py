@@ -121,3 +121,10 @@ def member_endpoints(endpoints: Sequence[str], stateful_set: str, view: QuorumVi
         return tuple(endpoints)
     suffix = of_pods[0].partition(".")[2]
     return (*(f"{name}.{suffix}" for name in members), *(one for one in endpoints if one not in of_pods))
+
+
+def pod_endpoints(endpoints: Sequence[str], stateful_set: str, pods: Iterable[str]) -> tuple[str, ...]:
+    """Return the endpoints of these pods; all endpoints if none of them is named after a pod."""
+    names = pod_names(stateful_set, MEMBERS_MAX)
+    suffix = next((one.partition(".")[2] for one in endpoints if one.partition(".")[0] in names), None)
+    return tuple(endpoints) if suffix is None else tuple(f"{name}.{suffix}" for name in pods)

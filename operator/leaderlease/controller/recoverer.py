@@ -1,0 +1,187 @@
+"""Gathers the input of ``recovery``, and carries out its plans (F6 to F8).
+
+Rule 1: the annotations are read before the pods are asked, so a ``give-up`` is never judged by older answers.
+Rule 2: a permit is sent, and pods restart, only after the ConfigMap of the nodes is written.
+"""
+
+import logging
+import zlib
+from collections.abc import Callable
+from typing import Final
+
+from msgspec.structs import replace
+
+from leaderlease.controller.actions import Evict
+from leaderlease.controller.apiserver import ApiError
+from leaderlease.controller.cache import Cache
+from leaderlease.controller.config_maps import own_data
+from leaderlease.controller.history import event
+from leaderlease.controller.nodes import SUFFIX_CLUSTERS, SUFFIX_PEERS, NodeSet
+from leaderlease.controller.observe import now_text
+from leaderlease.controller.quorum_link import QuorumLink
+from leaderlease.controller.rebalancer import HOST
+from leaderlease.controller.record import KEY_CLUSTERS, Pod, Record, Site
+from leaderlease.controller.record_object import plan_store, predecessor_among, read_record, record_name
+from leaderlease.controller.recovery import ANNOTATION_GIVE_UP, ANNOTATION_LOCKS_ENDED, Plan, plan_recovery
+from leaderlease.controller.resize import KEY_PEERS, pods_needed
+from leaderlease.controller.resource import LEADER_QUORUM, Json, quorum_spec
+from leaderlease.controller.steps import Objects, step
+from leaderlease.parsing.eras import cluster_of
+from leaderlease.parsing.values import split_list
+from leaderlease.wire.standing import Standing
+
+WRITES_MAX: Final = 4
+"""Writes of the record in one check. The first creates its object, and a plan can follow from the previous one."""
+
+logger = logging.getLogger("leaderlease.operator.nodes")
+
+
+class Recoverer:
+    """Keeps the record of the operator's own cluster, and lets its nodes begin an era.
+
+    Args:
+        cache: Has the LeaderQuorums, and so the records.
+        longest_ms: Returns the longest grant of the leases that are declared, or about to be.
+
+    Attributes:
+        plan: The latest plan whose record is stored; None before the first.
+        pods_wanted: The replicas at which each member of an earlier installation has a pod; otherwise 0.
+    """
+
+    def __init__(self, objects: Objects, cache: Cache, longest_ms: Callable[[], int]) -> None:
+        self._objects = objects
+        self._cache = cache
+        self._longest_ms = longest_ms
+        self._nodes = f"{objects.namespace}/{objects.name}"
+        self._unposted: dict[Record, list[Json]] = {}
+        """The record that was written last, and the Events that are due when it is found stored."""
+        self.plan: Plan | None = None
+        self.pods_wanted = 0
+
+    async def check(self, link: QuorumLink, body: Json, nodes: NodeSet) -> None:
+        """Plan, store the record, and act on it.
+
+        Args:
+            body: The LeaderQuorum, as it was before the pods were listed (rule 1).
+
+        Raises:
+            LeaderLeaseError: A read or a write has failed, and no step that depends on it was taken.
+        """
+        clusters = await self._objects.config_map(SUFFIX_CLUSTERS)
+        site = await self._site(link, body, nodes, own_data(clusters))
+        if not site.origin:
+            return
+        plan = await self._settle(site, body)
+        if plan.data is None:
+            return
+        if plan.data or clusters is not None:
+            await self._objects.write(SUFFIX_CLUSTERS, clusters, plan.data)
+        for pod in plan.restart:
+            with step(f"restart {pod.name}"):
+                await self._objects.apply([Evict(self._objects.namespace, pod.name, pod.uid, True)])
+        if plan.permit is not None:
+            await link.standings([pod.name for pod in site.pods], plan.permit)
+        if plan.confirms == link.view.era and link.view.is_available and link.view.locks_wait:
+            with step("confirm that the holders of permanent locks have stopped"):
+                await link.quorum.confirm_locks(plan.era)
+                note = f"permanent locks from before era {plan.era} have ended, and the quorum grants them again"
+                await self._objects.post(event(body, "LocksEnded", "Recover", note, f"{plan.era}.locks", now_text()))
+
+    async def _settle(self, site: Site, body: Json) -> Plan:
+        """Plan until the record is stored, or cannot be."""
+        name = record_name(site.origin, self._nodes)
+        for writes_left in range(WRITES_MAX, -1, -1):
+            found = self._cache.get(LEADER_QUORUM, "", name)
+            stored = read_record(found)
+            for due in self._unposted.pop(stored, ()) if stored is not None else ():
+                logger.warning("%s: %s", site.quorum, due["note"])
+                await self._objects.post(due)
+            plan = plan_recovery(stored, site)
+            if plan.unready_hosts:
+                site = replace(site, ready_hosts=await self._ready(plan.unready_hosts) | site.ready_hosts)
+                plan = plan_recovery(stored, site)
+            if plan.record == stored:
+                self._remember(plan, site)
+                break
+            if writes_left:
+                self._unposted = {plan.record: _events(body, stored, plan, site)}
+                write = plan_store(found, plan.record, origin=site.origin, quorum=site.quorum, nodes=self._nodes)
+                with step("store the record of the cluster"):
+                    await self._objects.apply([write])
+                if self._cache.get(LEADER_QUORUM, "", name) == found:
+                    break
+        return plan
+
+    def _remember(self, plan: Plan, site: Site) -> None:
+        record = plan.record
+        is_earlier = record.installation != site.installation and (record.is_permitted or not record.is_founding)
+        self.plan = plan
+        self.pods_wanted = pods_needed(self._objects.name, (one.name for one in record.members if is_earlier))
+
+    async def _site(self, link: QuorumLink, body: Json, nodes: NodeSet, data: dict[str, str]) -> Site:
+        pods = [pod for pod in nodes.pods if not pod.is_terminating]
+        answers = await link.standings([pod.name for pod in pods])
+        origin = (
+            quorum_spec(self._objects.own_quorum).cluster_uid
+            or quorum_spec(body).cluster_uid
+            or next(iter(data.get(KEY_CLUSTERS, "").split()), "")
+            or next((one.origin for one in answers.values()), "")
+        ).lower()
+        answers = {name: one for name, one in answers.items() if _is_of(origin, one)}
+        peers = {} if link.view.is_available else own_data(await self._objects.config_map(SUFFIX_PEERS))
+        metadata = body["metadata"]
+        annotations = metadata.get("annotations") or {}
+        quorums = (self._cache.get(LEADER_QUORUM, *key) for key in self._cache.keys(LEADER_QUORUM))
+        return Site(
+            origin=origin,
+            installation=nodes.uid,
+            size=nodes.replicas,
+            pods=tuple(
+                Pod(pod.name, pod.uid, pod.host, answers.get(pod.name), bool(pod.ready_s), pod.is_disk_lost)
+                for pod in pods
+            ),
+            give_up=annotations.get(ANNOTATION_GIVE_UP, ""),
+            locks_ended=annotations.get(ANNOTATION_LOCKS_ENDED, ""),
+            longest_grant_ms=self._longest_ms(),
+            data=data,
+            shown_cluster=(body.get("status") or {}).get("clusterUID", ""),
+            founders=tuple(one.partition("=")[0] for one in split_list(peers.get(KEY_PEERS, "")) if nodes.is_resizable),
+            may_found=nodes.may_found,
+            predecessor=predecessor_among(filter(None, quorums), metadata["name"], self._nodes),
+            quorum=metadata["name"],
+        )
+
+    async def _ready(self, hosts: tuple[str, ...]) -> frozenset[str]:
+        """Return the hosts that are Ready. One that cannot be read is not."""
+        ready = set()
+        for name in filter(None, hosts):
+            try:
+                found = await self._objects.api.get(HOST, "", name) or {}
+            except ApiError as error:
+                logger.warning("the operator cannot read host %s: %s", name, error)
+                continue
+            conditions = (found.get("status") or {}).get("conditions") or ()
+            if any(one["type"] == "Ready" and one["status"] == "True" for one in conditions):
+                ready.add(name)
+        return frozenset(ready)
+
+
+def _is_of(origin: str, standing: Standing) -> bool:
+    """Return whether a node belongs to this cluster, or does not say."""
+    return standing.origin.lower() in ("", origin, cluster_of(origin, standing.era))
+
+
+def _events(body: Json, before: Record | None, plan: Plan, site: Site) -> list[Json]:
+    """Return the Events about a change of the record."""
+    before, era, verdict = before or Record(), plan.era, plan.verdict
+    is_judged = verdict is not None and verdict not in before.verdicts
+    if verdict is not None and is_judged and verdict.refusal:
+        key = f"{zlib.crc32(verdict.value.encode()):08x}.refused"
+        return [event(body, "GiveUpRefused", "Recover", plan.refusal, key, now_text(), kind="Warning")]
+    if era == before.era or not plan.record.is_founding:
+        return []
+    reason, cause = "QuorumGivenUp", "the cluster is given up"
+    if not is_judged and (before.installation != site.installation or not before.has_begun):
+        reason, cause = "QuorumReinstalled", "the disks of the earlier installation are gone"
+    note = f"{cause}: era {era} begins when its longest lease has ended"
+    return [event(body, reason, "Recover", note, f"{era}.era", now_text(), kind="Warning")]
