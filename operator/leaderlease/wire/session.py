@@ -500,6 +500,8 @@ class NodeStatus(_Message, frozen=True, tag="ST"):
     """Permanent locks wait for a confirmation of this era (F8)."""
     carried: int = 0
     """Number of declarations that come from an earlier era, and may be out of date (F9)."""
+    longest_grant_ms: int = 0
+    """The longest duration plus lock delay of any declaration that this node has seen since it started (F7)."""
 
 
 class GoAway(_Message, frozen=True, tag="GA"):

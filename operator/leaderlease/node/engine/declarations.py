@@ -138,6 +138,7 @@ class Declarations:
     Attributes:
         is_automatic: The node has ``auto_declare`` (rule 1).
         carried: The declared leases that nobody has declared in the present era (F9).
+        longest_grant_ms: The longest duration plus lock delay that was declared, also if that was changed since.
         on_change: Called with the name of a lease whose declaration has changed.
     """
 
@@ -147,6 +148,7 @@ class Declarations:
         self.is_automatic = auto_declare
         self.declared: dict[str, Spec] = {}
         self.carried: set[str] = set()
+        self.longest_grant_ms = 0
         self.on_change: Callable[[str], None] = lambda name: None
         self._known: dict[str, tuple[Ballot, int]] = {}
         """Ballot and generation of the latest declaration of each lease, even if it was withdrawn."""
@@ -288,7 +290,8 @@ class Declarations:
         self._undeclared_until_ms.pop(name, None)
         before = self.declared.get(name)
         if value.body:
-            self.declared[name] = _read(name, value.body)
+            spec = self.declared[name] = _read(name, value.body)
+            self.longest_grant_ms = max(self.longest_grant_ms, (spec.duration_ms or 0) + spec.lock_delay_ms)
         else:
             self.declared.pop(name, None)
         if value.body and is_carried_declaration(value):
