@@ -158,6 +158,7 @@ class QuorumView(msgspec.Struct, frozen=True):
         floor: Every new term is above this one; a compaction raises it.
         knows_ready: Its nodes put candidates last whose pods are not ready; earlier versions do not.
         locks_wait: Permanent locks wait for the confirmation of this era.
+        longest_grant_ms: The longest that the node has seen declared, by anybody; 0 from earlier versions.
     """
 
     is_known: bool = False
@@ -177,6 +178,7 @@ class QuorumView(msgspec.Struct, frozen=True):
     floor: int = 0
     learners: tuple[Learner, ...] = ()
     locks_wait: bool = False
+    longest_grant_ms: int = 0
 
     @property
     def summary(self) -> str:
@@ -230,6 +232,7 @@ def view_of(status: NodeStatus, before: QuorumView) -> QuorumView:
         knows_ready=status.unready is not None,
         era=status.era,
         locks_wait=status.locks_wait,
+        longest_grant_ms=max(before.longest_grant_ms, status.longest_grant_ms),
         floor=before.floor if status.epoch > 1 else 0,
     )
 

@@ -142,7 +142,7 @@ class Recoverer:
             ),
             give_up=annotations.get(ANNOTATION_GIVE_UP, ""),
             locks_ended=annotations.get(ANNOTATION_LOCKS_ENDED, ""),
-            longest_grant_ms=self._longest_ms(),
+            longest_grant_ms=max(self._longest_ms(), link.view.longest_grant_ms),
             data=data,
             shown_cluster=(body.get("status") or {}).get("clusterUID", ""),
             founders=tuple(one.partition("=")[0] for one in split_list(peers.get(KEY_PEERS, "")) if nodes.is_resizable),
