@@ -48,7 +48,7 @@ containerSecurityContext:
 quorum:
   # -- Name of the LeaderQuorum. Each release needs its own.
   name: default
-  # -- Start a new cluster if all nodes have blank disks and this cluster has never run.
+  # -- Start a cluster if all nodes have blank disks: the first time, and as a new era after a reinstall or a give-up.
   bootstrap: true
   # -- UUID of the cluster, which the nodes store on their disks. Default: that of the existing LeaderQuorum, or one derived from the Kubernetes cluster, namespace and release name.
   clusterUID: ""

@@ -165,6 +165,12 @@ def test_restored_disks_are_given_up_although_they_work() -> None:
     assert (plan.era, plan.restart) == (1, voters())
 
 
+def test_recovery_restarts_silent_pods_once() -> None:
+    accepted = settle(running(), SILENT, give_up=UID)
+    assert accepted.restart == SILENT
+    assert settle(accepted.record, (pod("node-0", life="second"), *SILENT[1:])).restart == SILENT[1:]
+
+
 def test_acceptance_is_final() -> None:
     accepted = settle(running(), SILENT, give_up=UID)
     plan = settle(accepted.record, voters())

@@ -10,6 +10,7 @@ from mutants.around import AROUND
 from mutants.holding import HOLDING_ON
 from mutants.members import MEMBERS
 from mutants.places import occurrences, replaced
+from mutants.recovery import RECOVERY
 from mutants.standby import STANDBY
 
 
@@ -423,5 +424,6 @@ MUTANTS = (
     Mutant("the mirror is no hint", "H37", "_mirror",
            "{ANNOTATION_HINT: HINT, f\"{GROUP}/term\"", "{f\"{GROUP}/term\"",
            ("controller/test_plan.py::test_h37_the_mirror_says_that_it_is_a_hint_and_nothing_is_read_from_it",)),
+    *(Mutant(*one) for one in RECOVERY),
     *(Mutant(*one) for one in (*AROUND, *HOLDING_ON, *STANDBY, *MEMBERS)),
 )  # fmt: skip
