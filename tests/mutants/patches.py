@@ -10,6 +10,7 @@ from mutants.around import AROUND
 from mutants.holding import HOLDING_ON
 from mutants.members import MEMBERS
 from mutants.places import occurrences, replaced
+from mutants.recovery import RECOVERY
 from mutants.standby import STANDBY
 
 
@@ -312,18 +313,18 @@ MUTANTS = (
            "msg.ballot != self.ballot or member not in self.quorum.members",
            "msg.ballot != self.ballot",
            (f"{R8}::test_h24_a_stranger_has_no_vote_in_either_phase",)),
-    Mutant("an empty directory starts a cluster", "R8d H24", "decide_configuration",
-           "    if not config.bootstrap or ", "    if ",
+    Mutant("an empty directory starts a cluster", "R8d H24", "asks_to_found",
+           "settings.bootstrap and ", "",
            (f"{R8}::test_h24_an_empty_directory_alone_never_starts_a_cluster",)),
-    Mutant("a cluster starts without all its members", "R8d H24", "decide_configuration",
-           " or len(answers) != len(config.peers) - 1:", ":",
+    Mutant("a cluster starts without all its members", "R8d H24", "obstacle",
+           "return answer.silence", 'return ""',
            (f"{R8}::test_a_cluster_starts_when_all_initial_members_answer_and_are_blank",)),
     Mutant("a blank disk takes part in the cluster that runs without it", "R8e H24", "Driver.__init__",
            "configuration.epoch if has_begun and configuration.member(member) is not None else 0",
            "configuration.epoch",
            (f"{R8}::test_h24_a_lost_disk_does_not_come_back_as_the_member_that_it_was",)),
-    Mutant("a copied disk is a second initial member", "R8e H24", "decide_configuration",
-           "    if len(members) != len(config.peers):", "    if False:",
+    Mutant("a copied disk is a second initial member", "R8e H24", "_as_founder",
+           "return Exit(ConfigError, reasons.SAME_IDENTITY)", "pass",
            (f"{R8}::test_a_copied_disk_is_no_second_member",)),
     Mutant("a disk that went back is talked to", "R8e H24 H33", "Directory._history_refusal",
            "        if boot.conflicts_with(known):", "        if False:",
@@ -375,10 +376,8 @@ MUTANTS = (
     Mutant("a frame with a bad checksum is read", "R9b H25", "Decoder._frames",
            "            if _crc32c(body) != checksum:", "            if False:",
            (f"{R9}::test_h25_a_frame_whose_checksum_fails_ends_the_connection",)),
-    Mutant("a node whose disk failed answers on", "R9a H26", "Node._disk_failed",
-           "    def _disk_failed(self, error: StorageError) -> None:\n        self._fail(error)",
-           "    def _disk_failed(self, error: StorageError) -> None:\n        logger.error('%s', error)\n"
-           "        self._ended.done() or self._ended.set_exception(error)",
+    Mutant("a node whose disk failed answers on", "R9a H26", "Node._fail",
+           "self.sessions.driver.stop()", "pass",
            (f"{R9}::test_h26_a_node_stops_answering_in_the_moment_in_which_its_disk_fails",)),
     Mutant("a broken rule in a callback is logged and forgotten", "R9c", "Node.serve",
            "        loop.set_exception_handler(self._on_loop_error)\n", "",
@@ -423,5 +422,6 @@ MUTANTS = (
     Mutant("the mirror is no hint", "H37", "_mirror",
            "{ANNOTATION_HINT: HINT, f\"{GROUP}/term\"", "{f\"{GROUP}/term\"",
            ("controller/test_plan.py::test_h37_the_mirror_says_that_it_is_a_hint_and_nothing_is_read_from_it",)),
+    *(Mutant(*one) for one in RECOVERY),
     *(Mutant(*one) for one in (*AROUND, *HOLDING_ON, *STANDBY, *MEMBERS)),
 )  # fmt: skip
