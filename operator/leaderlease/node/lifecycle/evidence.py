@@ -31,20 +31,24 @@ def hear(facts: Facts, peer: Standing, expects: str = "", at_s: float = 0.0) -> 
         expects: If the peer has called, the member that it meant to reach.
         at_s: When the hello has arrived, on the clock of ``waited_s``, which can be one round behind.
     """
+    at_s = max(at_s, facts.waited_s)
+    facts = _note_earlier_founder(facts, peer, at_s)
     if not is_related(facts, peer):
         return facts
     if not facts.origin:
         # It cannot keep a mark, but another node could found the cluster with it.
         return _veto(facts, peer) if peer.mark > NO_ERA else facts
-    facts = _restart_wait(facts, peer, max(at_s, facts.waited_s))
     memory = facts.memory
     # F4: the mark spreads. Merely asking for an era proves nothing, so ``peer.era`` does not count.
     memory = replace(memory, mark=max(facts.mark, peer.mark))
     if peer.locks_flag_era is not None:
         memory = replace(memory, locks_flag_era=_first(memory.locks_flag_era, peer.locks_flag_era))
     facts = replace(facts, memory=memory)
-    if peer.state == VOTING and not _is_founder(facts, peer):
-        facts = _veto(facts, peer)
+    if peer.state == VOTING:
+        # F3: it may just have renewed a lease, and know less about its duration than this node does.
+        facts = replace(facts, quiet_from_s=at_s)
+        if not _is_founder(facts, peer):
+            facts = _veto(facts, peer)
     if _knows_another_start(facts, peer):
         return bar(facts, f"{peer.name} has met a start of this node that the disk lacks: it was restored or copied")
     if _expects_another_disk(facts, peer, expects):
@@ -101,17 +105,15 @@ def _veto(facts: Facts, peer: Standing) -> Facts:
     return replace(facts, veto=facts.veto or f"{peer.name} at {peer.address}")
 
 
-def _restart_wait(facts: Facts, peer: Standing, at_s: float) -> Facts:
-    """Count the longest grant from now if this peer may just have renewed a lease (F3).
+def _note_earlier_founder(facts: Facts, peer: Standing, at_s: float) -> Facts:
+    """Count the longest grant from the first hello of each disk of an earlier release (F3).
 
-    A founder of an earlier release answers blank as soon as it has stopped voting, and does not wait by itself first.
+    Such a founder answers blank as soon as it has stopped voting. Its hello names the cluster of the new era.
     """
-    if peer.is_inferred and peer.name in dict(facts.settings.peers):
-        known = dict(facts.earlier_founders)
-        if known.get(peer.name) != peer.member:
-            known[peer.name] = peer.member
-            return replace(facts, quiet_from_s=at_s, earlier_founders=frozenset(known.items()))
-    return replace(facts, quiet_from_s=at_s) if peer.state == VOTING else facts
+    known = dict(facts.earlier_founders)
+    if not peer.is_inferred or peer.name not in dict(facts.settings.peers) or known.get(peer.name) == peer.member:
+        return facts
+    return replace(facts, quiet_from_s=at_s, earlier_founders=frozenset((known | {peer.name: peer.member}).items()))
 
 
 def _is_founder(facts: Facts, peer: Standing) -> bool:
