@@ -7,7 +7,19 @@ from leaderlease.paxos.membership import Configuration
 from leaderlease.wire.standing import NO_ERA, VOTING, WAITING
 from lifecycle.explore.network import contacts
 from lifecycle.explore.registers import DECLARATION_KEY, is_confirmed, is_locked, newest
-from lifecycle.explore.world import DOWN, GRANT_S, HOSTS, Host, Quorum, World, API_SERVER, OPERATOR, member_on, quorums, require
+from lifecycle.explore.world import (
+    API_SERVER,
+    DOWN,
+    GRANT_S,
+    HOSTS,
+    OPERATOR,
+    Host,
+    Quorum,
+    World,
+    member_on,
+    quorums,
+    require,
+)
 
 # --- the truth -------------------------------------------------------------------------------------------------------
 

@@ -9,8 +9,16 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from leaderlease.controller.record import KEY_CLUSTERS, KEY_ERA, KEY_LOCKS_ENDED, KEY_LONGEST, Pod, Record, Site
-from leaderlease.controller.record import era_among
+from leaderlease.controller.record import (
+    KEY_CLUSTERS,
+    KEY_ERA,
+    KEY_LOCKS_ENDED,
+    KEY_LONGEST,
+    Pod,
+    Record,
+    Site,
+    era_among,
+)
 from leaderlease.controller.recovery import Plan, fresh_value, plan_recovery
 from leaderlease.parsing.eras import cluster_of
 from leaderlease.wire.standing import WAITING
@@ -21,7 +29,6 @@ from lifecycle.explore.registers import confirmed, is_confirmed
 from lifecycle.explore.world import (
     API_SERVER,
     CLUSTER,
-    DOWN,
     GRANT_S,
     HOSTS,
     OPERATOR,

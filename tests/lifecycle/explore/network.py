@@ -9,7 +9,7 @@ from leaderlease.node.lifecycle.evidence import addresses_to_dial
 from leaderlease.node.lifecycle.facts import Disk, Facts
 from leaderlease.node.lifecycle.report import standing_in, standing_of
 from leaderlease.parsing.eras import cluster_of
-from leaderlease.paxos.membership import Configuration, encode_configuration
+from leaderlease.paxos.membership import encode_configuration
 from leaderlease.wire.session import own_hello
 from leaderlease.wire.standing import WAITING, Standing
 from lifecycle.explore.world import CLUSTER, DOWN, Host, World, member_on, name_at, peers_of
