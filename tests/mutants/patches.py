@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from mutants.around import AROUND
 from mutants.holding import HOLDING_ON
+from mutants.lifecycle import LIFECYCLE
 from mutants.members import MEMBERS
 from mutants.places import occurrences, replaced
 from mutants.recovery import RECOVERY
@@ -422,6 +423,6 @@ MUTANTS = (
     Mutant("the mirror is no hint", "H37", "_mirror",
            "{ANNOTATION_HINT: HINT, f\"{GROUP}/term\"", "{f\"{GROUP}/term\"",
            ("controller/test_plan.py::test_h37_the_mirror_says_that_it_is_a_hint_and_nothing_is_read_from_it",)),
-    *(Mutant(*one) for one in RECOVERY),
+    *(Mutant(*one) for one in (*LIFECYCLE, *RECOVERY)),
     *(Mutant(*one) for one in (*AROUND, *HOLDING_ON, *STANDBY, *MEMBERS)),
 )  # fmt: skip

@@ -32,7 +32,7 @@ def _tests_of(path: str) -> set[str]:
 def _missing(names: list[str]) -> list[str]:
     missing = []
     for name in names:
-        path, _, test = name.partition("::")
+        path, _, test = name.partition("[")[0].partition("::")
         if not (TESTS / path).is_file() or (test and test not in _tests_of(path)):
             missing.append(name)
     return missing

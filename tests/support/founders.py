@@ -1,5 +1,7 @@
 """The decision of a blank founder that has heard these hellos."""
 
+from msgspec.structs import replace
+
 from leaderlease.node.config import NodeConfig
 from leaderlease.node.lifecycle.decision import Decision, decide
 from leaderlease.node.lifecycle.evidence import hear
@@ -12,7 +14,7 @@ def decision_after(config: NodeConfig, member: str, hellos: dict[str, Hello]) ->
     """Return what a blank node decides when it has waited long enough, and the nodes of these names have answered."""
     answers = tuple(Answer(dict(config.peers)[name], standing_in(hello)) for name, hello in hellos.items())
     silent = tuple(Answer(at, None, "silent") for name, at in config.peers if name not in (config.name, *hellos))
-    facts = Facts(settings=config, disk=Disk(member=member), answers=answers + silent, waited_s=1e6)
+    facts = Facts(settings=config, disk=Disk(member=member), answers=answers + silent)
     for answer in answers:
         facts = hear(facts, answer.standing)
-    return decide(facts)
+    return decide(replace(facts, waited_s=1e6))

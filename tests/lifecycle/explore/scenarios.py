@@ -16,7 +16,7 @@ SCENARIOS: Final = {
     "moved": Scenario(
         "found abc 0, join d",
         "add d, remove a, remove bc, wipe a, stop d, start abcd, found abc 0, cut a bcde, heal, found a 1, wait",
-        short=3, full=6, harms=(OLD,),
+        short=3, full=6, harms=(AGAIN, OLD),
     ),
     "eras": Scenario(
         "found abc 0",
@@ -38,14 +38,14 @@ SCENARIOS: Final = {
     "locks": Scenario(
         "found abc 0",
         "lock, wipe bc, wipe a, found abc 1, found abc 2, wait, confirm, confirm bare",
-        short=4, full=9, harms=("forgotten lock", "leftover flag"),
+        short=4, full=9, harms=(AGAIN, "forgotten lock", "leftover flag"),
     ),
     "races": Scenario(
         "found abc 0, lock, stop ab, found cde 1",
         "wait, stop c, start c, wipe d, start d, start ab, found c/abc 0, cut c de",
-        short=1, full=3, has_races=True,
+        short=1, full=3, harms=(OLD,), has_races=True,
     ),
-    "known clusters": Scenario(
+    "known-clusters": Scenario(
         f"configure abcde known-clusters, {GROWN}",
         "wipe a, wipe bc, start a, start bc, stop bc, found abc 0, found abc 1, found a 0, cut a bcde, heal, wait",
         short=3, full=6,
@@ -55,35 +55,35 @@ SCENARIOS: Final = {
         "damage a, damage b, start ab, stop c, start c, add a, cut a c, heal, found abc 1, found abc 0, wait",
         short=3, full=6,
     ),
-    "without join": Scenario(
+    "without-join": Scenario(
         "configure abcde no-join, found abc 0, snapshot",
         "wipe a, restore a, damage a, start ab, stop ab, remove a, found cde 1, found abc 0, cut ab cde, heal, wait",
-        short=3, full=5,
+        short=3, full=5, harms=(OLD,),
     ),
     "learner": Scenario(
         "found abc 0, lock, declare, join d",
         "stop d, start d, wipe abc, found abc 0, found abc 1, found abd 1, found d 0, add d, cut d abc, heal, wait",
-        short=3, full=6,
+        short=3, full=6, harms=(AGAIN, "forgotten lock"),
     ),
-    "without bootstrap": Scenario(
+    "without-bootstrap": Scenario(
         "join bc/abc, found a/abc 0",
         "wipe a, wipe bc, start a, start bc, stop a, found a/abc 1, join bc/abc 1, cut a bc, heal, wait, timeout",
-        short=3, full=6,
+        short=3, full=6, harms=(AGAIN,),
     ),
     "supervisor": Scenario(
         "found abc 0, wipe c",
         "join c/cd 1, found d/cd 1, found c/cd 1, cut ab cd, heal, wait, timeout",
-        short=5, full=8,
+        short=5, full=8, harms=(OLD,),
     ),
-    "earlier release": Scenario(
+    "earlier-release": Scenario(
         "downgrade bc, found abc 0",
         "found a/abc 1, found bc/abc 1, found abc 0, found b/abc 2, wipe a, wipe bc, cut a bc, heal, wait",
-        short=3, full=6,
+        short=5, full=6, harms=(AGAIN,),
     ),
     "grants": Scenario(
         "found abc 0",
         "lease, configure a long-grant, found a/abc 1, found bc/abc 1, wipe bc, stop a, start a, wait",
-        short=4, full=8,
+        short=5, full=8,
     ),
     "declarations": Scenario(
         "found abc 0, declare",
@@ -94,24 +94,24 @@ SCENARIOS: Final = {
         "install abc",
         "uninstall, install abc, install dec, wipe ab, wipe c, start abcde, stop ab, cut ab cdeok, heal, give-up, "
         "forget, wait",
-        short=3, full=6,
+        short=3, full=6, harms=(AGAIN, OLD),
     ),
-    "chart later": Scenario(
+    "chart-later": Scenario(
         "install abc, wipe ab, start ab, give-up, wait",
         "uninstall, install abc, wipe ab, wipe c, start abc, give-up, give-up restored, forget, wait",
-        short=3, full=5,
+        short=3, full=5, harms=(AGAIN,),
     ),
-    "chart races": Scenario(
+    "chart-races": Scenario(
         "uninstall",
         "install abc, uninstall, wipe a, wipe abc, start abc, give-up, wait",
-        short=2, full=4, has_races=True,
+        short=1, full=4, has_races=True,
     ),
-    "chart in the dark": Scenario(
+    "chart-in-the-dark": Scenario(
         "install abc",
         "cut abc o, heal, give-up, lease, damage a, wipe c, add c, wipe abc, start abc, uninstall, install abc, wait",
         short=3, full=6,
     ),
-    "chart locks": Scenario(
+    "chart-locks": Scenario(
         "install abc, wipe ab, start ab, give-up, wait",
         "confirm, confirm bare, lock, wipe ab, start abc, give-up, give-up restored, uninstall, install abc, wait",
         short=3, full=6,

@@ -269,5 +269,3 @@ def _quorums(voters: tuple[Host, ...], cut: frozenset[str]) -> tuple[Quorum, ...
         if host.configuration.quorum().is_met({mate.member for mate in mates}):
             found.setdefault(host.configuration, Quorum(host.configuration, mates))
     return tuple(found.values())
-
-
