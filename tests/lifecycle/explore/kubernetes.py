@@ -3,7 +3,6 @@
 The n-th host of ``install abc`` runs the n-th pod, so two installations have the same names on other hosts.
 """
 
-from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
@@ -37,6 +36,7 @@ from lifecycle.explore.world import (
     World,
     address_of,
     quorums,
+    remembered,
 )
 
 CHART: Final = {"bootstrap": True, "await_permit": True, "known_clusters": Path("/config/clusters")}
@@ -62,7 +62,7 @@ def pod_started(world: World, host: Host) -> Host:
     return started(host.with_facts(listed=_listed(world.kubernetes)))
 
 
-@cache
+@remembered
 def _listed(kubernetes: Kubernetes) -> int:
     return era_among(CLUSTER, dict(kubernetes.data).get(KEY_CLUSTERS, "").split())
 
@@ -102,7 +102,7 @@ def _pods(world: World) -> tuple[tuple[Host, bool, bool], ...]:
     return tuple((host, host in answering, host in serving and host.name in ready) for host in hosts)
 
 
-@cache
+@remembered
 def _plan(kubernetes: Kubernetes, hosts: tuple[tuple[Host, bool, bool], ...], ready: str) -> Plan:
     pods = tuple(
         Pod(host.settings.name, host.pod_uid, host.name, standing(host) if answers else None, is_ready)

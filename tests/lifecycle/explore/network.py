@@ -1,6 +1,5 @@
 """Who exchanges hellos with whom, and what a hello says."""
 
-from functools import cache
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -12,13 +11,13 @@ from leaderlease.parsing.eras import cluster_of
 from leaderlease.paxos.membership import encode_configuration
 from leaderlease.wire.session import own_hello
 from leaderlease.wire.standing import WAITING, Standing
-from lifecycle.explore.world import CLUSTER, DOWN, Host, World, member_on, name_at, peers_of
+from lifecycle.explore.world import CLUSTER, DOWN, Host, World, member_on, name_at, peers_of, remembered
 
 _STRANGER: Final = Facts(settings=NodeConfig(name="x", data=Path("/data"), peers=peers_of("x")), disk=Disk())
 """A node that knows no address."""
 
 
-@cache
+@remembered
 def standing(host: Host) -> Standing:
     """Return what the others read in a hello of this host."""
     if not host.is_earlier:
@@ -63,7 +62,7 @@ def contacts(world: World, me: Host, *, has_listened: bool = True) -> tuple[Host
     return tuple(world.named(linked if has_listened else dialed))
 
 
-@cache
+@remembered
 def _dialer(host: Host) -> Dialer:
     if host.state == WAITING:
         dials = addresses_to_dial(host.facts, [])
@@ -74,7 +73,7 @@ def _dialer(host: Host) -> Dialer:
     return Dialer(host.name, frozenset(map(name_at, dials)), frozenset(map(name_at, names)), is_searching)
 
 
-@cache
+@remembered
 def _links(dialers: tuple[Dialer, ...], cut: frozenset[str]) -> dict[str, tuple[str, ...]]:
     """Return for each node the hosts that it reaches by itself, and all with which it ever exchanges hellos."""
     pairs = {(me, one) for me in dialers for one in dialers if one is not me and me.name + one.name not in cut}

@@ -1,7 +1,5 @@
 """The I/O around the decision: a node exchanges hellos, asks the product what follows, and does that, in one step."""
 
-from functools import cache
-
 from msgspec.structs import replace
 
 from leaderlease.node.lifecycle.carried import carry, first_records, merge
@@ -13,10 +11,10 @@ from leaderlease.wire.standing import LEARNING, VOTING, WAITING
 from lifecycle.explore import checks
 from lifecycle.explore.network import contacts, expected_at, standing
 from lifecycle.explore.registers import confirmed, is_confirmed
-from lifecycle.explore.world import Host, Truth, World, name_at, quorums
+from lifecycle.explore.world import Host, Truth, World, name_at, quorums, remembered
 
 
-@cache
+@remembered
 def started(host: Host) -> Host:
     """Return the host after a restart. The node decides at once, before it has dialled anybody."""
     host = host.stopped().but(state=WAITING)
@@ -55,7 +53,7 @@ def step(world: World, me: Host) -> World:
             return world
 
 
-@cache
+@remembered
 def _think(me: Host, heard: tuple[Host, ...]) -> tuple[Host, Decision | None]:
     """Return the node after these hellos, and its decision unless it votes or learns."""
     facts = me.facts

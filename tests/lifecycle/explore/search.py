@@ -2,11 +2,10 @@
 
 import gc
 from collections.abc import Iterator
-from functools import cache
 from typing import Final, NamedTuple
 
 from lifecycle.explore import administrator, checks, kubernetes, node
-from lifecycle.explore.world import DOWN, HOSTS, Violated, World, quorums, require
+from lifecycle.explore.world import DOWN, HOSTS, Violated, World, quorums, remembered, require
 
 STEPS_MAX: Final = 200
 """Steps of the nodes and the operator after one action."""
@@ -54,7 +53,7 @@ def act(world: World, action: str) -> World:
     return administrator.VERBS[verb](world, *words)
 
 
-@cache
+@remembered
 def rest(world: World) -> World:
     """Let the nodes take steps in turn until nothing changes."""
     for _ in range(STEPS_MAX):
@@ -79,7 +78,7 @@ def check_way_back(world: World) -> None:
     _follow_manual(act(world if world.kubernetes else act(world, f"stop {HOSTS}"), "heal"))
 
 
-@cache
+@remembered
 def _follow_manual(world: World) -> None:
     if world.kubernetes is None:
         damaged = "".join(host.name for host in world.hosts if host.facts.disk.is_damaged)

@@ -1,6 +1,6 @@
 """Five hosts, their disks and the cuts between them, as values. A host holds the product's own ``Facts``."""
 
-from functools import cache
+from functools import lru_cache
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -27,6 +27,10 @@ FIRST_BOOT: Final = Boot(1, "first")
 DOWN: Final = "down"
 NEVER: Final = 99
 """An era that no sequence reaches."""
+RESULTS_MAX: Final = 50_000
+"""Results that are kept for each pure function. Many sequences lead through the same steps."""
+
+remembered = lru_cache(maxsize=RESULTS_MAX)
 
 
 class Violated(Exception):
@@ -173,7 +177,7 @@ def _new_host(name: str) -> Host:
     return Host(name=name, facts=Facts(settings=settings, disk=Disk(member=f"{name}0", boot=FIRST_BOOT)))
 
 
-@cache
+@remembered
 def _one(host: Host) -> Host:
     """Return the same object for equal hosts, so that comparing two worlds is quick."""
     return host
@@ -260,7 +264,7 @@ def quorums(world: World) -> tuple[Quorum, ...]:
     return _quorums(tuple(host for host in world.hosts if host.state == VOTING and not host.is_removed), world.cut)
 
 
-@cache
+@remembered
 def _quorums(voters: tuple[Host, ...], cut: frozenset[str]) -> tuple[Quorum, ...]:
     found: dict[Configuration, Quorum] = {}
     for host in voters:
