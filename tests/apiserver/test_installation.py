@@ -7,9 +7,12 @@ from typing import Any
 import pytest
 import yaml
 
+from leaderlease.controller.actions import Apply, Merge
 from leaderlease.controller.conditions import find
+from leaderlease.controller.record import Record
+from leaderlease.controller.record_object import plan_store, read_record
 from leaderlease.local.quorum import LocalQuorum
-from support.apiserver import ApiServer
+from support.apiserver import ApiError, ApiServer
 from support.mirror import GROUP
 from support.operators import Replica, condition
 from support.stateful_set import MERGE, Controller
@@ -224,3 +227,38 @@ def test_unwritable_volume_is_reported_although_no_quorum_ever_ran(api: ApiServe
     site.start(clusterUID="11111111-2222-4333-8444-555555555555")
     until("the cause is named", lambda: condition(api.get(site.quorum), "NodeFailing") == ("True", "VolumeNotWritable"))
     assert "clusterUID" not in api.get(site.quorum)["spec"]
+
+
+def test_give_up_of_a_working_quorum_is_refused_in_a_record_that_has_no_owner(api: ApiServer, site: Site) -> None:
+    site.start()
+    cluster = until("it works", lambda: ((api.get(site.quorum) or {}).get("status") or {}).get("clusterUID"))
+    site.patch(site.quorum, {"metadata": {"annotations": {"leaderlease.dev/give-up": cluster}}})
+    until("it is refused", lambda: condition(api.get(site.quorum), "GiveUpRefused") == ("True", "Refused"))
+    events = f"/api/v1/namespaces/default/events?fieldSelector=reason%3DGiveUpRefused,involvedObject.name%3D{site.name}"
+    [event] = until("the Event is posted", lambda: api.get(events)["items"])
+    assert event["message"].endswith(f"give-up={cluster}/2")
+    [stored] = api.get(f"{GROUP}/leaderquorums?labelSelector=leaderlease.dev/record-of%3D{site.name}")["items"]
+    record = read_record(stored)
+    assert record is not None
+    assert ([one.value for one in record.verdicts], record.era) == ([cluster], 0)
+    assert [one.host for one in record.members] == ["host-0", "host-1", "host-2"]
+    assert "ownerReferences" not in stored["metadata"]
+    assert "status" not in stored
+    site.patch(site.quorum, {"metadata": {"annotations": {"leaderlease.dev/give-up": None}}})
+    until("the condition is gone", lambda: not find(api.get(site.quorum)["status"], "GiveUpRefused"))
+
+
+def test_record_is_not_written_over_a_version_that_was_not_read(api: ApiServer, namespace: str) -> None:
+    """Two replicas may both act while there is no majority."""
+    names = {"origin": "11111111-2222-4333-8444-555555555555", "quorum": namespace, "nodes": f"{namespace}/node"}
+    empty = plan_store(None, Record(), **names)
+    assert isinstance(empty, Apply)
+    read = api.apply(empty.body, f"{GROUP}/leaderquorums")
+    first, second = (plan_store(read, Record(era=era), **names) for era in (1, 2))
+    assert isinstance(first, Merge)
+    assert isinstance(second, Merge)
+    path = f"{GROUP}/leaderquorums/{first.name}"
+    api.request("PATCH", path, first.body, content=MERGE)
+    with pytest.raises(ApiError, match="has been modified"):
+        api.request("PATCH", path, second.body, content=MERGE)
+    assert read_record(api.apply(empty.body, f"{GROUP}/leaderquorums")) == Record(era=1)

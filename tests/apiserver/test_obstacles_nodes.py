@@ -10,6 +10,7 @@ import pytest
 import trustme
 import yaml
 
+from leaderlease.controller.record_object import ANNOTATION_RECORD, record_name
 from leaderlease.controller.resource import ANNOTATION_CA, ANNOTATION_STATUS, INJECTED
 from leaderlease.local.quorum import LocalQuorum
 from support.admission import REFUSAL, Admission, Request, change, refuse, resource_of
@@ -28,10 +29,13 @@ NAME = "obstructed"
 QUORUM = f"{GROUP}/leaderquorums/{NAME}"
 NODES = f"/apis/apps/v1/namespaces/{NAME}/statefulsets/node"
 CLUSTERS = f"/api/v1/namespaces/{NAME}/configmaps/node-clusters"
-PATHS = {"quorum": QUORUM, "clusters": CLUSTERS}
+CLUSTER_UID = "0b57ac1e-0c1a-4b0e-9d5e-3f6b1d7a9c11"
+RECORD = f"{GROUP}/leaderquorums/{record_name(CLUSTER_UID, f'{NAME}/node')}"
+PATHS = {"quorum": QUORUM, "clusters": CLUSTERS, "record": RECORD}
 OTHER_CA = trustme.CA().cert_pem.bytes().decode()
 MUTATIONS = {
     "quorum": ("/metadata/labels/team", "thief"),
+    "record": ("/metadata/annotations/leaderlease.dev~1record", ""),
     "quorum status": ("/status/healthy", 9),
     "clusters": ("/data/clusters", ""),
     "scale": ("/spec/replicas", 4),
@@ -65,6 +69,7 @@ class Scene:
             return
         path, body = {
             "quorum": (QUORUM, {"metadata": {"labels": {"team": "thief"}}}),
+            "record": (RECORD, {"metadata": {"annotations": {ANNOTATION_RECORD: None}}}),
             "quorum status": (f"{QUORUM}/status", {"status": {"healthy": 9}}),
             "clusters": (CLUSTERS, {"data": {"clusters": ""}}),
             "scale": (f"{NODES}/scale", {"spec": {"replicas": 4}}),
@@ -80,6 +85,7 @@ class Scene:
             return False
         checks: dict[str, Callable[[], Any]] = {
             "quorum": lambda: quorum["metadata"]["labels"]["team"] == "platform" and is_owned(quorum),
+            "record": lambda: "node-2" in str((self.api.get(RECORD) or {}).get("metadata", {}).get("annotations")),
             "quorum status": lambda: quorum["status"]["healthy"] == 3,
             "clusters": lambda: clusters["data"]["clusters"].strip() and is_owned(clusters),
             "scale": lambda: nodes["spec"]["replicas"] == 3,
@@ -154,7 +160,9 @@ def scene(api: ApiServer, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
     for name in (NAME, f"{NAME}-tenant"):
         api.request("POST", "/api/v1/namespaces", {"metadata": {"name": name}})
     with ExitStack() as stack:
-        nodes = stack.enter_context(LocalQuorum(home / "nodes", auto_declare=False, options=tls))
+        nodes = stack.enter_context(
+            LocalQuorum(home / "nodes", auto_declare=False, options=(*tls, "--cluster", CLUSTER_UID))
+        )
         controller = Controller(api, NAME)
         controller.start()
         stack.callback(controller.stop)

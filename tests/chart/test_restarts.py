@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from support.helm import Helm, pick
+from support.helm import Helm, pick, read
 
 pytestmark = pytest.mark.chart
 
@@ -42,3 +42,10 @@ def test_the_operator_may_do_what_it_must(helm: Helm, title: str) -> None:
     [volume] = [one for one in nodes["spec"]["template"]["spec"]["volumes"] if one["name"] == "known"]
     assert volume["configMap"] == {"name": f"{name}-clusters", "optional": True}
     assert [f"{name}-clusters", f"{name}-peers"] in [rule.get("resourceNames") for rule in rules]
+
+
+@pytest.mark.parametrize("operators", [0, 1])
+def test_nodes_wait_for_a_permit_only_if_an_operator_can_give_one(helm: Helm, operators: int) -> None:
+    nodes = pick(read(helm.text({"operator": {"replicas": operators}})), "StatefulSet")
+    environ = nodes["spec"]["template"]["spec"]["containers"][0]["env"]
+    assert ({"name": "LEADERLEASE_AWAIT_PERMIT", "value": "true"} in environ) == bool(operators)

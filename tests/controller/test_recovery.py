@@ -152,6 +152,12 @@ def test_give_up_of_a_working_quorum_is_refused_for_good(pods: tuple[Pod, ...]) 
     assert settle(later.record, two_lost(), give_up=f"{UID}/2").era == 1
 
 
+def test_refusal_that_could_not_be_stored_stands() -> None:
+    refused = settle(running(), voters(), give_up=UID).verdict
+    plan = settle(running(), SILENT, give_up=UID, refused=refused)
+    assert (plan.era, plan.verdict) == (0, refused)
+
+
 @pytest.mark.parametrize("value", [UID, "true", "/restored", cluster_of(UID, 2), f"{UID}/restored", "x" * 10_000])
 def test_give_up_of_another_cluster_or_era_is_refused(value: str) -> None:
     plan = settle(running(1), two_lost(1), give_up=value)

@@ -44,6 +44,7 @@ INSTALLATION = {
     "quorum": Row(
         "leaderquorums", ("create", "patch"), ("Apply", "Merge"), (POLICY, MUTATION, MANAGER, DELETION, RESTORE)
     ),
+    "record": Row("leaderquorums", ("create", "patch"), ("Apply", "Merge"), (POLICY, MUTATION, MANAGER, DELETION)),
     "quorum status": Row("leaderquorums/status", ("patch",), ("PatchStatus",), (POLICY, MUTATION, MANAGER)),
     "clusters": Row("configmaps", ("create", "patch"), ("Apply", "Merge"), ALL),
     "scale": Row("statefulsets/scale", ("patch",), ("Scale",), (POLICY, MUTATION, MANAGER)),

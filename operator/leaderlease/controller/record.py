@@ -106,6 +106,7 @@ class Site(msgspec.Struct, frozen=True, kw_only=True):
         installation: The uid of the StatefulSet.
         size: Its replicas.
         give_up, locks_ended: The values of the annotations.
+        refused: A refusal that this replica has decided, and may have failed to store.
         ready_hosts: The hosts that are Ready.
         longest_grant_ms: Of the leases that are declared now.
         data: The ConfigMap of rule 3.
@@ -122,6 +123,7 @@ class Site(msgspec.Struct, frozen=True, kw_only=True):
     pods: tuple[Pod, ...]
     give_up: str = ""
     locks_ended: str = ""
+    refused: Verdict | None = None
     ready_hosts: frozenset[str] = frozenset()
     longest_grant_ms: int = 0
     data: Mapping[str, str] = {}

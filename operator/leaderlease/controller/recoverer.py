@@ -20,7 +20,7 @@ from leaderlease.controller.nodes import SUFFIX_CLUSTERS, SUFFIX_PEERS, NodeSet
 from leaderlease.controller.observe import now_text
 from leaderlease.controller.quorum_link import QuorumLink
 from leaderlease.controller.rebalancer import HOST
-from leaderlease.controller.record import KEY_CLUSTERS, Pod, Record, Site
+from leaderlease.controller.record import KEY_CLUSTERS, Pod, Record, Site, Verdict
 from leaderlease.controller.record_object import plan_store, predecessor_among, read_record, record_name
 from leaderlease.controller.recovery import ANNOTATION_GIVE_UP, ANNOTATION_LOCKS_ENDED, Plan, plan_recovery
 from leaderlease.controller.resize import KEY_PEERS, pods_needed
@@ -55,6 +55,7 @@ class Recoverer:
         self._nodes = f"{objects.namespace}/{objects.name}"
         self._unposted: dict[Record, list[Json]] = {}
         """The record that was written last, and the Events that are due when it is found stored."""
+        self._refused: Verdict | None = None
         self.plan: Plan | None = None
         self.pods_wanted = 0
 
@@ -100,6 +101,8 @@ class Recoverer:
             if plan.unready_hosts:
                 site = replace(site, ready_hosts=await self._ready(plan.unready_hosts) | site.ready_hosts)
                 plan = plan_recovery(stored, site)
+            if plan.verdict is not None and plan.verdict.refusal:
+                self._refused = plan.verdict
             if plan.record == stored:
                 self._remember(plan, site)
                 break
@@ -142,6 +145,7 @@ class Recoverer:
             ),
             give_up=annotations.get(ANNOTATION_GIVE_UP, ""),
             locks_ended=annotations.get(ANNOTATION_LOCKS_ENDED, ""),
+            refused=self._refused,
             longest_grant_ms=max(self._longest_ms(), link.view.longest_grant_ms),
             data=data,
             shown_cluster=(body.get("status") or {}).get("clusterUID", ""),

@@ -146,7 +146,9 @@ def _judge(record: Record, site: Site, *, is_new: bool) -> Record:
         # An operator of an earlier release has carried it out.
         return replace(record, verdicts=(Verdict(value),))
     refusal = ""
-    if not max(0, record.founded) <= era <= record.era:
+    if site.refused is not None and site.refused.value == value:
+        refusal = site.refused.refusal
+    elif not max(0, record.founded) <= era <= record.era:
         present = cluster_of(site.origin, max(0, record.founded))
         refusal = f"{cluster} is not the cluster of these nodes, which is {present}"
     elif suffix != RESTORED and works(record, site, counts_ready=True):

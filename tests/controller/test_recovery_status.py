@@ -1,0 +1,108 @@
+"""What a LeaderQuorum says about a recovery, and how the record is found again."""
+
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from leaderlease.controller.actions import Apply, Merge, PatchStatus, Post
+from leaderlease.controller.conditions import find
+from leaderlease.controller.own_quorum import is_of_another
+from leaderlease.controller.quorum_plan import plan_quorum
+from leaderlease.controller.quorum_view import Learner, Member, QuorumView
+from leaderlease.controller.record import Record, Verdict
+from leaderlease.controller.record_object import ANNOTATION_RECORD, plan_store, predecessor_among, read_record
+from leaderlease.controller.recovery import Plan
+from leaderlease.controller.resize import pod_endpoints
+from leaderlease.controller.resource import Json, QuorumSpec
+from leaderlease.errors import LeaderLeaseError
+from support.observations import NOW
+
+UID = "5f0c1c2e-0c1a-4b0e-9d5e-3f6b1d7a9c11"
+NAMES = ("node-0", "node-1", "node-2")
+WORKS = QuorumView(
+    is_known=True, cluster=UID, epoch=1, healthy=3, total=3, is_available=True,
+    members=tuple(Member(name, name, "Healthy") for name in NAMES),
+)  # fmt: skip
+
+
+def report(view: QuorumView, recovery: Plan | None = None, old: Json | None = None) -> tuple[Json, list[str]]:
+    """Return the next status, and the reasons of its Events."""
+    metadata = {"name": "default", "uid": "uid", "resourceVersion": "1"}
+    body = {"kind": "LeaderQuorum", "metadata": metadata, "status": old or {}}
+    *events, patch = plan_quorum(body, QuorumSpec(), view, NOW, recovery=recovery)
+    assert isinstance(patch, PatchStatus)
+    return patch.status, [one.body["reason"] for one in events if isinstance(one, Post)]
+
+
+def test_two_learners_without_a_majority_are_lost_disks_and_no_replacement() -> None:
+    members = (WORKS.members[0], *(replace(one, health="Unreachable") for one in WORKS.members[1:]))
+    learners = tuple(Learner(name, "new", 0) for name in NAMES[1:])
+    status, _ = report(replace(WORKS, healthy=1, is_available=False, members=members, learners=learners))
+    assert find(status, "Available")["reason"] == "DisksLost"
+    assert f"give-up={UID} " in find(status, "Available")["message"]
+    assert "replacing" not in str(status).lower()
+
+
+def test_the_record_explains_only_an_outage() -> None:
+    plan = Plan(record=Record(), reason="NewEra", message="era 1 begins")
+    assert find(report(QuorumView(), plan)[0], "Available")["message"] == "era 1 begins"
+    assert find(report(WORKS, plan)[0], "Available")["status"] == "True"
+
+
+def test_refusal_stays_while_another_replica_takes_over_and_goes_with_the_annotation() -> None:
+    refused, _ = report(WORKS, Plan(record=Record(), verdict=Verdict(UID, "it works"), command="the command"))
+    assert "it works" in find(refused, "GiveUpRefused")["message"]
+    assert find(report(QuorumView(), None, refused)[0], "GiveUpRefused")
+    assert not find(report(WORKS, Plan(record=Record()), refused)[0], "GiveUpRefused")
+
+
+def test_waiting_locks_are_shown_with_the_command_for_their_era() -> None:
+    waiting, events = report(replace(WORKS, era=2, locks_wait=True))
+    command = "kubectl annotate --overwrite leaderquorum default leaderlease.dev/locks-ended=2"
+    assert (find(waiting, "LocksWaiting")["message"].endswith(command), events) == (True, ["LocksWaiting"])
+    assert not find(report(replace(WORKS, era=2), old=waiting)[0], "LocksWaiting")
+
+
+def test_members_of_a_new_era_replace_nobody() -> None:
+    members = tuple(Member(name, "new", "Healthy") for name in NAMES[:1])
+    assert report(replace(WORKS, cluster="next", era=1, total=1, members=members), old=report(WORKS)[0])[1] == []
+
+
+def stored(record: Record, quorum: str = "default", nodes: str = "system/node") -> Json:
+    """Return the object of a record after both of its writes."""
+    names: dict[str, Any] = {"origin": UID, "quorum": quorum, "nodes": nodes}
+    empty = plan_store(None, record, **names)
+    assert isinstance(empty, Apply)
+    body = {**empty.body, "metadata": {**empty.body["metadata"], "resourceVersion": "1"}}
+    assert read_record(body) is None
+    write = plan_store(body, record, **names)
+    assert isinstance(write, Merge)
+    body["metadata"]["annotations"] |= write.body["metadata"]["annotations"]
+    return body
+
+
+def test_no_operator_takes_a_record_for_its_quorum() -> None:
+    body = stored(Record(era=2, restart=(("node-0", "uid"),)))
+    assert read_record(body) == Record(era=2, restart=(("node-0", "uid"),))
+    assert is_of_another(body, "system")
+
+
+@pytest.mark.parametrize("text", ["{", "[]", '{"era": "two"}'])
+def test_damaged_record_is_not_taken_for_a_missing_one(text: str) -> None:
+    body = stored(Record())
+    body["metadata"]["annotations"][ANNOTATION_RECORD] = text
+    with pytest.raises(LeaderLeaseError, match="Restore it"):
+        read_record(body)
+
+
+def test_predecessor_is_the_latest_other_release_of_the_same_quorum() -> None:
+    others = [stored(Record(highest=9), quorum="second", nodes="a/b"), stored(Record(), nodes="never/ran")]
+    bodies = [*others, stored(Record(highest=8)), *(stored(Record(highest=n), nodes=f"old/{n}") for n in (2, 1))]
+    assert predecessor_among(bodies, "default", "system/node") == Record(highest=2)
+    assert predecessor_among(others, "default", "system/node") is None
+
+
+def test_pods_are_asked_at_their_own_names() -> None:
+    assert pod_endpoints(["node-0.node.svc:7400", "all.svc:7400"], "node", ["node-4"]) == ("node-4.node.svc:7400",)
+    assert pod_endpoints(["10.0.0.1:7400"], "node", ["node-0"]) == ("10.0.0.1:7400",)
