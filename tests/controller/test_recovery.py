@@ -267,6 +267,11 @@ def test_new_installation_waits_while_an_old_member_may_exist(more: dict[str, An
     assert (plan.era, plan.permit, plan.restart) == (0, None, ())
 
 
+def test_new_installation_says_whose_answer_it_waits_for() -> None:
+    plan = settle(running(), (SILENT[0], *blanks()[1:]), installation="second")
+    assert (plan.reason, "disks of node-0 are" in plan.message, plan.command in plan.message) == ("NewEra", True, True)
+
+
 def test_former_host_counts_and_not_the_present_one() -> None:
     moved = tuple(replace(one, host="spare") for one in blanks())
     plan = settle(running(), moved, installation="second", ready_hosts=frozenset({"spare", "host of node-0"}))

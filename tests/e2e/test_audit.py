@@ -3,13 +3,18 @@
 import json
 import time
 import urllib.request
+import uuid
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
+import msgspec
 import pytest
 import yaml
 
+from leaderlease.controller.actions import Apply
+from leaderlease.controller.record import Member, Record
+from leaderlease.controller.record_object import ANNOTATION_RECORD, LABEL_RECORD_OF, plan_store
 from support import e2e, e2e_audit
 from support.e2e import App
 from support.e2e_audit import Call, Right
@@ -73,6 +78,7 @@ def audit(log: None, installed: None, tmp_path_factory: pytest.TempPathFactory) 
             calls = [call for call in e2e_audit.calls(began) if call.account in accounts]
         finally:
             e2e.run("helm", "uninstall", SECOND, "-n", space, "--ignore-not-found", "--wait")
+            e2e.kubectl("delete", "leaderquorums", "-l", f"{LABEL_RECORD_OF}={SECOND}")
     yield Audit(accounts, rights, calls)
     e2e.settle()
 
@@ -175,8 +181,20 @@ def writer() -> str:
     return ""
 
 
+def leave_record() -> None:
+    """Store the record of an earlier release of the second quorum, so that the operator checks its host."""
+    names = {"origin": str(uuid.uuid4()), "quorum": SECOND, "nodes": "earlier/node"}
+    record = Record(founded=0, members=(Member("node-0", "disk", e2e.nodes()[0]),))
+    empty = plan_store(None, record, **names)
+    assert isinstance(empty, Apply)
+    e2e.apply(empty.body)
+    text = msgspec.json.encode(record).decode()
+    e2e.kubectl("annotate", "leaderquorum", empty.body["metadata"]["name"], f"{ANNOTATION_RECORD}={text}")
+
+
 def install_second(space: str) -> None:
     """Install the second release, elect in it, and have its certificates and hosts checked."""
+    leave_record()
     node = {"nodeSelector": {"kubernetes.io/hostname": e2e.nodes()[0]}, "minReadySeconds": 1}
     values = {**SECOND_VALUES, "node": node, "operator": {"replicas": 1, "watchNamespaces": [space]}}
     e2e.run(

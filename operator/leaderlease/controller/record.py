@@ -149,7 +149,7 @@ def observe(record: Record | None, site: Site) -> Record:
         # An earlier release has installed the cluster again. To stop a quorum that it has run would repair nothing.
         record = replace(record, era=listed, founded=listed, members=(), epoch=0, is_permitted=False)
     founded = max(record.founded, listed, *(max(one.mark, one.listed) for one in site.answers.values()))
-    asked = 0 if works(record, site) else int(_number(site.data.get(KEY_ERA, "")))
+    asked = 0 if works(record, site, counts_ready=True) else int(_number(site.data.get(KEY_ERA, "")))
     era = max(record.era, founded, asked)
     longest_ms = round(_number(site.data.get(KEY_LONGEST, "")) * 1_000)
     record = replace(

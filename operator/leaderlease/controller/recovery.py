@@ -285,6 +285,10 @@ def _explain(record: Record, site: Site, unready_hosts: tuple[str, ...], command
             f"does not see as Ready. If they have stopped: {step}"
         )
     if (not record.is_founding or record.is_permitted) and (lost := _lost_majority(record, site)):
+        is_blank = not any(one.has_data for one in site.answers.values()) and len(lost) < len(record.members)
+        if is_blank and record.installation != site.installation and site.may_found:
+            silent = ", ".join(one.name for one in record.members if one.name not in lost)
+            return NEW_ERA, f"a new era begins if the disks of {silent} are blank, too. If no answer comes: {step}"
         return DISKS_LOST, disks_lost(command, lost)
     if record.is_founding and record.era:
         reasons = {pod.name: pod.standing.reason if pod.standing else "does not answer" for pod in site.pods}
