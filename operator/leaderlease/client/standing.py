@@ -25,6 +25,7 @@ async def ask_standing(
     tls: object = None,
     token: str | Callable[[], str | None] | None = None,
     permit: Permit | None = None,
+    ip: str = "",
 ) -> Standing:
     """Return what the node at this client address says about itself.
 
@@ -33,6 +34,7 @@ async def ask_standing(
     Args:
         tls, token: As for ``connect``.
         permit: Lets a waiting node found an era. The node ignores it unless this client is an administrator.
+        ip: Connect to this address without asking DNS. The certificate must still have the name of the endpoint.
 
     Raises:
         ConnectionFailed: The node does not answer in time, or refuses this client. That proves nothing about its disk.
@@ -41,7 +43,7 @@ async def ask_standing(
     hello = own_hello("client", name="leaderlease", token=text or "", inquiry=Inquiry(permit=permit))
     try:
         async with asyncio.timeout(timeout_s):
-            answer = await _exchange(endpoint, hello, tls)
+            answer = await _exchange(endpoint, hello, tls, ip)
     except (OSError, UnicodeError, RemoteProtocolError) as error:
         raise ConnectionFailed(f"{endpoint}: {reason_of(error)}", {endpoint: reason_of(error)}) from error
     if answer.standing is not None:
@@ -56,10 +58,10 @@ async def ask_standing(
     raise ConnectionFailed(f"{endpoint} refuses this client: {answer.text}", {endpoint: answer.text})
 
 
-async def _exchange(endpoint: str, hello: Hello, tls: object) -> Hello | Refused:
+async def _exchange(endpoint: str, hello: Hello, tls: object, ip: str) -> Hello | Refused:
     place = parse_endpoint(endpoint)
     options = dial_options(credentials(tls)(), place.host)
-    reader, writer = await asyncio.open_connection(place.host, place.port, **options)
+    reader, writer = await asyncio.open_connection(ip or place.host, place.port, **options)
     try:
         writer.write(CLIENT.encode([hello]))
         decoder = CLIENT.decoder()
