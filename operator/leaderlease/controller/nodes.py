@@ -62,6 +62,7 @@ class NodePod(msgspec.Struct, frozen=True):
     is_disk_lost: bool
     started_s: float = 0.0
     trouble: str = ""
+    ip: str = ""
 
     @property
     def ordinal(self) -> int:
@@ -178,6 +179,7 @@ def _pod(body: Mapping[str, Any], now_s: float) -> NodePod:
         is_disk_lost=is_disk_lost,
         started_s=max((seconds(one.get("startedAt")) for one in running), default=0.0),
         trouble=trouble_of(status, now_s) if ready is None and not is_disk_lost else "",
+        ip=status.get("podIP", ""),
     )
 
 

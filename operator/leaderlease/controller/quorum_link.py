@@ -9,7 +9,7 @@ Rule 3: a quorum without any known member was recreated, and its terms start at 
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import islice
 from typing import Any, Final
 
@@ -134,21 +134,24 @@ class QuorumLink:
         """Report soon to the nodes which pods are not ready."""
         self._readiness_changed.set()
 
-    async def standings(self, pods: Sequence[str], permit: Permit | None = None) -> dict[str, Standing]:
-        """Ask each of these pods about its disk, and return the answers by name. Silence proves nothing (F2)."""
+    async def standings(self, pods: Mapping[str, str], permit: Permit | None = None) -> dict[str, Standing]:
+        """Ask each of these pods about its disk, and return the answers by name. Silence proves nothing (F2).
+
+        Args:
+            pods: The IP address of each pod. A DNS cache may have that of its predecessor for half a minute.
+        """
 
         async def ask(endpoint: str) -> Standing | None:
+            ip, tls = pods.get(endpoint.partition(".")[0], ""), self._options.get("tls")
             try:
-                return await ask_standing(
-                    endpoint, timeout_s=POLL_TIMEOUT_S, tls=self._options.get("tls"), permit=permit
-                )
+                return await ask_standing(endpoint, timeout_s=POLL_TIMEOUT_S, tls=tls, permit=permit, ip=ip)
             except LeaderLeaseError as error:
                 logger.debug("quorum %s: %s", self.name, error)
                 return None
 
         endpoints = pod_endpoints(self.endpoints, self._stateful_set, pods)
         answers = zip(endpoints, await asyncio.gather(*map(ask, endpoints)), strict=True)
-        # A DNS cache may lead to another pod. A blank node of an earlier release does not say its name.
+        # An address may have passed to another pod. A blank node of an earlier release does not say its name.
         named = {one.name or endpoint.partition(".")[0]: one for endpoint, one in answers if one is not None}
         return {name: one for name, one in named.items() if name in pods}
 

@@ -81,7 +81,7 @@ class Recoverer:
             with step(f"restart {pod.name}"):
                 await self._objects.apply([Evict(self._objects.namespace, pod.name, pod.uid, True)])
         if plan.permit is not None:
-            await link.standings([pod.name for pod in site.pods], plan.permit)
+            await link.standings(_addresses(nodes), plan.permit)
         if plan.confirms == link.view.era and link.view.is_available and link.view.locks_wait:
             with step("confirm that the holders of permanent locks have stopped"):
                 await link.quorum.confirm_locks(plan.era)
@@ -123,7 +123,7 @@ class Recoverer:
 
     async def _site(self, link: QuorumLink, body: Json, nodes: NodeSet, data: dict[str, str]) -> Site:
         pods = [pod for pod in nodes.pods if not pod.is_terminating]
-        answers = await link.standings([pod.name for pod in pods])
+        answers = await link.standings(_addresses(nodes))
         origin = (
             quorum_spec(self._objects.own_quorum).cluster_uid
             or quorum_spec(body).cluster_uid
@@ -168,6 +168,10 @@ class Recoverer:
             if any(one["type"] == "Ready" and one["status"] == "True" for one in conditions):
                 ready.add(name)
         return frozenset(ready)
+
+
+def _addresses(nodes: NodeSet) -> dict[str, str]:
+    return {pod.name: pod.ip for pod in nodes.pods if not pod.is_terminating}
 
 
 def _is_of(origin: str, standing: Standing) -> bool:
