@@ -152,6 +152,12 @@ def test_give_up_of_a_working_quorum_is_refused_for_good(pods: tuple[Pod, ...]) 
     assert settle(later.record, two_lost(), give_up=f"{UID}/2").era == 1
 
 
+def test_refusal_that_could_not_be_stored_stands() -> None:
+    refused = settle(running(), voters(), give_up=UID).verdict
+    plan = settle(running(), SILENT, give_up=UID, refused=refused)
+    assert (plan.era, plan.verdict) == (0, refused)
+
+
 @pytest.mark.parametrize("value", [UID, "true", "/restored", cluster_of(UID, 2), f"{UID}/restored", "x" * 10_000])
 def test_give_up_of_another_cluster_or_era_is_refused(value: str) -> None:
     plan = settle(running(1), two_lost(1), give_up=value)
@@ -259,6 +265,11 @@ def test_blank_disks_wait_for_a_person_within_one_installation() -> None:
 def test_new_installation_waits_while_an_old_member_may_exist(more: dict[str, Any]) -> None:
     plan = settle(running(), installation="second", **more)
     assert (plan.era, plan.permit, plan.restart) == (0, None, ())
+
+
+def test_new_installation_says_whose_answer_it_waits_for() -> None:
+    plan = settle(running(), (SILENT[0], *blanks()[1:]), installation="second")
+    assert (plan.reason, "disks of node-0 are" in plan.message, plan.command in plan.message) == ("NewEra", True, True)
 
 
 def test_former_host_counts_and_not_the_present_one() -> None:

@@ -106,6 +106,7 @@ class Site(msgspec.Struct, frozen=True, kw_only=True):
         installation: The uid of the StatefulSet.
         size: Its replicas.
         give_up, locks_ended: The values of the annotations.
+        refused: A refusal that this replica has decided, and may have failed to store.
         ready_hosts: The hosts that are Ready.
         longest_grant_ms: Of the leases that are declared now.
         data: The ConfigMap of rule 3.
@@ -122,6 +123,7 @@ class Site(msgspec.Struct, frozen=True, kw_only=True):
     pods: tuple[Pod, ...]
     give_up: str = ""
     locks_ended: str = ""
+    refused: Verdict | None = None
     ready_hosts: frozenset[str] = frozenset()
     longest_grant_ms: int = 0
     data: Mapping[str, str] = {}
@@ -147,7 +149,7 @@ def observe(record: Record | None, site: Site) -> Record:
         # An earlier release has installed the cluster again. To stop a quorum that it has run would repair nothing.
         record = replace(record, era=listed, founded=listed, members=(), epoch=0, is_permitted=False)
     founded = max(record.founded, listed, *(max(one.mark, one.listed) for one in site.answers.values()))
-    asked = 0 if works(record, site) else int(_number(site.data.get(KEY_ERA, "")))
+    asked = 0 if works(record, site, counts_ready=True) else int(_number(site.data.get(KEY_ERA, "")))
     era = max(record.era, founded, asked)
     longest_ms = round(_number(site.data.get(KEY_LONGEST, "")) * 1_000)
     record = replace(

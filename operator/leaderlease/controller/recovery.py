@@ -146,7 +146,9 @@ def _judge(record: Record, site: Site, *, is_new: bool) -> Record:
         # An operator of an earlier release has carried it out.
         return replace(record, verdicts=(Verdict(value),))
     refusal = ""
-    if not max(0, record.founded) <= era <= record.era:
+    if site.refused is not None and site.refused.value == value:
+        refusal = site.refused.refusal
+    elif not max(0, record.founded) <= era <= record.era:
         present = cluster_of(site.origin, max(0, record.founded))
         refusal = f"{cluster} is not the cluster of these nodes, which is {present}"
     elif suffix != RESTORED and works(record, site, counts_ready=True):
@@ -283,6 +285,10 @@ def _explain(record: Record, site: Site, unready_hosts: tuple[str, ...], command
             f"does not see as Ready. If they have stopped: {step}"
         )
     if (not record.is_founding or record.is_permitted) and (lost := _lost_majority(record, site)):
+        is_blank = not any(one.has_data for one in site.answers.values()) and len(lost) < len(record.members)
+        if is_blank and record.installation != site.installation and site.may_found:
+            silent = ", ".join(one.name for one in record.members if one.name not in lost)
+            return NEW_ERA, f"a new era begins if the disks of {silent} are blank, too. If no answer comes: {step}"
         return DISKS_LOST, disks_lost(command, lost)
     if record.is_founding and record.era:
         reasons = {pod.name: pod.standing.reason if pod.standing else "does not answer" for pod in site.pods}
