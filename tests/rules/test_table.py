@@ -69,13 +69,13 @@ def test_the_tests_of_the_mutants_exist_and_their_texts_are_in_the_code() -> Non
 
 
 def test_every_clause_and_every_hole_is_left_out_by_a_mutant() -> None:
-    """R1a to R9d, and each hole whose rule is a line of the code; a mutant names nothing else."""
+    """R1a to R9d, F1 to F9, and each hole whose rule is a line of the code; a mutant names nothing else."""
     left_out = {word for mutant in MUTANTS for word in mutant.rule.split()} - {BESIDES}
     holes = {name for name in ROWS if name.startswith("H")} - set(WITHOUT_A_LINE)
     assert {clause[:2] for clause in CLAUSES} == {
         f"{letter}{n}" for letter, last in (("R", 9), ("S", 9), ("K", 9)) for n in range(1, last + 1)
     }
-    assert left_out == set(CLAUSES) | holes
+    assert left_out == set(CLAUSES) | holes | {f"F{n}" for n in range(1, 10)}
 
 
 def test_the_table_of_clauses_has_the_mutants_of_now() -> None:
