@@ -14,8 +14,8 @@ from lifecycle.explore.world import quorums
 RECOVERED = "install abc, wipe ab, start ab, give-up, wait"
 REFUSED = {
     "removed-during-a-cut": (GROWN, "cut a bcde, remove a, found a 1, heal, wait"),
-    "one-voter": ("found abc 0", "stop b, wipe c, found cd 1, wait"),
-    "one-founder-hears": ("found abc 0", "wipe c, cut ab d, found cd 1, wait"),
+    "one-voter": ("found abc 0", "stop b, wipe c, found cd 1, stop a, wait"),
+    "one-founder-hears": ("found abc 0", "wipe c, cut ab d, found cd 1, stop ab, wait"),
     "earlier-era": ("found abc 0, stop ab, found cde 1, wait", "remove d, stop ce, found d 0"),
     "restarted-after-a-proof": ("found abc 0, snapshot", "restore ab, start ab, stop c, start ab"),
     "one-disk-survives": ("install abc", "uninstall, wipe ab, install abc, wait"),

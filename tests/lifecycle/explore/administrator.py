@@ -85,8 +85,10 @@ def _later(host: Host) -> Host:
     if host.state != WAITING or host.is_earlier:
         return host
     # More time changes nothing for the others, and would only multiply the states.
-    is_counting = host.settings.era > host.facts.latest_era and not host.facts.veto and not standing(host).is_ready
-    return host.with_facts(waited_s=host.facts.waited_s + GRANT_S) if is_counting else host
+    facts = host.facts
+    is_over = facts.waited_s - facts.quiet_from_s >= GRANT_S if facts.veto else standing(host).is_ready
+    is_counting = host.settings.era > facts.latest_era and not is_over
+    return host.with_facts(waited_s=facts.waited_s + GRANT_S) if is_counting else host
 
 
 def timeout(world: World) -> World:

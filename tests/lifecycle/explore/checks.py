@@ -91,6 +91,8 @@ def check_setting_aside(world: World, me: Host, *, carries: bool) -> None:
         is_copy = me.configuration is None and not me.facts.disk.is_damaged
         require(is_copy or _has_majority(world, me), "data is set aside while no majority works")
         return
+    others = [one for one in world.reached(me.name) if one.name not in me.founders and one.state == VOTING]
+    require(not any(member_on(me.configuration, one.name) for one in others), "data is set aside beside a voter")
     asking = [one for one in world.reached(me.name, me.founders) if one.settings.era == me.settings.era]
     require(len(asking) == len(me.founders), "data is set aside for an era that a founder has not asked for")
 
@@ -174,14 +176,15 @@ def harms(world: World) -> Iterator[str]:
         if any(one.truth.is_restored for one in quorum.voters):
             yield "restored majority"
         if NO_ERA < world.locked_in < quorum.era:
-            yield from _harms_to_lock(quorum)
+            yield from _harms_to_lock(world, quorum)
 
 
-def _harms_to_lock(quorum: Quorum) -> Iterator[str]:
+def _harms_to_lock(world: World, quorum: Quorum) -> Iterator[str]:
     """The holder of a permanent lock of an earlier era still works."""
     if is_confirmed(quorum):
         flag_era = min(one.truth.flag_era for one in quorum.voters)
-        require(flag_era == quorum.era, "a permanent lock has two holders")
+        # An operator binds its annotation to one era, so only a bare flag can be left over unnoticed.
+        require(flag_era == quorum.era and world.kubernetes is None, "a permanent lock has two holders")
         yield "leftover flag"
     elif not is_locked(quorum):
         require(not any(one.truth.has_lock for one in quorum.voters), "a timed holder works beside a permanent one")
