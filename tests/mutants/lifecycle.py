@@ -55,7 +55,7 @@ _MUTANTS: Final = (
     ("a blank founder ignores its mark", "F4", "asks_to_found", "settings.era > facts.latest_era",
      "settings.era > (facts.latest_era if facts.has_data else facts.listed)", _short("grown")),
     ("a mark does not bar earlier eras", "F4", "asks_to_found", "settings.era > facts.latest_era",
-     "(settings.era > facts.latest_era if facts.has_data else settings.era != facts.latest_era)",
+     "(settings.era > facts.latest_era if facts.disk.configuration else settings.era != facts.latest_era)",
      _refused("earlier-era")),
     ("a node with a mark lets another one found with it", "F4", "is_ready",
      " and facts.settings.era > facts.latest_era", "", _directed("a_blank_node_with_a_mark_is_not_ready_for_that_era")),
