@@ -1,30 +1,54 @@
 """What a node concludes from the standing of one peer, while it waits and while it votes (F3 to F5, F8). Pure."""
 
+from collections.abc import Sequence
+from typing import Final
+
 from msgspec.structs import replace
 
 from leaderlease.node.lifecycle.facts import Facts
 from leaderlease.parsing.eras import cluster_of
 from leaderlease.paxos.membership import Configuration
 from leaderlease.storage.base import Boot
-from leaderlease.wire.standing import VOTING, Standing
+from leaderlease.wire.standing import NO_ERA, VOTING, Standing
+
+HEARD_MAX: Final = 64
+"""Nodes whose latest standing is kept, and addresses that are dialled because of them."""
 
 
-def hear(facts: Facts, peer: Standing, expects: str = "") -> Facts:
+def addresses_to_dial(facts: Facts, heard: Sequence[Standing]) -> set[str]:
+    """Return where a node that does not vote looks for evidence, after it has heard these peers (F3)."""
+    stored = facts.disk.configuration.members if facts.disk.configuration else ()
+    own = {*dict(facts.settings.peers).values(), *(one.address for one in stored), *facts.memory.addresses}
+    named = [peer.address for peer in heard]
+    named += [one.address for peer in heard if (theirs := peer.configuration) for one in theirs.members]
+    return {*own, *list(dict.fromkeys(named))[:HEARD_MAX]} - {facts.settings.address}
+
+
+def hear(facts: Facts, peer: Standing, expects: str = "", at_s: float = 0.0) -> Facts:
     """Return the facts after one hello. The caller makes a changed ``memory`` durable before it acts on it.
 
     Args:
         expects: If the peer has called, the member that it meant to reach.
+        at_s: When the hello has arrived, on the clock of ``waited_s``, which can be one round behind.
     """
-    if not facts.origin or not is_related(facts, peer):
+    at_s = max(at_s, facts.waited_s)
+    facts = _note_earlier_founder(facts, peer, at_s)
+    if not is_related(facts, peer):
         return facts
+    if not facts.origin:
+        # It cannot keep a mark, but another node could found the cluster with it.
+        return _veto(facts, peer) if peer.mark > NO_ERA else facts
     memory = facts.memory
     # F4: the mark spreads. Merely asking for an era proves nothing, so ``peer.era`` does not count.
     memory = replace(memory, mark=max(facts.mark, peer.mark))
     if peer.locks_flag_era is not None:
         memory = replace(memory, locks_flag_era=_first(memory.locks_flag_era, peer.locks_flag_era))
     facts = replace(facts, memory=memory)
-    if peer.state == VOTING and not facts.veto and not _is_founder(facts, peer):
-        facts = replace(facts, veto=f"{peer.name} at {peer.address}")
+    if peer.state == VOTING:
+        # F3: it may just have renewed a lease, and know less about its duration than this node does.
+        facts = replace(facts, quiet_from_s=at_s)
+        if not _is_founder(facts, peer):
+            facts = _veto(facts, peer)
     if _knows_another_start(facts, peer):
         return bar(facts, f"{peer.name} has met a start of this node that the disk lacks: it was restored or copied")
     if _expects_another_disk(facts, peer, expects):
@@ -75,6 +99,21 @@ def is_era_of(origin: str, configuration: Configuration | None) -> bool:
     if not origin or configuration is None:
         return False
     return configuration.cluster.lower() in (origin, cluster_of(origin, configuration.era))
+
+
+def _veto(facts: Facts, peer: Standing) -> Facts:
+    return replace(facts, veto=facts.veto or f"{peer.name} at {peer.address}")
+
+
+def _note_earlier_founder(facts: Facts, peer: Standing, at_s: float) -> Facts:
+    """Count the longest grant from the first hello of each disk of an earlier release (F3).
+
+    Such a founder answers blank as soon as it has stopped voting. Its hello names the cluster of the new era.
+    """
+    known = dict(facts.earlier_founders)
+    if not peer.is_inferred or peer.name not in dict(facts.settings.peers) or known.get(peer.name) == peer.member:
+        return facts
+    return replace(facts, quiet_from_s=at_s, earlier_founders=frozenset((known | {peer.name: peer.member}).items()))
 
 
 def _is_founder(facts: Facts, peer: Standing) -> bool:

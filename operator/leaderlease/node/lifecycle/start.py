@@ -7,6 +7,7 @@ itself. A changed memory is durable before the node acts on it, or tells anybody
 import asyncio
 import contextlib
 import logging
+import math
 import ssl
 from collections.abc import Awaitable, Callable
 from typing import Final
@@ -20,7 +21,16 @@ from leaderlease.node.lifecycle import files, probe, reasons, report
 from leaderlease.node.lifecycle.carried import carry, first_records, merge
 from leaderlease.node.lifecycle.decision import Exit, Found, Join, Resume, SetAside, Stop, Wait, decide
 from leaderlease.node.lifecycle.disk import describe, open_disk, source_of_copy, starts_met, store_configuration
-from leaderlease.node.lifecycle.evidence import bar, hear, is_era_of, is_related, note_own_disk, proof_against
+from leaderlease.node.lifecycle.evidence import (
+    HEARD_MAX,
+    addresses_to_dial,
+    bar,
+    hear,
+    is_era_of,
+    is_related,
+    note_own_disk,
+    proof_against,
+)
 from leaderlease.node.lifecycle.facts import Answer, Disk, Facts
 from leaderlease.node.lifecycle.known_clusters import listed_era, make_known
 from leaderlease.paxos.membership import Configuration
@@ -34,8 +44,6 @@ PAUSE_S: Final = 0.1
 """Pause between two decisions, while the reason for waiting is new."""
 LONG_PAUSE_S: Final = 0.5
 NEW_FOR_S: Final = 10.0
-HEARD_MAX: Final = 64
-"""Nodes whose latest standing is kept, and addresses that are dialled because of them."""
 
 logger = logging.getLogger("leaderlease.bootstrap")
 
@@ -73,6 +81,7 @@ class Lifecycle:
         self._damage: StorageError | None = None
         self._heard: dict[tuple[str, str], Standing] = {}
         self._entered: Configuration | None = None
+        self._began_s = math.inf
         self._woken = asyncio.Event()
 
     # --- the start -------------------------------------------------------------------------------------------
@@ -109,12 +118,12 @@ class Lifecycle:
             LeaderLeaseError: The node cannot start; the text says what to do.
         """
         now_s = asyncio.get_running_loop().time
-        began_s = changed_s = untimed_s = now_s()
+        self._began_s = changed_s = untimed_s = now_s()
         self.reason = reasons.FIRST_TRY
         while True:
             self._woken.clear()
             # The wait counts only up to the start of the round, so that the round has heard all of it.
-            waited_s = now_s() - began_s
+            waited_s = now_s() - self._began_s
             await self.ask_around()
             self.facts = replace(self.facts, waited_s=waited_s)
             match decision := decide(self.facts):
@@ -161,12 +170,7 @@ class Lifecycle:
                     self._hear(answer.standing)
 
     def _addresses(self) -> set[str]:
-        facts = self.facts
-        stored = facts.disk.configuration.members if facts.disk.configuration else ()
-        own = {*dict(facts.settings.peers).values(), *(one.address for one in stored), *facts.memory.addresses}
-        named = [peer.address for peer in self._heard.values()]
-        named += [one.address for peer in self._heard.values() if (c := peer.configuration) for one in c.members]
-        return {*own, *list(dict.fromkeys(named))[:HEARD_MAX]} - {facts.settings.address}
+        return addresses_to_dial(self.facts, self.others())
 
     async def _found(self, decision: Found) -> str:
         """Store a first configuration with the carried registers of all founders; return what prevents that."""
@@ -295,7 +299,7 @@ class Lifecycle:
             self._heard[peer.name, peer.address] = peer
             if len(self._heard) > HEARD_MAX:
                 del self._heard[next(iter(self._heard))]
-        self._conclude(hear(self.facts, peer, expects))
+        self._conclude(hear(self.facts, peer, expects, asyncio.get_running_loop().time() - self._began_s))
 
     def _conclude(self, facts: Facts) -> None:
         """Adopt new facts, and end the vote if they prove that it must end."""
