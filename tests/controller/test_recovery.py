@@ -243,6 +243,8 @@ def test_new_installation_with_blank_disks_begins_the_next_era(era: int) -> None
 def test_new_installation_with_its_disks_resumes() -> None:
     plan = settle(running(2), voters(2), installation="second")
     assert (plan.era, plan.restart, plan.permit) == (2, (), None)
+    assert plan.data is not None
+    assert plan.data["clusters"].split() == [UID, cluster_of(UID, 2)], "a node without --era must not found era 0"
     assert settle(plan.record, blanks(), installation="second").reason == "DisksLost"
 
 

@@ -228,8 +228,10 @@ def node_settings(record: Record, site: Site, *, is_confirmed: bool) -> dict[str
     """
     data = {key: value for key, value in site.data.items() if key != KEY_RESTART}
     if record.founded > NO_ERA and (KEY_CLUSTERS not in data or works(record, site)):
-        known = dict.fromkeys([*data.get(KEY_CLUSTERS, "").split(), cluster_of(site.origin, record.founded)])
-        data[KEY_CLUSTERS] = "".join(f"{one}\n" for one in known)
+        # Operators of earlier releases take the last entry for the present cluster.
+        present = cluster_of(site.origin, record.founded)
+        earlier = dict.fromkeys(one for one in (site.origin, *data.get(KEY_CLUSTERS, "").split()) if one != present)
+        data[KEY_CLUSTERS] = "".join(f"{one}\n" for one in (*earlier, present))
     if record.has_begun and record.longest_grant_ms:
         data[KEY_LONGEST] = f"{record.longest_grant_ms / 1_000:.3f}".rstrip("0").rstrip(".")
     if record.era or KEY_ERA in data:
