@@ -89,7 +89,6 @@ def in_node(*arguments: str) -> str:
 def forgets(space: str) -> Iterator[None]:
     """Afterwards, install with a new record: this scenario leaves a long grant or other values."""
     yield
-    e2e.dismiss(space)
     for release in e2e.run("helm", "list", *WHERE, "--short").split():
         e2e.run("helm", "uninstall", release, *WHERE, "--wait")
     delete_namespace()
