@@ -7,10 +7,10 @@ metadata:
   name: leaderlease-node
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.4.0
+    helm.sh/chart: leaderlease-0.5.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: node
@@ -35,10 +35,10 @@ metadata:
   name: leaderlease-operator
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.4.0
+    helm.sh/chart: leaderlease-0.5.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -61,10 +61,10 @@ metadata:
   name: leaderlease-rollout
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.4.0
+    helm.sh/chart: leaderlease-0.5.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: rollout
@@ -83,10 +83,10 @@ metadata:
   name: leaderlease-node
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.4.0
+    helm.sh/chart: leaderlease-0.5.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: node
@@ -108,10 +108,10 @@ metadata:
   name: leaderlease-operator
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.4.0
+    helm.sh/chart: leaderlease-0.5.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -131,10 +131,10 @@ metadata:
   name: leaderlease-rollout
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.4.0
+    helm.sh/chart: leaderlease-0.5.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: rollout
@@ -147,10 +147,10 @@ metadata:
   name: leaderlease-node
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.4.0
+    helm.sh/chart: leaderlease-0.5.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: node
@@ -163,10 +163,10 @@ metadata:
   name: leaderlease-operator
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.4.0
+    helm.sh/chart: leaderlease-0.5.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -179,10 +179,10 @@ metadata:
   name: leaderlease-certificates
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.4.0
+    helm.sh/chart: leaderlease-0.5.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: certificates
@@ -195,10 +195,10 @@ metadata:
   name: leaderlease-node
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.4.0
+    helm.sh/chart: leaderlease-0.5.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: node
@@ -215,10 +215,10 @@ metadata:
   name: leaderlease-operator
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.4.0
+    helm.sh/chart: leaderlease-0.5.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -230,10 +230,10 @@ data:
     metadata:
       name: "default"
       labels:
-        helm.sh/chart: leaderlease-0.4.0
+        helm.sh/chart: leaderlease-0.5.0
         app.kubernetes.io/name: leaderlease
         app.kubernetes.io/instance: leaderlease
-        app.kubernetes.io/version: "0.4.0"
+        app.kubernetes.io/version: "0.5.0"
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/part-of: leaderlease
         leaderlease.dev/operator: leaderlease-system
@@ -265,10 +265,10 @@ kind: ClusterRole
 metadata:
   name: leaderlease-leaderlease-system-rebalance
   labels:
-    helm.sh/chart: leaderlease-0.4.0
+    helm.sh/chart: leaderlease-0.5.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -299,10 +299,10 @@ kind: ClusterRole
 metadata:
   name: leaderlease-leaderlease-system-operator
   labels:
-    helm.sh/chart: leaderlease-0.4.0
+    helm.sh/chart: leaderlease-0.5.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -317,6 +317,10 @@ rules:
   - apiGroups: [rbac.authorization.k8s.io]
     resources: [clusterroles]
     resourceNames: [leaderlease-leaderlease-system-operator]
+    verbs: [get]
+  # A new installation with blank disks begins only if the hosts of the earlier nodes are Ready.
+  - apiGroups: [""]
+    resources: [nodes]
     verbs: [get]
   # Events about LeaderQuorums, which have no namespace, are written to `default`.
   - apiGroups: [events.k8s.io]
@@ -364,10 +368,10 @@ kind: ClusterRole
 metadata:
   name: leaderlease-leaderlease-system-certificates
   labels:
-    helm.sh/chart: leaderlease-0.4.0
+    helm.sh/chart: leaderlease-0.5.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: certificates
@@ -384,10 +388,10 @@ kind: ClusterRole
 metadata:
   name: leaderlease-leaderlease-system-view
   labels:
-    helm.sh/chart: leaderlease-0.4.0
+    helm.sh/chart: leaderlease-0.5.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     rbac.authorization.k8s.io/aggregate-to-view: "true"
@@ -404,10 +408,10 @@ kind: ClusterRole
 metadata:
   name: leaderlease-leaderlease-system-edit
   labels:
-    helm.sh/chart: leaderlease-0.4.0
+    helm.sh/chart: leaderlease-0.5.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
@@ -423,10 +427,10 @@ kind: ClusterRoleBinding
 metadata:
   name: leaderlease-leaderlease-system-rebalance
   labels:
-    helm.sh/chart: leaderlease-0.4.0
+    helm.sh/chart: leaderlease-0.5.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -440,10 +444,10 @@ kind: ClusterRoleBinding
 metadata:
   name: leaderlease-leaderlease-system-operator
   labels:
-    helm.sh/chart: leaderlease-0.4.0
+    helm.sh/chart: leaderlease-0.5.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -457,10 +461,10 @@ kind: ClusterRoleBinding
 metadata:
   name: leaderlease-leaderlease-system-certificates
   labels:
-    helm.sh/chart: leaderlease-0.4.0
+    helm.sh/chart: leaderlease-0.5.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: certificates
@@ -475,10 +479,10 @@ metadata:
   name: leaderlease-rollout
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.4.0
+    helm.sh/chart: leaderlease-0.5.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: rollout
@@ -509,10 +513,10 @@ metadata:
   name: leaderlease-operator-nodes
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.4.0
+    helm.sh/chart: leaderlease-0.5.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -544,10 +548,10 @@ metadata:
   name: leaderlease-certificates
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.4.0
+    helm.sh/chart: leaderlease-0.5.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: certificates
@@ -573,10 +577,10 @@ metadata:
   name: leaderlease-rollout
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.4.0
+    helm.sh/chart: leaderlease-0.5.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: rollout
@@ -591,10 +595,10 @@ metadata:
   name: leaderlease-operator-nodes
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.4.0
+    helm.sh/chart: leaderlease-0.5.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -609,10 +613,10 @@ metadata:
   name: leaderlease-certificates
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.4.0
+    helm.sh/chart: leaderlease-0.5.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: certificates
@@ -627,10 +631,10 @@ metadata:
   name: leaderlease
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.4.0
+    helm.sh/chart: leaderlease-0.5.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: client
@@ -650,10 +654,10 @@ metadata:
   name: leaderlease-node
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.4.0
+    helm.sh/chart: leaderlease-0.5.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: node
@@ -677,10 +681,10 @@ metadata:
   name: leaderlease-webhook
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.4.0
+    helm.sh/chart: leaderlease-0.5.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: webhook
@@ -702,10 +706,10 @@ metadata:
   name: leaderlease-rollout
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.4.0
+    helm.sh/chart: leaderlease-0.5.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: rollout
@@ -723,10 +727,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: leaderlease-0.4.0
+        helm.sh/chart: leaderlease-0.5.0
         app.kubernetes.io/name: leaderlease
         app.kubernetes.io/instance: leaderlease
-        app.kubernetes.io/version: "0.4.0"
+        app.kubernetes.io/version: "0.5.0"
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/part-of: leaderlease
         app.kubernetes.io/component: rollout
@@ -746,7 +750,7 @@ spec:
           type: RuntimeDefault
       initContainers:
         - name: wait
-          image: leaderlease/operator:0.4.0
+          image: leaderlease/operator:0.5.0
           imagePullPolicy: IfNotPresent
           command: [python3, -u, -c]
           args:
@@ -830,7 +834,7 @@ spec:
           terminationMessagePolicy: FallbackToLogsOnError
           env:
             - {name: NODES, value: "leaderlease-node"}
-            - {name: ROLLOUT, value: "746f1d92b9e779c8"}
+            - {name: ROLLOUT, value: "bcad53fe10ad6ad9"}
           resources:
             limits:
               memory: 64Mi
@@ -850,7 +854,7 @@ spec:
             - {name: api-token, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
       containers:
         - name: done
-          image: leaderlease/operator:0.4.0
+          image: leaderlease/operator:0.5.0
           imagePullPolicy: IfNotPresent
           command: [sleep, infinity]
           resources:
@@ -885,10 +889,10 @@ metadata:
   name: leaderlease-operator
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.4.0
+    helm.sh/chart: leaderlease-0.5.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -906,16 +910,16 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: leaderlease-0.4.0
+        helm.sh/chart: leaderlease-0.5.0
         app.kubernetes.io/name: leaderlease
         app.kubernetes.io/instance: leaderlease
-        app.kubernetes.io/version: "0.4.0"
+        app.kubernetes.io/version: "0.5.0"
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/part-of: leaderlease
         app.kubernetes.io/component: operator
       annotations:
         kubectl.kubernetes.io/default-container: operator
-        leaderlease.dev/config: "92298df269c8fe2b"
+        leaderlease.dev/config: "9d802fa922db9129"
     spec:
       serviceAccountName: leaderlease-operator
       automountServiceAccountToken: false
@@ -960,7 +964,7 @@ spec:
               app.kubernetes.io/component: operator
       containers:
         - name: operator
-          image: leaderlease/operator:0.4.0
+          image: leaderlease/operator:0.5.0
           imagePullPolicy: IfNotPresent
           args: [operator]
           # Why it ended, for `kubectl describe pod`.
@@ -985,7 +989,7 @@ spec:
             - {name: LEADERLEASE_WEBHOOK_LISTEN, value: "0.0.0.0:9443"}
             - {name: LEADERLEASE_WEBHOOK_CERT, value: /etc/leaderlease/webhook/tls.crt}
             - {name: LEADERLEASE_WEBHOOK_KEY, value: /etc/leaderlease/webhook/tls.key}
-            - {name: LEADERLEASE_INJECT_IMAGE, value: "leaderlease/agent:0.4.0"}
+            - {name: LEADERLEASE_INJECT_IMAGE, value: "leaderlease/agent:0.5.0"}
             - {name: LEADERLEASE_INJECT_PULL_POLICY, value: IfNotPresent}
             - {name: LEADERLEASE_INJECT_DEFAULTS, value: "{}"}
             - {name: LEADERLEASE_EVICT_MISSED, value: "true"}
@@ -1049,10 +1053,10 @@ metadata:
   name: leaderlease-node
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.4.0
+    helm.sh/chart: leaderlease-0.5.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: node
@@ -1063,7 +1067,7 @@ metadata:
     # Kubernetes would not look at the others before it deletes the next one.
     leaderlease.dev/update-from: "0"
     # Identifies this template for the rollout pod, which may start before the StatefulSet is applied.
-    leaderlease.dev/rollout: "746f1d92b9e779c8"
+    leaderlease.dev/rollout: "bcad53fe10ad6ad9"
 spec:
   replicas: 3
   serviceName: leaderlease-node
@@ -1080,10 +1084,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: leaderlease-0.4.0
+        helm.sh/chart: leaderlease-0.5.0
         app.kubernetes.io/name: leaderlease
         app.kubernetes.io/instance: leaderlease
-        app.kubernetes.io/version: "0.4.0"
+        app.kubernetes.io/version: "0.5.0"
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/part-of: leaderlease
         app.kubernetes.io/component: node
@@ -1134,7 +1138,7 @@ spec:
               app.kubernetes.io/component: node
       containers:
         - name: node
-          image: leaderlease/agent:0.4.0
+          image: leaderlease/agent:0.5.0
           imagePullPolicy: IfNotPresent
           args: [node]
           # Why it ended, for `kubectl describe pod`.
@@ -1148,6 +1152,8 @@ spec:
             - {name: LEADERLEASE_DATA, value: /var/lib/leaderlease/data}
             - {name: LEADERLEASE_CLUSTER, value: "0e8c6979-bf23-8acd-a69c-a3c1473951fc"}
             - {name: LEADERLEASE_BOOTSTRAP, value: "true"}
+            # Blank nodes start a cluster only when the operator has recorded it: that record outlives the installation.
+            - {name: LEADERLEASE_AWAIT_PERMIT, value: "true"}
             - {name: LEADERLEASE_KNOWN_CLUSTERS, value: /etc/leaderlease/known/clusters}
             - {name: LEADERLEASE_BOOTSTRAP_TIMEOUT, value: "60"}
             - {name: LEADERLEASE_JOIN, value: "true"}
@@ -1162,7 +1168,7 @@ spec:
             - {name: LEADERLEASE_TLS_KEY, value: /etc/leaderlease/tls/tls.key}
             - {name: LEADERLEASE_TLS_CA, value: /etc/leaderlease/tls/ca.crt}
             - {name: LEADERLEASE_LOG_LEVEL, value: info}
-            # Written by the operator when somebody gives up a cluster that lost the majority of its disks.
+            # Written by the operator when a new era begins, because the majority of the disks is lost.
             - name: LEADERLEASE_ERA
               valueFrom: {configMapKeyRef: {name: leaderlease-node-clusters, key: era, optional: true}}
             - name: LEADERLEASE_LONGEST_GRANT
@@ -1231,13 +1237,13 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   # A Job cannot be changed, so another one gets another name.
-  name: leaderlease-certificates-73492773
+  name: leaderlease-certificates-775444cf
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.4.0
+    helm.sh/chart: leaderlease-0.5.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: certificates
@@ -1246,10 +1252,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: leaderlease-0.4.0
+        helm.sh/chart: leaderlease-0.5.0
         app.kubernetes.io/name: leaderlease
         app.kubernetes.io/instance: leaderlease
-        app.kubernetes.io/version: "0.4.0"
+        app.kubernetes.io/version: "0.5.0"
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/part-of: leaderlease
         app.kubernetes.io/component: certificates
@@ -1268,7 +1274,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: certificates
-          image: leaderlease/operator:0.4.0
+          image: leaderlease/operator:0.5.0
           imagePullPolicy: IfNotPresent
           args: [certificates]
           # Why it ended, for `kubectl describe pod`.
@@ -1320,10 +1326,10 @@ metadata:
   name: leaderlease-certificates
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.4.0
+    helm.sh/chart: leaderlease-0.5.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: certificates
@@ -1340,10 +1346,10 @@ spec:
       template:
         metadata:
           labels:
-            helm.sh/chart: leaderlease-0.4.0
+            helm.sh/chart: leaderlease-0.5.0
             app.kubernetes.io/name: leaderlease
             app.kubernetes.io/instance: leaderlease
-            app.kubernetes.io/version: "0.4.0"
+            app.kubernetes.io/version: "0.5.0"
             app.kubernetes.io/managed-by: kustomize
             app.kubernetes.io/part-of: leaderlease
             app.kubernetes.io/component: certificates
@@ -1362,7 +1368,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: certificates
-              image: leaderlease/operator:0.4.0
+              image: leaderlease/operator:0.5.0
               imagePullPolicy: IfNotPresent
               args: [certificates]
               # Why it ended, for `kubectl describe pod`.
@@ -1412,10 +1418,10 @@ kind: MutatingWebhookConfiguration
 metadata:
   name: leaderlease-leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.4.0
+    helm.sh/chart: leaderlease-0.5.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: webhook
