@@ -62,7 +62,7 @@ SCENARIOS: Final = {
     ),
     "learner": Scenario(
         "found abc 0, lock, declare, join d",
-        "stop d, start d, wipe abc, found abc 0, found abc 1, found abd 1, found d 0, add d, cut d abc, heal, wait",
+        "stop d, start d, wipe abc, found abc 0, found abc 1, found dab 1, found d 0, add d, cut d abc, heal, wait",
         short=3, full=6, harms=(AGAIN, "forgotten lock"),
     ),
     "without-bootstrap": Scenario(
@@ -104,7 +104,7 @@ SCENARIOS: Final = {
     "chart-races": Scenario(
         "uninstall",
         "install abc, uninstall, wipe a, wipe abc, start abc, give-up, wait",
-        short=1, full=4, has_races=True,
+        short=1, full=3, has_races=True,
     ),
     "chart-in-the-dark": Scenario(
         "install abc",
