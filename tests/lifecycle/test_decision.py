@@ -166,7 +166,7 @@ def test_only_the_first_start_of_a_cluster_gives_up_waiting() -> None:
     ("fields", "words"),
     [
         ({"founders": ("a", "c")}, "its --peers differ"),
-        ({"era": 2}, "its --cluster or --era differs"),
+        ({"era": 2}, "its --era is 2"),
         ({"origin": OTHER}, "its --cluster or --era differs"),
         ({"listed": 1}, "its --known-clusters"),
         ({"is_inferred": True, "origin": ""}, "does not know --era"),

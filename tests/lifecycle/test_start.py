@@ -7,7 +7,7 @@ import pytest
 
 import leaderlease
 from leaderlease.client.standing import ask_standing
-from leaderlease.errors import ConnectionFailed, CorruptRecord, Excluded
+from leaderlease.errors import ConnectionFailed, CorruptRecord, Excluded, LeaseRefused
 from leaderlease.node.engine.member_changes import Wanted
 from leaderlease.node.lifecycle import files, probe
 from leaderlease.storage.aside import SET_ASIDE, set_aside
@@ -68,6 +68,14 @@ async def test_a_damaged_mark_is_an_error_and_not_a_blank_one(three: Three) -> N
     (three.data[2] / files.MARKS).write_text("{")
     with pytest.raises(CorruptRecord, match="Remove it while the other members run"):
         await three.start(2)
+    await three.stop(1)
+    with pytest.raises(CorruptRecord, match="until a majority works"):
+        await three.start(2, replace_damaged=True)
+    assert (three.data[2] / files.MARKS).read_text() == "{"
+    await three.start(1)
+    await three.start(2, replace_damaged=True)
+    assert await three.is_learner(2)
+    assert files.read_memory(three.data[2], CLUSTER).mark == 0
 
 
 @running
@@ -77,7 +85,7 @@ async def test_a_learner_says_that_no_member_reaches_its_address(three: Three) -
     await three.waits(2, f"no member has reached it at {three.peers[2][1]}")
     await three.stop(2)
     await three.start(2)
-    await until(lambda: three.nodes[2].standing().reason.endswith("1 of 1 registers"))
+    await three.waits(2, "next: `leaderlease quorum replace node-2`")
 
 
 @running
@@ -134,6 +142,25 @@ async def test_declarations_reach_every_founder_in_several_parts(three: Three, m
     stored = [[one for one in inspect(data).registers if "shop/" in one.key] for data in three.data]
     assert len(stored[0]) == len(names)
     assert stored[0] == stored[1] == stored[2]
+
+
+@running
+async def test_a_running_candidate_waits_for_a_declaration_that_the_recovery_has_lost(
+    three: Three, caplog: pytest.LogCaptureFixture
+) -> None:
+    """A new client is refused at once, as with any name that is not declared."""
+    async with _connect(three) as running_client:
+        await running_client.declare(LEASE)
+        await three.stop(0, 1)
+        campaign = asyncio.ensure_future(running_client.acquire(LEASE, "alice"))
+        _wipe(three, 0, 1, 2)
+        await three.start(0, 1, 2, era=1)
+        await until(lambda: campaign.done() or "waiting for a declaration" in caplog.text)
+        async with _connect(three) as new_client:
+            with pytest.raises(LeaseRefused, match="is not declared"):
+                await new_client.acquire(LEASE, "bob")
+            await new_client.declare(LEASE)
+        assert (await asyncio.wait_for(campaign, WAIT_S)).term == (1 << 40) + 1
 
 
 @running

@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 import trustme
 
-from leaderlease.node import node as node_node
 from leaderlease.node import server as node_server
 from leaderlease.node.config import NodeConfig
 from leaderlease.node.descriptors import CONNECTIONS_MAX, RESERVED, make_room
@@ -89,7 +88,7 @@ async def test_a_silent_handshake_ends_as_soon_as_a_silent_hello(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     """It lived for a minute, and no bound counted it."""
-    monkeypatch.setattr(node_node, "HELLO_TIMEOUT_S", 0.2)
+    monkeypatch.setattr("leaderlease.node.listeners.HELLO_TIMEOUT_S", 0.2)
     authority = trustme.CA()
     leaf = authority.issue_cert("127.0.0.1")
     files = {"tls_cert": leaf.cert_chain_pems[0], "tls_key": leaf.private_key_pem, "tls_ca": authority.cert_pem}

@@ -43,6 +43,7 @@ from leaderlease.errors import ConfigError, ConnectionFailed, LeaderLeaseError, 
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire
 from leaderlease.wire.members import Endpoints
+from leaderlease.wire.reasons import NOT_DECLARED
 
 LEASES_MAX: Final = 65_536
 """Maximum number of campaigns in one session."""
@@ -54,6 +55,8 @@ HELLO_TIMEOUT_MS: Final = 1_000
 """The client closes the connection if the node sends no hello within this time."""
 RELEASE_PAUSE_MAX_MS: Final = 8_000
 """Longest pause before a release that no majority has answered is repeated."""
+REDECLARE_WAIT_MS: Final = 900_000
+"""For so long after the session has followed into a new era, candidates wait for declarations that were lost."""
 PASSING: Final = frozenset({"quorum", "unknown"})
 """Codes of errors after which the same request may succeed."""
 
@@ -92,6 +95,7 @@ class SessionCore:
         self._known: wire.Hello | None = None
         """The last hello from this session's cluster. A later era of the cluster has a different uuid."""
         self._opened: Instant | None = None
+        self._era_changed: Instant | None = None
         self._request = 0
         self._keepalives = KeepAlives()
         self._campaigns: dict[str, Campaign] = {}
@@ -178,10 +182,8 @@ class SessionCore:
             case wire.Failed() if message.request in self._asks:
                 self._refused(message.request, None, error_of(message), now)
             case wire.Waits():
-                if (campaign := self._asks.get(message.request)) is not None and campaign.obstacle != message.text:
-                    campaign.obstacle = message.text
-                    if message.text:
-                        self.events.append(Blocked(campaign, message.text))
+                if (campaign := self._asks.get(message.request)) is not None:
+                    self._block(campaign, message.text)
             case wire.Lost():
                 self._tenures.lost(message.nonce, message.ordinal)
                 if (campaign := self._campaigns.get(message.nonce)) is not None:
@@ -332,10 +334,23 @@ class SessionCore:
         campaign = self._asks.pop(request)
         campaign.request = 0
         reason, code = ("another candidate holds it", "") if error is None else (str(error), error.code)
+        if NOT_DECLARED in reason and campaign.is_waiting and campaign.phase is Phase.WANTED and self._is_era_new(now):
+            code = "quorum"  # try again, as without a majority
+            self._block(campaign, f"waiting for a declaration that the recovery has lost: {reason}")
         steps = campaign.refused(reason, code, now)
         self._carry_out(campaign, steps, now)
         if campaign.phase is Phase.ENDED and Do.LAPSED not in steps:
             self.events.append(Rejected(campaign, denied, error))
+
+    def _is_era_new(self, now: Instant) -> bool:
+        return self._era_changed is not None and elapsed_ms(self._era_changed, now) < REDECLARE_WAIT_MS
+
+    def _block(self, campaign: Campaign, obstacle: str) -> None:
+        """Report once that a campaign waits for an administrator; an empty text ends that."""
+        if campaign.obstacle != obstacle:
+            campaign.obstacle = obstacle
+            if obstacle:
+                self.events.append(Blocked(campaign, obstacle))
 
     def _kept_alive(self, message: wire.KeptAlive, now: Instant) -> None:
         if message.asks:
@@ -519,6 +534,8 @@ class SessionCore:
         if text := objection(hello, self._known):
             self.close(text, now)
             return
+        if self._known is not None and hello.era > self._known.era:
+            self._era_changed = now
         self._known = remembered(hello, self._known)
         self.hello = hello
         self.is_ready = True

@@ -7,6 +7,8 @@ from leaderlease.errors import ConfigError
 
 REFUSED: Final = "connection refused"
 CLOSED: Final = "the other side closed the connection"
+NOT_DECLARED: Final = "is not declared"
+"""In the refusal of a candidate, in every release. Clients wait at this one after a recovery."""
 DISKS_LOST: Final = "disks lost"
 """First words of a blank node's refusal if its cluster has run before. The operator searches for them."""
 

@@ -61,6 +61,16 @@ def write_memory(data: Path, origin: str, memory: Memory) -> None:
     _replace(data / MARKS, msgspec.json.encode(marks) + b"\n")
 
 
+def check_marks(data: Path) -> None:
+    """Raise ``CorruptRecord`` if the file of the marks is damaged."""
+    _read_marks(data)
+
+
+def replace_marks(data: Path, origin: str, memory: Memory) -> None:
+    """Replace a damaged file of marks with what the node has heard since."""
+    _replace(data / MARKS, msgspec.json.encode({origin: memory}) + b"\n")
+
+
 def read_copy(data: Path, name: str, origin: str) -> tuple[Carried, ...]:
     """Return the registers in ``OWN_COPY`` or ``MERGED_COPY``; none if the file is missing or of another cluster."""
     decoder = msgspec.msgpack.Decoder(tuple[str, tuple[Carried, ...]])

@@ -55,7 +55,9 @@ def obstacle(facts: Facts, answer: Answer) -> str:
     else:
         is_same = peer.origin in ("", facts.origin) and peer.era == settings.era
     if not is_same:
-        return "its --cluster or --era differs"
+        if not peer.is_inferred and peer.era != settings.era:
+            return f"its --era is {peer.era}"
+        return f"its --cluster or --era differs: it would start cluster {peer.origin}"
     if peer.listed >= settings.era:
         return "its --known-clusters lists this cluster"
     return "" if peer.is_ready else NOT_READY

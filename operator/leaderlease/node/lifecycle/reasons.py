@@ -40,7 +40,8 @@ def founders_missing(facts: Facts, obstacles: Mapping[str, str]) -> str:
     )
     if any(why.startswith("it still votes") for why in obstacles.values()):
         text += (
-            ". If a majority still has its disks, restart this node without --era, and replace the others "
+            ". Restart the nodes that still vote with the same settings. But if a majority still has its disks, "
+            "restart this node without --era, and replace the others "
             "(`leaderlease quorum replace`)"
         )
     return text
@@ -121,7 +122,10 @@ def nothing_to_join(facts: Facts) -> str:
     if missing:
         return f"a running member must be reachable; missing: {'; '.join(missing)}"
     blank = f"{settings.data} and all other members are blank" if others else f"{settings.data} is blank"
-    return f"{blank}, so there is no cluster to join; to start a new one, give --bootstrap to every member"
+    return (
+        f"{blank}, so there is no cluster to join. If this cluster has never run, give --bootstrap to every member. "
+        "If its disks are lost, that alone would repeat its terms: begin a new era (`leaderlease help disks`)"
+    )
 
 
 def recover_command(origin: str) -> str:

@@ -79,6 +79,8 @@ class Lifecycle:
         self.state = WAITING
         self.reason = ""
         self._damage: StorageError | None = None
+        self._has_damaged_marks = False
+        """The file stays as it is until the data is set aside, so that a restart finds the damage again."""
         self._heard: dict[tuple[str, str], Standing] = {}
         self._entered: Configuration | None = None
         self._began_s = math.inf
@@ -97,12 +99,17 @@ class Lifecycle:
         try:
             self.storage = open_disk(config, self._on_failure)
             disk = describe(self.storage, config.era)
+            files.check_marks(config.data)
         except (CorruptRecord, OtherMember) as error:
             if not config.replace_damaged:
                 raise
+            await self.close()
             self._damage, disk = error, Disk(is_damaged=True)
         facts = replace(self.facts, disk=disk)
-        self.facts = replace(facts, memory=await asyncio.to_thread(files.read_memory, config.data, facts.origin))
+        try:
+            self.facts = replace(facts, memory=await asyncio.to_thread(files.read_memory, config.data, facts.origin))
+        except CorruptRecord:
+            self.facts, self._has_damaged_marks = facts, True
         source = source_of_copy(self.storage) if self.storage and disk.configuration is None else None
         if source is not None and is_era_of(facts.origin, source):
             self._note_copy(source)
@@ -212,6 +219,9 @@ class Lifecycle:
         await self.close()
         await asyncio.to_thread(set_aside, data, decision.folder)
         files.remove_copy(data, files.MERGED_COPY)
+        if self._has_damaged_marks:
+            files.replace_marks(data, facts.origin, self.facts.memory)
+            self._has_damaged_marks = False
         reason = str(self._damage).partition(". ")[0] if self._damage else f"{data}: {decision.reason}"
         logger.warning("%s. The data is now in %s, and the node starts empty", reason, data / decision.folder)
         self._damage = None
@@ -317,6 +327,6 @@ class Lifecycle:
             self._on_proof(f"{self._config.data}: {proof}")
 
     def _remember(self, facts: Facts) -> None:
-        if facts.memory != self.facts.memory:
+        if facts.memory != self.facts.memory and not self._has_damaged_marks:
             files.write_memory(self._config.data, facts.origin, facts.memory)
         self.facts = facts
