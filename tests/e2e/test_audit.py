@@ -22,7 +22,7 @@ from support.e2e_members import scale_by_hand
 from support.e2e_report import Report
 from support.levels import require
 
-pytestmark = [pytest.mark.e2e, pytest.mark.alone, pytest.mark.xdist_group("audit")]
+pytestmark = [pytest.mark.e2e, pytest.mark.alone, pytest.mark.xdist_group("audit"), pytest.mark.timeout(600)]
 
 OPERATOR = f"{e2e.NAMESPACE}:leaderlease-operator"
 PORTS = [{"name": "http", "port": 80, "targetPort": 8080}]
