@@ -217,7 +217,7 @@ def test_founder_that_heard_an_old_pod_restarts_once_and_one_that_heard_a_strang
     first, *others = blanks(1)
 
     def refusing(name: str) -> Pod:
-        return saying(first, is_ready=False, reason=f"refuses to begin era 1, because {name} at a:1 was voting")
+        return saying(first, is_ready=False, veto=f"{name} at a:1", reason=f"because {name} at a:1 was voting")
 
     stranger = settle(accepted, (refusing("other"), *others))
     assert stranger.restart == ()

@@ -2,6 +2,7 @@
 
 import asyncio
 import shutil
+import socket
 
 import pytest
 
@@ -12,6 +13,7 @@ from leaderlease.node.engine.member_changes import Wanted
 from leaderlease.node.lifecycle import files, probe
 from leaderlease.storage.aside import SET_ASIDE, set_aside
 from leaderlease.storage.inspect import inspect
+from leaderlease.wire import names
 from leaderlease.wire.standing import Permit
 from support.nodes import CLUSTER
 from support.three import WAIT_S, Three, running, until
@@ -131,16 +133,16 @@ async def test_an_era_waits_for_the_longest_lease_on_a_disk(three: Three) -> Non
 @running
 async def test_declarations_reach_every_founder_in_several_parts(three: Three, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(probe, "PART_BYTES", 100)
-    names = {f"shop/lease-{number}" for number in range(10)}
+    leases = {f"shop/lease-{number}" for number in range(10)}
     async with _connect(three) as client:
-        for name in names:
+        for name in leases:
             await client.declare(name)
     await three.stop(0, 1)
     _wipe(three, 1, 2)
     await three.start(0, 1, 2, era=1)
     await three.stop(0, 1, 2)
     stored = [[one for one in inspect(data).registers if "shop/" in one.key] for data in three.data]
-    assert len(stored[0]) == len(names)
+    assert len(stored[0]) == len(leases)
     assert stored[0] == stored[1] == stored[2]
 
 
@@ -195,6 +197,38 @@ async def test_founders_wait_for_a_permit_that_names_their_disks(three: Three) -
     await ask_standing(three.endpoints[0], timeout_s=WAIT_S, permit=Permit(0, members))
     await three.started(0, 1, 2)
     assert {node.standing().state for node in three.nodes.values()} == {"voting"}
+
+
+@running
+async def test_nodes_find_each_other_by_the_hints_of_an_administrator(
+    three: Three, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """DNS knows no name yet. A founder that is listed, and cannot call back, does not report lost disks."""
+    monkeypatch.setattr("leaderlease.wire.names._ask", _unknown_name)
+    await three.stop(0, 1)
+    _wipe(three, 0, 1, 2)
+    named = tuple((name, address.replace("127.0.0.1", f"{name}.invalid")) for name, address in three.peers)
+    hosts = {name: "127.0.0.1" for name, _ in named} | {"stranger": "127.0.0.1"}
+    three.launch(0, 1, 2, peers=named)
+    for number in range(3):
+        await three.waits(number, "unknown host")
+        await until(lambda number=number: three.nodes[number].listeners.clients)
+    await ask_standing(three.endpoints[0], timeout_s=WAIT_S, hosts=hosts)
+    await three.waits(1, "has founded the cluster with this node")
+    for number in (1, 2):
+        await ask_standing(three.endpoints[number], timeout_s=WAIT_S, hosts=hosts)
+    await three.joined()
+
+    await three.stop(0, 1, 2)
+    await three.start(0, 1, 2, peers=named)
+    await until(lambda: three.nodes[0].is_serving)
+    await ask_standing(three.endpoints[0], timeout_s=WAIT_S, hosts=hosts)
+    await until(lambda: three.nodes[0].sessions.driver.is_quorum_connected())
+
+
+def _unknown_name(host: str, port: int, loop: asyncio.AbstractEventLoop, asked: asyncio.Future) -> None:
+    answer = names._Answer([], socket.gaierror(socket.EAI_NONAME, "unknown"), loop.time())
+    loop.call_soon_threadsafe(asked.set_result, answer)
 
 
 @running

@@ -329,7 +329,7 @@ MUTANTS = (
            "configuration.epoch",
            (f"{R8}::test_h24_a_lost_disk_does_not_come_back_as_the_member_that_it_was",)),
     Mutant("a copied disk is a second initial member", "R8e H24", "_as_founder",
-           "return Exit(ConfigError, reasons.SAME_IDENTITY)", "pass",
+           "not facts.has_data and len(identities)", "False and len(identities)",
            (f"{R8}::test_a_copied_disk_is_no_second_member",)),
     Mutant("a disk that went back is talked to", "R8e H24 H33", "Directory._history_refusal",
            "        if boot.conflicts_with(known):", "        if False:",

@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Final
 
 from leaderlease.client import arguments
@@ -26,6 +26,7 @@ async def ask_standing(
     token: str | Callable[[], str | None] | None = None,
     permit: Permit | None = None,
     ip: str = "",
+    hosts: Mapping[str, str] | None = None,
 ) -> Standing:
     """Return what the node at this client address says about itself.
 
@@ -35,12 +36,14 @@ async def ask_standing(
         tls, token: As for ``connect``.
         permit: Lets a waiting node found an era. The node ignores it unless this client is an administrator.
         ip: Connect to this address without asking DNS. The certificate must still have the name of the endpoint.
+        hosts: Tells the node the IP addresses of the others, by their names. Only for an administrator, too.
 
     Raises:
         ConnectionFailed: The node does not answer in time, or refuses this client. That proves nothing about its disk.
     """
     text = arguments.token(token() if callable(token) else token)
-    hello = own_hello("client", name="leaderlease", token=text or "", inquiry=Inquiry(permit=permit))
+    inquiry = Inquiry(permit=permit, hosts=tuple((hosts or {}).items()))
+    hello = own_hello("client", name="leaderlease", token=text or "", inquiry=inquiry)
     try:
         async with asyncio.timeout(timeout_s):
             answer = await _exchange(endpoint, hello, tls, ip)

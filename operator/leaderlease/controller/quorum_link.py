@@ -140,11 +140,15 @@ class QuorumLink:
         Args:
             pods: The IP address of each pod. A DNS cache may have that of its predecessor for half a minute.
         """
+        # The nodes have the same trouble with each other, when all pods are new.
+        hosts = {} if self.view.is_available else {name: ip for name, ip in pods.items() if ip}
 
         async def ask(endpoint: str) -> Standing | None:
             ip, tls = pods.get(endpoint.partition(".")[0], ""), self._options.get("tls")
             try:
-                return await ask_standing(endpoint, timeout_s=POLL_TIMEOUT_S, tls=tls, permit=permit, ip=ip)
+                return await ask_standing(
+                    endpoint, timeout_s=POLL_TIMEOUT_S, tls=tls, permit=permit, ip=ip, hosts=hosts
+                )
             except LeaderLeaseError as error:
                 logger.debug("quorum %s: %s", self.name, error)
                 return None

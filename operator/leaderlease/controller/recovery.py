@@ -194,7 +194,7 @@ def _retry_vetoed(record: Record, site: Site) -> Record:
         pod
         for pod in site.pods
         if pod.standing is not None
-        and any(f"because {name} at " in pod.standing.reason for name, _ in record.restart)
+        and any(pod.standing.veto.startswith(f"{name} at ") for name, _ in record.restart)
         and set(pod.standing.founders) <= site.answers.keys()
     ]
     return replace(record, restart=tuple((pod.name, pod.uid) for pod in vetoed)) if vetoed else record
@@ -291,8 +291,7 @@ def _explain(record: Record, site: Site, unready_hosts: tuple[str, ...], command
             return NEW_ERA, f"a new era begins if the disks of {silent} are blank, too. If no answer comes: {step}"
         return DISKS_LOST, disks_lost(command, lost)
     if record.is_founding and record.era:
-        reasons = {pod.name: pod.standing.reason if pod.standing else "does not answer" for pod in site.pods}
-        first = next((f" {name}: {why}." for name, why in reasons.items() if why.startswith("refuses")), "")
+        first = next((f" {name}: {one.reason}." for name, one in site.answers.items() if one.veto), "")
         silent = ", ".join(pod.name for pod in site.pods if pod.standing is None)
         return NEW_ERA, (
             f"era {record.era} begins when all nodes have restarted and waited {record.longest_grant_ms / 1_000:g} s, "

@@ -1,6 +1,8 @@
 """Opens connections to other nodes. A name server that hangs delays no other address, and no known name (F3)."""
 
 import asyncio
+import contextlib
+import ipaddress
 import socket
 import ssl
 from typing import Final
@@ -19,6 +21,8 @@ LOOKUP_PATIENCE_S: Final = 0.2
 """After this time, an attempt uses the last answer for a name. The lookup continues, and the next attempt uses it."""
 NAMES_KEPT_MAX: Final = 64
 """Names whose last answer is kept."""
+HINT_S: Final = 15.0
+"""How long an IP address that an administrator has given for a name is tried before those of DNS."""
 
 
 class Dialer:
@@ -32,6 +36,13 @@ class Dialer:
         self._tls = tls
         self._names = Names()
         self._last_found: dict[tuple[str, int], Addresses] = {}
+        self._hints: dict[str, tuple[str, float]] = {}
+
+    def hint(self, address: str, ip: str) -> None:
+        """Try this IP address first for the name in an address of ``--peers``. Any other text is ignored."""
+        with contextlib.suppress(ValueError):
+            name, _ = parse_address(address, "address")
+            self._hints[name] = str(ipaddress.ip_address(ip)), asyncio.get_running_loop().time() + HINT_S
 
     async def dial(self, connection: Connection, address: str, host: str = "") -> str:
         """Establish a connection within ``CONNECT_TIMEOUT_S``. Return why that failed, or an empty string.
@@ -44,7 +55,7 @@ class Dialer:
         try:
             name, port = parse_address(address, "address")
             async with asyncio.timeout(CONNECT_TIMEOUT_S):
-                found = await self._look_up(host or name, port)
+                found = await self._candidates(host or name, port)
                 connected = await start_connection(found, happy_eyeballs_delay=LOOKUP_PATIENCE_S, interleave=1)
                 await loop.create_connection(lambda: connection, sock=connected, **dial_options(self._tls, name))
         except ConfigError as error:
@@ -52,6 +63,16 @@ class Dialer:
         except (OSError, UnicodeError) as error:
             return reason_of(error)
         return ""
+
+    async def _candidates(self, host: str, port: int) -> Addresses:
+        ip, until_s = self._hints.get(host, ("", 0.0))
+        if not ip or until_s < asyncio.get_running_loop().time():
+            return await self._look_up(host, port)
+        found = await self._names.addresses(ip, port)
+        with contextlib.suppress(OSError):
+            async with asyncio.timeout(LOOKUP_PATIENCE_S):
+                found += [one for one in await self._look_up(host, port) if one not in found]
+        return found
 
     async def _look_up(self, host: str, port: int) -> Addresses:
         last = self._last_found.get((host, port))

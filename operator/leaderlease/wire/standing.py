@@ -41,6 +41,7 @@ class Standing(msgspec.Struct, frozen=True, array_like=True):
         could_found_again: If its disk were wiped, its settings could found the cluster again (F4).
         locks_flag_era: The first era in which a node ran with ``--locks-ended``, as far as it knows (F8).
         starts: The latest start of each other member that it has met (F5).
+        veto: ``NAME at ADDRESS`` of a voter that is not a founder, if it refuses to found for that reason (F3).
         is_inferred: It runs an earlier release, and this is what its hello implies.
         reason: Why it does not serve, and the next step; empty if nothing is wrong. For clients only.
         warnings: About the settings of all members that it has met. For clients only.
@@ -62,6 +63,7 @@ class Standing(msgspec.Struct, frozen=True, array_like=True):
     could_found_again: bool = False
     locks_flag_era: int | None = None
     starts: tuple[Start, ...] = ()
+    veto: str = ""
     is_inferred: bool = False
     reason: str = ""
     warnings: tuple[str, ...] = ()
@@ -81,11 +83,13 @@ class Inquiry(msgspec.Struct, frozen=True, array_like=True):
         expects: The member that a peer means to reach at this address.
         permit: From an administrator, for a node that waits.
         carried_from: A founder asks for the registers that survive the last era, from this byte on (F9).
+        hosts: From an administrator: the present IP address of each node, by name. DNS may be out of date (F11).
     """
 
     expects: str = ""
     permit: Permit | None = None
     carried_from: int | None = None
+    hosts: tuple[tuple[str, str], ...] = ()
 
 
 class CarriedPart(msgspec.Struct, frozen=True, array_like=True):

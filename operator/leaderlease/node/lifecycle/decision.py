@@ -119,7 +119,8 @@ def _as_founder(facts: Facts) -> Decision:
     peers = [answer.standing for answer in answers.values() if answer.standing is not None]
     identities = {peer.member for peer in peers if peer.member} | {facts.disk.member}
     if not facts.has_data and len(identities) <= sum(bool(peer.member) for peer in peers):
-        return Exit(ConfigError, reasons.SAME_IDENTITY)
+        # Among new pods, DNS can give one of them the former IP address of another.
+        return Wait(reasons.SAME_IDENTITY) if settings.await_permit else Exit(ConfigError, reasons.SAME_IDENTITY)
     obstacles = {name: why for name, answer in answers.items() if (why := obstacle(facts, answer))}
     if obstacles:
         # A node that exits begins its wait again, so only the first start of a cluster gives up.
@@ -160,6 +161,8 @@ def _as_blank(facts: Facts) -> Decision:
             return Exit(WrongDirectory, reasons.needs_join(facts, latest))
         return Wait(reasons.needs_join(facts, latest), needs_person=True)
     if facts.latest_era >= settings.era:
+        if facts.listed_by[0] == facts.disk.member:
+            return Wait(reasons.listed(facts))
         return Wait(reasons.has_run_before(facts), needs_person=True)
     if len(settings.peers) == 1 and not settings.join:
         return Exit(QuorumUnavailable, reasons.nothing_to_join(facts))

@@ -44,6 +44,8 @@ def hear(facts: Facts, peer: Standing, expects: str = "", at_s: float = 0.0) -> 
     if peer.locks_flag_era is not None:
         memory = replace(memory, locks_flag_era=_first(memory.locks_flag_era, peer.locks_flag_era))
     facts = replace(facts, memory=memory)
+    if facts.disk.configuration is None and peer.configuration and peer.configuration.member(facts.disk.member):
+        facts = replace(facts, listed_by=(facts.disk.member, f"{peer.name} at {peer.address}"))
     if peer.state == VOTING:
         # F3: it may just have renewed a lease, and know less about its duration than this node does.
         facts = replace(facts, quiet_from_s=at_s)

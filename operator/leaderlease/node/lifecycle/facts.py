@@ -68,6 +68,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
         waited_s: How long this process has listened without voting.
         quiet_from_s: The part of that time before it last heard that an old lease may have been renewed (F3).
         earlier_founders: Name and disk identity of each founder of an earlier release that it has heard.
+        listed_by: The identity of a disk of this node, and a peer whose configuration has listed it.
         veto: A voter that is not a founder, if one was heard since this process started (F3).
     """
 
@@ -80,6 +81,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     waited_s: float = 0.0
     quiet_from_s: float = 0.0
     earlier_founders: frozenset[tuple[str, str]] = frozenset()
+    listed_by: tuple[str, str] = ("", "")
     veto: str = ""
 
     @property

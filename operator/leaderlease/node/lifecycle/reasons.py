@@ -89,6 +89,14 @@ def needs_join(facts: Facts, configuration: Configuration) -> str:
     )
 
 
+def listed(facts: Facts) -> str:
+    """Another founder was first, and has called this one."""
+    return (
+        f"{facts.listed_by[1]} has founded the cluster with this node, which waits until it reaches a member. If a "
+        f"majority of the disks is lost: `{recover_command(facts.origin)}`"
+    )
+
+
 def has_run_before(facts: Facts) -> str:
     """The node is blank, its era was founded, and it hears no majority."""
     settings = facts.settings

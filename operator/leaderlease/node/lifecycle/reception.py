@@ -6,7 +6,7 @@ from typing import Any
 from leaderlease.node.connection import Connection
 from leaderlease.wire.reasons import DISKS_LOST
 from leaderlease.wire.session import Hello, Refused, own_hello
-from leaderlease.wire.standing import Permit, Standing
+from leaderlease.wire.standing import Inquiry, Standing
 
 
 class _OneAnswer:
@@ -41,9 +41,11 @@ class ClientReception(_OneAnswer):
         is_open: Every client is an administrator. Otherwise only one with a certificate is: tokens cannot be verified.
     """
 
-    def __init__(self, standing: Callable[[], Standing], on_permit: Callable[[Permit], None], *, is_open: bool) -> None:
+    def __init__(
+        self, standing: Callable[[], Standing], on_inquiry: Callable[[Inquiry], None], *, is_open: bool
+    ) -> None:
         self._standing = standing
-        self._on_permit = on_permit
+        self._on_inquiry = on_inquiry
         self._is_open = is_open
 
     def on_hello(self, connection: Connection, hello: Hello | Refused) -> None:
@@ -53,7 +55,6 @@ class ClientReception(_OneAnswer):
         if inquiry is None or not (self._is_open or connection.has_certificate):
             connection.refuse("disks_lost" if standing.reason.startswith(DISKS_LOST) else "waiting", standing.reason)
             return
-        if inquiry.permit is not None:
-            self._on_permit(inquiry.permit)
+        self._on_inquiry(inquiry)
         connection.push(own_hello("node", name=standing.name, standing=standing))
         connection.close("answered")

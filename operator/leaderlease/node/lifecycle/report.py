@@ -6,7 +6,7 @@ import msgspec
 
 from leaderlease.node.lifecycle.evidence import proof_against
 from leaderlease.node.lifecycle.facts import Facts
-from leaderlease.node.lifecycle.founding import NOT_READY, is_ready
+from leaderlease.node.lifecycle.founding import NOT_READY, asks_to_found, is_ready
 from leaderlease.node.lifecycle.reasons import recover_command
 from leaderlease.parsing.eras import cluster_of
 from leaderlease.paxos.membership import Configuration, read_encoded
@@ -36,6 +36,7 @@ def standing_of(facts: Facts, state: str = WAITING) -> Standing:
         could_found_again=settings.bootstrap and not settings.await_permit and facts.listed < settings.era,
         locks_flag_era=facts.memory.locks_flag_era,
         starts=disk.starts,
+        veto=facts.veto if asks_to_found(facts) else "",
     )
 
 

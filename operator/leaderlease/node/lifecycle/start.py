@@ -38,7 +38,7 @@ from leaderlease.storage.aside import set_aside
 from leaderlease.storage.sqlite import SqliteStorage
 from leaderlease.wire.reasons import reason_of
 from leaderlease.wire.session import Hello, Refused
-from leaderlease.wire.standing import LEARNING, VOTING, WAITING, CarriedPart, Permit, Standing
+from leaderlease.wire.standing import LEARNING, VOTING, WAITING, CarriedPart, Inquiry, Standing
 
 PAUSE_S: Final = 0.1
 """Pause between two decisions, while the reason for waiting is new."""
@@ -58,6 +58,7 @@ class Lifecycle:
 
     Attributes:
         storage: None while the disk is damaged, or closed.
+        dialer: Also for the links to the members, which need the same hints.
         state: ``WAITING`` until ``run`` returns, and after the node was removed from its cluster.
         reason: What the start waits for; empty when it waits for nothing.
     """
@@ -71,7 +72,7 @@ class Lifecycle:
         on_proof: Callable[[str], None],
     ) -> None:
         self._config = config
-        self._dialer = Dialer(tls)
+        self.dialer = Dialer(tls)
         self._on_failure = on_failure
         self._on_proof = on_proof
         self.facts = Facts(settings=config, disk=Disk())
@@ -169,7 +170,7 @@ class Lifecycle:
         answers: dict[str, Answer] = {}
         for _ in range(2):
             hello = report.hello_without_vote(self.facts, self.standing())
-            asking = (probe.ask(address, hello, self._dialer) for address in sorted(self._addresses() - answers.keys()))
+            asking = (probe.ask(address, hello, self.dialer) for address in sorted(self._addresses() - answers.keys()))
             answers |= {answer.address: answer for answer in await asyncio.gather(*asking)}
             self.facts = replace(self.facts, answers=tuple(answers.values()))
             for answer in answers.values():
@@ -187,7 +188,7 @@ class Lifecycle:
         hello = report.hello_without_vote(self.facts, self.standing())
         for address in decision.sources if configuration.era else ():
             try:
-                copies.append(await probe.fetch_carried(address, hello, self._dialer, configuration.member))
+                copies.append(await probe.fetch_carried(address, hello, self.dialer, configuration.member))
             except OSError as error:
                 return f"copies the declarations of the founder at {address}: {reason_of(error)}"
         if self.facts.is_barred or self.facts.latest_era > configuration.era:
@@ -269,10 +270,14 @@ class Lifecycle:
         """End the vote of this disk, because a member refuses it as restored or copied."""
         self._conclude(bar(self.facts, proof))
 
-    def permit(self, permit: Permit) -> None:
-        """Take in the permit of an operator."""
-        if permit != self.facts.permit:
-            self.facts = replace(self.facts, permit=permit)
+    def inquire(self, inquiry: Inquiry) -> None:
+        """Take in what an administrator brings: a permit, and the IP addresses of the other nodes."""
+        peers = dict(self._config.peers)
+        for name, ip in inquiry.hosts:
+            if name in peers:
+                self.dialer.hint(peers[name], ip)
+        if inquiry.permit not in (None, self.facts.permit):
+            self.facts = replace(self.facts, permit=inquiry.permit)
             self._woken.set()
 
     def opened(self, configuration: Configuration) -> None:
