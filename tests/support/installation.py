@@ -204,6 +204,10 @@ class Installation:
                 name = secrets[mount["name"]]
                 volume = self._mounts.setdefault(name, Volume(self.home / "secrets" / name))
                 paths[mount["mountPath"]] = str(volume.path)
+            elif mount["name"] == "known":
+                # An optional ConfigMap that does not exist is an empty folder.
+                (self.home / "known" / pod).mkdir(parents=True, exist_ok=True)
+                paths[mount["mountPath"]] = str(self.home / "known" / pod)
         environ = dict(self._one("ConfigMap", "-node")["data"]) if "envFrom" in container else {}
         for one in container["env"]:
             if "configMapKeyRef" in one.get("valueFrom", {}):
@@ -216,6 +220,7 @@ class Installation:
                 if value.startswith(f"{path}/"):
                     value = real + value.removeprefix(path)
             environ[one["name"]] = value.replace("0.0.0.0", address)
+        environ.pop("LEADERLEASE_AWAIT_PERMIT", None)  # no pods exist, so the operator finds nobody to permit
         return Process(pod, self.home, address, self._command(container["args"]), environ)
 
     def _node(self, workload: Mapping[str, Any], ordinal: int) -> Process:
