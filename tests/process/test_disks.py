@@ -142,7 +142,7 @@ def test_rolled_back_disk_is_refused(own_quorum: Quorum) -> None:
     shutil.rmtree(node.data)
     copy.rename(node.data)
     quorum.launch(node)
-    check_refused(quorum, node, said.ROLLED_BACK)
+    check_refused(quorum, node)
 
 
 def test_disk_that_repeats_its_latest_life_is_refused(own_quorum: Quorum) -> None:
@@ -155,34 +155,37 @@ def test_disk_that_repeats_its_latest_life_is_refused(own_quorum: Quorum) -> Non
     shutil.rmtree(node.data)
     copy.rename(node.data)
     quorum.launch(node)
-    check_refused(quorum, node, said.COPIED)
+    check_refused(quorum, node)
 
 
 def test_copied_disk_is_refused_beside_the_original(own_quorum: Quorum) -> None:
-    """H24: two processes on copies of one disk are never two votes: nobody knows which of them kept its promises."""
+    """H24: two processes on copies of one disk are never two votes. The later one stops before its first vote."""
     quorum, node = own_quorum, own_quorum.nodes[2]
     quorum.start()
     restart_after_copy(node, quorum, quorum.folder / "twin")
     twin = Node(node.name, quorum.folder / "twin", node.place, tuple(_other_ports(quorum)))
     twin.launch(quorum.command(twin))
     try:
-        for one in (twin, node):
-            until(
-                "both are told that their disk was copied",
-                lambda one=one: one.knows(said.COPIED) or one.knows(said.ROLLED_BACK),
-            )
+        until("the copy learns that it must not vote", lambda: twin.knows(said.RESTORED))
         assert not twin.is_ready()
-        assert not node.is_ready()
-        assert quorum.ask(lambda client: client.try_acquire("disk/copied", "alice"), 0), "the others go on"
+        quorum.nodes[1].kill()
+        assert quorum.ask(lambda client: client.try_acquire("disk/copied", "alice"), 0), "the original still votes"
+        node.kill()
+        check_no_quorum(quorum)
     finally:
         twin.kill()
 
 
-def check_refused(quorum: Quorum, node: Node, why: str) -> None:
+def check_refused(quorum: Quorum, node: Node) -> None:
     """Peers say why they refuse a node, and it is no vote: one more loss, and nobody gets anything."""
-    until(f"{node.name} is told that {why}", lambda: node.knows(why))
+    until(f"{node.name} learns that its disk must not vote", lambda: node.knows(said.RESTORED))
     assert quorum.ask(lambda client: client.try_acquire("disk/refused", "alice"), 0)
     quorum.nodes[1].kill()
+    check_no_quorum(quorum)
+
+
+def check_no_quorum(quorum: Quorum) -> None:
+    """Only the first node votes."""
 
     async def ask(client: leaderlease.Client) -> str:
         try:

@@ -108,7 +108,7 @@ class Lifecycle:
             self._damage, disk = error, Disk(is_damaged=True)
         facts = replace(self.facts, disk=disk)
         try:
-            self.facts = replace(facts, memory=await asyncio.to_thread(files.read_memory, config.data, facts.origin))
+            self.facts = replace(facts, memory=files.read_memory(config.data, facts.origin))
         except CorruptRecord:
             self.facts, self._has_damaged_marks = facts, True
         source = source_of_copy(self.storage) if self.storage and disk.configuration is None else None
