@@ -312,7 +312,10 @@ def test_rights_are_given_in_watched_namespaces_only(helm: Helm) -> None:
     assert [one["metadata"]["namespace"] for one in roles] == ["shop", "billing"]
     rules = pick(objects, "ClusterRole", "-operator")["rules"]
     groups = {group for rule in rules for group in rule.get("apiGroups", ())}
-    assert groups == {"leaderlease.dev", "rbac.authorization.k8s.io", "events.k8s.io"}
+    assert groups == {"", "leaderlease.dev", "rbac.authorization.k8s.io", "events.k8s.io"}
+    assert [(rule["resources"], rule["verbs"]) for rule in rules if rule.get("apiGroups") == [""]] == [
+        (["nodes"], ["get"])
+    ]
     assert not any("leaderleases" in rule.get("resources", ()) for rule in rules)
 
 

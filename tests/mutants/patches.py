@@ -10,8 +10,8 @@ from mutants.addresses import ADDRESSES
 from mutants.administration import ADMINISTRATION
 from mutants.around import AROUND
 from mutants.epochs import EPOCHS
+from mutants.first_start import LIFECYCLE
 from mutants.holding import HOLDING_ON
-from mutants.lifecycle import LIFECYCLE
 from mutants.locks import LOCKS
 from mutants.members import MEMBERS
 from mutants.places import occurrences, replaced

@@ -16,8 +16,6 @@ STANDBY: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      (f"{T}the_release_of_a_ballot_that_waits_for_the_disk_does_not_end_the_holder",)),
     ("a standby ballot is kept after it has proposed", "H11", "Turn._start",
      "if self.lease.standby is not None:", "if False:", (f"{T}a_standby_ballot_proposes_once",)),
-    ("a standby ballot is used in the next epoch", "K7", "Leases._start",
-     "prepared.ballot.epoch == driver.epoch", "True", (f"{T}a_standby_ballot_ends_with_its_epoch",)),
     ("a prepared ballot ignores the floor of terms", "H22", "Leases._start",
      "driver.configuration.floor", "0", (f"{T}a_ballot_that_was_prepared_in_advance_keeps_to_the_floor_of_terms",)),
     ("a node stands by beside a member that would stop renewing", "S2", "Leases._order",

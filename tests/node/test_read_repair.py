@@ -64,6 +64,22 @@ def test_a_node_that_was_away_verifies_with_the_keys_that_were_brought_meanwhile
     assert cluster[3].register(KEYS_KEY).accepted == cluster[1].register(KEYS_KEY).accepted
 
 
+def test_what_a_node_has_read_applies_before_it_is_stored() -> None:
+    """The acceptor stores nothing while another write of the register is pending."""
+    cluster = Cluster()
+    declare(cluster, OLD)
+    _bring(cluster, "the old issuer")
+    cluster.crash(3)
+    declare(cluster, NEW)
+    _bring(cluster, "the new issuer")
+    cluster.restart(3)
+    cluster[3].driver.learn = lambda learned: None
+    cluster.run(1_000)
+    assert cluster[3].register(KEYS_KEY).accepted != cluster[1].register(KEYS_KEY).accepted
+    assert cluster[3].sessions.declarations.declared == {NAME: NEW}
+    assert cluster[3].authenticator._keys.issuer == "the new issuer"
+
+
 def test_a_read_that_began_before_newer_keys_came_brings_the_old_ones_not_back() -> None:
     """H21: a key that was taken away admits nobody again, whatever a read says that was under way meanwhile."""
     cluster = Cluster()

@@ -152,7 +152,7 @@ def _judge(record: Record, site: Site, *, is_new: bool) -> Record:
         present = cluster_of(site.origin, max(0, record.founded))
         refusal = f"{cluster} is not the cluster of these nodes, which is {present}"
     elif suffix != RESTORED and works(record, site, counts_ready=True):
-        refusal = "a majority of the nodes answered or was Ready, so nothing was lost"
+        refusal = "when it was set, a majority of the nodes answered or was Ready"
     elif not site.may_found:
         refusal = "the nodes may not begin an era: set quorum.bootstrap=true first"
     record = replace(record, verdicts=(*record.verdicts, Verdict(value, refusal))[-VERDICTS_MAX:])
