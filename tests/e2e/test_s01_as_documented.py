@@ -29,9 +29,9 @@ ELSEWHERE = re.compile(r"^kubectl top |podmonitor")
 """This cluster has neither a metrics server nor the Prometheus operator."""
 OTHER_CODES = {"grep -i certificate": 1, "verify": 76}
 """Commands that end with another code here: no certificate was refused, and the term is not current."""
-WARNINGS = 'grep " [WE] "'
+MAY_FIND_NOTHING = ('grep " [WE] "', "grep -i refuse")
 OR_NO_MATCH = ' || [ "${PIPESTATUS[*]}" = "0 1" ]'
-"""Whether the operator has logged a warning depends on how quickly the nodes started."""
+"""Whether a warning or a refused connection was logged depends on how quickly the nodes started."""
 
 
 @pytest.fixture(scope="module")
@@ -93,7 +93,7 @@ def test_runbooks(first_steps: int) -> None:
         code = next((code for words, code in OTHER_CODES.items() if words in command), 0)
         if not ELSEWHERE.search(command):
             try:
-                type_in(command + (OR_NO_MATCH if command.endswith(WARNINGS) else ""), code=code)
+                type_in(command + (OR_NO_MATCH if command.endswith(MAY_FIND_NOTHING) else ""), code=code)
             except AssertionError as error:
                 failed.append(str(error))
     assert not failed, "\n\n".join(failed)
