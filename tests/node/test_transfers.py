@@ -34,6 +34,18 @@ def test_the_node_of_the_holder_passes_a_request_on() -> None:
         assert operator.got(Done) == [Done(1, 2)]
 
 
+def test_a_holder_is_not_asked_to_step_down_in_favour_of_itself() -> None:
+    """The request was meant for Alice, who has released the lease to Bob meanwhile."""
+    cluster = Cluster()
+    bob = next_holder(cluster, holding(cluster))
+    for member in (1, 2):
+        operator = cluster[member].client("operator")
+        operator.tell(StepDownRequest(1, NAME, BOB.name))
+        cluster.run(100)
+        assert not bob.got(StepDownRequested)
+        assert operator.got(Done) == [Done(1, 2)]
+
+
 def test_a_request_that_comes_late_asks_no_later_holder() -> None:
     """It was meant for Alice, who has released it meanwhile."""
     cluster = Cluster()

@@ -88,7 +88,10 @@ class Transfers:
         session = self._leases.sessions.get(lease.tenure.session)
         if session is None:
             return 0
-        session.push(StepDownRequested(key[len(LEASE) :], served[0], successor))
+        holder = lease.tenure.value.holder
+        # The previous holder may have released while the request was on its way. Then the successor has the lease.
+        if holder is None or holder.name != successor:
+            session.push(StepDownRequested(key[len(LEASE) :], served[0], successor))
         return served[1]
 
     def on_step_down(self, origin: str, message: StepDown) -> None:
