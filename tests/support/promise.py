@@ -1,0 +1,274 @@
+"""The promise that a healthy holder keeps its lease (docs/failures.md), as a pure checker.
+
+A test records who held what, and what happened around the holders. All times are milliseconds on one clock::
+
+    around = Surroundings(
+        members=[Members(("n0", "n1", "n2"))],
+        troubles=[Down("n0", 5_000), Stall("n1", 5_000, 25_000), Pause("app", 7_000, 7_040)],
+        round_trip_ms=2,
+    )
+    verdict = judge([Holding("app", "shop/a", Timing(3_000), 0, 30_000, is_lost=False)], around)
+    assert not verdict.broken, verdict
+    assert verdict.covered_ms > 0.9 * verdict.held_ms, verdict
+
+A slow name server is not a trouble, because it excuses no loss.
+"""
+
+import math
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from itertools import combinations
+
+USABLE_SHARE = 0.9
+"""Of the margin. The rest is for timers, clock rates, and work that is too short to be measured as a pause."""
+MOVE_SHARE, MOVE_MIN_MS = 1 / 6, 100.0
+"""Of the duration: a holder notices that its node is silent, and dials all others."""
+ROUND_TRIPS = 8
+"""Of a move: connection, TLS, hello and renewal. New ballots, and a change of members, each take as many again."""
+WRITES = 4
+"""One after the other, for new ballots, and again for a change of members."""
+BALLOT_MS = 1.0
+"""The work for the new ballot of one lease."""
+RECONNECT_MS = 3_000.0
+"""A link counts as cut for this long after its repair."""
+CATCH_UP_RENEWALS, LEASES_PER_RENEWAL = 3, 64
+"""A member has every lease after this many renewals, and one more for each so many leases."""
+SAMPLE_MS = 250.0
+"""The covered time is counted in steps of this length."""
+
+
+@dataclass(frozen=True)
+class Timing:
+    """The times of a lease. ``renew_deadline_ms`` and ``retry_period_ms`` are as declared, and 0 if they are not."""
+
+    duration_ms: float
+    renew_deadline_ms: float = 0.0
+    retry_period_ms: float = 0.0
+
+    @property
+    def interval_ms(self) -> float:
+        """From one renewal to the next."""
+        declared = (self.renew_deadline_ms / 3, self.retry_period_ms)
+        return min(self.duration_ms / 3, 10_000.0, *(each for each in declared if each))
+
+    @property
+    def margin_ms(self) -> float:
+        """From when a renewal is due to the soft deadline."""
+        validity_ms = self.duration_ms * 0.999 - max(self.duration_ms * 0.02, 20.0)
+        soft_ms = validity_ms - min(max(self.duration_ms * 0.2, 50.0), validity_ms / 4)
+        return min(soft_ms, self.renew_deadline_ms or math.inf) - self.interval_ms
+
+
+@dataclass(frozen=True)
+class Holding:
+    """One term of one holder. It ends with a loss, or else with a release, the holder's death or the end of the test.
+
+    Attributes:
+        holder: The process, as troubles name it.
+    """
+
+    holder: str
+    lease: str
+    timing: Timing
+    since_ms: float
+    until_ms: float
+    is_lost: bool
+
+
+@dataclass(frozen=True)
+class Members:
+    """Nodes that are the members. During a change, from its request until it is done, both sets are."""
+
+    names: tuple[str, ...]
+    since_ms: float = -math.inf
+    until_ms: float = math.inf
+
+
+@dataclass(frozen=True)
+class _Of:
+    who: str
+    since_ms: float
+    until_ms: float = math.inf
+
+
+class Down(_Of):
+    """A node does not serve: from its kill, or the signal to stop, until it is ready again."""
+
+
+class Pause(_Of):
+    """A node or a holder got no CPU time, as measured."""
+
+
+class Stall(_Of):
+    """The disk of a node completes no write."""
+
+
+@dataclass(frozen=True)
+class _Between:
+    source: str
+    target: str
+    since_ms: float
+    until_ms: float = math.inf
+
+
+class Cut(_Between):
+    """Nothing gets from one node or holder to another. A connection that is reset is a cut without length."""
+
+
+class Late(_Between):
+    """A message was on its way for longer than ``round_trip_ms`` allows."""
+
+
+@dataclass(frozen=True)
+class Revoked:
+    """Somebody other than the holder ended a lease, or asked for that."""
+
+    lease: str
+    since_ms: float
+    until_ms: float
+
+
+Trouble = Down | Pause | Stall | Cut | Late | Revoked
+
+
+@dataclass(frozen=True)
+class Surroundings:
+    """What happened around the holders.
+
+    Attributes:
+        round_trip_ms: The longest between any two machines.
+        write_ms: The longest write of a disk that does not stall.
+        leases: How many are held at once, by all holders.
+    """
+
+    members: Sequence[Members]
+    troubles: Sequence[Trouble] = ()
+    round_trip_ms: float = 1.0
+    write_ms: float = 10.0
+    leases: int = 1
+
+
+@dataclass(frozen=True)
+class Verdict:
+    """What the promise says about a run.
+
+    Attributes:
+        broken: The losses that it rules out.
+        excused: The other losses.
+        covered_ms: The part of ``held_ms`` in which it would have ruled out a loss.
+    """
+
+    broken: tuple[Holding, ...]
+    excused: tuple[Holding, ...]
+    held_ms: float
+    covered_ms: float
+
+    def __repr__(self) -> str:
+        return (
+            f"{len(self.broken)} losses break the promise, {len(self.excused)} are excused; it covered "
+            f"{self.covered_ms:.0f} of {self.held_ms:.0f} ms held{''.join(f'; {one}' for one in self.broken[:3])}"
+        )
+
+
+def judge(holdings: Iterable[Holding], around: Surroundings) -> Verdict:
+    """Return which losses the promise rules out, and how much of the held time it covered."""
+    broken: list[Holding] = []
+    excused: list[Holding] = []
+    revoked = [trouble for trouble in around.troubles if isinstance(trouble, Revoked)]
+    alike: Counter[tuple[str, Timing, int, int]] = Counter()
+    for one in holdings:
+        revocations = (each for each in revoked if each.lease == one.lease and _meets(each, one.since_ms, one.until_ms))
+        revoked_ms = min((each.since_ms for each in revocations), default=math.inf)
+        if one.is_lost:
+            is_safe = revoked_ms == math.inf and is_promised(one.holder, one.timing, one.since_ms, one.until_ms, around)
+            (broken if is_safe else excused).append(one)
+        last = math.floor(min(one.until_ms, revoked_ms) / SAMPLE_MS)
+        alike[one.holder, one.timing, math.ceil(one.since_ms / SAMPLE_MS), last] += 1
+    held = covered = 0
+    for (holder, timing, first, last), count in alike.items():
+        for step in range(first + 1, last + 1):
+            held += count
+            covered += count * is_promised(holder, timing, first * SAMPLE_MS, step * SAMPLE_MS, around)
+    return Verdict(tuple(broken), tuple(excused), held * SAMPLE_MS, covered * SAMPLE_MS)
+
+
+def is_promised(holder: str, timing: Timing, granted_ms: float, at_ms: float, around: Surroundings) -> bool:
+    """Tell whether a holder must still have its lease at an instant, unless somebody has revoked it."""
+    since_ms = at_ms - timing.margin_ms
+    usable_ms = timing.margin_ms * USABLE_SHARE - ROUND_TRIPS * around.round_trip_ms
+    if usable_ms < 0:
+        return False
+    sets = [each.names for each in around.members if _meets(each, since_ms, at_ms)]
+    nodes = sorted({name for names in sets for name in names})
+    recent = [each for each in around.troubles if _meets(each, since_ms - _lingers_ms(each), at_ms)]
+    down = {each.who for each in recent if isinstance(each, Down)}
+    cut = {frozenset((each.source, each.target)) for each in recent if isinstance(each, Cut)}
+    writing_ms = ROUND_TRIPS * around.round_trip_ms + WRITES * around.write_ms + BALLOT_MS * around.leases
+    for group in _majorities([name for name in nodes if name not in down], sets):
+        reached = [name for name in group if frozenset((holder, name)) not in cut]
+        if not reached or any(frozenset(pair) in cut for pair in combinations(group, 2)):
+            continue
+        is_changing = len(sets) > 1
+        is_behind = is_changing or not _has_caught_up(group, timing, granted_ms, since_ms, around)
+        needed_ms = writing_ms * (is_behind + is_changing)
+        if is_changing or len(reached) < len(nodes):
+            needed_ms += max(timing.duration_ms * MOVE_SHARE, MOVE_MIN_MS)
+        delays = [each for each in recent if _delays(each, {holder, *group}, needs_disks=is_behind)]
+        if needed_ms + _length_ms(delays, since_ms, at_ms) <= usable_ms:
+            return True
+    return False
+
+
+def _majorities(running: list[str], sets: list[tuple[str, ...]]) -> Iterator[tuple[str, ...]]:
+    """Yield the groups that have a majority of each set of members, the largest first."""
+    for size in range(len(running), 0, -1):
+        for group in combinations(running, size):
+            if all(2 * len(set(names).intersection(group)) > len(names) for names in sets):
+                yield group
+
+
+def _has_caught_up(
+    group: tuple[str, ...], timing: Timing, granted_ms: float, at_ms: float, around: Surroundings
+) -> bool:
+    """Tell whether every node of a group must have the present ballot of a lease on its disk.
+
+    A grant, a change of members, and any node that returns may each bring a new ballot. After the last of them, the
+    group needs some renewals during which its disks, and its links to the other members, work.
+    """
+    needed_ms = timing.interval_ms * (CATCH_UP_RENEWALS + around.leases // LEASES_PER_RENEWAL)
+    ends = [each.until_ms + _lingers_ms(each) for each in around.troubles if isinstance(each, Down | Cut)]
+    ends += [each.until_ms for each in around.members]
+    window_end_ms = at_ms + timing.margin_ms
+    since_ms = max([granted_ms, *(end_ms for end_ms in ends if end_ms <= window_end_ms)])
+    hindrances = [
+        each
+        for each in around.troubles
+        if _delays(each, set(group), needs_disks=True) and _meets(each, since_ms, at_ms)
+    ]
+    # Short delays only postpone the catching up, so they need not leave a gap of the whole length.
+    return at_ms - since_ms - _length_ms(hindrances, since_ms, at_ms) >= needed_ms
+
+
+def _delays(trouble: Trouble, names: set[str], *, needs_disks: bool) -> bool:
+    if isinstance(trouble, Late):
+        return trouble.source in names and trouble.target in names
+    return (isinstance(trouble, Pause) or (needs_disks and isinstance(trouble, Stall))) and trouble.who in names
+
+
+def _lingers_ms(trouble: Trouble) -> float:
+    return RECONNECT_MS if isinstance(trouble, Cut) else 0.0
+
+
+def _meets(span: Trouble | Members, since_ms: float, until_ms: float) -> bool:
+    return span.since_ms <= until_ms and span.until_ms >= since_ms
+
+
+def _length_ms(spans: Iterable[Trouble], since_ms: float, until_ms: float) -> float:
+    """Return for how long at least one of the spans lasts between two instants."""
+    total_ms = 0.0
+    for span in sorted(spans, key=lambda span: span.since_ms):
+        end_ms = min(span.until_ms, until_ms)
+        total_ms += max(0.0, end_ms - max(span.since_ms, since_ms))
+        since_ms = max(since_ms, end_ms)
+    return total_ms
