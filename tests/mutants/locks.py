@@ -30,6 +30,8 @@ _LOCKS: Final = (
      f"{T}era_that_an_earlier_release_began_counts_as_confirmed"),
     ("a node does not look for a missed confirmation", "Locks._continue", "self.look_up(lambda missing: None)", "pass",
      f"{T}waiting_candidate_gets_the_lock_at_a_member_that_missed_the_confirmation"),
+    ("a node looks for the register before its copy", "Locks._continue", "not self._driver.epoch or ", "",
+     f"{T}new_members_that_have_not_copied_yet_do_not_take_each_others_word_that_locks_are_free"),
     ("a confirmation counts for any era", "Locks.confirm", "era != present", "False",
      f"{T}confirmation_of_another_era_changes_nothing"),
     ("nobody finishes an interrupted confirmation", "Locks._take", "self._is_confirmed = self._is_wanted = True",

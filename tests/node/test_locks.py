@@ -3,12 +3,13 @@
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from leaderlease.node.engine.carried_values import CARRIED_NONCE, CONFIRMED, LOCKS_KEY, is_carried_lock
 from leaderlease.node.engine.client_session import SPEC
 from leaderlease.node.engine.locks import CALLERS_MAX, CHECK_MS, ENDING_MAX
 from leaderlease.paxos.lease import Holder
-from leaderlease.paxos.membership import ERA_BITS
+from leaderlease.paxos.membership import ERA_BITS, Member
 from leaderlease.paxos.messages import Accept, Peek, Prepare, SyncPage
 from leaderlease.wire import session as wire
 from support.core import ALICE, BOB
@@ -448,3 +449,18 @@ def test_carried_withdrawal_keeps_its_generation_and_is_not_counted() -> None:
     declare(cluster, None)
     recover(cluster)
     assert (cluster[2].sessions.declarations.generation(NAME), cluster[2].sessions.status().carried) == (2, 0)
+
+
+def test_new_members_that_have_not_copied_yet_do_not_take_each_others_word_that_locks_are_free() -> None:
+    """K4: two of them are a majority of the next members, and both lack the register."""
+    cluster = recovered()
+    for name in "123":
+        cluster.crash(name)
+    members = (cluster.configuration.members[0], *(Member(name, name, f"{name}:7401") for name in "45"))
+    cluster.configuration = replace(
+        cluster.configuration, epoch=2, members=members, before=cluster.configuration.members
+    )
+    cluster.nodes.clear()
+    learners = [cluster.add_learner(name) for name in "45"]
+    cluster.run(2 * CHECK_MS)
+    assert [node.sessions.locks.may_be_granted for node in learners] == [False, False]

@@ -174,7 +174,8 @@ class Locks:
         self._plan_check(CHECK_MS)
 
     def _continue(self) -> None:
-        if not self._driver.is_quorum_connected():
+        # K4: new members that have not copied yet could answer each other, and none of them has the register.
+        if not self._driver.epoch or not self._driver.is_quorum_connected():
             return
         if self._is_unfinished():
             self._finish()
