@@ -55,6 +55,10 @@ class Deeds:
     def _campaigns(self, phase: Phase) -> list[tuple[Actor, Campaign]]:
         return [(a, c) for a in self._actors() for c in a.campaigns.values() if c.phase is phase]
 
+    def _move(self, actor: Actor) -> None:
+        self.world.chronicle.broken(actor.process.host, actor.node)
+        actor.move()
+
     # --- kinds ---------------------------------------------------------------------------------------------------
 
     def _release_for_another(self, chance: random.Random) -> None:
@@ -84,7 +88,7 @@ class Deeds:
         network.block(*pair)
         self.engine.later(chance.choice([1.0, 50.0, 1_000.0]), lambda: network.unblock(*pair))
         self.counts["a client lost its connection while it asked"] += 1
-        actor.move()
+        self._move(actor)
 
     def _cancel(self, chance: random.Random) -> None:
         """A client asks, and takes it back a moment later: at any stage of the election."""
@@ -138,7 +142,7 @@ class Deeds:
         before_ms, after_ms = chance.choice([(0.0, 5.0), (5.0, 0.0), (0.0, 0.0)])
         message = wire.StepDownRequest(0, campaign.name, chance.choice(self.world.plan.client_names))
         asks.process.later(before_ms, lambda: asks.ask(message, is_repeatable=False))
-        actor.process.later(after_ms, actor.move)
+        actor.process.later(after_ms, lambda: self._move(actor))
         self.counts["a holder moved while it was asked to step down"] += 1
 
     def _redeclare(self, chance: random.Random) -> None:
@@ -149,7 +153,7 @@ class Deeds:
         actor, campaign = chance.choice(holding)
         self.world.declare(campaign.owner, self._another(campaign.owner, chance))
         if chance.random() < 0.6:
-            actor.process.later(chance.choice([0.0, 5.0, 50.0, 500.0]), actor.move)
+            actor.process.later(chance.choice([0.0, 5.0, 50.0, 500.0]), lambda: self._move(actor))
 
     def _another(self, lease: "Lease", chance: random.Random) -> wire.Spec | None:
         """Draw a declaration; one that has to be open again is the next one, or that after the faults."""

@@ -20,6 +20,8 @@ EVENTS = (
     "terms were skipped",
     "a new term has another duration",
     "a belief ended by its own clock",
+    "a loss was outside the promise",
+    "ms held in storms under the promise",
     "a held lease moved to another node, same term",
     "granted by another node than it first asked",
     "a holder was asked to step down",

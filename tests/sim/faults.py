@@ -184,16 +184,18 @@ class Faults:
             self.world.counts["a rollout ended"] += 1
             self.world.counts["a lease was held through a whole rollout"] += len(held & self.world.referee.held())
 
-    def _pause(self, process: Process, what: str) -> None:
+    def _pause(self, process: Process, what: str, span_ms: float | None = None) -> None:
         if process.is_stopped or process.is_dead:
             return
         self.engine.say(process.name, what)
         process.stop()
-        self._for(self._span_ms(), lambda: self._go_on(process))
+        self.world.chronicle.paused(process)
+        self._for(self._span_ms() if span_ms is None else span_ms, lambda: self._go_on(process))
 
     def _go_on(self, process: Process) -> None:
         self.engine.say(process.name, "goes on")
         process.go_on()
+        self.world.chronicle.paused(process)
 
     def _suspend(self, process: Process) -> None:
         clock = process.clock
@@ -202,6 +204,7 @@ class Faults:
         self.engine.say(process.name, "is suspended: CLOCK_MONOTONIC_RAW stands still")
         clock.suspended_since = self.engine.now
         process.stop()
+        self.world.chronicle.paused(process)
         self.world.referee.suspended(process)
         self._for(self._span_ms(), lambda: self._wake(process))
 

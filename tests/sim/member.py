@@ -186,6 +186,7 @@ class Node:
         self.referee, self.counts = world.referee, world.counts
         self.configuration = configuration
         self.disk = disk
+        self.is_leaving = False
         self.process = Process(self.engine, self.name, self.name, world.clocks[self.name])
         self.loop = Loop(self.engine, self.process)
         self.wall_rate = world.wall_rates[self.name]
@@ -324,6 +325,7 @@ class Node:
         """As ``node.Node._on_opened``."""
         self.counts["a member began another epoch"] += 1
         self.world.epochs.opened(self, configuration)
+        self.world.chronicle.opened()
         self.world.interruptions.reached(self, "opened")
         self.configuration = self.peers.directory.configuration = configuration
         self.network.listening[f"{self.name}/client"] = (self.process, self._accept_client)
@@ -390,6 +392,8 @@ class Node:
         if self.process.is_dead:
             return
         self.counts["a node left in order"] += 1
+        self.is_leaving = True
+        self.world.chronicle.went(self.name)
         self.engine.say(self.name, "leaves: clients are told")
         self.server.on_empty = lambda: self.process.later(LINGER_S * 1000, self._left)
         if not self.server.leave(lambda: self.process.later(LEAVE_TIMEOUT_S * 1000, self._left)):

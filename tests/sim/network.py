@@ -123,6 +123,10 @@ class Network:
         self.noise = 0.0
         """Share of writes in which a bit flips."""
         self.on_write: Callable[[End, bytes], None] | None = None
+        self.on_delay: Callable[[str, str, float], None] = lambda source, target, delay_ms: None
+        self.on_blocked: Callable[[str, str, bool], None] = lambda source, target, is_blocked: None
+        self.on_broken: Callable[[str, str], None] = lambda source, target: None
+        """Called when a message is lost or damaged, or a connection is reset."""
 
     def latency_ms(self, source: str, target: str) -> float:
         """Draw the delay of one write."""
@@ -133,6 +137,7 @@ class Network:
         if self.slow and (times := self.slow.get((source, target))) is not None:
             self.counts["a message over a slow link"] += 1
             delay *= times
+        self.on_delay(source, target, delay)
         return delay
 
     def connect(
@@ -175,6 +180,7 @@ class Network:
         if weather.is_datagram and end.is_peers and end.written > 1:
             if is_cut or chance() < weather.loss:
                 self.counts["message lost"] += 1
+                self.on_broken(*pair)
                 return
             self._fly(end, data, is_ordered=False)
             if chance() < weather.doubled:
@@ -201,6 +207,7 @@ class Network:
         other, now = end.other, self.engine.now
         if self.noise and self.engine.random.random() < self.noise:
             data = self._flipped(data)
+            self.on_broken(end.process.host, other.process.host)
         at = now + extra_ms + self.latency_ms(end.process.host, other.process.host)
         if is_ordered:
             at = end.arrives_at = max(end.arrives_at, at)
@@ -227,6 +234,7 @@ class Network:
     def block(self, source: str, target: str) -> None:
         """Cut one direction; cuts are counted, and each is undone by one ``unblock``."""
         self.blocked[source, target] += 1
+        self.on_blocked(source, target, True)
 
     def unblock(self, source: str, target: str) -> None:
         """Undo one cut; what has waited is sent again."""
@@ -234,6 +242,7 @@ class Network:
         if self.blocked[source, target] > 0:
             return
         del self.blocked[source, target]
+        self.on_blocked(source, target, False)
         for end in list(self.ends):
             self._send_again(end, source, target)
             self._send_again(end.other, source, target)
@@ -263,5 +272,6 @@ class Network:
         ends = [end for end in self.ends if end.is_made]
         if ends:
             end = choose(ends)
+            self.on_broken(end.process.host, end.other.process.host)
             self.engine.later(0.0, end.gone, end.process)
             self.engine.later(0.0, end.other.gone, end.other.process)

@@ -8,6 +8,7 @@ import random
 from dataclasses import dataclass, field
 
 from leaderlease.paxos.lease import RHO_PPM_DEFAULT, RHO_PPM_WITHOUT_RAW_CLOCK
+from leaderlease.wire.session import Spec
 from sim.network import Weather
 
 FAULTS = (
@@ -39,6 +40,11 @@ FAULTS = (
     "noise",
 )
 """Every kind of fault; ``faults.py`` has a function for each."""
+STORMS = ("minority", "minority_and_pause", "minority_and_stall", "minority_and_stall_and_pause", "all_nodes_pause",
+          "holder_pauses", "rolling_restart")  # fmt: skip
+"""Faults that come together; ``storms.py`` has a method for each. A run has either these or ``FAULTS``."""
+STORM_DIGIT = 5
+"""The seeds that end with this digit have storms."""
 DEEDS = ("release_for_another", "ask_elsewhere", "cancel", "slow_disks", "move_while_asked", "poll", "redeclare",
          "change_members")  # fmt: skip
 """What clients do besides holding leases; ``deeds.py`` has a method for each, but ``changes.py`` for the last."""
@@ -58,6 +64,13 @@ class Lease:
     name: str
     duration_ms: int | None
     lock_delay_ms: int = 0
+    renew_deadline_ms: int = 0
+    retry_period_ms: int = 0
+
+    def spec(self, duration_ms: int | None) -> Spec:
+        """Return its declaration, with this duration."""
+        deadline_ms, period_ms = self.renew_deadline_ms, self.retry_period_ms
+        return Spec(duration_ms, self.lock_delay_ms, renew_deadline_ms=deadline_ms, retry_period_ms=period_ms)
 
 
 @dataclass(frozen=True)
@@ -124,6 +137,7 @@ class Plan:
     interruptions: float = 0.0
     """Share of the steps of a change in which a node crashes or is cut off."""
     replace_after_ms: int = 0
+    has_storms: bool = False
 
     @property
     def node_names(self) -> list[str]:
@@ -214,7 +228,30 @@ def _add_changes(plan: Plan, cut: Cut) -> None:
     plan.faults = tuple(fault for fault in plan.faults if fault not in ("bad_disk", "old_disk") and not is_calm)
 
 
-def make_plan(seed: int, cut: Cut = NOTHING) -> Plan:
+def _add_storms(plan: Plan, cut: Cut) -> None:
+    """Replace faults, weather and load by those under which holders must keep their leases."""
+    draw = random.Random(f"storms {plan.seed}")
+    duration_ms = draw.choice([1_000, 3_000, 3_000])
+    declared = draw.choice([(0, 0), (0, 0), (duration_ms * 2 // 3, duration_ms // 6)])
+    count = draw.choice([4, 4, 6, 6, 12, 12, 12, 80])
+    plan.has_storms = True
+    plan.leases = [Lease(f"sim/l{number}", duration_ms, 0, *declared) for number in range(count)]
+    plan.clients = min(plan.clients, 3)
+    plan.weather = Weather(latency_ms=draw.choice([0.1, 0.3, 1.0]) * duration_ms / 3_000, cut=plan.weather.cut)
+    plan.rho_ppm = RHO_PPM_DEFAULT
+    plan.rates = _rates(draw, plan.hosts, RHO_PPM_DEFAULT / 1e6)
+    plan.fsync_ms = min(plan.fsync_ms, duration_ms / 300)
+    plan.drawn = tuple(draw.sample(STORMS, draw.choice([2, 4, len(STORMS)])))
+    plan.faults = tuple(storm for storm in plan.drawn if storm not in cut.without)
+    plan.deeds = tuple(deed for deed in plan.deeds if deed == "change_members")
+    plan.changes = tuple(kind for kind in plan.changes if kind != "recover")
+    plan.interruptions = 0.0
+    plan.active_ms = (15_000.0 + 15 * duration_ms) * (1 if count < 20 and not plan.changes else 0.5)
+    plan.hold_ms = duration_ms * draw.choice([5.0, 50.0, 50.0])
+    plan.patience, plan.reads_every_ms = 1.0, 2_000.0
+
+
+def make_plan(seed: int, cut: Cut = NOTHING, *, may_have_storms: bool = True) -> Plan:
     """Draw the plan of a seed, and take away what is not wanted."""
     draw = random.Random(f"plan {seed}")
     leases = _leases(draw)
@@ -253,6 +290,8 @@ def make_plan(seed: int, cut: Cut = NOTHING) -> Plan:
     )
     if "change_members" in plan.deeds:
         _add_changes(plan, cut)
+    if seed % 10 == STORM_DIGIT and may_have_storms:
+        _add_storms(plan, cut)
     if plan.is_declared:
         plan.auto_declare = draw.random() < 0.5
     if cut.active_ms is not None:
@@ -267,7 +306,7 @@ def make_plan(seed: int, cut: Cut = NOTHING) -> Plan:
 def plan_of_changes(seed: int, changes: tuple[str, ...], interruptions: float) -> Plan:
     """Return a small plan with these kinds of change, and no faults but their interruptions."""
     cut = Cut(without=FAULTS + DEEDS, active_ms=6_000.0, clients=3, leases=("sim/l0", "sim/l1"))
-    plan = make_plan(seed, cut)
+    plan = make_plan(seed, cut, may_have_storms=False)
     _add_changes(plan, cut)
     plan.deeds, plan.changes, plan.interruptions = ("change_members",), changes, interruptions
     return plan

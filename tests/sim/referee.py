@@ -109,6 +109,7 @@ class Referee(MemberJudge):
                 )
         self._is_guarded(actor, campaign)
         self._count_win(actor, campaign)
+        self.world.chronicle.won(actor, campaign)
         self._believing[name][nonce] = (actor, campaign)
         self._event(Kind.BELIEVE, name, nonce, campaign.term, self._until(actor, campaign))
         before = self._terms.get(name)
@@ -159,6 +160,7 @@ class Referee(MemberJudge):
         self._ended[nonce] = how
         if how.startswith("lost: no renewal"):
             self.counts["a belief ended by its own clock"] += 1
+        self.world.chronicle.stopped(campaign, how)
 
     def rejected(self, actor: "Actor", campaign: Campaign, denied: Any, error: LeaderLeaseError | None) -> None:
         """A campaign is over without a lease."""
@@ -218,6 +220,7 @@ class Referee(MemberJudge):
                 guards = self._guards(LEASE + name)
                 return lambda answer, error: self._verified(actor, name, term, asked_ms, guards, answer)
             case wire.RevokeRequest(_, name, _):
+                self.world.chronicle.revoked(name)
                 op = Op("revoke", "", self.world.engine.now, term=message.term)
                 self.operations.setdefault(name, []).append(op)
 
@@ -229,6 +232,7 @@ class Referee(MemberJudge):
                 return revoked
             case wire.ReleaseRequest(_, name, nonce):
                 self._released_nonces.add(nonce)
+                self.world.chronicle.revoked(name)
                 op = Op("release", nonce, self.world.engine.now)
                 if self.last_term(name)[1] is None:
                     self.operations[name].append(op)

@@ -32,6 +32,7 @@ class Roster:
         members = {self._new_uuid(name): (name, f"{name}/peer") for name in names}
         first = first_configuration(cluster_of(CLUSTER, era), members, era)
         self.configurations = [first]
+        self._world.chronicle.chosen(first)
         ballot, value = configuration_value(first)
         for member in first.members:
             disk = self._world.disks[member.name] = Rows(member.uuid)
@@ -48,6 +49,7 @@ class Roster:
         """Record that a node knows a configuration; there is one for each epoch (K1)."""
         if configuration.epoch == self.latest.epoch + 1:
             self.configurations.append(configuration)
+            self._world.chronicle.chosen(configuration)
         elif configuration not in self.configurations:
             self._world.referee.violated(f"agreement: epoch {configuration.epoch} has two sets of members (K1)")
 

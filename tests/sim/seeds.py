@@ -46,4 +46,6 @@ FOUND = {
     338: "the release of a permanent lock was confirmed while only one disk had it "
     "(rules/test_regressions.py::test_r7_release_of_a_permanent_lock_is_answered_only_when_a_majority_has_it)",
     566033095347: "the same, where a revocation then found the tombstone and left it unfinished",
+    299: "new members that had not copied yet answered each other's read of the register of permanent locks "
+    "(node/test_locks.py::test_new_members_that_have_not_copied_yet_do_not_take_each_others_word_that_locks_are_free)",
 }

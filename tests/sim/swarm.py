@@ -221,6 +221,8 @@ class Tally:
             f"{self.counts['granted']} grants, {self.counts['operations']} operations put in order, "
             f"{len(EVENTS) - len(self.missing())} of {len(EVENTS)} named events reached; "
             f"the rarest: {', '.join(f'{event} (in {self.seeds[event]} seeds)' for event in rare)}\n"
+            f"in storms, the promise covered {self.counts['ms held in storms under the promise'] / 1000:.0f} of "
+            f"{self.counts['ms held in storms'] / 1000:.0f} s held\n"
             f"{len(self.failed)} seeds failed"
         )
 
@@ -249,6 +251,7 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("--seeds", default="", help="FIRST:END")
     parser.add_argument("--minutes", type=float, default=0.0, help="run new seeds for so long")
     parser.add_argument("--changes", action="store_true", help="run only the seeds in which the members change")
+    parser.add_argument("--storms", action="store_true", help="run only the seeds whose faults stay inside the promise")
     parser.add_argument("--first", action="store_true", help="stop at the first seed that fails, and do not shrink it")
     parser.add_argument("--digests", action="store_true", help="print the digest of every run")
     parser.add_argument("--workers", type=int, default=0, help="processes; default: one a core")
@@ -265,6 +268,7 @@ def main(arguments: list[str] | None = None) -> int:
         seeds, until = iter(range(int(first or 0), int(end or 100))), float("inf")
     tally = Tally()
     wanted = (seed for seed in seeds if not options.changes or make_plan(seed).changes)
+    wanted = (seed for seed in wanted if not options.storms or make_plan(seed).has_storms)
     for result in run_all(wanted, until, options.workers):
         tally.add(result)
         if options.digests:

@@ -161,7 +161,7 @@ def test_clocks_beyond_the_bound_are_noticed() -> None:
     """Holders whose clocks run far slower than those of nodes believe for too long: the checker must see it."""
     violations = []
     for seed in range(20):
-        plan = make_plan(seed)
+        plan = make_plan(seed, may_have_storms=False)
         plan.faults = plan.drawn = ("cut_client",)
         plan.leases = [Lease("sim/l0", 500)]
         plan.rates = {host: (1.3,) * 3 if host.startswith("n") else (0.7,) * 3 for host in plan.hosts}

@@ -21,8 +21,9 @@ from leaderlease.storage.base import Boot
 from leaderlease.wire import session as wire
 from sim.actor import Actor
 from sim.changes import Changes
+from sim.chronicle import Chronicle, WatchedPlatter
 from sim.deeds import Deeds
-from sim.disk import Platter, Rows
+from sim.disk import Rows
 from sim.durability import durable_terms
 from sim.engine import Clock, Engine
 from sim.epochs import EpochChecker
@@ -34,6 +35,7 @@ from sim.network import Network
 from sim.plan import Lease, Plan
 from sim.referee import Referee
 from sim.roster import Roster
+from sim.storms import Storms
 from sim.timers import TimerChecker
 from sim.trace import show_write
 from support.checkers.belief import check_belief
@@ -85,11 +87,13 @@ class World:
         chance = self.engine.random
         self.clocks = {host: Clock(*plan.rates[host], -1e6 * chance.random()) for host in plan.hosts}
         self.wall_rates = {name: chance.choice([1.0, 2.0, -1.0]) for name in plan.node_names}
-        self.platters = {name: Platter(plan.fsync_ms) for name in plan.node_names}
-        self.network = Network(self.engine, plan.weather, self.counts)
+        self.chronicle = chronicle = Chronicle(self)
+        self.platters = {name: WatchedPlatter(chronicle, name, plan.fsync_ms) for name in plan.node_names}
+        self.network = network = Network(self.engine, plan.weather, self.counts)
+        network.on_delay, network.on_blocked, network.on_broken = chronicle.delayed, chronicle.blocked, chronicle.broken
         self.referee = Referee(self)
         self.timers = TimerChecker(self)
-        self.faults = Faults(self)
+        self.faults = Storms(self) if plan.has_storms else Faults(self)
         self.is_rolling = False
         self.is_healed = False
         self.pause_ms: float | None = None
@@ -144,6 +148,7 @@ class World:
     def _run(self) -> None:
         plan, engine = self.plan, self.engine
         for name in plan.node_names:
+            self.chronicle.went(name)
             self.start_node(name)
         self.operator = self._operator()
         self.declare_all()
@@ -189,6 +194,8 @@ class World:
         wanted = {lease.name: self._patience_ms(lease) for lease in self.plan.leases}
         check_progress(history, healed_ms, wanted, PROGRESS_MS)
         check_durability(history, durable_terms(self))
+        if self.plan.has_storms:
+            self.chronicle.count_covered()
         self.referee.check_boots()
         self.referee.check_disks()
         for name, operations in self.referee.operations.items():
@@ -230,11 +237,12 @@ class World:
                 self.start_client(name)
         for lease in self.plan.leases:
             if self.plan.is_declared:
-                self.declare(lease, wire.Spec(lease.duration_ms, lease.lock_delay_ms))
+                self.declare(lease, lease.spec(lease.duration_ms))
             for actor in self.actors.values():
                 actor.want(lease, True)
         for actor in self.actors.values():
             actor.may_go_to(self.plan.node_names)
+            self.chronicle.knows_only(actor.name, self.plan.node_names)
         self._look_for_dead_locks()
         return self.engine.now
 
@@ -268,6 +276,7 @@ class World:
         node = self.nodes[name] = Node(self, configuration, member, disk)
         self.engine.say(name, f"starts: incarnation {disk.boot.incarnation}, {len(disk.records)} records")
         node.start()
+        self.chronicle.started(node)
         if self.flaps.get(name):
             self.counts["a life that was cut short"] += 1
             node.process.left = self.flaps[name].pop()
@@ -301,6 +310,7 @@ class World:
 
     def node_died(self, node: Node) -> None:
         """Plan its next life."""
+        self.chronicle.went(node.name)
         dead = sum(other.process.is_dead for other in self.nodes.values())
         if dead > self.plan.nodes // 2:
             self.counts["a majority was down"] += 1
@@ -343,7 +353,7 @@ class World:
     def declare_all(self) -> None:
         """Declare every lease as planned, in a run that declares them."""
         for lease in self.plan.leases if self.plan.is_declared else ():
-            self.declare(lease, wire.Spec(lease.duration_ms, lease.lock_delay_ms))
+            self.declare(lease, lease.spec(lease.duration_ms))
 
     def declare(self, lease: Lease, spec: wire.Spec | None) -> None:
         """Have a lease declared, or withdrawn; what fails is asked for again, until something else is wanted."""
@@ -377,8 +387,9 @@ class World:
         chance = self.engine.random
         nodes = list(self.plan.node_names)
         chance.shuffle(nodes)
-        if chance.random() < 0.15 and not self.is_healed:
+        if chance.random() < 0.15 and not self.is_healed and not self.plan.has_storms:
             nodes = nodes[:1]
+        self.chronicle.knows_only(name, nodes)
         self._lives[name] += 1
         actor = self.actors[name] = Actor(self, f"{name}", nodes)
         for lease in self.plan.leases:
@@ -476,7 +487,7 @@ class World:
         duration_ms = lease.duration_ms
         if duration_ms is not None and self.engine.random.random() < 0.5:
             duration_ms *= 2
-        self.declare(lease, wire.Spec(duration_ms, lease.lock_delay_ms))
+        self.declare(lease, lease.spec(duration_ms))
 
     def was_read(self, actor: Actor, info: wire.LeaseInfo) -> None:
         """The operator revokes a lease without end whose holder is certainly gone."""

@@ -45,6 +45,7 @@ class Timing:
     duration_ms: float
     renew_deadline_ms: float = 0.0
     retry_period_ms: float = 0.0
+    rho_ppm: int = 500
 
     @property
     def interval_ms(self) -> float:
@@ -55,7 +56,8 @@ class Timing:
     @property
     def margin_ms(self) -> float:
         """From when a renewal is due to the soft deadline."""
-        validity_ms = self.duration_ms * 0.999 - max(self.duration_ms * 0.02, 20.0)
+        rho = self.rho_ppm / 1e6
+        validity_ms = self.duration_ms * (1 - rho) / (1 + rho) - max(self.duration_ms * 0.02, 20.0)
         soft_ms = validity_ms - min(max(self.duration_ms * 0.2, 50.0), validity_ms / 4)
         return min(soft_ms, self.renew_deadline_ms or math.inf) - self.interval_ms
 
@@ -211,7 +213,7 @@ def is_promised(holder: str, timing: Timing, granted_ms: float, at_ms: float, ar
             continue
         is_changing = len(sets) > 1
         is_behind = is_changing or not _has_caught_up(group, timing, granted_ms, since_ms, around)
-        needed_ms = writing_ms * (is_behind + is_changing)
+        needed_ms = writing_ms * (is_behind + len(sets) - 1)
         if is_changing or len(reached) < len(nodes):
             needed_ms += max(timing.duration_ms * MOVE_SHARE, MOVE_MIN_MS)
         delays = [each for each in recent if _delays(each, {holder, *group}, needs_disks=is_behind)]

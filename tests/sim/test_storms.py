@@ -1,0 +1,74 @@
+"""Holders keep their leases while faults come together, and the simulator notices when they do not."""
+
+from collections import Counter
+from collections.abc import Iterator
+from itertools import islice
+
+import pytest
+
+from leaderlease.node.engine.renewals import Renewals
+from leaderlease.paxos.acceptor import Acceptor
+from leaderlease.paxos.messages import Renew, Renewed
+from sim.plan import DEEDS, STORM_DIGIT, STORMS, Cut, make_plan
+from sim.storms import FAILURES
+from sim.swarm import Tally, explain, run_all
+from sim.world import Result, World
+
+SEEDS_MAX = 100
+NIGHTLY_SEEDS = 500
+COVERED_SHARE_MIN = 0.75
+HELD, COVERED = "ms held in storms", "ms held in storms under the promise"
+
+
+def _seeds(count: int) -> range:
+    return range(STORM_DIGIT, 10 * count, 10)
+
+
+def _runs(storm: str) -> Iterator[Result]:
+    """Yield short runs with only this kind of storm."""
+    for seed in _seeds(SEEDS_MAX):
+        plan = make_plan(seed, Cut(without=DEEDS, active_ms=30_000.0))
+        plan.faults = plan.drawn = (storm,)
+        plan.leases = plan.leases[:6]
+        yield World(plan).run()
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("storm", STORMS)
+def test_holders_keep_their_leases_in_each_kind_of_storm(storm: str) -> None:
+    counts = Counter[str]()
+    for result in islice(_runs(storm), 3):
+        assert not result.violation, result.seed
+        counts += result.counts
+    assert counts[f"fault: {storm}"] >= 3
+    assert counts[COVERED] > COVERED_SHARE_MIN * counts[HELD] > 0
+
+
+@pytest.mark.nightly
+@pytest.mark.timeout(1_200)
+def test_holders_keep_their_leases_in_many_storms() -> None:
+    tally = Tally()
+    for result in run_all(_seeds(NIGHTLY_SEEDS)):
+        tally.add(result)
+    print(f"storms: {tally.report()}")
+    assert not tally.failed, explain(tally.failed[0])
+    assert all(tally.counts[f"a storm left a node {how}"] for how in FAILURES)
+    assert tally.counts[COVERED] > COVERED_SHARE_MIN * tally.counts[HELD] > 0
+
+
+@pytest.mark.thorough
+def test_a_renewal_that_waits_for_a_hung_member_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Renewals, "_is_decided", lambda renewals, round_: False)
+    monkeypatch.setattr(Renewals, "_expire", lambda renewals, attempt: None)
+    assert any(result.violation.startswith("kept") for result in _runs("minority"))
+
+
+@pytest.mark.thorough
+def test_a_renewal_that_needs_the_disk_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Every renewal is refused, so each takes a new ballot."""
+
+    def refuse(acceptor: Acceptor, msg: Renew, now_ms: int) -> Renewed:
+        return Renewed(msg.attempt, nacked=tuple(range(len(msg.items))))
+
+    monkeypatch.setattr(Acceptor, "renew", refuse)
+    assert any(result.violation.startswith("kept") for result in _runs("minority_and_stall"))
