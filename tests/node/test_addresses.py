@@ -4,21 +4,21 @@ import asyncio
 import contextlib
 import socket
 from collections import defaultdict
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from itertools import pairwise
 from typing import Any
 
 import pytest
 from msgspec.structs import replace
 
-from leaderlease.node import dialer
 from leaderlease.node.addresses import addresses_to_dial, own_endpoint, passed_on
 from leaderlease.node.peer_directory import LEARNER, Directory
 from leaderlease.node.peers import Peers
 from leaderlease.paxos.membership import Configuration, Member
 from leaderlease.paxos.messages import FollowRequest
+from leaderlease.wire import names
 from leaderlease.wire.members import Endpoints, MemberEndpoint
-from leaderlease.wire.names import Addresses, Names
+from leaderlease.wire.names import Addresses, Answer, Place
 from leaderlease.wire.session import LEVEL, PROTOCOL_MAX, PROTOCOL_MIN, Hello
 from leaderlease.wire.standing import Inquiry
 from support.memory import MemoryDisk, MemoryStorage
@@ -182,10 +182,10 @@ async def test_a_missing_member_is_dialled_every_two_seconds_at_each_address(
     time = VirtualTime(monkeypatch)
     dialled: dict[int, list[float]] = defaultdict(list)
 
-    async def look_up(names: Names, host: str, port: int) -> Addresses:
-        if fault == "has no name server" and len(dialled[port]) % 3:
-            await asyncio.Event().wait()
-        return [(socket.AF_INET, socket.SOCK_STREAM, 6, "", ("127.0.0.1", port))]
+    def ask(place: Place, on_answer: Callable[[Answer], None]) -> None:
+        if fault != "has no name server" or not dialled[place[1]]:
+            found = [(socket.AF_INET, socket.SOCK_STREAM, 6, "", ("127.0.0.1", place[1]))]
+            asyncio.get_running_loop().call_soon(on_answer, found)
 
     async def connect(found: Addresses, **options: Any) -> socket.socket:
         dialled[found[0][-1][1]].append(time.now_s)
@@ -193,8 +193,8 @@ async def test_a_missing_member_is_dialled_every_two_seconds_at_each_address(
             await asyncio.Event().wait()
         raise ConnectionRefusedError
 
-    monkeypatch.setattr(Names, "addresses", look_up)
-    monkeypatch.setattr(dialer, "start_connection", connect)
+    monkeypatch.setattr(names, "_ask", ask)
+    monkeypatch.setattr(names, "start_connection", connect)
     a = End("a", "a:9", {"a": "a:9", "b": "stored:1"}, b="configured:2")
     a.peers.links["b"].announced = "announced:3"
     began_s = time.now_s

@@ -10,9 +10,10 @@ from typing import Any
 
 import pytest
 
-from leaderlease.client import dialing, sdk
+from leaderlease.client import sdk
 from leaderlease.client.clock import Instant
 from leaderlease.paxos.lease import RHO_PPM_DEFAULT
+from leaderlease.wire import names
 from leaderlease.wire.names import Addresses
 
 START_S = 1_000.0
@@ -52,7 +53,7 @@ class VirtualTime:
         loop: Any = asyncio.get_running_loop()
         self._select, loop._selector.select = loop._selector.select, self._jump
         self._create_server, loop.create_server = loop.create_server, self._listen
-        monkeypatch.setattr(dialing, "start_connection", self._connect)
+        monkeypatch.setattr(names, "start_connection", self._connect)
         loop.time = lambda: self.now_s
         loop.set_exception_handler(lambda _, context: self.errors.append(context))
         monkeypatch.setattr(sdk, "system_clock", lambda: (clock, RHO_PPM_DEFAULT))

@@ -8,8 +8,6 @@ import asyncio
 import socket
 from collections.abc import Callable, Sequence
 
-from aiohappyeyeballs import start_connection
-
 from leaderlease.client.routes import Route
 from leaderlease.wire.names import Names
 from leaderlease.wire.reasons import reason_of
@@ -52,9 +50,7 @@ def timed_out(limit_s: float) -> str:
 async def _attempt(route: Route, names: Names, limit_s: float) -> socket.socket | str:
     """Return a connected socket, or the reason why there is none. The addresses of one name overlap, too."""
     try:
-        async with asyncio.timeout(limit_s):
-            found = await names.addresses(*route.endpoint)
-            return await start_connection(found, happy_eyeballs_delay=limit_s / (len(found) + 1), interleave=1)
+        return await names.connect(*route.endpoint, limit_s)
     except TimeoutError:
         return timed_out(limit_s)
     except (OSError, UnicodeError) as error:

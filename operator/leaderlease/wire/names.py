@@ -1,67 +1,220 @@
-"""Resolves the host names of nodes in daemon threads, which do not delay process exit.
+"""Connects to host names without waiting for a name server.
 
-An event loop calls the system resolver in a thread pool, and the process waits for that pool when it exits. With
-unresponsive name servers, this takes up to half a minute. Here, a lookup that outlasts one connection attempt is also
-reused by the next.
+Rule 1: names are resolved before they are needed, and again every ``REFRESH_S``.
+Rule 2: a connection tries the last known addresses at once, and new ones as soon as a fresh lookup has found them.
+Rule 3: a failed lookup keeps the known addresses. They are dropped once the name has been unknown for ``GONE_MAX_S``.
+Rule 4: a lookup outlives the attempt that began it, so a late answer serves the next one.
+
+Lookups run in daemon threads, at most one for each name. An event loop would use its thread pool, which the
+application may have filled, and for which the process waits when it exits.
 """
 
 import asyncio
 import contextlib
+import random
 import socket
 import threading
-from typing import Any, Final, NamedTuple
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any, Final
 
-KEPT_S: Final = 30.0
-"""How long an answer that came too late for its attempt may be used."""
+from aiohappyeyeballs import start_connection
+
+LOOKUP_MAX_S: Final = 15.0
+"""How long a connection waits for a name without known addresses. Each dead name server costs 5 s."""
+REFRESH_S: Final = 30.0
+"""The longest time from one answer to the next lookup. CoreDNS caches its answers for as long."""
+RETRY_FIRST_S: Final = 1.0
+"""The pause after a failed lookup. It doubles up to ``REFRESH_S``."""
+GONE_MAX_S: Final = 600.0
+"""How long the addresses of a name that no longer exists are tried. Another pod may get them."""
+OTHERS_MAX: Final = 64
+"""Names whose addresses are remembered, besides those given to ``keep``."""
 
 Addresses = list[tuple[Any, Any, int, str, Any]]
 """Addresses in the form of ``socket.getaddrinfo``."""
+Place = tuple[str, int]
+"""Host and port."""
+Answer = Addresses | OSError | UnicodeError
 
 
-class _Answer(NamedTuple):
-    found: Addresses
-    error: OSError | UnicodeError | None
-    at_s: float
+@dataclass(frozen=True)
+class Known:
+    """What the lookups of one name have shown.
+
+    Attributes:
+        failures: Failed lookups since the last good one.
+        gone_s: When a name server first said that the name does not exist.
+    """
+
+    found: Addresses = field(default_factory=list)
+    failures: int = 0
+    gone_s: float | None = None
+
+
+def after(known: Known, answer: Answer, now_s: float) -> Known:
+    """Return what is known after one more lookup (rule 3)."""
+    if isinstance(answer, list):
+        return Known(answer)
+    if getattr(answer, "errno", None) != socket.EAI_NONAME:
+        return Known(known.found, known.failures + 1, known.gone_s)
+    gone_s = now_s if known.gone_s is None else known.gone_s
+    return Known(known.found if now_s - gone_s < GONE_MAX_S else [], known.failures + 1, gone_s)
+
+
+def refresh_in_s(failures: int, chance: float) -> float:
+    """Return the pause before the next lookup. A chance of 0 shortens it by a quarter, and 1 leaves it whole."""
+    pause_s = min(REFRESH_S, RETRY_FIRST_S * (1 << min(failures - 1, 10))) if failures else REFRESH_S
+    return pause_s * (3 + chance) / 4
+
+
+@dataclass
+class _Name:
+    known: Known = field(default_factory=Known)
+    lookup: "asyncio.Future[Answer] | None" = None
+    """The one under way. It is never cancelled (rule 4)."""
+    asked_s: float = 0.0
+    refresh: asyncio.TimerHandle | None = None
+
+    def stop_refreshing(self) -> None:
+        if self.refresh is not None:
+            self.refresh.cancel()
+            self.refresh = None
 
 
 class Names:
-    """The lookups of one session or node: at most one under way for each host and port."""
+    """The host names of one session or node."""
 
     def __init__(self) -> None:
-        self._asked: dict[tuple[str, int], asyncio.Future[_Answer]] = {}
+        self._names: dict[Place, _Name] = {}
+        self._kept: set[Place] = set()
 
-    async def addresses(self, host: str, port: int) -> Addresses:
-        """Return the addresses of an endpoint.
+    def keep(self, endpoints: Iterable[Place]) -> None:
+        """Replace the set of endpoints that are resolved ahead and refreshed (rule 1). Call it on the event loop."""
+        before, self._kept = self._kept, {(host, port) for host, port in endpoints if _is_name(host)}
+        for place in before - self._kept:
+            self._names[place].stop_refreshing()
+        for place in self._kept - before:
+            self._look_up(place)
+
+    def close(self) -> None:
+        """Stop refreshing. The known addresses stay, and ``keep`` starts again."""
+        self.keep(())
+
+    async def connect(self, host: str, port: int, limit_s: float, *, ip: str = "") -> socket.socket:
+        """Return a socket that is connected to one of the addresses of a host (rule 2). Safe to cancel.
+
+        Without a known address, it waits ``LOOKUP_MAX_S`` for the lookup. If the known ones fail, it waits only until
+        the lookup is ``limit_s`` old, so that the caller can try them again.
+
+        Args:
+            limit_s: The timeout of the TCP connection to each address.
+            ip: An IP address to try before the known ones.
 
         Raises:
-            OSError: The name is not known, or no name server answers.
+            OSError: No address accepts the connection, or the name is not known. ``TimeoutError`` is one of these.
             UnicodeError: It is not a valid name.
         """
-        with contextlib.suppress(socket.gaierror):  # It is a name, not an address.
-            return socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
+        first = _numeric(ip, port) if ip else []
+        if numeric := _numeric(host, port):
+            return await _connect(first + numeric, limit_s)
+        lookup, name = self._look_up((host, port)), self._names[host, port]
+        known = first + [one for one in name.known.found if one not in first]
+        until_s = name.asked_s + limit_s if known else asyncio.get_running_loop().time() + LOOKUP_MAX_S
+        return await _race(known, lookup, limit_s=limit_s, until_s=until_s)
+
+    def _look_up(self, place: Place) -> "asyncio.Future[Answer]":
+        """Return the lookup that is under way, or begin one."""
         loop = asyncio.get_running_loop()
-        asked = self._asked.get((host, port))
-        if (
-            asked is None
-            or asked.get_loop() is not loop
-            or (asked.done() and asked.result().at_s < loop.time() - KEPT_S)
-        ):
-            asked = self._asked[host, port] = loop.create_future()
-            work = threading.Thread(target=_ask, args=(host, port, loop, asked), name=f"resolve {host}", daemon=True)
-            work.start()
-        answer = await asyncio.shield(asked)
-        self._asked.pop((host, port), None)
-        if answer.error is not None:
-            raise answer.error
-        return answer.found
+        name = self._names[place] = self._names.pop(place, None) or _Name()
+        for oldest in [one for one in self._names if one not in self._kept][:-OTHERS_MAX]:
+            del self._names[oldest]
+        if name.lookup is not None and name.lookup.get_loop() is loop:
+            return name.lookup
+        name.stop_refreshing()
+        lookup = name.lookup = loop.create_future()
+        name.asked_s = loop.time()
+        _ask(place, partial(self._answered, place, name, lookup))
+        return lookup
+
+    def _answered(self, place: Place, name: _Name, lookup: "asyncio.Future[Answer]", answer: Answer) -> None:
+        loop = lookup.get_loop()
+        name.known, name.lookup = after(name.known, answer, loop.time()), None
+        lookup.set_result(answer)
+        if place in self._kept and self._names[place] is name:
+            name.refresh = loop.call_later(refresh_in_s(name.known.failures, random.random()), self._look_up, place)
 
 
-def _ask(host: str, port: int, loop: asyncio.AbstractEventLoop, asked: "asyncio.Future[_Answer]") -> None:
-    found: Addresses = []
-    failed: OSError | UnicodeError | None = None
+async def _race(known: Addresses, lookup: "asyncio.Future[Answer]", *, limit_s: float, until_s: float) -> socket.socket:
+    """Connect to the known addresses, and to the others that the lookup finds. Wait for it until ``until_s``."""
+    loop = asyncio.get_running_loop()
+    attempts = {loop.create_task(_connect(known, limit_s))} if known else set()
+    lookups = {lookup}
+    error: BaseException = socket.gaierror(socket.EAI_AGAIN, "no name server answers")
     try:
-        found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
-    except (OSError, UnicodeError) as error:
-        failed = error
-    with contextlib.suppress(RuntimeError):  # the loop was closed meanwhile
-        loop.call_soon_threadsafe(lambda: asked.set_result(_Answer(found, failed, loop.time())))
+        while attempts or (lookups and loop.time() < until_s):
+            waiting: set[asyncio.Future[Any]] = {*attempts, *lookups}
+            timeout_s = None if attempts else until_s - loop.time()
+            await asyncio.wait(waiting, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
+            for attempt in [one for one in attempts if one.done()]:
+                attempts.remove(attempt)
+                if (failure := attempt.exception()) is None:
+                    return attempt.result()
+                error = failure
+            if lookups and lookup.done():
+                lookups.clear()
+                if not isinstance(answer := lookup.result(), list):
+                    error = answer
+                elif fresh := [one for one in answer if one not in known]:
+                    attempts.add(loop.create_task(_connect(fresh, limit_s)))
+        raise error
+    finally:
+        for attempt in attempts:
+            attempt.cancel()
+            attempt.add_done_callback(_close_unused)
+
+
+async def _connect(found: Addresses, limit_s: float) -> socket.socket:
+    """Connect to the first address that answers. The attempts overlap, because an old address answers nothing."""
+    async with asyncio.timeout(limit_s):
+        return await start_connection(found, happy_eyeballs_delay=limit_s / (len(found) + 1), interleave=1)
+
+
+def _close_unused(attempt: "asyncio.Task[socket.socket]") -> None:
+    if not attempt.cancelled() and attempt.exception() is None:
+        attempt.result().close()
+
+
+def _ask(place: Place, on_answer: Callable[[Answer], None]) -> None:
+    """Ask the system's resolver in a thread, and report its answer on the running loop."""
+    loop = asyncio.get_running_loop()
+
+    def work() -> None:
+        answer: Answer
+        try:
+            answer = socket.getaddrinfo(*place, type=socket.SOCK_STREAM)
+        except (OSError, UnicodeError) as error:
+            answer = error
+        with contextlib.suppress(RuntimeError):  # The loop was closed meanwhile.
+            loop.call_soon_threadsafe(on_answer, answer)
+
+    try:
+        threading.Thread(target=work, name=f"resolve {place[0]}", daemon=True).start()
+    except RuntimeError as error:  # The pod has no process IDs left.
+        loop.call_soon(on_answer, OSError(str(error)))
+
+
+def _numeric(host: str, port: int) -> Addresses:
+    """Return an IP address in the form of a lookup, or nothing for a name. No name server is asked."""
+    try:
+        return socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
+    except socket.gaierror:
+        return []
+
+
+def _is_name(host: str) -> bool:
+    try:
+        return not _numeric(host, 0)
+    except UnicodeError:
+        return False
