@@ -33,10 +33,10 @@ def test_a_new_connection_owes_and_awaits_nothing() -> None:
     keepalives, now = KeepAlives(), Instant(0.0, 0.0)
     keepalives.message(now)
     assert keepalives.due_ms(PACE, now) == 100.0
-    assert keepalives.patience_ms(PACE, now) == 300.0
+    assert keepalives.waiting_since == now
     keepalives.reset()
     assert keepalives.due_ms(PACE, now) == 0.0
-    assert keepalives.patience_ms(PACE, now) == float("inf")
+    assert keepalives.waiting_since is None
 
 
 def test_an_answer_answers_what_was_sent_before_it_and_nothing_later() -> None:
@@ -46,9 +46,9 @@ def test_an_answer_answers_what_was_sent_before_it_and_nothing_later() -> None:
         last = keepalives.message(Instant(at_ms, at_ms))
     now = Instant(20.0, 20.0)
     keepalives.answered(last.seq - 1)
-    assert keepalives.patience_ms(PACE, now) == 300.0
+    assert keepalives.waiting_since == now
     keepalives.answered(last.seq)
-    assert keepalives.patience_ms(PACE, now) == float("inf")
+    assert keepalives.waiting_since is None
 
 
 def test_no_declaration_makes_a_client_renew_without_a_pause() -> None:

@@ -97,10 +97,11 @@ def test_fail_over_asks_again_for_the_same_nonce(world: World) -> None:
 def test_messages_of_the_old_connection_are_no_basis_on_the_new_one(world: World) -> None:
     """A number from before the connection was lost extends nothing."""
     held = world.hold()
+    last = world.core._keepalives.last
     world.core.close("cut", world.now)
     world.pause(500)
     again = next(m for m in world.connect() if isinstance(m, wire.AcquireRequest))
-    world.hear(granted(again, again.seq - 1))
+    world.hear(granted(again, last))
     assert held.phase is Phase.HELD
     assert held.remaining_ms(world.now) == VALIDITY_MS - 500
     assert isinstance(world.after(0)[0], wire.AcquireRequest)
@@ -211,9 +212,9 @@ def test_keepalive_period_is_a_third_of_the_shortest_duration(world: World) -> N
     assert world.core.due_ms(world.now) == IDLE_PERIOD_MS
 
 
-def test_silent_node_is_left(world: World) -> None:
+def test_a_candidate_leaves_a_silent_node(world: World) -> None:
     """A keepalive that is not answered within a period ends the connection."""
-    world.hold(600)
+    world.ask(600)
     world.after(200)
     world.after(199)
     assert world.core.is_open

@@ -122,9 +122,9 @@ def test_a_grant_that_came_too_late_is_not_lost_before_it_was_won(world: World) 
 
 
 def test_what_comes_after_the_end_of_a_connection_is_not_heard(world: World) -> None:
-    """R6: the rest of the batch in which a node sent its clients away."""
+    """R6: the rest of the batch in which a node refused its client."""
     campaign = world.hold()
-    world.hear(wire.GoAway("leaving"))
+    world.hear(wire.Refused("refused", "leaving"))
     world.hear(wire.Lost(NAME, ALICE.nonce, "too late"))
     assert campaign.phase is Phase.HELD
     assert world.told(Lapsed) == []

@@ -73,7 +73,7 @@ async def test_a_holder_that_moves_keeps_its_lease_past_old_addresses(quorum: Fa
             leaving.push(wire.GoAway("this node is shutting down"))
             await quorum.received(wire.KeepAlive, node=service)
             assert lease.remaining() > 0
-            assert asyncio.all_tasks() == {asyncio.current_task(), client._session._task}
+        assert asyncio.all_tasks() == {asyncio.current_task()}
 
 
 async def test_a_slow_endpoint_is_used_if_the_faster_one_refuses(

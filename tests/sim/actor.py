@@ -1,6 +1,6 @@
 """One client of a simulated quorum: production's session core on a simulated machine, and what it does with its leases.
 
-The dialling is that of ``client/session.py``, on the engine instead of on asyncio, and without overlapping attempts.
+Production's ``Links`` decides where it dials and when it moves. This file stands in for sockets and timers only.
 """
 
 from collections import Counter
@@ -9,14 +9,10 @@ from typing import TYPE_CHECKING, Any
 from leaderlease.client.campaign import Campaign, Phase
 from leaderlease.client.clock import Instant
 from leaderlease.client.core import SessionCore
-from leaderlease.client.events import Ended, Failure, Lapsed, Observed, Ready, Rejected, Replied, StepDown, Won
-from leaderlease.client.session import (
-    BACKOFF_FIRST_MS,
-    BACKOFF_MAX_MS,
-    CONNECT_MIN_MS,
-    CONNECT_TIMEOUT_MS,
-    STABLE_MS,
-)
+from leaderlease.client.endpoints import Endpoint
+from leaderlease.client.events import Failure, Lapsed, Observed, Ready, Rejected, Replied, StepDown, Won
+from leaderlease.client.links import Dial, HangUp, Link, Links
+from leaderlease.client.routes import Routes
 from leaderlease.errors import RemoteProtocolError
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire
@@ -30,14 +26,43 @@ if TYPE_CHECKING:
     from sim.world import World
 
 
-class _Link:
-    """One connection."""
+def _routes(nodes: list[str]) -> Routes:
+    return Routes([Endpoint(node, 0) for node in nodes], has_tls=False)
 
-    def __init__(self, actor: "Actor") -> None:
+
+class _Socket:
+    """One attempt, and then its connection."""
+
+    def __init__(self, actor: "Actor", link: Link) -> None:
         self._actor = actor
+        self._timeout: Timer | None = None
+        self._is_over = False
+        self.link = link
         self.end: End | None = None
         self.decoder = CLIENT.decoder()
         self.vouching = Vouching(actor.world, actor.name)
+
+    def dial(self, limit_ms: float) -> None:
+        """Connect to the node of its route."""
+        actor = self._actor
+        timeout = self._timeout = actor.process.later(limit_ms, lambda: actor.unlinked(self, "no connection in time"))
+
+        def on_result(end: End | None, error: str) -> None:
+            timeout.cancel()
+            if end is None:
+                actor.unlinked(self, error)
+            elif self._is_over:
+                end.abort()
+
+        actor.world.network.connect(actor.process, f"{self.link.route.endpoint.host}/client", self, on_result)
+
+    def hang_up(self) -> None:
+        """End the attempt or the connection."""
+        self._is_over = True
+        if self._timeout is not None:
+            self._timeout.cancel()
+        if self.end is not None:
+            self.end.abort()
 
     def connection_made(self, end: End) -> None:
         """Say hello."""
@@ -58,7 +83,7 @@ class _Link:
 
     def connection_lost(self, error: Exception | None) -> None:
         """Tell the actor, once."""
-        self._actor.unlinked(self)
+        self._actor.unlinked(self, "the connection was lost")
 
 
 class Actor:
@@ -83,23 +108,19 @@ class Actor:
         self.is_asking: Counter[str] = Counter()
         """Leases that it has asked about, or asked to revoke, and has no answer yet."""
         self.asked_at: dict[str, set[str]] = {}
-        self._nodes = nodes
-        self._at = 0
-        self._failures = 0
-        self._began = 0.0
-        self._link: _Link | None = None
+        self.routes = _routes(nodes)
+        self.links = Links(self.core, self.routes, self.routes.own[0], self.engine.random.random)
         self._timer: Timer | None = None
-        self._dialling: Timer | None = None
         self._flush_planned = False
         self._nonces = 0
         self._held_at: dict[str, str] = {}
         self._seqs: dict[str, int] = {}
-        self.process.soon(self._dial)
+        self.process.soon(self.pump)
 
     def may_go_to(self, nodes: list[str]) -> None:
         """Let it use all of these nodes, if it knew but one."""
-        if len(self._nodes) == 1:
-            self._nodes = nodes
+        if len(self.routes.own) == 1:
+            self.routes.own = _routes(nodes).own
 
     def clock(self) -> Instant:
         """Read both clocks of this machine."""
@@ -190,70 +211,76 @@ class Actor:
 
     # --- the session ---------------------------------------------------------------------------------------------
 
-    def linked(self, link: _Link) -> None:
+    def linked(self, socket: _Socket) -> None:
         """Take note that a connection stands."""
-        self._link = link
-        self.core.open(self.clock())
+        self.links.reached(socket.link, self.clock())
+        self.links.opened(socket.link, self.clock())
         self.pump()
 
-    def received(self, link: _Link, messages: list[Any]) -> None:
-        """Hand messages to the core."""
-        if link is not self._link:
-            return
-        now = self.clock()
+    def received(self, socket: _Socket, messages: list[Any]) -> None:
+        """Hand messages to the session."""
+        now, link = self.clock(), socket.link
         for message in messages:
-            if link is not self._link:
-                return
-            self.referee.heard(self, message)
-            link.vouching.heard(message)
-            self.core.receive(message, now)
-            if type(message) is wire.Granted:
+            is_current = link is self.links.current and self.core.is_open
+            if is_current:
+                self.referee.heard(self, message)
+            if is_current or link in self.links.spares:
+                socket.vouching.heard(message)
+            self.links.receive(link, message, now)
+            if type(message) is wire.Granted and is_current:
                 self._granted(message)
-            if type(message) in (wire.KeptAlive, wire.LeaseConfirmed, wire.Granted):
-                self._look_at_beliefs()
+            if type(message) in (wire.KeptAlive, wire.LeaseConfirmed, wire.Granted, wire.Resumed):
+                self._look_at_beliefs(is_spare=not is_current)
             if self.core.events:
                 self._take_events()
         self.pump()
 
-    def unlinked(self, link: _Link) -> None:
-        """Take note that a connection is gone."""
-        if link is self._link:
-            self._link = None
-            self.core.close("the connection was lost", self.clock())
-            self.pump()
+    def unlinked(self, socket: _Socket, reason: str) -> None:
+        """Take note that an attempt has failed, or a connection is gone."""
+        self.links.lost(socket.link, reason, self.clock())
+        self.pump()
 
     def pump(self) -> None:
-        """Take what the core wants done."""
+        """Take what the session wants done."""
+        links = self.links
         self._take_events()
-        if self.core.outgoing and self._link is not None and not self._flush_planned:
+        links.settle(self.clock())
+        while links.actions or self.core.events:
+            actions, links.actions = links.actions, []
+            for action in actions:
+                if isinstance(action, Dial):
+                    action.link.owner = _Socket(self, action.link)
+                    action.link.owner.dial(action.limit_ms)
+                elif isinstance(action, HangUp):
+                    action.link.owner.hang_up()
+            self._take_events()
+            links.settle(self.clock())
+        if links.has_writes and not self._flush_planned:
             self._flush_planned = True
             self.process.soon(self._write)
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        due_ms = self.core.due_ms(self.clock())
+        due_ms = links.due_ms(self.clock())
         if due_ms != float("inf"):
             # A floor, as a real loop has: a clock that runs faster than timers do would have it turn for ever.
             self._timer = self.process.later(due_ms + 0.01, self._tick)
 
     def _tick(self) -> None:
         self._timer = None
-        self.core.tick(self.clock())
+        self.links.tick(self.clock())
         self.pump()
 
     def _write(self) -> None:
         self._flush_planned = False
-        messages = self.core.outgoing
-        if self._link is None or self._link.end is None or not messages:
-            return
-        for message in messages:
-            if type(message) is wire.AcquireRequest:
-                self.times_asked[message.holder.nonce] += 1
-                self.asked_at.setdefault(message.holder.nonce, set()).add(self.node)
-            elif type(message) is wire.KeepAlive:
-                self._link.vouching.sent(message)
-        self.core.outgoing = []
-        self._link.end.write(CLIENT.encode_many(messages))
+        for link, messages in self.links.writes():
+            for message in messages:
+                if type(message) is wire.AcquireRequest:
+                    self.times_asked[message.holder.nonce] += 1
+                    self.asked_at.setdefault(message.holder.nonce, set()).add(self.node)
+                elif type(message) in (wire.KeepAlive, wire.ResumeRequest):
+                    link.owner.vouching.sent(message)
+            link.owner.end.write(CLIENT.encode_many(messages))
 
     def _granted(self, message: wire.Granted) -> None:
         campaign = self.core._campaigns.get(message.nonce)
@@ -267,13 +294,14 @@ class Actor:
             self.engine.say(self.name, f"goes on with {message.name} term {message.term} at {self.node}")
         self._held_at[message.nonce] = self.node
 
-    def _look_at_beliefs(self) -> None:
+    def _look_at_beliefs(self, *, is_spare: bool) -> None:
         for campaign in self.campaigns.values():
             belief = campaign.belief
             if campaign.phase is Phase.HELD and belief is not None:
                 nonce = campaign.holder.nonce
                 if nonce in self._seqs and self._seqs[nonce] != belief.seq:
                     self._seqs[nonce] = belief.seq
+                    self.counts["a lease was renewed over a spare connection"] += is_spare
                     self.referee.renewed(self, campaign)
 
     def _take_events(self) -> None:
@@ -317,45 +345,7 @@ class Actor:
                 watch.buffer.clear()
             case Ready(hello):
                 self.node = hello.name
-            case Ended(reason):
-                self._ended(reason)
 
     def _work_ended(self, campaign: Campaign) -> None:
         self.core.release(campaign, "", self.clock())
         self.pump()
-
-    # --- dialling ------------------------------------------------------------------------------------------------
-
-    def _dial(self) -> None:
-        link = _Link(self)
-        node = self._nodes[self._at]
-        self._began = self.engine.now
-        limit_ms = min(CONNECT_TIMEOUT_MS, max(CONNECT_MIN_MS, self.core.pace.answer_ms))
-        timer = self._dialling = self.process.later(limit_ms, lambda: self._ended("no connection in time"))
-
-        def on_result(end: End | None, error: str) -> None:
-            if timer.call is None or self._dialling is not timer:
-                if end is not None:
-                    end.abort()
-            elif end is None:
-                self._ended(error)
-            else:
-                timer.cancel()
-
-        self.world.network.connect(self.process, f"{node}/client", link, on_result)
-
-    def _ended(self, reason: str) -> None:
-        if self._dialling is not None:
-            self._dialling.cancel()
-            self._dialling = None
-        link, self._link = self._link, None
-        if link is not None and link.end is not None:
-            link.end.abort()
-        self._at = (self._at + 1) % len(self._nodes)
-        is_stable = self.engine.now - self._began > STABLE_MS + CONNECT_TIMEOUT_MS
-        self._failures = 1 if is_stable else self._failures + 1
-        pause_ms = 0.0
-        if self._failures % len(self._nodes) == 0:
-            limit_ms = min(BACKOFF_MAX_MS, BACKOFF_FIRST_MS << min(self._failures // len(self._nodes), 10))
-            pause_ms = limit_ms * (0.5 + self.engine.random.random() / 2)
-        self.process.later(pause_ms, self._dial)

@@ -1,4 +1,4 @@
-"""What answers to keepalives promise, compared with the timers of the members in that instant.
+"""What answers to renewals promise, compared with the timers of the members in that instant.
 
 Rule 1: which leases an answer vouches for is worked out from the messages alone, as the comments in ``wire/session.py``
         say it: from each change by its ordinal, and from the mark, with no help of the client or of the node.
@@ -43,10 +43,14 @@ class Vouching:
         self._client = client
         self._sent_ms: dict[int, float] = {}
         self._spans: list[_Span] = []
+        self._resumes: dict[int, tuple[float, wire.ResumeRequest]] = {}
 
-    def sent(self, message: wire.KeepAlive) -> None:
-        """Take note of when a keepalive left."""
-        self._sent_ms[message.seq] = self._world.engine.now
+    def sent(self, message: wire.KeepAlive | wire.ResumeRequest) -> None:
+        """Take note of when a renewal left."""
+        if isinstance(message, wire.KeepAlive):
+            self._sent_ms[message.seq] = self._world.engine.now
+        else:
+            self._resumes[message.request] = (self._world.engine.now, message)
 
     def heard(self, message: object) -> None:
         """Take what the node says about leases, and judge what it vouches for."""
@@ -61,9 +65,13 @@ class Vouching:
                         span.end = message.ordinal
             case wire.KeptAlive() if message.ordinal and message.seq in self._sent_ms:
                 self._judge(message)
+            case wire.Resumed() if message.request in self._resumes:
+                sent_ms, request = self._resumes.pop(message.request)
+                # None: the duration of the value, which the request does not name.
+                self._check([_Span(name, nonce, None, 0) for name, nonce, _ in request.leases], message.failed, sent_ms)
 
     def _judge(self, message: wire.KeptAlive) -> None:
-        counts, referee = self._world.counts, self._world.referee
+        counts = self._world.counts
         carried = [span for span in self._spans if span.first <= message.ordinal < span.end]
         self._spans = [span for span in self._spans if span.end > message.ordinal]
         mark = 0
@@ -75,9 +83,13 @@ class Vouching:
         sent_ms = self._sent_ms[message.seq]
         # An answer that another has overtaken says nothing more.
         self._sent_ms = {seq: at_ms for seq, at_ms in self._sent_ms.items() if seq >= message.seq}
+        self._check(carried, message.failed, sent_ms)
+
+    def _check(self, carried: list[_Span], failed: tuple[str, ...], sent_ms: float) -> None:
+        counts, referee = self._world.counts, self._world.referee
         for span in carried:
             # Who has released it is guarded no more, by its own word.
-            if span.name in message.failed or not referee.is_believed(span.name, span.nonce):
+            if span.name in failed or not referee.is_believed(span.name, span.nonce):
                 continue
             counts["a lease that an answer vouched for was guarded"] += 1
             guards = [disk.member for disk in self._world.roster.disks() if self._guards(disk, span, sent_ms)]
@@ -103,5 +115,7 @@ class Vouching:
         if register is None or register.value is None or register.value.nonce != span.nonce:
             return False
         clock = node.process.clock
-        until_ms = clock.raw_ms(now) - (now - sent_ms) * clock.rates[0] + (span.duration_ms or 0)
+        until_ms = (
+            clock.raw_ms(now) - (now - sent_ms) * clock.rates[0] + (span.duration_ms or register.value.duration_ms or 0)
+        )
         return register.expires_ms >= until_ms - 0.001

@@ -265,6 +265,9 @@ class FakeConnection(asyncio.Protocol):
                     lease.waiters.append((self, message))
                 else:
                     self.push(wire.Denied(message.request, message.name, lease.holder, lease.term, 1500))
+            case wire.ResumeRequest(number, leases):
+                held = {(name, lease.holder.nonce, lease.term) for name, lease in quorum.leases.items() if lease.holder}
+                self.push(wire.Resumed(number, True, tuple(one[0] for one in leases if one not in held)))
             case wire.CancelRequest(number):
                 for lease in quorum.leases.values():
                     lease.waiters = [w for w in lease.waiters if w[0] is not self or w[1].request != number]

@@ -3,14 +3,15 @@
 Rule 1: validity counts from before this client sent the message that an answer names (R6, H16, H17).
 Rule 2: a lease that was given up stays given up; what arrives later for its nonce is dropped (H18).
 Rule 3: a new connection requests each nonce again, with ``is_waiting``. A different term means a loss (H18, H35).
+        Until the node has granted them, one request renews all held leases (``resumes``), so there is no hurry.
 Rule 4: a release first ends the validity, and is repeated until a majority has answered. A lost lease is never
         released: its nonce is named in the next keepalive, and its timers run out (H23).
 Rule 5: a keepalive extends only the leases that its answer confirms (``tenures``). Nodes of earlier versions report
         only an ordinal, and keep renewing a lost lease until it is released.
 Rule 6: a cancelled nonce is never used again. If a node may already have granted it, it is also released.
 
-``campaign`` makes the decisions about each lease, and this module carries them out. The driver calls a method, then
-takes ``outgoing`` and ``events``, and calls ``tick`` after ``due_ms``.
+``campaign`` makes the decisions about each lease, and this module carries them out. ``links`` chooses the
+connection. The caller of a method then takes ``outgoing`` and ``events``, and calls ``tick`` after ``due_ms``.
 """
 
 from collections import deque
@@ -38,12 +39,14 @@ from leaderlease.client.events import (
 from leaderlease.client.greeting import objection, remembered, unsendable
 from leaderlease.client.keepalive import KeepAlives, Pace, Paces
 from leaderlease.client.requests import Request, Watch, error_of
+from leaderlease.client.resumes import Resumes
 from leaderlease.client.tenures import Tenures
+from leaderlease.client.trust import Trust
 from leaderlease.errors import ConfigError, ConnectionFailed, LeaderLeaseError, LeaseRefused, OutcomeUnknown
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire
 from leaderlease.wire.members import Endpoints
-from leaderlease.wire.reasons import NOT_DECLARED
+from leaderlease.wire.reasons import NO_MAJORITY, NOT_DECLARED
 
 LEASES_MAX: Final = 65_536
 """Maximum number of campaigns in one session."""
@@ -53,6 +56,10 @@ CANCELLED_MAX: Final = 4_096
 """Number of recently cancelled nonces that the session remembers."""
 HELLO_TIMEOUT_MS: Final = 1_000
 """The client closes the connection if the node sends no hello within this time."""
+HOLDER_HELLO_TIMEOUT_MS: Final = 5_000
+"""A holder waits longer: it tries other nodes meanwhile, and a busy node would only have to start over."""
+MOVING_MAX: Final = 128
+"""Held leases that a new node is asked for at a time. Each costs it a round of its own."""
 RELEASE_PAUSE_MAX_MS: Final = 8_000
 """Longest pause before a release that no majority has answered is repeated."""
 REDECLARE_WAIT_MS: Final = 900_000
@@ -62,7 +69,7 @@ PASSING: Final = frozenset({"quorum", "unknown"})
 
 
 class SessionCore:
-    """State of one session over all its connections, one at a time.
+    """State of one session over all its current connections, one after the other.
 
     Args:
         name: Shown in the node's log.
@@ -89,6 +96,11 @@ class SessionCore:
         self.events: list[Event] = []
         self.is_open = False
         self.is_ready = False
+        self.is_greeted = False
+        """The node of the current or last connection has said hello."""
+        self.reason = ""
+        """Why the last connection has ended."""
+        self.trust = Trust()
         self.hello: wire.Hello | None = None
         """The hello of the connected node, with its level; valid while ``is_ready``."""
         self._hello = wire.own_hello("client", name=name, token=token, software=software)
@@ -99,6 +111,8 @@ class SessionCore:
         self._request = 0
         self._keepalives = KeepAlives()
         self._campaigns: dict[str, Campaign] = {}
+        self._held: dict[str, Campaign] = {}
+        """The campaigns that hold a lease with a duration."""
         self._asks: dict[int, Campaign] = {}
         self._requests: dict[int, Request] = {}
         self._releases: dict[str, Request] = {}
@@ -109,6 +123,11 @@ class SessionCore:
         self._cancelled: dict[str, None] = {}
         # State of the current connection.
         self._tenures = Tenures()
+        self._resumes = Resumes()
+        self._to_move: deque[Campaign] = deque()
+        """Held leases that this node was not asked for yet."""
+        self._moving: set[int] = set()
+        """The open requests for such leases."""
         self._is_vouching = False
         """The node reports by a mark which leases it renews."""
         self._counted = self._listing = 0
@@ -122,27 +141,50 @@ class SessionCore:
         """Send this bearer token on new connections."""
         self._hello = msgspec.structs.replace(self._hello, token=token)
 
+    def own_hello(self, *, sends_token: bool) -> wire.Hello:
+        """Return the first message of a connection."""
+        return self._hello if sends_token else msgspec.structs.replace(self._hello, token="")
+
+    def objection(self, hello: wire.Hello) -> str:
+        """Return why the session cannot use the node of this hello, or an empty string."""
+        return objection(hello, self._known)
+
     def open(self, now: Instant, *, sends_token: bool = True) -> None:
         """Record a new connection and say hello on it.
 
         Pending releases follow immediately, so that a slow node can still read them after this process has exited.
         """
-        self.is_open, self.is_ready = True, False
-        self._opened = now
-        self._keepalives.reset()
-        self._tenures, self._is_vouching = Tenures(), False
-        self._counted = self._listing = 0
-        self.outgoing = [self._hello if sends_token else msgspec.structs.replace(self._hello, token="")]
+        self._begin(Resumes(), now)
+        self.outgoing.append(self.own_hello(sends_token=sends_token))
         for request in self._releases.values():
             self._send(request)
+
+    def adopt(self, hello: wire.Hello, resumes: Resumes, now: Instant) -> None:
+        """Continue on a connection whose node has said hello already, and may have renewed the leases."""
+        self._begin(resumes, now)
+        if resumes.renewed:
+            self.trust.confirmed()
+        self._greeted(hello, now)
+
+    def _begin(self, resumes: Resumes, now: Instant) -> None:
+        self.is_open, self.is_ready, self.is_greeted = True, False, False
+        self._opened = now
+        self._keepalives.reset()
+        self.trust.begin()
+        self._tenures, self._resumes, self._is_vouching = Tenures(), resumes, False
+        self._counted = self._listing = 0
+        self.outgoing = []
 
     def close(self, reason: str, now: Instant) -> None:
         """Record that the connection is lost; requests that must not be repeated fail with ``OutcomeUnknown``."""
         if not self.is_open:
             return
         self.is_open = self.is_ready = False
+        self.reason = reason
         self.outgoing.clear()
         self._asks.clear()
+        self._to_move.clear()
+        self._moving.clear()
         self._tenures = Tenures()
         for campaign in self._campaigns.values():
             campaign.disconnected()
@@ -173,6 +215,10 @@ class SessionCore:
                 self.close("the node did not start with a hello message", now)
             case wire.KeptAlive():
                 self._kept_alive(message, now)
+            case wire.Resumed():
+                self._resumed(message, now)
+            case wire.Failed() if message.request in self._resumes:
+                self._resumed(self._resumes.refusal(message.request), now)
             case wire.LeaseConfirmed():
                 self._kept(message, now)
             case wire.Granted():
@@ -189,25 +235,28 @@ class SessionCore:
                 if (campaign := self._campaigns.get(message.nonce)) is not None:
                     self._carry_out(campaign, campaign.taken(message.reason), now)
             case wire.StepDownRequested():
-                campaign = self._campaigns.get(message.nonce)
-                if campaign is not None and campaign.phase is Phase.HELD:
-                    campaign.successor = message.successor
-                    self.events.append(StepDown(campaign, message.successor))
+                self._asked_to_step_down(message)
             case wire.Transition():
                 watch = self._watches.get(message.request)
                 if watch is not None and watch.take(message):
                     self.events.append(Observed(watch))
             case Endpoints():
-                self.events.append(Announced(message))
+                self.receive_endpoints(message)
             case wire.GoAway():
-                self.close(f"the node asked its clients to use another node: {message.reason}", now)
+                self._sent_away(message.reason, now)
             case wire.Failed():
                 self._replied(message.request, error_of(message), now)
             case _:
                 self._replied(message.request, message, now)
+        if self._to_move:
+            self._move_more(now)
+
+    def receive_endpoints(self, message: Endpoints) -> None:
+        """Report where the members serve clients."""
+        self.events.append(Announced(message))
 
     def tick(self, now: Instant) -> None:
-        """Do the work that is due: give up leases, renew, retry requests, and disconnect from a silent node."""
+        """Do the work that is due: give up leases, renew, retry requests, and leave a node if nothing is held."""
         for who in self._alarms.take(now):
             if isinstance(who, Request):
                 self._send(who)
@@ -216,13 +265,16 @@ class SessionCore:
         if not self.is_open:
             return
         if not self.is_ready:
-            if self._opened is not None and elapsed_ms(self._opened, now) >= HELLO_TIMEOUT_MS:
-                self.close(f"no hello within {HELLO_TIMEOUT_MS} ms", now)
+            if self._opened is not None and elapsed_ms(self._opened, now) >= self.hello_timeout_ms:
+                self.close(f"no hello within {self.hello_timeout_ms} ms", now)
+            return
+        if not self.is_holder and (text := self.complaint(now)):
+            self.close(text, now)
             return
         pace = self.pace
-        if self._keepalives.patience_ms(pace, now) <= 0:
-            self.close(f"a keepalive was not answered within {pace.answer_ms:.0f} ms", now)
-        elif self._keepalives.due_ms(pace, now) <= 0:
+        if self._resumes.due_ms(pace.period_ms, now) <= 0:
+            self._resume(now)
+        if self._keepalives.due_ms(pace, now) <= 0:
             self.outgoing.append(self._keepalives.message(now))
 
     def due_ms(self, now: Instant) -> float:
@@ -230,15 +282,98 @@ class SessionCore:
         due = self._alarms.due_ms(now)
         if self.is_ready:
             pace = self.pace
-            due = min(due, self._keepalives.due_ms(pace, now), self._keepalives.patience_ms(pace, now))
+            due = min(due, self._keepalives.due_ms(pace, now), self._resumes.due_ms(pace.period_ms, now))
+            if not self.is_holder and self.trust.sent_away:
+                return 0.0
+            if not self.is_holder and (waited_ms := self._waited_ms(now)) is not None:
+                due = min(due, pace.answer_ms - waited_ms)
         elif self.is_open and self._opened is not None:
-            due = min(due, HELLO_TIMEOUT_MS - elapsed_ms(self._opened, now))
+            due = min(due, self.hello_timeout_ms - elapsed_ms(self._opened, now))
         return max(0.0, due)
 
     @property
     def pace(self) -> Pace:
         """The fastest keepalive pace that any lease of the session needs."""
         return self._paces.quickest
+
+    # --- moving to another node ------------------------------------------------------------------------------
+
+    @property
+    def is_holder(self) -> bool:
+        """Whether the session holds a lease that ends without renewals."""
+        return bool(self._held)
+
+    @property
+    def hello_timeout_ms(self) -> int:
+        """How long a node may take to say hello."""
+        return HOLDER_HELLO_TIMEOUT_MS if self.is_holder else HELLO_TIMEOUT_MS
+
+    def doubt_ms(self, now: Instant) -> float:
+        """Return the milliseconds until a holder should ask other nodes, too."""
+        return self.trust.doubt_ms(self._waited_ms(now), self.pace, now) if self.is_ready else 0.0
+
+    def complaint(self, now: Instant) -> str:
+        """Return why the client should leave the connected node, or an empty string."""
+        return self.trust.complaint(self._waited_ms(now), self.pace) if self.is_ready else ""
+
+    def spare_ms(self, now: Instant) -> float:
+        """Return about how long the shortest held lease lasts without another renewal."""
+        return self.trust.spare_ms(self.pace, now)
+
+    def resume_all(self, resumes: Resumes, now: Instant) -> list[wire.ResumeRequest]:
+        """Return the requests that renew all held leases through another connection."""
+        return resumes.requests(list(self._held.values()), self._keepalives.number(now), now, self._next_request)
+
+    def count(self, resumes: Resumes, message: wire.Resumed, now: Instant) -> list[Campaign]:
+        """Extend the leases that an answer on any connection has renewed, and return the others."""
+        asked, failed = resumes.answered(message)
+        for campaign in asked.campaigns:
+            self._extend(campaign, asked.seq, asked.basis, now)
+        if asked.campaigns:
+            self.trust.renewed(asked.basis)
+        return failed
+
+    def _sent_away(self, reason: str, now: Instant) -> None:
+        """Leave the node. A holder first needs another one."""
+        self.trust.sent_away = reason or "it gave no reason"
+        if not self.is_holder:
+            self.close(self.complaint(now), now)
+
+    def _waited_ms(self, now: Instant) -> float | None:
+        resumed = self._resumes.waiting_since if self.is_holder else None
+        since = min(filter(None, (self._keepalives.waiting_since, resumed)), default=None)
+        return None if since is None else elapsed_ms(since, now)
+
+    def _resume(self, now: Instant) -> None:
+        """Renew the held leases that the keepalives of this connection do not."""
+        others = [campaign for nonce, campaign in self._held.items() if nonce not in self._tenures]
+        seq = self._keepalives.number(now) if others else 0
+        self.outgoing += self._resumes.requests(others, seq, now, self._next_request)
+
+    def _resumed(self, message: wire.Resumed, now: Instant) -> None:
+        if message.request not in self._resumes:
+            return
+        failed = self.count(self._resumes, message, now)
+        if not message.has_majority:
+            self.trust.sent_away = self.trust.sent_away or NO_MAJORITY
+            return
+        if self._resumes.renewed:
+            self.trust.confirmed()
+        for campaign in failed:
+            # It needs a new ballot, and cannot wait for its turn.
+            if self._is_unasked(campaign):
+                self._ask(campaign, now)
+
+    def _move_more(self, now: Instant) -> None:
+        """Ask for the next held leases, so that the keepalives renew them (rule 3)."""
+        while self._to_move and len(self._moving) < MOVING_MAX:
+            if self._is_unasked(campaign := self._to_move.popleft()):
+                self._ask(campaign, now)
+                self._moving.add(campaign.request)
+
+    def _is_unasked(self, campaign: Campaign) -> bool:
+        is_known = campaign.request or campaign.retry is not None or campaign.holder.nonce in self._tenures
+        return campaign.phase is Phase.HELD and not is_known
 
     # --- leases: calls from the application ------------------------------------------------------------------
 
@@ -319,6 +454,8 @@ class SessionCore:
 
     def _granted(self, message: wire.Granted, now: Instant) -> None:
         self._asks.pop(message.request, None)
+        self._moving.discard(message.request)
+        self.trust.confirmed()
         self._tenures.granted(message.nonce, message.ordinal)
         campaign = self._campaigns.get(message.nonce)
         if campaign is not None:
@@ -332,6 +469,7 @@ class SessionCore:
 
     def _refused(self, request: int, denied: wire.Denied | None, error: LeaderLeaseError | None, now: Instant) -> None:
         campaign = self._asks.pop(request)
+        self._moving.discard(request)
         campaign.request = 0
         reason, code = ("another candidate holds it", "") if error is None else (str(error), error.code)
         if NOT_DECLARED in reason and campaign.is_waiting and campaign.phase is Phase.WANTED and self._is_era_new(now):
@@ -341,6 +479,12 @@ class SessionCore:
         self._carry_out(campaign, steps, now)
         if campaign.phase is Phase.ENDED and Do.LAPSED not in steps:
             self.events.append(Rejected(campaign, denied, error))
+
+    def _asked_to_step_down(self, message: wire.StepDownRequested) -> None:
+        campaign = self._campaigns.get(message.nonce)
+        if campaign is not None and campaign.phase is Phase.HELD:
+            campaign.successor = message.successor
+            self.events.append(StepDown(campaign, message.successor))
 
     def _is_era_new(self, now: Instant) -> bool:
         return self._era_changed is not None and elapsed_ms(self._era_changed, now) < REDECLARE_WAIT_MS
@@ -361,14 +505,21 @@ class SessionCore:
         basis = self._keepalives.basis(message.seq)
         if basis is None:
             return
-        failed = frozenset(message.failed)
+        failed, is_renewed = frozenset(message.failed), False
         for nonce in self._vouched_for(message, now):
             campaign = self._campaigns.get(nonce)
             if campaign is None:
                 if not self._is_vouching:
                     self._tenures.forget(nonce)
             elif campaign.name not in failed:
+                is_renewed = is_renewed or nonce in self._held
                 self._extend(campaign, message.seq, basis, now)
+        if is_renewed:
+            self.trust.renewed(basis)
+            self.trust.confirmed()
+        elif failed or (message.mark and not message.ordinal):
+            # The second form stands for more failures than an answer lists.
+            self.trust.is_confirmed = False
 
     def _vouched_for(self, message: wire.KeptAlive, now: Instant) -> list[str]:
         """Return the nonces that an answer confirms as renewed (rule 5)."""
@@ -401,6 +552,7 @@ class SessionCore:
         campaign = self._campaigns.get(message.nonce)
         basis = self._keepalives.basis(message.seq)
         if campaign is not None and message.nonce in self._tenures and basis is not None:
+            self.trust.confirmed()
             self._extend(campaign, message.seq, basis, now)
 
     def _extend(self, campaign: Campaign, seq: int, basis: Instant, now: Instant) -> None:
@@ -426,13 +578,21 @@ class SessionCore:
                 case Do.OVER if not self._is_vouching and nonce in self._tenures:
                     self._release_once(name, nonce)
                 case Do.WON:
+                    self._won(campaign)
                     self.events.append(Won(campaign))
                 case Do.LAPSED:
                     self.events.append(Lapsed(campaign, campaign.reason))
+        if campaign.phase is not Phase.HELD:
+            self._held.pop(nonce, None)
         if campaign.phase is Phase.ENDED:
             self._campaigns.pop(nonce, None)
         self._paces.set(campaign, campaign.pace if campaign.phase in (Phase.WANTED, Phase.HELD) else None)
         self._alarms.set(campaign, now, campaign.due_ms(now))
+
+    def _won(self, campaign: Campaign) -> None:
+        if campaign.duration_ms is not None and campaign.belief is not None:
+            self.trust.won(campaign.belief.basis, is_first=not self._held)
+            self._held[campaign.holder.nonce] = campaign
 
     def _ask(self, campaign: Campaign, now: Instant) -> None:
         campaign.request = self._next_request()
@@ -442,6 +602,7 @@ class SessionCore:
     def _leave(self, campaign: Campaign, is_final: bool) -> None:
         if campaign.request:
             self._asks.pop(campaign.request, None)
+            self._moving.discard(campaign.request)
             self.outgoing.append(wire.CancelRequest(campaign.request, is_final))
             campaign.request = 0
 
@@ -531,18 +692,23 @@ class SessionCore:
     def _greeted(self, hello: wire.Hello, now: Instant) -> None:
         if self.is_ready:
             return
-        if text := objection(hello, self._known):
+        if text := self.objection(hello):
             self.close(text, now)
             return
         if self._known is not None and hello.era > self._known.era:
             self._era_changed = now
         self._known = remembered(hello, self._known)
         self.hello = hello
-        self.is_ready = True
+        self.is_ready = self.is_greeted = True
         self.events.append(Ready(hello))
+        can_wait = self._held if hello.level >= wire.RESUME_LEVEL else {}
+        if can_wait and (not self._resumes.is_repeating or self._resumes.renewed == 0):
+            self._resume(now)
+        self._to_move.extend(can_wait.values())
+        self._move_more(now)
         for phase in (Phase.HELD, Phase.WANTED):
-            for campaign in self._campaigns.values():
-                if campaign.phase is phase:
+            for nonce, campaign in self._campaigns.items():
+                if campaign.phase is phase and nonce not in can_wait:
                     self._ask(campaign, now)
         for request in list(self._requests.values()):
             self._send(request)

@@ -1,62 +1,102 @@
-"""Opens a TCP connection to the first of several endpoints that answers.
+"""Which route a session dials next, and when. Pure.
 
-After a rolling restart, DNS caches can hold the old addresses of all nodes, and such an address answers nothing. One
-timeout for each would outlast a lease. So the attempts overlap, and all of them start within one timeout.
+Rule 1: routes are tried in order, and attempts overlap: each has a head start, which ends early if it fails. After a
+        rolling restart, DNS caches can hold the old addresses of all nodes, and one timeout each would outlast a lease.
+Rule 2: a holder starts an attempt on every route before its leases end, so their order cannot cost a lease.
+Rule 3: a route that has failed waits for the next turn. A turn begins after a random pause that doubles. A holder's
+        pause fits into the time that it has left, and does not wait for attempts that hang.
+Rule 4: a client's only endpoint may be a load balancer, so a holder dials it several times.
 """
 
-import asyncio
-import socket
+import math
 from collections.abc import Callable, Sequence
+from typing import Final
 
-from leaderlease.client.routes import Route
-from leaderlease.wire.names import Names
-from leaderlease.wire.reasons import reason_of
+from leaderlease.client.clock import Instant, elapsed_ms
+from leaderlease.client.routes import Route, Routes
+
+BACKOFF_FIRST_MS: Final = 50
+BACKOFF_MAX_MS: Final = 2_000
+"""Bounds of the random pause between two turns."""
+HEAD_START_MIN_MS: Final = 10
+HEAD_START_MAX_MS: Final = 500
+"""Bounds of a holder's head start."""
+SAME_ENDPOINT_MAX: Final = 3
+"""Attempts at the same time on the only endpoint of a holder."""
 
 
-async def first_to_answer(
-    routes: Sequence[Route], names: Names, limit_s: float, on_failure: Callable[[Route, str], None]
-) -> tuple[Route, socket.socket] | None:
-    """Return a route and its connected socket, or None if all have failed. Earlier routes have a head start.
+class Dialing:
+    """The turns of one session.
 
     Args:
-        limit_s: The timeout of each attempt.
-        on_failure: Called with each route that has failed, and the reason. One that is only slower has not failed.
+        first: The route with which the order begins.
+        chance: Returns a random number in [0, 1).
+        on_all_failed: Called at the end of a turn in which every route has failed.
     """
-    waiting, head_start_s = list(routes), limit_s / len(routes)
-    attempts: dict[asyncio.Task[socket.socket | str], Route] = {}
-    try:
-        while waiting or attempts:
-            if waiting:
-                route = waiting.pop(0)
-                attempts[asyncio.create_task(_attempt(route, names, limit_s))] = route
-            await asyncio.wait(attempts, timeout=head_start_s, return_when=asyncio.FIRST_COMPLETED)
-            for task in [task for task in attempts if task.done()]:
-                route, result = attempts.pop(task), task.result()
-                if not isinstance(result, str):
-                    return route, result
-                on_failure(route, result)
+
+    def __init__(
+        self, routes: Routes, first: Route, chance: Callable[[], float], on_all_failed: Callable[[], None]
+    ) -> None:
+        self._routes = routes
+        self._first = first
+        self._chance = chance
+        self._on_all_failed = on_all_failed
+        self._failed: set[Route] = set()
+        self._turn = 0
+        self._wait: tuple[Instant, float] | None = None
+        self._is_pausing = False
+
+    def begin(self, first: Route) -> None:
+        """Forget all failures, because the connection on this route has worked for a while."""
+        self._first, self._turn, self._wait, self._is_pausing = first, 0, None, False
+        self._failed.clear()
+
+    def failed(self, route: Route) -> None:
+        """Record a failure, which ends the head start."""
+        self._failed.add(route)
+        if not self._is_pausing:
+            self._wait = None
+
+    def due_ms(self, now: Instant) -> float:
+        """Return the milliseconds until ``next`` may have a route."""
+        return 0.0 if self._wait is None else self._wait[1] - elapsed_ms(self._wait[0], now)
+
+    def next(
+        self, busy: Sequence[Route], current: Route | None, within_ms: float, now: Instant, *, is_holder: bool
+    ) -> Route | None:
+        """Return the route to dial now, if any.
+
+        Args:
+            busy: The routes of all connections and attempts, except the current connection.
+            current: The route of that one. It is dialed again last.
+            within_ms: The time in which all attempts should start.
+        """
+        if self.due_ms(now) > 0:
+            return None
+        if self._is_pausing:
+            self._is_pausing = False
+            self._failed.clear()
+        order = self._routes.in_order(self._first)
+        free = [one for one in order if one not in self._failed and busy.count(one) < self._room(one, is_holder)]
+        wait_ms = within_ms / max(1, len(free) if is_holder else len(order))
+        if is_holder:
+            wait_ms = min(HEAD_START_MAX_MS, max(HEAD_START_MIN_MS, wait_ms))
+        if free:
+            self._wait = (now, wait_ms)
+            return min(free, key=lambda one: busy.count(one) + (one == current))
+        has_all_failed = self._failed.issuperset(order)
+        if has_all_failed or (is_holder and self._failed):
+            self._pause(now, max(BACKOFF_FIRST_MS, wait_ms / 2) if is_holder else BACKOFF_MAX_MS)
+        else:
+            self._wait = (now, wait_ms if is_holder else math.inf)
+        if has_all_failed:
+            self._on_all_failed()
         return None
-    finally:
-        for task in attempts:
-            task.cancel()
-            task.add_done_callback(_close_unused)
 
+    def _room(self, route: Route, is_holder: bool) -> int:
+        return SAME_ENDPOINT_MAX if is_holder and self._routes.own == (route,) else 1
 
-def timed_out(limit_s: float) -> str:
-    """Return the reason for an attempt that took too long."""
-    return f"could not connect within {limit_s * 1000:.0f} ms"
-
-
-async def _attempt(route: Route, names: Names, limit_s: float) -> socket.socket | str:
-    """Return a connected socket, or the reason why there is none. The addresses of one name overlap, too."""
-    try:
-        return await names.connect(*route.endpoint, limit_s)
-    except TimeoutError:
-        return timed_out(limit_s)
-    except (OSError, UnicodeError) as error:
-        return reason_of(error)
-
-
-def _close_unused(task: "asyncio.Task[socket.socket | str]") -> None:
-    if not task.cancelled() and not isinstance(result := task.result(), str):
-        result.close()
+    def _pause(self, now: Instant, most_ms: float) -> None:
+        self._turn += 1
+        pause_ms = min(most_ms, BACKOFF_FIRST_MS << min(self._turn, 10))
+        self._wait, self._is_pausing = (now, pause_ms * (1 + self._chance()) / 2), True

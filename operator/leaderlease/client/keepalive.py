@@ -1,6 +1,5 @@
 """The numbered messages of one session: their clock readings, and which keepalives still wait for an answer."""
 
-import math
 from collections import Counter, deque
 from functools import lru_cache, reduce
 from itertools import islice
@@ -17,7 +16,7 @@ RENEWALS_PER_DEADLINE: Final = 3
 """Keepalives within a declared deadline: one may be lost, and another answered late."""
 ANSWER_MIN_MS: Final = 100
 ANSWER_MAX_MS: Final = 5_000
-"""Bounds of the keepalive timeout, which is a third of the duration. After it, the client closes the connection."""
+"""Bounds of the keepalive timeout, which is a third of the duration. After it, the client leaves the node."""
 DROPPED_MAX: Final = 4_096
 """Maximum number of dropped leases in one keepalive. If there are more, another keepalive follows immediately."""
 PACES_KEPT: Final = 64
@@ -152,8 +151,7 @@ class KeepAlives:
         """Return the milliseconds until the next keepalive is due."""
         return 0.0 if self._sent is None else pace.period_ms - elapsed_ms(self._sent, now)
 
-    def patience_ms(self, pace: Pace, now: Instant) -> float:
-        """Return the milliseconds until the oldest unanswered keepalive times out, or infinity if there is none."""
-        if not self._unanswered:
-            return math.inf
-        return pace.answer_ms - elapsed_ms(self._unanswered[0][1], now)
+    @property
+    def waiting_since(self) -> Instant | None:
+        """When the oldest unanswered keepalive was sent."""
+        return self._unanswered[0][1] if self._unanswered else None

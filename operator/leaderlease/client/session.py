@@ -1,46 +1,35 @@
-"""The asyncio side of a session: one connection at a time, failover and timers. The core makes all decisions.
+"""The asyncio side of a session: sockets, TLS and timers. ``links`` and ``core`` make all decisions.
 
 The session tries endpoints in list order, so the nearest node should come first; ``spread`` starts at a random one. It
-stays with a node until the connection fails, and then tries the others (``dialing``). The endpoints of the members,
-which it learns from the nodes, come last (``routes``).
+stays with a node as long as that works. The endpoints of the members, which it learns from the nodes, come last.
 """
 
 import asyncio
 import logging
 import random
-import socket
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from leaderlease.client import arguments
 from leaderlease.client.campaign import Campaign
 from leaderlease.client.clock import Clock, Instant, elapsed_ms
+from leaderlease.client.connection import Connection
 from leaderlease.client.core import SessionCore
-from leaderlease.client.dialing import first_to_answer, timed_out
 from leaderlease.client.endpoints import Endpoint
 from leaderlease.client.events import Announced, Ended, Event, Failure, Ready, Replied
+from leaderlease.client.links import Action, Dial, HangUp, Links, Unreachable
 from leaderlease.client.routes import Route, Routes
-from leaderlease.errors import ConfigError, ConnectionFailed, LocalProtocolError, RemoteProtocolError
+from leaderlease.errors import ConfigError, ConnectionFailed, LocalProtocolError
 from leaderlease.wire.codec import CLIENT
 from leaderlease.wire.names import Names
-from leaderlease.wire.reasons import CLOSED, reason_of
 from leaderlease.wire.session import Failed
 
 if TYPE_CHECKING:
     import ssl
 
-CONNECT_TIMEOUT_MS: Final = 1_000
-CONNECT_MIN_MS: Final = 100
-"""Bounds of the connect timeout, which is a third of the session's shortest lease duration."""
-BACKOFF_FIRST_MS: Final = 50
-BACKOFF_MAX_MS: Final = 2_000
-"""Bounds of the random pause after all endpoints failed in a row; doubles with each such turn."""
-STABLE_MS: Final = 1_000
-"""A connection that lasts this long resets the failure count."""
-WRITE_BUFFER_MAX: Final = 8 << 20
-"""Maximum number of bytes that the node has not read. Beyond it, the client closes the connection."""
 CLOSE_TIMEOUT_S: Final = 1.0
 """How long closing waits for the connection to end."""
+CLOSED_HERE: Final = "the client was closed"
 TICK_MAX_MS: Final = 250.0
 """Longest sleep. The loop's timers stop during a suspend, so a loss can be reported this long after the resume."""
 UNREACHABLE_S = 3.0
@@ -65,49 +54,6 @@ class Pause(NamedTuple):
             else "the event loop was blocked, or the process was stopped,"
         )
         return f"{what} for {self.length_ms / 1000:.1f} s"
-
-
-class _Link(asyncio.Protocol):
-    """One connection."""
-
-    def __init__(self, session: "Session", *, sends_token: bool = True) -> None:
-        self._session = session
-        self.sends_token = sends_token
-        self._decoder = CLIENT.decoder()
-        self.transport: asyncio.Transport | None = None
-        self.reason = ""
-        self.has_heard = False
-        self.ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Say hello."""
-        # A cast: uvloop's transports do not inherit from asyncio's.
-        self.transport = cast(asyncio.Transport, transport)
-        self._session.linked(self)
-
-    def data_received(self, data: bytes) -> None:
-        """Pass complete messages to the session. An invalid frame closes the connection."""
-        try:
-            messages = self._decoder.feed(data)
-        except RemoteProtocolError as error:
-            self.drop(str(error))
-            return
-        self.has_heard = True
-        self._session.received(self, messages)
-
-    def connection_lost(self, exc: Exception | None) -> None:
-        """Notify the session once."""
-        text = reason_of(exc) if exc is not None else ""
-        self.reason = self.reason or text or CLOSED
-        self._session.unlinked(self)
-        if not self.ended.done():
-            self.ended.set_result(None)
-
-    def drop(self, reason: str) -> None:
-        """End the connection now."""
-        self.reason = self.reason or reason
-        if self.transport is not None:
-            self.transport.abort()
 
 
 class Session:
@@ -146,10 +92,9 @@ class Session:
         self._learns = learns
         self.on_learned: Callable[[], None] = lambda: None
         self.routes = Routes(self.endpoints, has_tls=tls() is not None)
-        self._current = random.choice(self.routes.own) if spread else self.routes.own[0]
-        self._link: _Link | None = None
-        self._ending: set[asyncio.Future[None]] = set()
-        self._task: asyncio.Task[None] | None = None
+        first = random.choice(self.routes.own) if spread else self.routes.own[0]
+        self._links = Links(core, self.routes, first, random.random)
+        self._connections: set[Connection] = set()
         self._timer: asyncio.TimerHandle | None = None
         self._timer_s = 0.0
         self._planned: tuple[Instant, float, float] | None = None
@@ -163,13 +108,14 @@ class Session:
         self._left_at: float | None = None
         """When the last working connection ended; None while connected, and after the warning was logged."""
         self._first: asyncio.Future[bool] | None = None
-        self._is_closed = False
+        self._is_closed = True
         self._is_pumping = False
 
     @property
     def endpoint(self) -> Endpoint | None:
         """The endpoint of the current connection; None while disconnected."""
-        return self._current.endpoint if self.core.is_ready else None
+        current = self._links.current
+        return current.route.endpoint if current is not None and self.core.is_ready else None
 
     async def start(self, wait_s: float = 0.0) -> None:
         """Connect to the first endpoint that accepts this client, and reconnect whenever the connection is lost.
@@ -184,8 +130,9 @@ class Session:
         self._is_closed = False
         self._first = loop.create_future()
         give_up_at = loop.time() + wait_s
-        self._task = loop.create_task(self._run(), name="leaderlease session")
         try:
+            self._resolve_ahead()
+            self.pump()
             while not await asyncio.shield(self._first):
                 if loop.time() >= give_up_at:
                     raise self.unreachable()
@@ -200,26 +147,27 @@ class Session:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        link = self._link
+        self._names.close()
         if self._flush is not None:
+            self._flush.cancel()
             self._write()
+        current = self._links.current
+        for connection in list(self._connections):
+            if current is not None and connection is current.owner:
+                connection.close()
+            else:
+                connection.drop(CLOSED_HERE)
         try:
-            if self._task is not None:
-                self._task.cancel()
-                await asyncio.wait({self._task})
-            if link is not None and link.transport is not None:
-                link.transport.close()
-            if self._ending:
+            if self._connections:
                 # Include connections that were just dropped: an aborted TLS transport needs a few loop iterations to
                 # close.
-                await asyncio.wait(self._ending, timeout=CLOSE_TIMEOUT_S)
+                await asyncio.wait([connection.ended for connection in self._connections], timeout=CLOSE_TIMEOUT_S)
         finally:
-            if link is not None and not link.ended.done():
-                link.drop("the client was closed")
-                await asyncio.wait({link.ended})
-            if self._flush is not None:
-                self._flush.cancel()
-            self._flush = self._planned = None
+            self._links.stop(CLOSED_HERE, self._now())
+            self.pump()
+            self._planned = None
+            if self._connections:
+                await asyncio.wait([connection.ended for connection in self._connections], timeout=CLOSE_TIMEOUT_S)
 
     def unreachable(self) -> ConnectionFailed:
         """Return an error that lists the endpoints and why each one failed."""
@@ -249,45 +197,52 @@ class Session:
         if self._is_pumping:
             return
         self._is_pumping = True
+        links = self._links
         try:
-            while self.core.events:
-                events, self.core.events = self.core.events, []
+            while True:
+                if not self._is_closed:
+                    links.settle(self._now())
+                if not links.actions and not self.core.events:
+                    break
+                actions, events, links.actions, self.core.events = links.actions, self.core.events, [], []
+                for action in actions:
+                    self._carry_out(action)
                 for event in events:
                     self._handle(event)
         finally:
             self._is_pumping = False
-        if self.core.outgoing and self._link is not None and self._flush is None:
+        if self._flush is None and not self._is_closed and links.has_writes:
             self._flush = asyncio.get_running_loop().call_soon(self._write)
         self._arm()
 
-    # --- what the link reports -------------------------------------------------------------------------------
+    # --- what the connections report -------------------------------------------------------------------------
 
-    def linked(self, link: _Link) -> None:
-        """Record that a connection is established."""
-        if self._token is not None and (problem := self._renew_token(self._token)):
-            link.drop(f"the token cannot be read: {problem}")
-            return
-        self._link = link
-        self._ending.add(link.ended)
-        link.ended.add_done_callback(self._ending.discard)
-        self.core.open(self._now(), sends_token=link.sends_token)
+    def reached(self, connection: Connection) -> None:
+        """Record that TCP is connected."""
+        self._links.reached(connection.link, self._now())
         self.pump()
 
-    def received(self, link: _Link, messages: Sequence[Any]) -> None:
-        """Hand messages to the core, with the clock's current reading."""
-        if link is not self._link:
+    def opened(self, connection: Connection) -> None:
+        """Record that a connection can carry messages."""
+        if self._token is not None and (problem := self._renew_token(self._token)):
+            connection.drop(f"the token cannot be read: {problem}")
             return
+        link = connection.link
+        self._links.opened(link, self._now(), sends_token=link.route.may_get_token(has_tls=connection.has_tls))
+        self.pump()
+
+    def received(self, connection: Connection, messages: Sequence[Any]) -> None:
+        """Hand messages on, with the clock's current reading."""
         now = self._now()
         for message in messages:
-            self.core.receive(message, now)
+            self._links.receive(connection.link, message, now)
         self.pump()
 
-    def unlinked(self, link: _Link) -> None:
-        """Record that a connection is lost."""
-        if link is self._link:
-            self.core.close(link.reason, self._now())
-            self._link = None
-            self.pump()
+    def ended(self, connection: Connection, reason: str) -> None:
+        """Record that an attempt has failed, or a connection has ended."""
+        self._connections.discard(connection)
+        self._links.lost(connection.link, reason, self._now())
+        self.pump()
 
     # --- internals -------------------------------------------------------------------------------------------
 
@@ -304,6 +259,24 @@ class Session:
             return str(error)
         return ""
 
+    def _resolve_ahead(self) -> None:
+        self._names.keep(route.endpoint for route in (*self.routes.own, *self.routes.learned))
+
+    def _carry_out(self, action: Action) -> None:
+        match action:
+            case Dial(link, limit_ms):
+                link.owner = Connection(self, link, self._names, limit_ms / 1000, self._tls)
+                self._connections.add(link.owner)
+            case HangUp(link, reason):
+                link.owner.drop(reason)
+                if reason and not self._is_closed:
+                    if self._reasons.get(link.route) != reason:
+                        logger.log(self.log_level, "%s: %s", link.route, reason)
+                    self._reasons[link.route] = reason
+            case Unreachable():
+                self._tell_first(False)
+                self._say_why(asyncio.get_running_loop().time())
+
     def _handle(self, event: Event) -> None:
         match event:
             case Ready():
@@ -312,15 +285,13 @@ class Session:
                 self._reasons.clear()
                 self._tell_first(True)
             case Announced(endpoints):
-                if self._learns:
+                if self._learns and not self._is_closed:
                     self.routes.learn(endpoints)
+                    self._resolve_ahead()
                     self.on_learned()
             case Ended():
-                link, self._link = self._link, None
                 if self._is_up:
                     self._is_up, self._left_at = False, asyncio.get_running_loop().time()
-                if link is not None:
-                    link.drop(event.reason)
             case Replied(request, message):
                 if request.owner is not None and not request.owner.done():
                     request.owner.set_result(message)
@@ -336,17 +307,12 @@ class Session:
 
     def _write(self) -> None:
         self._flush = None
-        link, messages = self._link, self.core.outgoing
-        if link is None or link.transport is None or not messages:
-            return
-        self.core.outgoing = []
-        try:
-            frames = CLIENT.encode_many(messages)
-        except LocalProtocolError:
-            frames = b"".join(map(self._encode_alone, messages))
-        link.transport.write(frames)
-        if link.transport.get_write_buffer_size() > WRITE_BUFFER_MAX:
-            link.drop("the node stopped reading")
+        for link, messages in self._links.writes():
+            try:
+                frames = CLIENT.encode_many(messages)
+            except LocalProtocolError:
+                frames = b"".join(map(self._encode_alone, messages))
+            link.owner.write(frames)
 
     def _encode_alone(self, message: Any) -> bytes:
         """Encode one message as a frame. If it cannot be encoded, fail only its request, as if a node refused it."""
@@ -362,7 +328,7 @@ class Session:
         if self._is_closed:
             return
         loop, now = asyncio.get_running_loop(), self._now()
-        delay_ms = min(self.core.due_ms(now), TICK_MAX_MS)
+        delay_ms = min(self._links.due_ms(now), TICK_MAX_MS)
         loop_s = loop.time()
         self._planned = (now, loop_s, delay_ms)
         if self._timer is not None:
@@ -375,7 +341,7 @@ class Session:
 
     def _tick(self) -> None:
         self._timer = None
-        self.core.tick(self._now())
+        self._links.tick(self._now())
         self.pump()
 
     def _now(self) -> Instant:
@@ -389,65 +355,8 @@ class Session:
                 self.pause = Pause(now, length_ms, is_suspend=counted_ms < length_ms / 2)
         return now
 
-    async def _run(self) -> None:
-        loop = asyncio.get_running_loop()
-        first, turn = self._current, 0
-        failed: set[Route] = set()
-
-        def untried() -> list[Route]:
-            return [route for route in self.routes.in_order(first) if route not in failed]
-
-        def on_failure(route: Route, reason: str) -> None:
-            failed.add(route)
-            if self._reasons.get(route) != reason:
-                logger.log(self.log_level, "%s: %s", route, reason)
-            self._reasons[route] = reason
-
-        while True:
-            limit_s = min(CONNECT_TIMEOUT_MS, max(CONNECT_MIN_MS, self.core.pace.answer_ms)) / 1000
-            if reached := await first_to_answer(untried(), self._names, limit_s, on_failure):
-                began, (self._current, connected) = loop.time(), reached
-                reason = await self._use(connected, limit_s)
-                if (loop.time() - began) * 1000 > STABLE_MS + CONNECT_TIMEOUT_MS:
-                    first, turn = self._current, 0
-                    failed.clear()
-                on_failure(self._current, reason)
-            if not untried():
-                self._tell_first(False)
-                self._say_why(loop.time())
-                failed.clear()
-                turn += 1
-                pause_ms = min(BACKOFF_MAX_MS, BACKOFF_FIRST_MS << min(turn, 10))
-                await asyncio.sleep(random.uniform(pause_ms / 2, pause_ms) / 1000)
-
     def _say_why(self, now_s: float) -> None:
         """Log once why the client has been disconnected for a long time. Otherwise the user would see only a wait."""
         if self._left_at is not None and now_s - self._left_at >= UNREACHABLE_S:
             self._left_at = None
             logger.warning("%s (the client keeps trying)", self.unreachable())
-
-    async def _use(self, connected: socket.socket, limit_s: float) -> str:
-        """Use a connection to the current endpoint until it ends, and return the reason."""
-        loop = asyncio.get_running_loop()
-        route, tls = self._current, self._tls()
-        link = _Link(self, sends_token=route.may_get_token(has_tls=tls is not None))
-        options: dict[str, Any] = {}
-        if tls is not None:
-            from leaderlease.wire.tls_dial import dial_options
-
-            by_certified = {"ssl": tls, "server_hostname": route.certified}
-            options |= by_certified if route.certified else dial_options(tls, route.endpoint.host)
-        try:
-            async with asyncio.timeout(limit_s):
-                await loop.create_connection(lambda: link, sock=connected, **options)
-        except TimeoutError:
-            link.drop("")
-            return timed_out(limit_s)
-        except (OSError, UnicodeError) as error:
-            return reason_of(error)
-        # Do not await the future directly: cancelling this task would cancel it, and ``close`` waits for it.
-        await asyncio.wait({link.ended})
-        if not link.has_heard and link.reason == CLOSED:
-            hint = "may require TLS" if tls is None else "may require a client certificate, or not accept this one"
-            return f"{CLOSED} before its hello: it {hint}"
-        return link.reason

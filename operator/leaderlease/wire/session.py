@@ -17,10 +17,14 @@ from leaderlease.wire.standing import CarriedPart, Inquiry, Standing
 
 PROTOCOL_MIN = PROTOCOL_MAX = 1
 """Versions of the session and peer protocols that this code speaks."""
-LEVEL = 3
+LEVEL = 4
 """The level of the protocol that this code speaks. Every change of a message raises it; see ``docs/protocol.md``."""
 LOCKS_LEVEL = 3
 """The level from which a side knows ``ConfirmLocksRequest`` and ``Waits``."""
+RESUME_LEVEL = 4
+"""The level from which a node knows ``ResumeRequest``."""
+RESUMED_MAX = 16_384
+"""Maximum number of leases in one ``ResumeRequest``."""
 CANDIDATES_SHOWN = 16
 """Maximum number of candidates in an answer about a lease."""
 UNREADY_MAX = 4_096
@@ -136,6 +140,13 @@ class AcquireRequest(_Message, frozen=True, tag="acq"):
     priority: int = 0
     since_ms: int = 0
     is_unready: bool = False
+
+
+class ResumeRequest(_Message, frozen=True, tag="res"):
+    """Renew these leases once, at any node: (name, nonce, term) of each. Later keepalives do not include them."""
+
+    request: int
+    leases: tuple[tuple[str, str, int], ...]
 
 
 class CancelRequest(_Message, frozen=True, tag="can"):
@@ -366,6 +377,18 @@ class KeptAlive(_Message, frozen=True, tag="KA"):
     asks: bool = False
 
 
+class Resumed(_Message, frozen=True, tag="R"):
+    """A majority has renewed every lease of a ``ResumeRequest``, except those in ``failed``.
+
+    Attributes:
+        has_majority: A majority has answered. A failed lease then needs a new ballot, or has ended.
+    """
+
+    request: int
+    has_majority: bool
+    failed: tuple[str, ...] = ()
+
+
 class LeaseConfirmed(_Message, frozen=True, tag="K"):
     """One lease was renewed by a separate round that followed ``seq``."""
 
@@ -513,6 +536,7 @@ class GoAway(_Message, frozen=True, tag="GA"):
 ClientMessage = (
     KeepAlive
     | AcquireRequest
+    | ResumeRequest
     | CancelRequest
     | ReleaseRequest
     | StepDownRequest
@@ -537,6 +561,7 @@ NodeMessage = (
     | Waits
     | Failed
     | KeptAlive
+    | Resumed
     | LeaseConfirmed
     | Lost
     | StepDownRequested

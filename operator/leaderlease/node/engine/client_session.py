@@ -6,6 +6,7 @@ from leaderlease.node.engine.lease.state import Tenure
 from leaderlease.paxos.lease import Holder
 from leaderlease.paxos.messages import RenewItem
 from leaderlease.paxos.register import LEASE as LEASE
+from leaderlease.wire.reasons import NO_MAJORITY
 from leaderlease.wire.session import GoAway, lease_mark
 
 SPEC = "s/"
@@ -16,6 +17,11 @@ ANSWER_MAX_MS: Final = 4_000
 """A keepalive is answered after this share of its session's shortest duration, even if members have not answered."""
 SETTLED_MS: Final = 1_000
 """A session younger than this is not redirected, so that clients do not spin when no node reaches a majority."""
+
+
+def answer_ms(shortest_ms: int) -> int:
+    """Return the time after which a renewal of leases with this shortest duration is answered with what is known."""
+    return min(ANSWER_MAX_MS, shortest_ms * ANSWER_PERCENT // 100)
 
 
 class Outbox(Protocol):
@@ -42,12 +48,13 @@ class Session:
         can_be_asked: The client answers ``KeptAlive.asks``; clients of earlier versions do not.
         asked: The leases that wait for this session's next message.
         waits: Its requests that are neither granted nor refused yet, and their registers.
+        resumes: The number of its unanswered ``ResumeRequest``.
         awaits_change: It has asked for a change of members, and has not heard the outcome yet.
     """
 
     __slots__ = ("asked", "awaits_change", "boot", "can_be_asked", "heard_ms", "is_closed", "items", "last_seq",
                  "level", "mark", "name", "never_ms", "number", "opened_ms", "ordinal", "outbox", "principal",
-                 "shortest_ms", "tenures", "waits", "watches")  # fmt: skip
+                 "resumes", "shortest_ms", "tenures", "waits", "watches")  # fmt: skip
 
     def __init__(
         self,
@@ -77,6 +84,7 @@ class Session:
         self.asked: set[str] = set()
         self.waits: dict[int, str] = {}
         self.watches: dict[int, Any] = {}
+        self.resumes = 0
         self.awaits_change = False
         self.is_closed = False
 
@@ -111,14 +119,14 @@ class Session:
         if self.shortest_ms is None:
             durations = (tenure.value.duration_ms for tenure in self.tenures.values())
             self.shortest_ms = min((duration for duration in durations if duration is not None), default=ANSWER_MAX_MS)
-        return min(ANSWER_MAX_MS, self.shortest_ms * ANSWER_PERCENT // 100)
+        return answer_ms(self.shortest_ms)
 
     def push(self, message: Any) -> None:
         """Send to the client, unless it has disconnected."""
         if not self.is_closed:
             self.outbox.push(message)
 
-    def send_away(self, now_ms: int, why: str = "it cannot reach a majority of the nodes") -> None:
+    def send_away(self, now_ms: int, why: str = NO_MAJORITY) -> None:
         """Ask the client to go to another node."""
         if now_ms - self.opened_ms >= SETTLED_MS:
             self.push(GoAway(why))

@@ -53,6 +53,11 @@ def own_pod(pod: Principal, message: wire.AcquireRequest) -> str:
     return ""
 
 
+def own_leases(pod: Principal, message: wire.ResumeRequest) -> str:
+    """Allow a request about leases of the pod's namespace. Only those that this pod holds are renewed."""
+    return next(filter(None, (_in_namespace(pod, name) for name, _, _ in message.leases)), "")
+
+
 def _in_namespace(pod: Principal, wanted: str) -> str:
     if wanted.startswith(f"{pod.namespace}/"):
         return ""

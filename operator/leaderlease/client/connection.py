@@ -1,0 +1,140 @@
+"""One attempt of a session to connect to a node, and then the connection: TCP, TLS and frames."""
+
+import asyncio
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Any, Final, Protocol, cast
+
+from leaderlease.client.links import Link
+from leaderlease.errors import RemoteProtocolError
+from leaderlease.wire.codec import CLIENT
+from leaderlease.wire.names import Names
+from leaderlease.wire.reasons import CLOSED, reason_of
+
+if TYPE_CHECKING:
+    import ssl
+
+WRITE_BUFFER_MAX: Final = 8 << 20
+"""Maximum number of bytes that the node has not read. Beyond it, the client closes the connection."""
+
+
+class Owner(Protocol):
+    """Who hears what happens to a connection."""
+
+    def reached(self, connection: "Connection") -> None:
+        """TCP is connected."""
+
+    def opened(self, connection: "Connection") -> None:
+        """The connection can carry messages."""
+
+    def received(self, connection: "Connection", messages: Sequence[Any]) -> None:
+        """Messages have arrived."""
+
+    def ended(self, connection: "Connection", reason: str) -> None:
+        """The attempt has failed, or the connection has ended. Called exactly once."""
+
+
+class Connection(asyncio.Protocol):
+    """Dials as soon as it is made.
+
+    Args:
+        limit_s: The timeout of TCP. The owner drops a connection whose handshake takes too long.
+        tls: Returns the present TLS settings, or None.
+
+    Attributes:
+        ended: Done when neither a task nor a socket is left.
+    """
+
+    def __init__(
+        self, owner: Owner, link: Link, names: Names, limit_s: float, tls: "Callable[[], ssl.SSLContext | None]"
+    ) -> None:
+        loop = asyncio.get_running_loop()
+        self.link = link
+        self.has_tls = False
+        self.ended: asyncio.Future[None] = loop.create_future()
+        self._owner = owner
+        self._decoder = CLIENT.decoder()
+        self._transport: asyncio.Transport | None = None
+        self._reason = ""
+        self._has_heard = self._is_dropped = False
+        self._dialing = loop.create_task(self._dial(names, limit_s, tls), name=f"leaderlease dial {link.route}")
+        self._dialing.add_done_callback(self._end_if_over)
+
+    def write(self, frames: bytes) -> None:
+        """Send bytes, unless the connection has ended."""
+        if self._transport is not None and not self._transport.is_closing():
+            self._transport.write(frames)
+            if self._transport.get_write_buffer_size() > WRITE_BUFFER_MAX:
+                self.drop("the node stopped reading")
+
+    def close(self) -> None:
+        """End the connection after what was written."""
+        if self._transport is not None:
+            self._transport.close()
+
+    def drop(self, reason: str) -> None:
+        """End the attempt or the connection now."""
+        self._reason, self._is_dropped = self._reason or reason, True
+        if self._transport is not None:
+            self._transport.abort()
+        else:
+            self._dialing.cancel()
+
+    # --- asyncio.Protocol ------------------------------------------------------------------------------------
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Let the owner say hello."""
+        # A cast: uvloop's transports do not inherit from asyncio's.
+        self._transport = cast(asyncio.Transport, transport)
+        if self._is_dropped:
+            self._transport.abort()
+        else:
+            self._owner.opened(self)
+
+    def data_received(self, data: bytes) -> None:
+        """Pass complete messages to the owner. An invalid frame closes the connection."""
+        try:
+            messages = self._decoder.feed(data)
+        except RemoteProtocolError as error:
+            self.drop(str(error))
+            return
+        self._has_heard = True
+        self._owner.received(self, messages)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        """Record why the connection has ended."""
+        reason = reason_of(exc) if exc is not None else CLOSED
+        if reason == CLOSED and not self._has_heard:
+            hint = "may require a client certificate, or not accept this one" if self.has_tls else "may require TLS"
+            reason = f"{CLOSED} before its hello: it {hint}"
+        if self._transport is not None:
+            self._reason, self._transport = self._reason or reason, None
+            self._end_if_over(self._dialing)
+
+    # --- internals -------------------------------------------------------------------------------------------
+
+    async def _dial(self, names: Names, limit_s: float, tls: "Callable[[], ssl.SSLContext | None]") -> None:
+        try:
+            options = self._options(tls())
+            connected = await names.connect(*self.link.route.endpoint, limit_s)
+            self._owner.reached(self)
+            await asyncio.get_running_loop().create_connection(lambda: self, sock=connected, **options)
+        except TimeoutError as error:
+            self._reason = self._reason or str(error) or f"could not connect within {limit_s * 1000:.0f} ms"
+        except (OSError, UnicodeError) as error:
+            self._reason = self._reason or reason_of(error)
+
+    def _options(self, tls: "ssl.SSLContext | None") -> dict[str, Any]:
+        self.has_tls = tls is not None
+        if tls is None:
+            return {}
+        from leaderlease.wire.tls_dial import dial_options
+
+        route = self.link.route
+        if route.certified:
+            return {"ssl": tls, "server_hostname": route.certified}
+        return dict(dial_options(tls, route.endpoint.host))
+
+    def _end_if_over(self, dialing: "asyncio.Task[None]") -> None:
+        if dialing.done() and self._transport is None and not self.ended.done():
+            self.ended.set_result(None)
+            self._owner.ended(self, self._reason or CLOSED)

@@ -1,0 +1,342 @@
+"""The connections of one session without I/O: which it opens, which one it uses, and when it moves (S11).
+
+Rule 1: one connection is current. It carries the queues, requests and watches of the core.
+Rule 2: while a holder has doubts about the current node (``trust``), it keeps listening there, and dials other nodes.
+        Each of these spares is asked to renew all leases (``resumes``). Whichever answer comes first extends them.
+Rule 3: a holder leaves the current node only for a spare that has reached a majority. Nodes below level 4 cannot say
+        so; they get the holder when the current node has had a moment to answer, too.
+Rule 4: a session without a lease to lose has one connection at a time, and uses the first node that says hello.
+
+The driver reports what happens to each ``Link``. After that, and after every call of the core, it calls ``settle``,
+takes ``actions`` and ``writes``, and calls ``tick`` after ``due_ms``.
+"""
+
+import math
+from collections.abc import Callable
+from dataclasses import dataclass
+from enum import IntEnum
+from typing import Any, Final
+
+from leaderlease.client.clock import Instant, elapsed_ms
+from leaderlease.client.core import SessionCore
+from leaderlease.client.dialing import Dialing
+from leaderlease.client.resumes import Resumes
+from leaderlease.client.routes import Route, Routes
+from leaderlease.wire import session as wire
+from leaderlease.wire.members import Endpoints
+from leaderlease.wire.reasons import NO_MAJORITY
+
+CONNECT_TIMEOUT_MS: Final = 1_000
+CONNECT_MIN_MS: Final = 100
+"""Bounds of the connect timeout, which is a third of the session's shortest lease duration."""
+STABLE_MS: Final = 2_000
+"""A connection that lasts this long resets the failure count."""
+SPARE_KEPT_MS: Final = 5_000
+"""How long spares outlast the last doubt, so that a slow node does not cause new handshakes with every keepalive."""
+GRACE_SHARE: Final = 8
+"""After the hello of a spare below level 4, a silent current node gets this share of its timeout to answer."""
+LOOK_MS: Final = 20
+"""While there are doubts, the timeouts are checked this often."""
+
+
+class Stage(IntEnum):
+    """How far a connection has come."""
+
+    DIALED = 0
+    REACHED = 1
+    """TCP is connected, and TLS is under way."""
+    OPEN = 2
+    GREETED = 3
+    ENDED = 4
+
+
+class Link:
+    """One attempt, and then its connection.
+
+    Attributes:
+        since: When it entered its stage.
+        outgoing: What a spare has to send. The current connection sends the core's messages, too.
+        owner: For data of the driver.
+    """
+
+    def __init__(self, route: Route, now: Instant) -> None:
+        self.route = route
+        self.stage = Stage.DIALED
+        self.since = now
+        self.hello: wire.Hello | None = None
+        self.resumes = Resumes()
+        self.outgoing: list[Any] = []
+        self.owner: Any = None
+
+    @property
+    def can_resume(self) -> bool:
+        """Whether its node has said hello, and knows ``ResumeRequest``."""
+        return self.hello is not None and self.hello.level >= wire.RESUME_LEVEL
+
+
+@dataclass(frozen=True, slots=True)
+class Dial:
+    """Connect. ``limit_ms`` is the timeout of TCP; later stages time out here."""
+
+    link: Link
+    limit_ms: float
+
+
+@dataclass(frozen=True, slots=True)
+class HangUp:
+    """End an attempt or a connection, if it has not ended yet. ``reason`` is empty if it is merely not needed."""
+
+    link: Link
+    reason: str
+
+
+@dataclass(frozen=True, slots=True)
+class Unreachable:
+    """Every route has failed once more."""
+
+
+Action = Dial | HangUp | Unreachable
+
+
+class Links:
+    """Keeps one core connected.
+
+    Args:
+        first: The route that is dialed first.
+        chance: Returns a random number in [0, 1).
+    """
+
+    def __init__(self, core: SessionCore, routes: Routes, first: Route, chance: Callable[[], float]) -> None:
+        self.core = core
+        self.current: Link | None = None
+        self.spares: list[Link] = []
+        """All other connections and attempts."""
+        self.actions: list[Action] = []
+        self._dialing = Dialing(routes, first, chance, lambda: self.actions.append(Unreachable()))
+        self._is_searching = False
+        self._doubted: Instant | None = None
+
+    # --- what the driver reports -----------------------------------------------------------------------------
+
+    def reached(self, link: Link, now: Instant) -> None:
+        """Record that TCP is connected."""
+        if link.stage is Stage.DIALED:
+            link.stage, link.since = Stage.REACHED, now
+
+    def opened(self, link: Link, now: Instant, *, sends_token: bool = True) -> None:
+        """Say hello on a connection that can carry messages."""
+        if link.stage >= Stage.OPEN:
+            return
+        link.stage, link.since = Stage.OPEN, now
+        if self.current is None:
+            self._make_current(link)
+            self.core.open(now, sends_token=sends_token)
+        else:
+            link.outgoing.append(self.core.own_hello(sends_token=sends_token))
+
+    def receive(self, link: Link, message: Any, now: Instant) -> None:
+        """Handle one message of a node."""
+        if link is self.current:
+            self.core.receive(message, now)
+        elif link.stage is not Stage.ENDED and (reason := self._hear_spare(link, message, now)):
+            self._hang_up(link, reason)
+
+    def lost(self, link: Link, reason: str, now: Instant) -> None:
+        """Record that an attempt has failed, or a connection has ended."""
+        if link is self.current:
+            self.core.close(reason, now)
+        elif link.stage is not Stage.ENDED:
+            self._hang_up(link, reason)
+
+    def tick(self, now: Instant) -> None:
+        """Do the work that is due in the core, and give up the spares that do not answer."""
+        self.core.tick(now)
+        for link in list(self.spares):
+            if self._patience_ms(link, now) <= 0:
+                self._hang_up(link, f"no {_AWAITED[link.stage]} within {self.core.hello_timeout_ms} ms")
+
+    def stop(self, reason: str, now: Instant) -> None:
+        """End all connections. The next ``settle`` dials again."""
+        self.core.close(reason, now)
+        for link in [*self.spares, *filter(None, [self.current])]:
+            self._hang_up(link, "")
+            self._dialing.begin(link.route)
+        self._is_searching = False
+
+    # --- what the driver takes -------------------------------------------------------------------------------
+
+    def settle(self, now: Instant) -> None:
+        """Move, dial or hang up, as the state of the core requires."""
+        if self.current is not None and not self.core.is_open:
+            self._leave(self.current, self.core.reason, now)
+        if self.spares and (better := self._better(now)) is not None:
+            self._move_to(better, now)
+        if not self.core.is_holder:
+            self._keep_one(now)
+        elif self.core.doubt_ms(now) <= 0:
+            self._ask_others(now)
+        elif self._is_searching or self.spares:
+            self._rest(now)
+
+    def writes(self) -> list[tuple[Link, list[Any]]]:
+        """Take the messages that wait to be sent, with their connections."""
+        if self.current is not None:
+            self.current.outgoing += self.core.outgoing
+            self.core.outgoing = []
+        found = [(link, link.outgoing) for link in (self.current, *self.spares) if link is not None and link.outgoing]
+        for link, _ in found:
+            link.outgoing = []
+        return found
+
+    @property
+    def has_writes(self) -> bool:
+        """Whether ``writes`` has anything."""
+        if self.current is not None and (self.core.outgoing or self.current.outgoing):
+            return True
+        return any(link.outgoing for link in self.spares)
+
+    def due_ms(self, now: Instant) -> float:
+        """Return the milliseconds until ``tick`` and ``settle`` must be called, or infinity."""
+        due = self.core.due_ms(now)
+        if self._is_searching and self._wants_more():
+            due = min(due, self._dialing.due_ms(now))
+        if self.core.is_holder:
+            due = min(due, LOOK_MS if self._is_searching else self.core.doubt_ms(now))
+        for link in self.spares:
+            due = min(due, self._patience_ms(link, now))
+        return max(0.0, due)
+
+    # --- spares ----------------------------------------------------------------------------------------------
+
+    def _hear_spare(self, link: Link, message: Any, now: Instant) -> str:
+        """Handle a message on a spare. Return why the spare is of no use, or an empty string."""
+        match message:
+            case wire.Hello() if link.hello is None:
+                link.stage, link.since, link.hello = Stage.GREETED, now, message
+                return self.core.objection(message)
+            case wire.Refused():
+                return f"the node refuses this client: {message.text}"
+            case _ if link.hello is None:
+                return "the node did not start with a hello message"
+            case wire.GoAway():
+                return f"the node asked its clients to use another node: {message.reason}"
+            case wire.Resumed() if message.request in link.resumes:
+                self.core.count(link.resumes, message, now)
+                return "" if message.has_majority else NO_MAJORITY
+            case wire.Failed() if message.request in link.resumes:
+                return message.text or message.code
+            case Endpoints():
+                self.core.receive_endpoints(message)
+        return ""
+
+    def _patience_ms(self, link: Link, now: Instant) -> float:
+        since = link.resumes.waiting_since if link.stage is Stage.GREETED else link.since
+        if since is None or link.stage is Stage.DIALED:
+            return math.inf
+        return self.core.hello_timeout_ms - elapsed_ms(since, now)
+
+    def _ask_others(self, now: Instant) -> None:
+        """Let every spare renew the leases, and dial further nodes until one has (rule 2)."""
+        self._doubted = now
+        period_ms = self.core.pace.period_ms
+        for link in self.spares:
+            if link.can_resume and (not link.resumes.is_repeating or link.resumes.due_ms(period_ms, now) <= 0):
+                link.outgoing += self.core.resume_all(link.resumes, now)
+        self._search(self.core.spare_ms(now), now)
+
+    def _rest(self, now: Instant) -> None:
+        self._is_searching = False
+        for link in list(self.spares):
+            link.resumes.stop()
+            if self._doubted is None or elapsed_ms(self._doubted, now) >= SPARE_KEPT_MS:
+                self._hang_up(link, "")
+
+    def _keep_one(self, now: Instant) -> None:
+        """Dial until one node is reached, and hang up on the others (rule 4)."""
+        kept = self.current or next((link for link in self.spares if link.stage is not Stage.DIALED), None)
+        if kept is None:
+            self._search(self._connect_ms(), now)
+            return
+        self._is_searching = False
+        for link in [link for link in self.spares if link is not kept]:
+            self._hang_up(link, "")
+
+    # --- dialing ---------------------------------------------------------------------------------------------
+
+    def _search(self, within_ms: float, now: Instant) -> None:
+        current = self.current
+        if not self._is_searching and current is not None:
+            self._begin_if_stable(current, now)
+        self._is_searching = True
+        if self._wants_more():
+            busy = [link.route for link in self.spares]
+            here = None if current is None else current.route
+            route = self._dialing.next(busy, here, within_ms, now, is_holder=self.core.is_holder)
+            if route is not None:
+                self.spares.append(Link(route, now))
+                self.actions.append(Dial(self.spares[-1], self._connect_ms()))
+
+    def _wants_more(self) -> bool:
+        return not any(link.resumes.renewed for link in self.spares)
+
+    def _connect_ms(self) -> float:
+        return min(CONNECT_TIMEOUT_MS, max(CONNECT_MIN_MS, self.core.pace.answer_ms))
+
+    def _begin_if_stable(self, link: Link, now: Instant) -> None:
+        if elapsed_ms(link.since, now) > STABLE_MS and self.core.is_greeted:
+            self._dialing.begin(link.route)
+
+    # --- moving ----------------------------------------------------------------------------------------------
+
+    def _better(self, now: Instant) -> Link | None:
+        """Return the spare that replaces the current connection now (rule 3)."""
+        core = self.core
+        greeted = [link for link in self.spares if link.stage is Stage.GREETED]
+        best = max(greeted, key=lambda link: link.resumes.renewed or 0, default=None)
+        if best is None or not core.is_ready:
+            return best
+        if best.resumes.renewed:
+            return best if core.complaint(now) or not core.trust.is_confirmed else None
+        if not core.complaint(now):
+            return None
+        # None has renewed anything. Only the current node starts the ballots that may be needed.
+        grace_ms = 0 if core.trust.sent_away else core.pace.answer_ms / GRACE_SHARE
+        for link in greeted:
+            if link.resumes.renewed == 0 if link.can_resume else elapsed_ms(link.since, now) >= grace_ms:
+                return link
+        return None
+
+    def _move_to(self, link: Link, now: Instant) -> None:
+        assert link.hello is not None
+        if text := self.core.objection(link.hello):
+            # The session has followed into a later era since this hello.
+            self._hang_up(link, text)
+            return
+        if self.current is not None:
+            self.core.close(self.core.complaint(now) or "another node has answered first", now)
+            self._leave(self.current, self.core.reason, now)
+        self._make_current(link)
+        link.since = now
+        self.core.adopt(link.hello, link.resumes, now)
+
+    def _make_current(self, link: Link) -> None:
+        self.spares.remove(link)
+        self.current = link
+
+    def _leave(self, link: Link, reason: str, now: Instant) -> None:
+        if not self._is_searching:
+            self._begin_if_stable(link, now)
+        self._hang_up(link, reason)
+
+    def _hang_up(self, link: Link, reason: str) -> None:
+        if link is self.current:
+            self.current = None
+        else:
+            self.spares.remove(link)
+        link.stage = Stage.ENDED
+        if reason:
+            self._dialing.failed(link.route)
+        self.actions.append(HangUp(link, reason))
+
+
+_AWAITED: Final = {Stage.REACHED: "TLS handshake", Stage.OPEN: "hello", Stage.GREETED: "renewal"}
