@@ -226,7 +226,7 @@ def test_what_is_declared_sets_the_pace_from_the_grant_on(world: World) -> None:
 def test_leases_and_requests_of_one_session_are_bounded(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     """One more is refused with a sentence."""
     monkeypatch.setattr(client_core, "LEASES_MAX", 1)
-    monkeypatch.setattr(client_core, "REQUESTS_MAX", 1)
+    monkeypatch.setattr("leaderlease.client.exchange.REQUESTS_MAX", 1)
     world.ask(is_waiting=False)
     with pytest.raises(ConfigError, match="at most 1 leases"):
         world.core.campaign("shop/other", BOB, 3_000, True, world.now)

@@ -147,7 +147,7 @@ def test_s5_the_answer_to_an_earlier_keepalive_does_not_confirm_a_cancel() -> No
 
 
 def test_a_release_that_nobody_awaits_respects_the_bound_on_requests(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("leaderlease.client.core.REQUESTS_MAX", 1)
+    monkeypatch.setattr("leaderlease.client.exchange.REQUESTS_MAX", 1)
     world = World()
     world.core.ask(GET, is_repeatable=True)
     world.core.abandon(world.ask()[0], world.now)

@@ -36,10 +36,14 @@ GROUPS = {
     "sessions": [
         *_each("node/engine/lease/", "turn holding queue standby machine state preference"),
         *_each("node/engine/", "renewals releases released leases expiry client_session"),
-        *_each("client/", "keepalive tenures campaign clock"),
-        *_each("client/core.", "open close tick due_ms campaign abandon release speaks_for give_up _granted _refused"),
+        *_each("client/", "keepalive tenures resumes campaign clock"),
+        *_each(
+            "client/core.",
+            "open close tick due_ms campaign abandon release speaks_for give_up _granted _refused",
+        ),
         *_each("client/core.", "receive _kept_alive _vouched_for _kept _extend _carry_out _ask _leave"),
-        *_each("client/core.", "_release_at_node _release_once ask drop _send _replied _greeted"),
+        *_each("client/core.", "_begin count _greeted"),
+        *_each("client/exchange.", "_release_at_node _release_once ask drop _send _replied"),
         *_each("node/engine/", "reads transfers prepared"),
         *_each("node/engine/sessions.", "_on_keepalive _hear _admit _enter admit_again _is_held_by _on_cancel"),
         *_each("node/engine/sessions.", "_on_release _on_revoke _verify _refusal"),

@@ -14,6 +14,7 @@ from mutants.first_start import LIFECYCLE
 from mutants.holding import HOLDING_ON
 from mutants.locks import LOCKS
 from mutants.members import MEMBERS
+from mutants.moving import MOVING
 from mutants.places import occurrences, replaced
 from mutants.recovery import RECOVERY
 from mutants.standby import STANDBY
@@ -427,6 +428,7 @@ MUTANTS = (
     Mutant("the mirror is no hint", "H37", "_mirror",
            "{ANNOTATION_HINT: HINT, f\"{GROUP}/term\"", "{f\"{GROUP}/term\"",
            ("controller/test_plan.py::test_h37_the_mirror_says_that_it_is_a_hint_and_nothing_is_read_from_it",)),
+    *(Mutant(*one) for one in MOVING),
     *(Mutant(*one) for one in (*ADDRESSES, *ADMINISTRATION, *AROUND, *EPOCHS, *HOLDING_ON, *LIFECYCLE)),
     *(Mutant(*one) for one in (*LOCKS, *MEMBERS, *RECOVERY, *STANDBY)),
 )  # fmt: skip

@@ -21,6 +21,7 @@ EVENTS = (
     "a new term has another duration",
     "a belief ended by its own clock",
     "a held lease moved to another node, same term",
+    "a lease was renewed over a spare connection",
     "granted by another node than it first asked",
     "a holder was asked to step down",
     "denied",

@@ -19,30 +19,28 @@ from typing import Any, Final
 
 import msgspec
 
-from leaderlease.client.alarms import Alarms
-from leaderlease.client.campaign import Campaign, Do, Phase, pause_ms
+from leaderlease.client.campaign import Campaign, Do, Phase
 from leaderlease.client.clock import Instant, elapsed_ms
 from leaderlease.client.events import (
     Announced,
     Blocked,
     Ended,
-    Event,
     Failure,
     Lapsed,
     Observed,
     Ready,
     Rejected,
-    Replied,
     StepDown,
     Won,
 )
-from leaderlease.client.greeting import objection, remembered, unsendable
+from leaderlease.client.exchange import Exchange
+from leaderlease.client.greeting import objection, remembered
 from leaderlease.client.keepalive import KeepAlives, Pace, Paces
-from leaderlease.client.requests import Request, Watch, error_of
+from leaderlease.client.requests import Request, error_of
 from leaderlease.client.resumes import Resumes
 from leaderlease.client.tenures import Tenures
 from leaderlease.client.trust import Trust
-from leaderlease.errors import ConfigError, ConnectionFailed, LeaderLeaseError, LeaseRefused, OutcomeUnknown
+from leaderlease.errors import ConfigError, LeaderLeaseError, OutcomeUnknown
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire
 from leaderlease.wire.members import Endpoints
@@ -50,8 +48,6 @@ from leaderlease.wire.reasons import NO_MAJORITY, NOT_DECLARED
 
 LEASES_MAX: Final = 65_536
 """Maximum number of campaigns in one session."""
-REQUESTS_MAX: Final = 65_536
-"""Maximum number of pending requests in one session."""
 CANCELLED_MAX: Final = 4_096
 """Number of recently cancelled nonces that the session remembers."""
 HELLO_TIMEOUT_MS: Final = 1_000
@@ -60,15 +56,11 @@ HOLDER_HELLO_TIMEOUT_MS: Final = 5_000
 """A holder waits longer: it tries other nodes meanwhile, and a busy node would only have to start over."""
 MOVING_MAX: Final = 128
 """Held leases that a new node is asked for at a time. Each costs it a round of its own."""
-RELEASE_PAUSE_MAX_MS: Final = 8_000
-"""Longest pause before a release that no majority has answered is repeated."""
 REDECLARE_WAIT_MS: Final = 900_000
 """For so long after the session has followed into a new era, candidates wait for declarations that were lost."""
-PASSING: Final = frozenset({"quorum", "unknown"})
-"""Codes of errors after which the same request may succeed."""
 
 
-class SessionCore:
+class SessionCore(Exchange):
     """State of one session over all its current connections, one after the other.
 
     Args:
@@ -90,36 +82,25 @@ class SessionCore:
         priority: int = 0,
         since_ms: int = 0,
     ) -> None:
+        super().__init__()
         self.rho_ppm = rho_ppm
         self._priority, self._since_ms = priority, since_ms
-        self.outgoing: list[Any] = []
-        self.events: list[Event] = []
-        self.is_open = False
-        self.is_ready = False
         self.is_greeted = False
         """The node of the current or last connection has said hello."""
         self.reason = ""
         """Why the last connection has ended."""
         self.trust = Trust()
-        self.hello: wire.Hello | None = None
-        """The hello of the connected node, with its level; valid while ``is_ready``."""
         self._hello = wire.own_hello("client", name=name, token=token, software=software)
         self._known: wire.Hello | None = None
         """The last hello from this session's cluster. A later era of the cluster has a different uuid."""
         self._opened: Instant | None = None
         self._era_changed: Instant | None = None
-        self._request = 0
         self._keepalives = KeepAlives()
         self._campaigns: dict[str, Campaign] = {}
         self._held: dict[str, Campaign] = {}
         """The campaigns that hold a lease with a duration."""
         self._asks: dict[int, Campaign] = {}
-        self._requests: dict[int, Request] = {}
-        self._releases: dict[str, Request] = {}
-        """Releases that no majority has confirmed yet, by nonce."""
-        self._watches: dict[int, Watch] = {}
         self._paces = Paces()
-        self._alarms: Alarms[Campaign | Request] = Alarms()
         self._cancelled: dict[str, None] = {}
         # State of the current connection.
         self._tenures = Tenures()
@@ -606,87 +587,6 @@ class SessionCore:
             self.outgoing.append(wire.CancelRequest(campaign.request, is_final))
             campaign.request = 0
 
-    def _release_at_node(self, name: str, nonce: str) -> None:
-        """Release any lease granted to a nonce that is no longer in use. Retry until a majority has answered."""
-        if nonce not in self._releases and len(self._requests) < REQUESTS_MAX:
-            self.ask(wire.ReleaseRequest(0, name, nonce), is_repeatable=True).is_awaited = False
-
-    def _release_once(self, name: str, nonce: str) -> None:
-        if self.is_ready:
-            self.outgoing.append(wire.ReleaseRequest(self._next_request(), name, nonce))
-
-    # --- requests and watches --------------------------------------------------------------------------------
-
-    def ask(self, message: Any, *, is_repeatable: bool) -> Request:
-        """Send a request, now or as soon as there is a connection; ``message.request`` is filled in.
-
-        A release by the holder is repeated until a majority has answered.
-
-        Raises:
-            ConnectionFailed: ``REQUESTS_MAX`` requests are already pending.
-        """
-        if len(self._requests) >= REQUESTS_MAX:
-            raise ConnectionFailed(f"{REQUESTS_MAX} requests are already waiting for an answer; send fewer at a time")
-        request = Request(msgspec.structs.replace(message, request=self._next_request()), is_repeatable)
-        self._requests[request.id] = request
-        if isinstance(message, wire.ReleaseRequest) and message.is_holder:
-            if (earlier := self._releases.get(message.nonce)) is not None and not earlier.is_awaited:
-                self._requests.pop(earlier.id, None)
-            request.is_kept = True
-            self._releases[message.nonce] = request
-        self._send(request)
-        return request
-
-    def drop(self, request: Request) -> None:
-        """Stop waiting for an answer; a release continues."""
-        request.is_awaited = False
-        if not request.is_kept:
-            self._requests.pop(request.id, None)
-
-    def watch(self, prefix: str, is_exact: bool, since: int) -> Watch:
-        """Subscribe to transitions, over all connections of this session."""
-        watch = Watch(self._next_request(), prefix, is_exact, since)
-        self._watches[watch.id] = watch
-        if self.is_ready:
-            self.outgoing.append(watch.message())
-        return watch
-
-    def unwatch(self, watch: Watch) -> None:
-        """End a subscription."""
-        if self._watches.pop(watch.id, None) is not None and self.is_ready:
-            self.outgoing.append(wire.UnwatchRequest(watch.id))
-
-    def _send(self, request: Request) -> None:
-        if self.is_ready and (text := unsendable(request.message, self.hello)):
-            del self._requests[request.id]
-            self.events.append(Failure(request, LeaseRefused(text)))
-        elif (self.is_ready or (self.is_open and request.is_kept)) and not request.is_sent:
-            request.is_sent = True
-            self.outgoing.append(request.message)
-
-    def _replied(self, number: int, answer: Any, now: Instant) -> None:
-        request = self._requests.pop(number, None)
-        if request is None:
-            if number in self._watches and isinstance(answer, LeaderLeaseError):
-                self.events.append(Observed(self._watches.pop(number), answer))
-            return
-        if request.has_next(answer):
-            self._requests[number] = request
-            self._send(request)
-            return
-        error = answer if isinstance(answer, LeaderLeaseError) else None
-        if request.is_awaited:
-            self.events.append(Replied(request, answer) if error is None else Failure(request, error))
-        if not request.is_kept:
-            return
-        if error is not None and error.code in PASSING:
-            request.is_awaited = request.is_sent = False
-            request.failures += 1
-            self._requests[number] = request
-            self._alarms.set(request, now, pause_ms(request.failures, RELEASE_PAUSE_MAX_MS))
-        else:
-            self._releases.pop(request.message.nonce, None)
-
     # --- the rest --------------------------------------------------------------------------------------------
 
     def _greeted(self, hello: wire.Hello, now: Instant) -> None:
@@ -716,7 +616,3 @@ class SessionCore:
             self.outgoing.append(watch.message())
             watch.is_resumed = True
         self.outgoing.append(self._keepalives.message(now))
-
-    def _next_request(self) -> int:
-        self._request += 1
-        return self._request

@@ -67,8 +67,8 @@ class Dialing:
         """Return the route to dial now, if any.
 
         Args:
-            busy: The routes of all connections and attempts, except the current connection.
-            current: The route of that one. It is dialed again last.
+            busy: The routes of all attempts and new connections.
+            current: The route of the current connection. It is dialed again last: only that connection may be broken.
             within_ms: The time in which all attempts should start.
         """
         if self.due_ms(now) > 0:
@@ -77,7 +77,8 @@ class Dialing:
             self._is_pausing = False
             self._failed.clear()
         order = self._routes.in_order(self._first)
-        free = [one for one in order if one not in self._failed and busy.count(one) < self._room(one, is_holder)]
+        untried = (one for one in order if one not in self._failed)
+        free = [one for one in untried for _ in range(busy.count(one), self._room(one, is_holder))]
         wait_ms = within_ms / max(1, len(free) if is_holder else len(order))
         if is_holder:
             wait_ms = min(HEAD_START_MAX_MS, max(HEAD_START_MIN_MS, wait_ms))

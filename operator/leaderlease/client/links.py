@@ -265,11 +265,12 @@ class Links:
 
     def _search(self, within_ms: float, now: Instant) -> None:
         current = self.current
-        if not self._is_searching and current is not None:
-            self._begin_if_stable(current, now)
+        if not self._is_searching and current is not None and self._is_stable(current, now):
+            self._dialing.begin(current.route)
         self._is_searching = True
         if self._wants_more():
-            busy = [link.route for link in self.spares]
+            is_new = current is not None and not self._is_stable(current, now)
+            busy = [link.route for link in (*self.spares, current if is_new else None) if link is not None]
             here = None if current is None else current.route
             route = self._dialing.next(busy, here, within_ms, now, is_holder=self.core.is_holder)
             if route is not None:
@@ -282,9 +283,8 @@ class Links:
     def _connect_ms(self) -> float:
         return min(CONNECT_TIMEOUT_MS, max(CONNECT_MIN_MS, self.core.pace.answer_ms))
 
-    def _begin_if_stable(self, link: Link, now: Instant) -> None:
-        if elapsed_ms(link.since, now) > STABLE_MS and self.core.is_greeted:
-            self._dialing.begin(link.route)
+    def _is_stable(self, current: Link, now: Instant) -> bool:
+        return elapsed_ms(current.since, now) > STABLE_MS and self.core.is_greeted
 
     # --- moving ----------------------------------------------------------------------------------------------
 
@@ -324,8 +324,8 @@ class Links:
         self.current = link
 
     def _leave(self, link: Link, reason: str, now: Instant) -> None:
-        if not self._is_searching:
-            self._begin_if_stable(link, now)
+        if not self._is_searching and self._is_stable(link, now):
+            self._dialing.begin(link.route)
         self._hang_up(link, reason)
 
     def _hang_up(self, link: Link, reason: str) -> None:

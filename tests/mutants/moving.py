@@ -1,0 +1,75 @@
+"""Mutants of a holder that moves to another node (S11). The fields are those of ``Mutant``."""
+
+from typing import Final
+
+from mutants.around import BESIDES
+
+
+def _links(name: str) -> tuple[str, ...]:
+    return (f"client/test_links.py::test_{name}",)
+
+
+def _node(name: str) -> tuple[str, ...]:
+    return (f"node/test_resume.py::test_{name}",)
+
+
+PAUSE = _links("a_holder_stays_when_all_nodes_pause")
+ONE_REQUEST = _links("one_request_renews_all_leases_while_the_old_connection_stays_open")
+IN_PARTS = _links("a_new_node_is_asked_for_a_few_leases_at_a_time_and_the_others_are_resumed_again")
+SENT_AWAY = _links("a_holder_that_is_sent_away_stays_until_another_node_renews")
+EARLIER = _links("nodes_of_earlier_releases_get_no_new_message")
+ONLY_THE_HOLDER = _node("it_renews_only_the_nonce_and_term_that_hold")
+
+MOVING: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
+    ("a holder closes a silent connection", "S11", "SessionCore.tick", "if not self.is_holder and (", "if (", PAUSE),
+    ("a holder that is sent away closes at once", "S11", "SessionCore._sent_away",
+     "if not self.is_holder:", "if True:", SENT_AWAY),
+    ("a renewal withdraws the shutdown of a node", "S11", "Trust.confirmed",
+     "if self.sent_away in (NO_MAJORITY, DISK_STALLED):", "if True:", SENT_AWAY),
+    ("a node that has its majority back is left", "S11", "Trust.confirmed",
+     "if self.sent_away in (NO_MAJORITY, DISK_STALLED):", "if False:", SENT_AWAY),
+    ("a holder leaves a node that is only slow", "S11", "Links._better",
+     "best if core.complaint(now) or not core.trust.is_confirmed else None", "best", ONE_REQUEST),
+    ("a holder waits for a new node that is cut off", "S11", "Links._better",
+     " or not core.trust.is_confirmed else", " else",
+     _links("a_holder_passes_a_node_that_is_cut_off_after_its_own_was_killed")),
+    ("a spare without a majority is kept", "S11", "Links._hear_spare",
+     '"" if message.has_majority else NO_MAJORITY', '""',
+     _links("a_node_that_knows_that_it_has_no_majority_is_passed_at_once")),
+    ("a failed keepalive raises no doubt", "S11", "SessionCore._kept_alive", "self.trust.is_confirmed = False", "pass",
+     _links("a_holder_asks_others_when_its_node_fails_to_renew_and_says_no_more")),
+    ("a late keepalive gets the whole time", "S11", "Trust.doubt_ms",
+     "max(waited_ms, elapsed_ms(self._basis, now) - pace.period_ms)", "waited_ms",
+     _links("a_keepalive_that_was_sent_late_gets_less_time")),
+    ("head starts ignore the time that is left", "S11", "Dialing.next",
+     "min(HEAD_START_MAX_MS, max(HEAD_START_MIN_MS, wait_ms))", "100",
+     _links("the_last_of_many_endpoints_is_dialed_in_time")),
+    ("a load balancer is dialed once", "S11", "Dialing._room", "SAME_ENDPOINT_MAX if", "1 if",
+     _links("a_load_balancer_is_dialed_again_while_earlier_connections_hang")),
+    ("a holder's next turn waits for attempts that hang", "S11", "Dialing.next",
+     " or (is_holder and self._failed)", "", _links("a_node_that_refused_is_dialed_again_while_another_attempt_hangs")),
+    ("a holder starts over at a busy node", "S11", "SessionCore.hello_timeout_ms",
+     "HOLDER_HELLO_TIMEOUT_MS if", "HELLO_TIMEOUT_MS if", _links("a_holder_waits_for_the_hello_of_a_busy_node")),
+    ("a new node is asked for all leases at once", "S11", "SessionCore._move_more",
+     " and len(self._moving) < MOVING_MAX", "", IN_PARTS),
+    ("leases that wait for their turn are resumed once", "S11", "SessionCore.tick",
+     "self._resume(now)", "self._resumes.stop()", IN_PARTS),
+    ("a lease that needs a ballot waits for its turn", "S11", "SessionCore._resumed",
+     "self._ask(campaign, now)", "pass", _links("leases_that_need_a_new_ballot_do_not_wait_for_their_turn")),
+    ("an earlier node is asked to resume", "S11", "SessionCore._greeted",
+     " if hello.level >= wire.RESUME_LEVEL else {}", "", EARLIER),
+    ("an earlier spare is asked to resume", "S11", "Link.can_resume",
+     " and self.hello.level >= wire.RESUME_LEVEL", "", EARLIER),
+    ("a spare of another cluster is used", "R8a", "Links._hear_spare",
+     "self.core.objection(message)", '""', _links("a_node_of_another_cluster_hears_no_nonce")),
+    ("a resumed lease counts from the answer", "R6c H16", "SessionCore.count",
+     "asked.seq, asked.basis, now", "asked.seq, now, now", _links("r6_a_resumed_lease_counts_from_the_send")),
+    ("a lease that failed to resume is extended", "R6b H34", "Resumes.answered",
+     " if campaign.name not in names", "", _links("r6_a_lease_that_the_answer_names_is_not_extended")),
+    ("a node resumes another nonce", "S11", "_duration_held", "value.holder.nonce == nonce and ", "", ONLY_THE_HOLDER),
+    ("a node resumes another term", "S11", "_duration_held", "value.term == term and ", "", ONLY_THE_HOLDER),
+    ("a node resumes an expired lease", "S11", "_duration_held",
+     " or not register.is_live(now_ms)", "", _node("it_brings_no_lease_back")),
+    ("a node resumes the lease of another pod", BESIDES, "_duration_held",
+     " and pod_uid in (None, value.holder.pod_uid)", "", _node("a_pod_resumes_only_its_own_leases")),
+)  # fmt: skip

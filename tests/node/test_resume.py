@@ -1,0 +1,97 @@
+"""What any node does for a holder that names its leases (S11)."""
+
+import pytest
+
+from leaderlease.node.engine import renewals
+from leaderlease.node.engine.auth import Principal
+from leaderlease.paxos.lease import Holder
+from leaderlease.paxos.messages import Renew
+from leaderlease.wire.session import Failed, Resumed, ResumeRequest
+from support.core import ALICE, BOB
+from support.nodes import NAME, Client, Cluster, holding, of_kind, refuse_renewals_at
+
+REQUEST = ResumeRequest(7, ((NAME, ALICE.nonce, 1),))
+
+
+def _resume(cluster: Cluster, request: ResumeRequest = REQUEST, pod: Principal | None = None) -> Client:
+    client = cluster[2].client()
+    client.session.principal = pod or client.session.principal
+    client.tell(request)
+    cluster.run()
+    return client
+
+
+def test_it_restarts_the_timers_and_keeps_nothing() -> None:
+    cluster = Cluster()
+    holding(cluster, duration_ms=3_000)
+    cluster.run(2_000)
+    records = [dict(node.disk.records) for node in cluster.nodes.values()]
+    client = _resume(cluster)
+    assert client.inbox == [Resumed(7, True)]
+    assert [node.register().remaining_ms(cluster.now_ms) for node in cluster.nodes.values()] == [3_001] * 3
+    assert (client.session.tenures, cluster[2].leases.states) == ({}, {})
+    assert [node.disk.records for node in cluster.nodes.values()] == records
+
+
+@pytest.mark.parametrize("lease", [(NAME, BOB.nonce, 1), (NAME, ALICE.nonce, 2), ("shop/other", ALICE.nonce, 1)])
+def test_it_renews_only_the_nonce_and_term_that_hold(lease: tuple[str, str, int]) -> None:
+    cluster = Cluster()
+    holding(cluster, duration_ms=3_000)
+    cluster.run(2_000)
+    assert _resume(cluster, ResumeRequest(7, (lease,))).inbox == [Resumed(7, True, (lease[0],))]
+    assert cluster[2].register().remaining_ms(cluster.now_ms) == 1_001
+
+
+@pytest.mark.parametrize("end", ["expired", "released", "promised to another"])
+def test_it_brings_no_lease_back(end: str) -> None:
+    cluster = Cluster()
+    alice = holding(cluster, duration_ms=3_000)
+    if end == "released":
+        alice.release(ALICE)
+    elif end == "promised to another":
+        refuse_renewals_at(cluster, 1, 3)
+    else:
+        cluster.crash(1)
+    cluster.run(3_001 if end == "expired" else 1)
+    assert _resume(cluster).inbox == [Resumed(7, True, (NAME,))]
+
+
+@pytest.mark.parametrize("request_", [REQUEST, ResumeRequest(7, (("shop/other", ALICE.nonce, 1),))])
+def test_a_node_without_a_majority_says_so_at_once(request_: ResumeRequest) -> None:
+    cluster = Cluster()
+    holding(cluster)
+    cluster.crash(1)
+    cluster.crash(3)
+    assert _resume(cluster, request_).inbox == [Resumed(7, False, (request_.leases[0][0],))]
+
+
+def test_a_node_that_has_not_noticed_the_cut_answers_within_a_third_of_the_duration() -> None:
+    cluster = Cluster()
+    holding(cluster, duration_ms=3_000)
+    cluster.loses = of_kind(Renew)
+    client = _resume(cluster)
+    cluster.run(1_000)
+    assert client.inbox == [Resumed(7, False, (NAME,))]
+
+
+def test_a_pod_resumes_only_its_own_leases() -> None:
+    cluster = Cluster()
+    holding(cluster, who=Holder("alice", "uid-1", ALICE.nonce))
+    assert _resume(cluster, pod=Principal(False, "shop", pod_uid="uid-1")).inbox == [Resumed(7, True)]
+    assert _resume(cluster, pod=Principal(False, "shop", pod_uid="uid-2")).inbox == [Resumed(7, True, (NAME,))]
+    (refusal,) = _resume(cluster, pod=Principal(False, "bank", pod_uid="uid-1")).got(Failed)
+    assert refusal.code == "refused"
+
+
+def test_the_open_requests_of_a_session_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(renewals, "RESUMES_MAX", 1)
+    cluster = Cluster()
+    holding(cluster)
+    cluster.holds = of_kind(Renew)
+    client = _resume(cluster)
+    client.tell(ResumeRequest(8, REQUEST.leases))
+    cluster.let_through()
+    cluster.run()
+    client.tell(ResumeRequest(9, REQUEST.leases))
+    cluster.run()
+    assert [(type(one), one.request) for one in client.inbox] == [(Failed, 8), (Resumed, 7), (Resumed, 9)]

@@ -1,0 +1,169 @@
+"""A client's connections (``Links``) to the real engines of a ``Cluster``, in virtual time."""
+
+from typing import Any
+
+from leaderlease.client.campaign import Campaign, Phase
+from leaderlease.client.clock import Instant
+from leaderlease.client.core import SessionCore
+from leaderlease.client.endpoints import Endpoint
+from leaderlease.client.links import Dial, HangUp, Link, Links, Unreachable
+from leaderlease.client.routes import Routes
+from leaderlease.paxos.lease import Holder
+from leaderlease.wire import session as wire
+from support.nodes import Cluster
+
+LATENCY_MS = 1
+
+
+class Cable:
+    """One connection. Both directions wait while the node hangs."""
+
+    def __init__(self, client: "Mover", link: Link, node: str) -> None:
+        self.client, self.link, self.node = client, link, node
+        self.session: Any = None
+        self.is_open = True
+        self.sent: list[Any] = []
+
+    def push(self, message: Any) -> None:
+        """Carry a message of the node."""
+        self.client.through(self.node, lambda: self.is_open and self.client.links.receive(self.link, message, self.now))
+
+    def send(self, message: Any) -> None:
+        """Carry a message of the client."""
+        self.sent.append(message)
+        self.client.through(self.node, lambda: self.is_open and self._arrive(message))
+
+    def end(self) -> None:
+        """Close both sides."""
+        if self.is_open and self.session is not None:
+            self.client.cluster[self.node].sessions.close(self.session)
+        self.is_open = False
+
+    @property
+    def now(self) -> Instant:
+        """The client's clock."""
+        return self.client.now
+
+    def _arrive(self, message: Any) -> None:
+        sessions = self.client.cluster[self.node].sessions
+        if isinstance(message, wire.Hello):
+            self.session = sessions.open(self, "mover", level=message.level)
+            self.push(
+                wire.Hello("peer", 1, 1, cluster=self.client.clusters.get(self.node, "c"), level=self.client.level)
+            )
+        else:
+            sessions.receive(self.session, message)
+
+
+class Mover:
+    """One client.
+
+    Attributes:
+        hung: Nodes that accept connections, and then read and say nothing.
+        refusing: Nodes that refuse connections.
+        dark: Endpoints that answer no attempt to connect.
+        balanced: The nodes that the endpoint "lb" leads to, one for each attempt.
+        level: What the nodes claim in their hellos.
+    """
+
+    def __init__(self, cluster: Cluster, endpoints: str | list[str] = "123") -> None:
+        self.cluster = cluster
+        self.core = SessionCore(rho_ppm=500)
+        routes = Routes([Endpoint(name, 0) for name in endpoints], has_tls=False)
+        self.links = Links(self.core, routes, routes.own[0], lambda: 0.5)
+        self.hung: set[str] = set()
+        self.refusing: set[str] = set()
+        self.dark: set[str] = set()
+        self.balanced: list[str] = []
+        self.clusters: dict[str, str] = {}
+        self.level = wire.LEVEL
+        self.cables: list[Cable] = []
+        self.held: list[Campaign] = []
+        self.unreachable = 0
+        self._waiting: list[tuple[str, Any]] = []
+        self._tick_ms = 0.0
+
+    @property
+    def now(self) -> Instant:
+        """Its clock."""
+        return Instant(self.cluster.now_ms, self.cluster.now_ms)
+
+    @property
+    def node(self) -> str:
+        """The node of the current connection."""
+        return self.links.current.owner.node if self.links.current is not None else ""
+
+    @property
+    def lost(self) -> int:
+        """How many leases it has lost."""
+        return sum(campaign.phase is not Phase.HELD for campaign in self.held)
+
+    def connected(self) -> list[str]:
+        """Return the nodes of all connections and attempts."""
+        return [cable.node for cable in self.cables if cable.is_open]
+
+    def sent(self, kind: type[Any], node: str) -> list[Any]:
+        """Return the messages of one kind that went to a node."""
+        return [one for cable in self.cables if cable.node == node for one in cable.sent if isinstance(one, kind)]
+
+    def hold(self, count: int = 1, duration_ms: int | None = 3_000) -> "Mover":
+        """Acquire leases, and run until just before a keepalive, which is the worst moment for a fault."""
+        for number in range(count):
+            holder = Holder("alice", "", f"{number + 1:032x}")
+            self.held.append(self.core.campaign(f"shop/l{number}", holder, duration_ms, True, self.now))
+        self.run(2_500)
+        self.run(round(self.core._keepalives.due_ms(self.core.pace, self.now)) - 1)
+        assert not self.lost
+        return self
+
+    def kill(self, node: str) -> None:
+        """Crash a node, which ends its connections."""
+        self.refusing.add(node)
+        for cable in self.cables:
+            if cable.node == node and cable.is_open:
+                cable.is_open = False
+                self.links.lost(cable.link, "reset", self.now)
+        self.cluster.crash(node)
+
+    def through(self, node: str, call: Any) -> None:
+        """Call after the latency, or when the node no longer hangs."""
+        self.cluster.at(LATENCY_MS, lambda: self._waiting.append((node, call)))
+
+    def run(self, elapsed_ms: int) -> None:
+        """Let time pass. The client ticks only when it has asked to."""
+        for _ in range(elapsed_ms):
+            self.cluster.run(1)
+            due = [call for node, call in self._waiting if node not in self.hung]
+            self._waiting = [one for one in self._waiting if one[0] in self.hung]
+            for call in due:
+                call()
+            if self.cluster.now_ms >= self._tick_ms:
+                self.links.tick(self.now)
+            if due or self.cluster.now_ms >= self._tick_ms or self.core.outgoing or not self.core.is_open:
+                self._pump()
+
+    def _pump(self) -> None:
+        self.links.settle(self.now)
+        while self.links.actions:
+            match self.links.actions.pop(0):
+                case Dial(link, limit_ms):
+                    self._dial(link, limit_ms)
+                case HangUp(link):
+                    link.owner.end()
+                case Unreachable():
+                    self.unreachable += 1
+        for link, messages in self.links.writes():
+            for message in messages:
+                link.owner.send(message)
+        self._tick_ms = self.cluster.now_ms + self.links.due_ms(self.now)
+
+    def _dial(self, link: Link, limit_ms: float) -> None:
+        host = link.route.endpoint.host
+        link.owner = Cable(self, link, self.balanced.pop(0) if host == "lb" else host)
+        self.cables.append(link.owner)
+        if host in self.dark:
+            self.cluster.at(limit_ms, lambda: self.through("", lambda: self.links.lost(link, "timeout", self.now)))
+        elif link.owner.node in self.refusing:
+            self.through("", lambda: self.links.lost(link, "refused", self.now))
+        else:
+            self.through("", lambda: self.links.opened(link, self.now))
