@@ -282,7 +282,7 @@ NODE = (
             ("ExpiryTimers._arm",
              "delay_ms = max(0, at_ms - self._driver.ports.now_ms())",
              "delay_ms = max(1, at_ms - self._driver.ports.now_ms())"),
-            ("client_session.answer_ms",
+            ("answer_ms",
              "return min(ANSWER_MAX_MS, shortest_ms * ANSWER_PERCENT // 100)",
              "return min(ANSWER_MAX_MS, shortest_ms * ANSWER_PERCENT / 100)"),
             ("_free_in_ms",
