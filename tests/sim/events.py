@@ -23,6 +23,7 @@ EVENTS = (
     "a loss was outside the promise",
     "ms held in storms under the promise",
     "a held lease moved to another node, same term",
+    "a lease was renewed over a spare connection",
     "granted by another node than it first asked",
     "a holder was asked to step down",
     "denied",
