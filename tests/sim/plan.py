@@ -41,7 +41,7 @@ FAULTS = (
 )
 """Every kind of fault; ``faults.py`` has a function for each."""
 STORMS = ("minority", "minority_and_pause", "minority_and_stall", "minority_and_stall_and_pause", "all_nodes_pause",
-          "holder_pauses", "rolling_restart")  # fmt: skip
+          "holder_pauses", "rolling_restart", "restart_then_minority", "missed_grants_then_minority")  # fmt: skip
 """Faults that come together; ``storms.py`` has a method for each. A run has either these or ``FAULTS``."""
 STORM_DIGIT = 5
 """The seeds that end with this digit have storms."""

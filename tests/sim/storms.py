@@ -4,7 +4,7 @@ One storm follows the other, after a calm that is sometimes too short for the me
 which losses count, here as in every run, so a storm that goes too far only lowers the covered time.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -46,13 +46,13 @@ class Storms(Faults):
 
     # --- parts ---------------------------------------------------------------------------------------------------
 
-    def _fail_minority(self) -> None:
+    def _fail_minority(self, spared: Sequence[str] = ()) -> None:
         """Mostly the largest minority, and mostly the nodes of the holders."""
-        names = self._members()
+        most = (len(self._members()) - 1) // 2
+        names = [name for name in self._members() if name not in spared]
         self.chance.shuffle(names)
         if (actor := self._client()) is not None and self.chance.random() < 0.7:
             names.sort(key=lambda name: name != actor.node)
-        most = (len(names) - 1) // 2
         for name in names[: self.chance.choice([most, most, min(1, most)])]:
             span_ms = self._span_max_ms * self.chance.choice([0.1, 0.75, 0.75]) * (0.5 + self.chance.random() / 2)
             self._soon(partial(self._fail, name, self.chance.choice(FAILURES), span_ms))
@@ -120,6 +120,35 @@ class Storms(Faults):
         if (actor := self._client()) is not None:
             span_ms = (PAUSE_SHARE if is_alone else PAUSE_WITH_FAILURE_SHARE) * self._duration_ms
             self._soon(partial(self._pause, actor.process, "is stopped", span_ms))
+
+    def _restart_then_minority(self) -> None:
+        """The next failure comes as soon as the restarted members are ready, while they still refuse older ballots."""
+        self._go_through(self._restart_then_fail(self._some_members()))
+
+    def _restart_then_fail(self, names: list[str]) -> Iterator[float]:
+        for name in names:
+            self._fail(name, "killed", READY_LOOK_MS)
+        while any(self.world.chronicle.is_down(name) and name in self._members() for name in names):
+            yield READY_LOOK_MS
+        self._fail_minority(spared=names)
+
+    def _missed_grants_then_minority(self) -> None:
+        """Some members cannot write while leases change hands, and holders may then move to them."""
+        world, names = self.world, self._some_members()
+        stall_ms = self._duration_ms * self.chance.choice([0.5, 2.0])
+        for name in names:
+            world.platters[name].stalled_until = self.engine.now + stall_ms
+        for actor in world.actors.values():
+            for lease in world.plan.leases:
+                if self.chance.random() < 0.5:
+                    actor.process.soon(partial(world.hand_on, actor, lease))
+        self._after(self._duration_ms / 2, partial(self._fail_minority, spared=names))
+
+    def _some_members(self) -> list[str]:
+        """Return a minority."""
+        names = self._members()
+        most = (len(names) - 1) // 2
+        return self.chance.sample(names, self.chance.choice([most, min(1, most)]))
 
     def _rolling_restart(self) -> None:
         if not self.world.is_rolling and len(self._members()) >= 3:

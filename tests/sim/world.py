@@ -433,8 +433,11 @@ class World:
             actor.process.later(hold_ms, lambda: self._release(actor, campaign, lease))
 
     def _release(self, actor: Actor, campaign: Campaign, lease: Lease) -> None:
-        if actor.campaigns.get(lease.name) is not campaign or self.is_healed:
-            return
+        if actor.campaigns.get(lease.name) is campaign and not self.is_healed:
+            self.hand_on(actor, lease)
+
+    def hand_on(self, actor: Actor, lease: Lease) -> None:
+        """Release a lease if this client holds it, and ask for it again by and by."""
         chance = self.engine.random
         successor = chance.choice(self.plan.client_names) if chance.random() < self.plan.handovers else ""
         actor.release(lease.name, successor)
