@@ -87,6 +87,12 @@ def test_two_of_five_nodes_excuse_nothing_and_three_do() -> None:
     assert not judge([LOSS], Surroundings([Members(FIVE)], two + cut_off("c", FIVE))).broken
 
 
+@pytest.mark.parametrize(("pause_ms", "is_refused"), [(500, True), (600, False)])
+def test_each_further_failed_node_leaves_less_time_for_pauses(pause_ms: int, is_refused: bool) -> None:
+    troubles = [*cut_off("d", FIVE), *cut_off("e", FIVE), *everywhere(Pause, 59_000, 59_000 + pause_ms)]
+    assert bool(judge([LOSS], Surroundings([Members(FIVE)], troubles)).broken) == is_refused
+
+
 def test_a_slow_network_excuses_a_loss() -> None:
     assert judge([LOSS], Surroundings([Members(THREE)], round_trip_ms=100)).broken
     assert not judge([LOSS], Surroundings([Members(THREE)], round_trip_ms=200)).broken
@@ -101,7 +107,7 @@ def test_a_change_of_members_needs_both_majorities_and_their_disks() -> None:
 
 def test_new_ballots_for_thousands_of_leases_take_too_long() -> None:
     troubles = RULED_OUT["one node restarts after the other"]
-    assert judge([LOSS], Surroundings([Members(THREE)], troubles, leases=500)).broken
+    assert judge([LOSS], Surroundings([Members(THREE)], troubles, leases=300)).broken
     assert not judge([LOSS], Surroundings([Members(THREE)], troubles, leases=5_000)).broken
 
 

@@ -14,8 +14,9 @@ from support.promise import CATCH_UP_RENEWALS, RECONNECT_MS
 if TYPE_CHECKING:
     from sim.world import World
 
-PAUSE_SHARE, PAUSE_WITH_FAILURE_SHARE = 1.1 / 3, 0.2
-"""Of the duration: the longest pauses that the manual names."""
+PAUSE_SHARE = 1.1 / 3
+PAUSE_SHARES_WITH_FAILURES = (0.6 / 3, 0.5 / 3, 0.4 / 3)
+"""Of the duration: the longest pauses that the promise allows beside no failure, and beside one, two and three."""
 FAILURES = ("killed", "without power", "hung", "cut off", "cut from nodes", "cut from clients", "mute", "deaf")
 STALL_MAX_MS = 20_000.0
 READY_LOOK_MS = 20.0
@@ -43,6 +44,9 @@ class Storms(Faults):
 
     def _members(self) -> list[str]:
         return [member.name for member in self.world.roster.latest.members]
+
+    def _pause_share(self) -> float:
+        return PAUSE_SHARES_WITH_FAILURES[max(0, (len(self._members()) - 3) // 2)]
 
     # --- parts ---------------------------------------------------------------------------------------------------
 
@@ -98,7 +102,7 @@ class Storms(Faults):
 
     def _minority_and_pause(self) -> None:
         self._fail_minority()
-        self._soon(partial(self._pause_nodes, PAUSE_WITH_FAILURE_SHARE))
+        self._soon(partial(self._pause_nodes, self._pause_share()))
 
     def _minority_and_stall(self) -> None:
         self._stall_disks()
@@ -118,7 +122,7 @@ class Storms(Faults):
         if not is_alone:
             self._fail_minority()
         if (actor := self._client()) is not None:
-            span_ms = (PAUSE_SHARE if is_alone else PAUSE_WITH_FAILURE_SHARE) * self._duration_ms
+            span_ms = (PAUSE_SHARE if is_alone else self._pause_share()) * self._duration_ms
             self._soon(partial(self._pause, actor.process, "is stopped", span_ms))
 
     def _restart_then_minority(self) -> None:

@@ -23,7 +23,9 @@ from itertools import combinations
 USABLE_SHARE = 0.9
 """Of the margin. The rest is for timers, clock rates, and work that is too short to be measured as a pause."""
 MOVE_SHARE, MOVE_MIN_MS = 1 / 6, 100.0
-"""Of the duration: a holder notices that its node is silent, and dials all others."""
+"""Of the duration: a holder notices that its node is silent. It dials the others within the rest of the margin."""
+DIVIDED_SHARE = 1 / 10
+"""Of the duration: nodes wait for the last members before they begin new ballots."""
 ROUND_TRIPS = 8
 """Of a move: connection, TLS, hello and renewal. New ballots, and a change of members, each take as many again."""
 WRITES = 4
@@ -213,13 +215,19 @@ def is_promised(holder: str, timing: Timing, granted_ms: float, at_ms: float, ar
             continue
         is_changing = len(sets) > 1
         is_behind = is_changing or not _has_caught_up(group, timing, granted_ms, since_ms, around)
-        needed_ms = writing_ms * (is_behind + len(sets) - 1)
+        needed_ms = writing_ms * (is_behind + len(sets) - 1) + is_behind * timing.duration_ms * DIVIDED_SHARE
         if is_changing or len(reached) < len(nodes):
-            needed_ms += max(timing.duration_ms * MOVE_SHARE, MOVE_MIN_MS)
+            needed_ms += _move_ms(timing, len(nodes) - len(reached), len(nodes))
         delays = [each for each in recent if _delays(each, {holder, *group}, needs_disks=is_behind)]
         if needed_ms + _length_ms(delays, since_ms, at_ms) <= usable_ms:
             return True
     return False
+
+
+def _move_ms(timing: Timing, useless: int, nodes: int) -> float:
+    """Return how long a holder takes to find a node, if it tries all useless ones first."""
+    noticed_ms = max(timing.duration_ms * MOVE_SHARE, MOVE_MIN_MS)
+    return noticed_ms + max(0.0, timing.margin_ms - noticed_ms) * max(0, useless - 1) / nodes
 
 
 def _majorities(running: list[str], sets: list[tuple[str, ...]]) -> Iterator[tuple[str, ...]]:
