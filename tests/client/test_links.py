@@ -8,7 +8,7 @@ from leaderlease.client import core, resumes
 from leaderlease.client.campaign import Phase
 from leaderlease.client.links import SPARE_KEPT_MS
 from leaderlease.paxos.lease import Holder, validity_ms
-from leaderlease.paxos.messages import Renew
+from leaderlease.paxos.messages import Prepare, Renew
 from leaderlease.wire import session as wire
 from leaderlease.wire.codec import CLIENT
 from leaderlease.wire.reasons import NO_MAJORITY
@@ -83,6 +83,7 @@ def test_r6_a_lease_that_the_answer_names_is_not_extended() -> None:
     cluster = Cluster()
     mover = Mover(cluster).hold(2)
     del cluster[2].driver.acceptor.registers["l/shop/l1"]
+    cluster.loses = of_kind(Prepare)
     mover.hung = {"1", "3"}
     mover.run(600)
     assert [campaign.remaining_ms(mover.now) > 2_000 for campaign in mover.held] == [True, False]

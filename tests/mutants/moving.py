@@ -38,7 +38,7 @@ MOVING: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      _links("a_node_that_knows_that_it_has_no_majority_is_passed_at_once")),
     ("a failed keepalive raises no doubt", "S11", "SessionCore._kept_alive", "self.trust.is_confirmed = False", "pass",
      _links("a_holder_asks_others_when_its_node_fails_to_renew_and_says_no_more")),
-    ("a late keepalive gets the whole time", "S11", "Trust.doubt_ms",
+    ("a late keepalive gets the whole time", "S11", "Trust.late_ms",
      "max(waited_ms, elapsed_ms(self._basis, now) - pace.period_ms)", "waited_ms",
      _links("a_keepalive_that_was_sent_late_gets_less_time")),
     ("head starts ignore the time that is left", "S11", "Dialing.next",

@@ -9,6 +9,7 @@ from typing import NamedTuple
 from mutants.addresses import ADDRESSES
 from mutants.administration import ADMINISTRATION
 from mutants.around import AROUND
+from mutants.behind import BEHIND
 from mutants.epochs import EPOCHS
 from mutants.first_start import LIFECYCLE
 from mutants.holding import HOLDING_ON
@@ -429,6 +430,7 @@ MUTANTS = (
            "{ANNOTATION_HINT: HINT, f\"{GROUP}/term\"", "{f\"{GROUP}/term\"",
            ("controller/test_plan.py::test_h37_the_mirror_says_that_it_is_a_hint_and_nothing_is_read_from_it",)),
     *(Mutant(*one) for one in MOVING),
+    *(Mutant(*one) for one in BEHIND),
     *(Mutant(*one) for one in (*ADDRESSES, *ADMINISTRATION, *AROUND, *EPOCHS, *HOLDING_ON, *LIFECYCLE)),
     *(Mutant(*one) for one in (*LOCKS, *MEMBERS, *RECOVERY, *STANDBY)),
 )  # fmt: skip

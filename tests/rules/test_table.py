@@ -49,7 +49,7 @@ def test_every_rule_and_every_hole_has_a_sentence_in_the_manual() -> None:
     """Code and tests name rules; ``docs/protocol.md`` says what each of them holds."""
     page = (TESTS.parent / "docs" / "protocol.md").read_text()
     named = re.findall(r"^\| \**([RSH]\d+)\** \| \S", page, re.MULTILINE)
-    assert named == [f"{letter}{n}" for letter, last in (("R", 9), ("S", 11), ("H", 37)) for n in range(1, last + 1)]
+    assert named == [f"{letter}{n}" for letter, last in (("R", 9), ("S", 12), ("H", 37)) for n in range(1, last + 1)]
 
 
 def test_the_tests_of_the_table_exist() -> None:
@@ -73,7 +73,7 @@ def test_every_clause_and_every_hole_is_left_out_by_a_mutant() -> None:
     left_out = {word for mutant in MUTANTS for word in mutant.rule.split()} - {BESIDES}
     holes = {name for name in ROWS if name.startswith("H")} - set(WITHOUT_A_LINE)
     rules = {f"{letter}{n}" for letter in "RSK" for n in range(1, 10)}
-    assert {clause.rstrip("abcdefgh") for clause in CLAUSES} == rules | {"S11"}
+    assert {clause.rstrip("abcdefgh") for clause in CLAUSES} == rules | {"S11", "S12"}
     assert left_out == set(CLAUSES) | holes | {f"F{n}" for n in range(1, 10)}
 
 

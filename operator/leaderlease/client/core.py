@@ -291,7 +291,19 @@ class SessionCore(Exchange):
 
     def doubt_ms(self, now: Instant) -> float:
         """Return the milliseconds until a holder should ask other nodes, too."""
-        return self.trust.doubt_ms(self._waited_ms(now), self.pace, now) if self.is_ready else 0.0
+        if not self.is_ready or self.has_gaps:
+            return 0.0
+        return self.trust.doubt_ms(self._waited_ms(now), self.pace, now)
+
+    @property
+    def has_gaps(self) -> bool:
+        """Whether the connected node has failed to renew some of the leases, which another node may be able to."""
+        return self.trust.has_gaps or self._resumes.failed > 0
+
+    def is_late(self, now: Instant) -> bool:
+        """Return whether a keepalive has been unanswered for so long that the connected node is in doubt."""
+        since = self._keepalives.waiting_since
+        return since is not None and self.trust.late_ms(elapsed_ms(since, now), self.pace, now) <= 0
 
     def complaint(self, now: Instant) -> str:
         """Return why the client should leave the connected node, or an empty string."""
@@ -310,7 +322,7 @@ class SessionCore(Exchange):
         asked, failed = resumes.answered(message)
         for campaign in asked.campaigns:
             self._extend(campaign, asked.seq, asked.basis, now)
-        if asked.campaigns:
+        if resumes.has_renewed_all:
             self.trust.renewed(asked.basis)
         return failed
 
@@ -495,8 +507,10 @@ class SessionCore(Exchange):
             elif campaign.name not in failed:
                 is_renewed = is_renewed or nonce in self._held
                 self._extend(campaign, message.seq, basis, now)
+        self.trust.has_gaps = bool(failed)
         if is_renewed:
-            self.trust.renewed(basis)
+            if not self.has_gaps:
+                self.trust.renewed(basis)
             self.trust.confirmed()
         elif failed or (message.mark and not message.ordinal):
             # The second form stands for more failures than an answer lists.

@@ -51,6 +51,10 @@ class Dialing:
         self._first, self._turn, self._wait, self._is_pausing = first, 0, None, False
         self._failed.clear()
 
+    def found(self) -> None:
+        """Forget which routes have failed, because a node has renewed. The next search may need any of them."""
+        self._failed.clear()
+
     def failed(self, route: Route) -> None:
         """Record a failure, which ends the head start."""
         self._failed.add(route)

@@ -236,7 +236,7 @@ class Links:
         return self.core.hello_timeout_ms - elapsed_ms(since, now)
 
     def _ask_others(self, now: Instant) -> None:
-        """Let every spare renew the leases, and dial further nodes until one has (rule 2)."""
+        """Let every spare renew the leases, and dial further nodes until one has renewed all (rule 2)."""
         self._doubted = now
         period_ms = self.core.pace.period_ms
         for link in self.spares:
@@ -245,6 +245,7 @@ class Links:
         self._search(self.core.spare_ms(now), now)
 
     def _rest(self, now: Instant) -> None:
+        self._dialing.found()
         self._is_searching = False
         for link in list(self.spares):
             link.resumes.stop()
@@ -278,7 +279,7 @@ class Links:
                 self.actions.append(Dial(self.spares[-1], self._connect_ms()))
 
     def _wants_more(self) -> bool:
-        return not any(link.resumes.renewed for link in self.spares)
+        return not any(link.resumes.has_renewed_all for link in self.spares)
 
     def _connect_ms(self) -> float:
         return min(CONNECT_TIMEOUT_MS, max(CONNECT_MIN_MS, self.core.pace.answer_ms))
@@ -292,8 +293,11 @@ class Links:
         """Return the spare that replaces the current connection now (rule 3)."""
         core = self.core
         greeted = [link for link in self.spares if link.stage is Stage.GREETED]
-        best = max(greeted, key=lambda link: link.resumes.renewed or 0, default=None)
+        best = max(greeted, key=lambda link: (link.resumes.renewed or 0, link.resumes.failed), default=None)
         if best is None or not core.is_ready:
+            return best
+        if best.resumes.failed and core.is_late(now):
+            # These leases need new ballots, which only the current node starts. So waiting for a silent one costs them.
             return best
         if best.resumes.renewed:
             return best if core.complaint(now) or not core.trust.is_confirmed else None

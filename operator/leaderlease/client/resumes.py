@@ -31,10 +31,12 @@ class Resumes:
 
     Attributes:
         renewed: How many leases the node has renewed since they were last sent; None before the first answer.
+        failed: How many of them it has not renewed.
     """
 
     def __init__(self) -> None:
         self.renewed: int | None = None
+        self.failed = 0
         self._asked: dict[int, Asked] = {}
         self._sent: Instant | None = None
 
@@ -51,6 +53,11 @@ class Resumes:
         """Whether the last period had leases to resume."""
         return self._sent is not None
 
+    @property
+    def has_renewed_all(self) -> bool:
+        """Whether the node has renewed leases since they were last sent, and has failed for none."""
+        return bool(self.renewed) and not self.failed
+
     def due_ms(self, period_ms: float, now: Instant) -> float:
         """Return the milliseconds until the requests must be repeated, or infinity if there were none."""
         return math.inf if self._sent is None else period_ms - elapsed_ms(self._sent, now)
@@ -60,6 +67,7 @@ class Resumes:
     ) -> list[ResumeRequest]:
         """Return what renews these leases: one request, unless they do not fit into it."""
         self._sent, self.renewed = now if campaigns else None, None
+        self.failed = 0
         requests = []
         for part in _parts(campaigns):
             leases = tuple((campaign.name, campaign.holder.nonce, campaign.term) for campaign in part)
@@ -73,6 +81,7 @@ class Resumes:
         renewed = [campaign for campaign in asked.campaigns if campaign.name not in names]
         failed = [campaign for campaign in asked.campaigns if campaign.name in names]
         self.renewed = (self.renewed or 0) + len(renewed)
+        self.failed += len(failed)
         return asked._replace(campaigns=renewed), failed
 
     def refusal(self, request: int) -> Resumed:
@@ -82,6 +91,7 @@ class Resumes:
     def stop(self) -> None:
         """Repeat nothing, and forget the result. Late answers still count."""
         self._sent = self.renewed = None
+        self.failed = 0
 
 
 def _parts(campaigns: Sequence[Campaign]) -> Iterator[list[Campaign]]:

@@ -1,7 +1,7 @@
 """Whether a holder can still rely on the node that it is connected to (S11). Pure.
 
-Rule 1: a node is in doubt until it has renewed something, after it has failed to, and while its answer is late. The
-        client then asks other nodes, too.
+Rule 1: a node is in doubt until it has renewed something, after it has failed for any lease, and while its answer is
+        late. The client then asks other nodes, too.
 Rule 2: an answer is late when half of its timeout has passed. A message that was itself sent late gets less time.
 Rule 3: the client leaves a node that has sent it away, or has let the whole timeout pass. A renewal withdraws that,
         unless the node is shutting down or was removed.
@@ -25,17 +25,18 @@ class Trust:
 
     Attributes:
         is_confirmed: The last answer of this node about held leases has renewed some.
+        has_gaps: Its last answer to a keepalive has named leases that it could not renew.
         sent_away: The reason with which the node has sent the client away; otherwise empty.
     """
 
     def __init__(self) -> None:
-        self.is_confirmed = False
+        self.is_confirmed = self.has_gaps = False
         self.sent_away = ""
         self._basis = Instant(0.0, 0.0)
 
     def begin(self) -> None:
         """Start with another node."""
-        self.is_confirmed, self.sent_away = False, ""
+        self.is_confirmed, self.has_gaps, self.sent_away = False, False, ""
 
     def won(self, basis: Instant, *, is_first: bool) -> None:
         """Record a new lease whose validity counts from ``basis``."""
@@ -63,8 +64,10 @@ class Trust:
         """
         if self.sent_away or not self.is_confirmed:
             return 0.0
-        if waited_ms is None:
-            return math.inf
+        return math.inf if waited_ms is None else self.late_ms(waited_ms, pace, now)
+
+    def late_ms(self, waited_ms: float, pace: Pace, now: Instant) -> float:
+        """Return the milliseconds until the answer to a renewal of this age is late (rule 2)."""
         overdue_ms = max(waited_ms, elapsed_ms(self._basis, now) - pace.period_ms)
         return max(0.0, pace.answer_ms / 2 - overdue_ms, LATE_MIN_MS - waited_ms)
 

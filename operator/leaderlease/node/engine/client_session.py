@@ -7,7 +7,7 @@ from leaderlease.paxos.lease import Holder
 from leaderlease.paxos.messages import RenewItem
 from leaderlease.paxos.register import LEASE as LEASE
 from leaderlease.wire.reasons import NO_MAJORITY
-from leaderlease.wire.session import GoAway, lease_mark
+from leaderlease.wire.session import RESUME_LEVEL, GoAway, lease_mark
 
 SPEC = "s/"
 """Prefix of the registers that hold declarations."""
@@ -128,7 +128,9 @@ class Session:
 
     def send_away(self, now_ms: int, why: str = NO_MAJORITY) -> None:
         """Ask the client to go to another node."""
-        if now_ms - self.opened_ms >= SETTLED_MS:
+        # Such a holder stays until another node has answered, so it cannot spin.
+        is_listening = self.level >= RESUME_LEVEL and bool(self.tenures)
+        if is_listening or now_ms - self.opened_ms >= SETTLED_MS:
             self.push(GoAway(why))
 
     def only_awaits_change(self) -> bool:

@@ -1,0 +1,111 @@
+"""A holder keeps its leases when one member fails while another has restarted or missed a grant (S12)."""
+
+from typing import Any
+
+import pytest
+
+from leaderlease.paxos.messages import Accept, Prepare, Renew, Renewed
+from leaderlease.wire import session as wire
+from support.moving import Mover
+from support.nodes import Cluster, of_kind
+
+DURATIONS = pytest.mark.parametrize("duration_ms", [500, 1_000, 3_000])
+
+
+def _hang(mover: Mover, node: str) -> None:
+    """No other node notices."""
+    mover.hung.add(node)
+    mover.cluster.loses = lambda source, target, message: node in (source, target)
+
+
+def _one_of_three_has_restarted(duration_ms: int) -> Mover:
+    """Return a holder at node 1, just before the first keepalive that node 3 refuses."""
+    mover = Mover(Cluster()).hold(3, duration_ms)
+    mover.cluster.restart(3)
+    return mover
+
+
+def _is_renewed_within(mover: Mover, elapsed_ms: float) -> bool:
+    before = [campaign.belief for campaign in mover.held]
+    mover.run(int(elapsed_ms))
+    return not mover.lost and all(one.belief is not was for one, was in zip(mover.held, before, strict=True))
+
+
+@DURATIONS
+def test_new_ballots_do_not_wait_for_a_hung_member(duration_ms: int) -> None:
+    mover = _one_of_three_has_restarted(duration_ms)
+    _hang(mover, "2")
+    assert _is_renewed_within(mover, duration_ms / 15)
+    mover.run(2 * duration_ms)
+    assert not mover.lost
+
+
+@DURATIONS
+def test_a_holder_leaves_a_hung_node_early_if_its_leases_need_new_ballots(duration_ms: int) -> None:
+    mover = _one_of_three_has_restarted(duration_ms)
+    _hang(mover, "1")
+    assert _is_renewed_within(mover, duration_ms * (1 / 6 + 1 / 10) + 25)
+    mover.run(2 * duration_ms)
+    assert not mover.lost
+
+
+def test_a_divided_round_still_counts_a_slow_member_while_no_ballot_succeeds() -> None:
+    mover = _one_of_three_has_restarted(3_000)
+    mover.cluster.loses, mover.cluster.holds = of_kind(Prepare), of_kind(Renewed, source="2")
+    assert not _is_renewed_within(mover, 400)
+    mover.cluster.let_through()
+    assert _is_renewed_within(mover, 5)
+
+
+def test_a_member_that_is_a_little_slower_causes_no_rush_of_ballots() -> None:
+    mover = _one_of_three_has_restarted(3_000)
+    mover.cluster.holds = of_kind(Renewed, source="2")
+    started = mover.cluster[1].driver.stats.ballots_started
+    mover.run(50)
+    assert mover.cluster[1].driver.stats.ballots_started == started
+
+
+def test_a_holder_asks_further_nodes_while_its_new_node_lacks_one_of_its_leases() -> None:
+    cluster = Cluster(5)
+    mover = Mover(cluster, "12345").hold(2)
+    del cluster[2].driver.acceptor.registers["l/shop/l1"]
+    cluster[2].storage._schedule = None
+    cluster[2].driver.is_disk_stalled = lambda: True
+    cluster.loses = of_kind(Prepare, Accept)
+    mover.kill("1")
+    mover.run(8_000)
+    assert (mover.lost, mover.node) == (0, "2")
+
+
+def test_a_holder_asks_other_nodes_if_its_own_reaches_no_majority_for_one_of_its_leases() -> None:
+    cluster = Cluster()
+    mover = Mover(cluster).hold(2)
+    del cluster[3].driver.acceptor.registers["l/shop/l1"]
+
+    def loses(source: str, target: str, message: Any) -> bool:
+        return isinstance(message, Prepare | Accept) or (isinstance(message, Renew) and source + target == "12")
+
+    cluster.loses = loses
+    mover.run(8_000)
+    assert not mover.lost
+
+
+def test_a_holder_that_has_just_come_to_a_node_hears_that_it_has_no_majority() -> None:
+    cluster = Cluster()
+    mover = Mover(cluster).hold(1, 1_000)
+    mover.kill("1")
+    mover.run(50)
+    cluster.loses = of_kind(Renewed)
+    mover.run(650)
+    assert (mover.node, bool(mover.core.trust.sent_away)) == ("2", True)
+
+
+def test_a_node_that_refused_in_the_last_search_is_dialed_in_its_turn() -> None:
+    mover = Mover(Cluster(5), "12345").hold(1)
+    mover.refusing = {"2"}
+    mover.kill("1")
+    mover.run(990)
+    mover.refusing, mover.dark = {"1"}, {"4", "5"}
+    _hang(mover, "3")
+    mover.run(600)
+    assert mover.sent(wire.ResumeRequest, "2")

@@ -1,0 +1,38 @@
+"""Mutants of a holder whose majority has a member that is behind (S12). The fields are those of ``Mutant``."""
+
+from typing import Final
+
+
+def _test(name: str) -> tuple[str, ...]:
+    return (f"client/test_members_behind.py::test_{name}",)
+
+
+BALLOTS = _test("new_ballots_do_not_wait_for_a_hung_member")
+LEAVES = _test("a_holder_leaves_a_hung_node_early_if_its_leases_need_new_ballots")
+LACKS = _test("a_holder_asks_further_nodes_while_its_new_node_lacks_one_of_its_leases")
+
+BEHIND: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
+    ("a divided round waits for a hung member", "S12", "Renewals._check_quorum",
+     "round_.asks and not round_.is_divided", "False", BALLOTS),
+    ("a divided round starts ballots at once", "S12", "_divided_ms", "min(DIVIDED_MS, ", "min(0, ",
+     _test("a_member_that_is_a_little_slower_causes_no_rush_of_ballots")),
+    ("a divided round stops listening", "S12", "Renewals._turn_to_ballots",
+     " if not ask.session.tenures and not ask.session.waits", "",
+     _test("a_divided_round_still_counts_a_slow_member_while_no_ballot_succeeds")),
+    ("a divided resume waits for a hung member", "S12", "Renewals._turn_to_ballots",
+     "not ask.session.tenures and not ask.session.waits", "False", LEAVES),
+    ("an outbid holder waits for a hung member", "S12", "Driver._after_step",
+     "attempt.needs_silent_members()", "False", BALLOTS),
+    ("an outbid holder pauses for long", "S12", "Holding._mended",
+     "event.outcome is Outcome.PREEMPTED", "False", BALLOTS),
+    ("a holder that needs ballots waits for a silent node", "S12", "Links._better",
+     "best.resumes.failed and core.is_late(now)", "False", LEAVES),
+    ("a holder trusts a node that resumes some leases", "S12", "SessionCore.has_gaps",
+     " or self._resumes.failed > 0", "", LACKS),
+    ("a holder trusts a node that renews some leases", "S12", "SessionCore.has_gaps", "self.trust.has_gaps or ", "",
+     _test("a_holder_asks_other_nodes_if_its_own_reaches_no_majority_for_one_of_its_leases")),
+    ("a holder that has just come is not sent away", "S11", "Session.send_away", "is_listening or ", "",
+     _test("a_holder_that_has_just_come_to_a_node_hears_that_it_has_no_majority")),
+    ("a holder skips the nodes that failed in its last search", "S11", "Dialing.found", "self._failed.clear()", "pass",
+     _test("a_node_that_refused_in_the_last_search_is_dialed_in_its_turn")),
+)  # fmt: skip
