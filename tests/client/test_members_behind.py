@@ -86,6 +86,7 @@ def test_a_holder_asks_other_nodes_if_its_own_reaches_no_majority_for_one_of_its
         return isinstance(message, Prepare | Accept) or (isinstance(message, Renew) and source + target == "12")
 
     cluster.loses = loses
+    cluster[1].driver.peer_changed("2", False)
     mover.run(8_000)
     assert not mover.lost
 
