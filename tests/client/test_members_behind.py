@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from leaderlease.paxos.messages import Accept, Prepare, Renew, Renewed
+from leaderlease.paxos.messages import Accept, Prepare, Renew, Renewed, SyncPage
 from leaderlease.wire import session as wire
 from support.moving import Mover
 from support.nodes import Cluster, of_kind
@@ -73,6 +73,19 @@ def test_a_holder_asks_further_nodes_while_its_new_node_lacks_one_of_its_leases(
     cluster[2].driver.is_disk_stalled = lambda: True
     cluster.loses = of_kind(Prepare, Accept)
     mover.kill("1")
+    mover.run(8_000)
+    assert (mover.lost, mover.node) == (0, "2")
+
+
+def test_a_node_whose_disk_stalls_gets_a_holder_a_new_ballot_from_the_others() -> None:
+    cluster = Cluster()
+    mover = Mover(cluster, "12").hold(1)
+    cluster.loses = of_kind(SyncPage)
+    del cluster[2].driver.acceptor.registers["l/shop/l0"]
+    cluster[2].storage._schedule = None
+    cluster[2].driver.is_disk_stalled = lambda: True
+    mover.kill("1")
+    cluster.restart(1)
     mover.run(8_000)
     assert (mover.lost, mover.node) == (0, "2")
 

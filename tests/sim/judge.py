@@ -160,11 +160,11 @@ class MemberJudge:
         return {self.world.disks[name].member for name in self.world.images}.issuperset(members)
 
     def _prepare(self, node: "Node", message: Prepare) -> None:
-        if message.nonce and node.storage.oldest_pending_ms() > STALLED_MS and message.key.startswith(LEASE):
-            lease = node.sessions.leases.states.get(message.key)
-            if lease is None or lease.tenure is None or lease.tenure.nonce != message.nonce:
-                self.counts["a new owner was proposed on a stalled disk"] += 1
         running = node.driver.attempts.get(message.key)
+        if message.nonce and node.storage.oldest_pending_ms() > STALLED_MS and message.key.startswith(LEASE):
+            intent = running.attempt.intent if running is not None else None
+            if not (isinstance(intent, Acquire) and intent.held_term):
+                self.counts["a new owner was proposed on a stalled disk"] += 1
         if message.nonce and running is not None and running.attempt.intent is None:
             self._key(message.key).standbys.add(message.ballot)
         duel = self._key(message.key).duel

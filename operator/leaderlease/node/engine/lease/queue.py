@@ -216,8 +216,9 @@ class Queue(Holding):
             # The holder has moved from another node. Renew its value unchanged, which needs no disk write.
             lease.attempt = Confirming(who, around.accepted, value)
             self.effects.append(Confirm(who.session, around.accepted, value))
-        elif around.is_stalled:
-            # The disk may have stalled during the quorum read. A stalled node grants nothing new (H26).
+        elif around.is_stalled and not who.held_term:
+            # The disk may have stalled during the quorum read. A stalled node grants nothing new (H26), but the other
+            # members may still accept a holder's ballot.
             self._pause(BACKOFF_MAX_MS, "later")
         elif around.silence == "gone" and not who.held_term:
             self._pass_over(who)
