@@ -41,7 +41,7 @@ HOLDING_ON: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] =
      "        if event.has_released:", "        if False:",
      (f"{T_FOUND}::test_h18_a_request_that_comes_after_its_holder_has_released_elects_nobody",)),
     ("a disk that stalls while a majority is asked proposes on", "R9d H26", "Queue._attempt",
-     "        elif around.is_stalled:\n            # Perhaps", "        elif False:\n            # Perhaps",
+     "around.is_stalled and not who.held_term", "False",
      (f"{T_R9}::test_h26_a_disk_that_stalls_while_a_majority_is_asked_proposes_for_nobody_new",)),
     ("what a lost connection asked for is released", "R6g H35", "Queue._won_in_vain",
      '        elif attempt.cancel == "final":', "        elif True:",

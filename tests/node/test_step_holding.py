@@ -137,10 +137,17 @@ def test_a_new_ballot_that_ends_with_another_value_ends_the_tenure(outcome: Outc
     assert on(before, Ended(outcome, NEWER, BOBS)) == gives(Drop(MENDING, reason), tenure=None, attempt=None)
 
 
-@pytest.mark.parametrize("outcome", [None, Outcome.PREEMPTED])
-def test_an_undecided_new_ballot_is_repeated_after_a_random_pause(outcome: Outcome | None) -> None:
-    before = lease(tenure=MENDING, attempt=Mending(MENDING))
-    later = replace(MENDING, mend_ms=NOW + 1 + BACKOFF_MAX_MS / 2)
+@pytest.mark.parametrize(
+    ("outcome", "age_ms", "limit_ms"),
+    [(None, 0, BACKOFF_MAX_MS), (Outcome.PREEMPTED, 10, 10), (Outcome.PREEMPTED, 900, BACKOFF_MAX_MS)],
+)
+def test_an_undecided_new_ballot_is_repeated_after_a_random_pause(
+    outcome: Outcome | None, age_ms: int, limit_ms: int
+) -> None:
+    """After a refusal, the pause is at most as long as the repair has lasted."""
+    mending = replace(MENDING, mend_until_ms=MENDING.mend_until_ms - age_ms)
+    before = lease(tenure=mending, attempt=Mending(mending))
+    later = replace(mending, mend_ms=NOW + 1 + limit_ms / 2)
     assert on(before, Ended(outcome, NEWER, HELD), chance=0.5) == gives(tenure=later, attempt=None)
 
 

@@ -155,9 +155,9 @@ def test_without_a_majority_only_waiting_candidates_stay() -> None:
     assert on(reading(BOB, POLLER), Heard(False, missing="1 of 3")) == expected
 
 
-@pytest.mark.parametrize("who", [BOB, MOVED])
-def test_a_node_with_a_stalled_disk_starts_no_ballot(who: Candidate) -> None:
-    assert on(lease(who), LOOK, is_stalled=True) == waits("later", BACKOFF_MAX_MS)
+def test_a_node_with_a_stalled_disk_starts_a_ballot_only_for_a_holder() -> None:
+    assert on(lease(BOB), LOOK, is_stalled=True) == waits("later", BACKOFF_MAX_MS)
+    assert on(lease(MOVED), LOOK, is_stalled=True) == on(lease(MOVED), LOOK)
 
 
 @pytest.mark.parametrize(("who", "preference"), [(BOB, "Priority"), (UNREADY, "")])
