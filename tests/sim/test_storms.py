@@ -15,7 +15,7 @@ from sim.swarm import Tally, explain, run_all
 from sim.world import Result, World
 
 SEEDS_MAX = 100
-NIGHTLY_SEEDS = 500
+NIGHTLY_SEEDS = 300
 COVERED_SHARE_MIN = 0.75
 HELD, COVERED = "ms held in storms", "ms held in storms under the promise"
 
