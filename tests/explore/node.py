@@ -25,7 +25,6 @@ from explore.values import EPOCH, KEY, MEMBERS, QUORUM, STEP_MS, Said, remembere
 from leaderlease.node.engine.learner import released_term
 from leaderlease.node.engine.lease import effects, events
 from leaderlease.node.engine.lease.machine import step
-from leaderlease.node.engine.lease.queue import next_of
 from leaderlease.node.engine.lease.state import Around, Candidate, Duty, Order, Tenure, places
 from leaderlease.node.engine.leases import _free_in_ms, is_known_here
 from leaderlease.node.engine.reads import ReadState, evaluate
@@ -90,7 +89,7 @@ class Turn:
 
     def around(self) -> Around:
         """Return what a step may look at besides."""
-        copy, who = self.copy, next_of(self.lease)
+        copy, who = self.copy, self.lease.queue.next
         remaining_ms = copy.left * STEP_MS if copy.guards() else 0
         is_silent = who is not None and self.node.arrived[who.session] > 0
         return Around(

@@ -146,7 +146,7 @@ def test_s5_a_candidate_that_was_silent_for_too_long_must_speak_first(
 
 
 def test_s10_a_closed_session_is_forgotten_a_few_leases_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("leaderlease.node.engine.leases.CLOSED_PER_TURN", 1)
+    monkeypatch.setattr("leaderlease.node.engine.background.STEP_ITEMS", 1)
     cluster = Cluster()
     alice, leases = holding(cluster), cluster[1].leases
     alice.acquire(BOB, name="shop/other")
@@ -161,7 +161,7 @@ def test_s10_a_closed_session_is_forgotten_a_few_leases_at_a_time(monkeypatch: p
 
 def test_a_session_that_is_still_being_closed_gets_no_lease(monkeypatch: pytest.MonkeyPatch) -> None:
     """Its last requests are won or denied before their turn to be closed."""
-    monkeypatch.setattr("leaderlease.node.engine.leases.CLOSED_PER_TURN", 1)
+    monkeypatch.setattr("leaderlease.node.engine.background.STEP_ITEMS", 1)
     cluster, granted = Cluster(), []
     client = cluster[1].client()
     cluster[1].leases.on_granted = granted.append

@@ -12,7 +12,7 @@ from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Holder, Value
 from leaderlease.paxos.messages import CandidateInfo, Peek, Peeked
 from leaderlease.wire import session as wire
-from node.traffic import Traffic, deliver_held
+from node.traffic import Traffic
 from support.core import ALICE
 from support.nodes import KEY, NAME, Client, Cluster, of_kind
 
@@ -209,10 +209,13 @@ def test_better_candidate_is_named_to_the_holder(cluster: Cluster) -> None:
     ask(cluster[2].client(), "pod-1", 1)
     keep(cluster, holding, 3 * FAILBACK_CHECK_MS)
     assert not holding.got(wire.StepDownRequested), "an equal one is no reason"
-    ask(cluster[3].client(), "pod-2", 2)
+    better = cluster[3].client()
+    ask(better, "pod-2", 2)
     keep(cluster, holding, 3 * FAILBACK_CHECK_MS)
     assert holding.got(wire.StepDownRequested) == [wire.StepDownRequested(NAME, holder.nonce, "pod-2")]
-    keep(cluster, holding, ASK_AGAIN_MS)
+    for _ in range(ASK_AGAIN_MS // 1_000):
+        better.keepalive()
+        keep(cluster, holding, 1_000)
     assert len(holding.got(wire.StepDownRequested)) == 2
 
 
@@ -239,7 +242,7 @@ def test_preference_that_is_declared_later_counts(cluster: Cluster) -> None:
     ask(cluster[1].client(), "pod-2", 2)
     cluster.run(10)
     declare(cluster, preference="Priority")
-    assert [info.name for info in cluster[1].driver.waiting(KEY)] == ["pod-2", "pod-1"]
+    assert [info.name for info in cluster[1].driver.waiting(Peek(1, KEY, 0))] == ["pod-2", "pod-1"]
     keep(cluster, holding, 2 * FAILBACK_CHECK_MS)
     assert [asked.successor for asked in holding.got(wire.StepDownRequested)] == ["pod-2"]
 
@@ -270,12 +273,12 @@ def test_an_unready_holder_is_not_replaced_by_an_equal_candidate() -> None:
 
 def test_a_node_reports_only_its_best_candidates(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """This bounds the answer to a peek."""
-    monkeypatch.setattr("leaderlease.node.engine.preferences.WAITING_MAX", 2)
+    monkeypatch.setattr("leaderlease.node.engine.presence.WAITING_MAX", 2)
     declare(cluster, preference="Ordinal")
     for name in ("pod-0", "pod-3", "pod-2", "pod-1"):
         ask(cluster[1].client(), name)
         cluster.run(10)
-    assert [info.name for info in cluster[1].driver.waiting(KEY)] == ["pod-1", "pod-2"]
+    assert [info.name for info in cluster[1].driver.waiting(Peek(1, KEY, 0))] == ["pod-1", "pod-2"]
 
 
 def test_leases_are_checked_in_turn_while_they_are_held(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -316,5 +319,6 @@ def test_a_holder_that_has_gone_during_the_check_is_not_asked_to_step_down(clust
         "dropped": {"accepted": ZERO, "value": None, "remaining_ms": 0},
     }.get(event, {})
     cluster.held = [(source, target, replace(answer, **fields)) for source, target, answer in cluster.held]
-    deliver_held(cluster)
+    cluster.let_through()
+    cluster.run()
     assert bool(client.got(wire.StepDownRequested)) is (event == "none")

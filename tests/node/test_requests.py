@@ -20,9 +20,9 @@ from support.steps import TEXT
 PAUSED = wire.Spec(1_000, mode="Paused", retry_period_ms=200)
 
 
-def _step_down(cluster: Cluster, member: int) -> list[Any]:
+def _step_down(cluster: Cluster, member: int, successor: str = "bob") -> list[Any]:
     ends: list[Any] = []
-    cluster[member].sessions.transfers.ask(NAME, "bob", lambda *end: ends.append(end))
+    cluster[member].sessions.transfers.ask(NAME, successor, lambda *end: ends.append(end))
     cluster.run()
     return ends
 
@@ -35,8 +35,8 @@ def test_a_step_down_of_a_declared_lease_reaches_its_holder_at_once(member: int)
     holding(cluster, 3, who=BOB).release(BOB)
     alice = holding(cluster, 3)
     cluster.loses = of_kind(Peek, source="3")
-    assert _step_down(cluster, member) == [(2, "", "")]
-    assert alice.inbox[-1] == wire.StepDownRequested(NAME, ALICE.nonce, "bob")
+    assert _step_down(cluster, member, successor="") == [(2, "", "")]
+    assert alice.inbox[-1] == wire.StepDownRequested(NAME, ALICE.nonce, "")
 
 
 def test_a_step_down_goes_to_all_members_if_one_does_not_say_whom_it_serves() -> None:

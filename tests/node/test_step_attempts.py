@@ -105,7 +105,7 @@ def test_the_pause_after_a_preempted_ballot_doubles_up_to_a_limit(attempt: Any, 
 def test_after_a_timeout_the_holder_goes_first_unless_the_majority_is_lost(attempt: Any, event: Event) -> None:
     before = lease(BOB, ALICE, POLLER, attempt=attempt)
     after, effects = stepped(before, event)
-    assert (after.queue, after.pause, effects) == ((ALICE, BOB, POLLER), "later", [])
+    assert (tuple(after.queue), after.pause, effects) == ((ALICE, BOB, POLLER), "later", [])
     assert on(before, event, is_connected=False)[0] == [Fail(POLLER, "quorum", "1 of 3")]
 
 

@@ -26,7 +26,10 @@ class Known:
 
     def watch(self, since: int = 0, prefix: str = NAME, *, is_exact: bool = True) -> list[Transition]:
         seen: list[Transition] = []
-        self.learner.subscribe(Watch(REQUEST, prefix, is_exact, seen.append), since)
+        watch = Watch(REQUEST, prefix, is_exact, seen.append)
+        self.learner.subscribe(watch, since)
+        if not is_exact:
+            list(self.learner.replay(watch, since, lambda: False))
         return seen
 
 

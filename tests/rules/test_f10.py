@@ -8,7 +8,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from jwt.algorithms import ECAlgorithm
 
 from leaderlease.node.engine.auth import KEYS_KEY, encode_keys
-from leaderlease.node.engine.leases import CLOSED_PER_TURN
+from leaderlease.node.engine.background import STEP_ITEMS
 from leaderlease.node.engine.membership import LOOK_MS
 from leaderlease.paxos import timers
 from leaderlease.paxos.lease import Holder
@@ -202,13 +202,13 @@ def test_a_live_holder_keeps_its_lease_and_the_next_node_stands_by_again(change:
 def test_ballots_that_were_prepared_in_advance_leave_no_state() -> None:
     cluster = Cluster()
     client = cluster[1].client()
-    for number in range(CLOSED_PER_TURN + 1):
+    for number in range(STEP_ITEMS + 1):
         who = Holder("a", "", f"{number:032x}")
         client.acquire(who, name=f"job/j{number}")
         cluster.run()
         client.release(who, name=f"job/j{number}")
     cluster.run(1_000)
-    assert len(cluster[1].leases.states) == CLOSED_PER_TURN + 1
+    assert len(cluster[1].leases.states) == STEP_ITEMS + 1
     _compact(cluster)
     assert cluster[1].leases.states == {}
 

@@ -1,9 +1,11 @@
 """One step of a lease's state machine: a state and an event go in, the effects and the changed fields come out."""
 
+from functools import reduce
 from typing import Any
 
 from msgspec.structs import asdict, replace
 
+from leaderlease.node.engine.lease.candidates import NOBODY, Candidates
 from leaderlease.node.engine.lease.effects import Effect, Start
 from leaderlease.node.engine.lease.events import Event, Woken
 from leaderlease.node.engine.lease.machine import step
@@ -52,7 +54,7 @@ def tenure(value: Value = HELD, ballot: Ballot = BALLOT, who: Candidate = ALICE,
 
 def lease(*queue: Candidate, **fields: Any) -> Lease:
     """Return a state with these candidates."""
-    return Lease(KEY, queue=queue, **fields)
+    return Lease(KEY, queue=reduce(Candidates.joined, queue, NOBODY), **fields)
 
 
 def reading(*queue: Candidate, **fields: Any) -> Lease:
@@ -69,7 +71,8 @@ def on(before: Lease, event: Event, **around: Any) -> Result:
     """Return the effects of a step and all fields that it changes, except ``wake_ms``, which follows from the rest."""
     after, effects = stepped(before, event, **around)
     fields = asdict(replace(after, wake_ms=before.wake_ms))
-    return effects, {name: value for name, value in fields.items() if value != getattr(before, name)}
+    changed = {name: value for name, value in fields.items() if value != getattr(before, name)}
+    return effects, {name: tuple(value) if name == "queue" else value for name, value in changed.items()}
 
 
 def gives(*effects: Effect, **changed: Any) -> Result:

@@ -170,17 +170,17 @@ def _leases(sessions: Sessions) -> Iterator[Metric]:
     waiting = {key: len(lease.queue) for key, lease in sessions.leases.states.items() if lease.queue}
     acceptor, declarations = driver.acceptor, sessions.declarations
     # The work must not grow with the vacant leases: there may be a million, and keepalives wait meanwhile.
-    held = dict(acceptor.live(now_ms))
-    wanted = {key: acceptor.registers[key] for key in waiting if key not in held and key in acceptor.registers}
-    vacant = acceptor.vacant + len(acceptor.guarded) - len(held)
-    states = [(len(held), {"state": "held"}), (vacant, {"state": "vacant"})]
+    held, registers = acceptor.count_held(now_ms), acceptor.registers
+    wanted = {key: registers[key] for key in waiting if key in registers and not registers[key].is_live(now_ms)}
+    vacant = acceptor.vacant + len(acceptor.guarded) - held
+    states = [(held, {"state": "held"}), (vacant, {"state": "vacant"})]
     yield _gauge("leases", "Leases known to this node.", states)
     yield _gauge("leases_wanted", "Leases without a holder that have waiting candidates at this node.", len(wanted))
     leaders, terms, candidates, taken = [], [], [], []
     # Alerts need the leases that are held or wanted, but not withdrawn ones.
-    active = held | wanted
-    keys = acceptor.registers if declarations.is_automatic else [LEASE + name for name in declarations.declared]
-    idle = _used(acceptor.registers, (key for key in keys if key not in active))
+    active = dict(islice(acceptor.live(now_ms), LEASE_SERIES_MAX)) | wanted
+    keys = acceptor.registers if declarations.is_automatic else (LEASE + name for name in declarations.declared)
+    idle = _used(acceptor.registers, (key for key in keys if key not in wanted), now_ms)
     for key, register in islice(chain(active.items(), idle), LEASE_SERIES_MAX):
         namespace, _, name = key[len(LEASE) :].partition("/")
         labels = {"namespace": namespace, "lease": name}
@@ -194,9 +194,9 @@ def _leases(sessions: Sessions) -> Iterator[Metric]:
     yield _gauge("term", "Term (fencing token) of the latest holder.", terms)
     yield _gauge("term_taken", "Latest term that its holder did not end by itself.", taken)
     yield _gauge("candidates_waiting", "Candidates that wait for the lease at this node.", candidates)
-    dropped = max(0, len(held) + vacant - LEASE_SERIES_MAX)
+    dropped = max(0, held + vacant - LEASE_SERIES_MAX)
     if not declarations.is_automatic:
-        dropped = max(0, len(active) - LEASE_SERIES_MAX) + sum(1 for _ in idle)
+        dropped = max(0, held + len(wanted) - LEASE_SERIES_MAX) + sum(1 for _ in idle)
     yield _gauge(
         "lease_series_dropped",
         f"Leases without series of their own, because only {LEASE_SERIES_MAX} have them.",
@@ -204,16 +204,17 @@ def _leases(sessions: Sessions) -> Iterator[Metric]:
     )
 
 
-def _used(registers: Mapping[str, Register], keys: Iterable[str]) -> Iterator[tuple[str, Register]]:
-    """Yield those of these registers that are leases and have had a holder."""
+def _used(registers: Mapping[str, Register], keys: Iterable[str], now_ms: int) -> Iterator[tuple[str, Register]]:
+    """Yield those of these registers that are vacant leases and have had a holder."""
     for key in keys:
-        if key.startswith(LEASE) and (register := registers.get(key)) is not None and register.value is not None:
+        register = registers.get(key) if key.startswith(LEASE) else None
+        if register is not None and register.value is not None and not register.is_live(now_ms):
             yield key, register
 
 
 def _taken(view: View) -> int | None:
     """Return the latest term that its holder did not end itself; 0 if there was none, None if it is no longer known."""
-    history = view.history or []
+    history = view.history or ()
     for place, transition in reversed(list(enumerate(history))):
         if transition.kind in ("expired", "revoked"):
             return transition.term

@@ -25,6 +25,8 @@ RESUME_LEVEL = 4
 """The level from which a node knows ``ResumeRequest``."""
 RESUMED_MAX = 16_384
 """Maximum number of leases in one ``ResumeRequest``."""
+STEP_DOWN_TERM_LEVEL = 4
+"""The level from which a node compares ``StepDownRequest.term``."""
 CANDIDATES_SHOWN = 16
 """Maximum number of candidates in an answer about a lease."""
 UNREADY_MAX = 4_096
@@ -172,11 +174,16 @@ class ReleaseRequest(_Message, frozen=True, tag="rel"):
 
 
 class StepDownRequest(_Message, frozen=True, tag="sd"):
-    """Ask the current holder to step down; ``successor`` names the next holder."""
+    """Ask the current holder to step down; ``successor`` names the next holder.
+
+    Attributes:
+        term: Ask only the holder of this term; 0 asks the current one. Nodes below level 4 ignore it.
+    """
 
     request: int
     name: str
     successor: str = ""
+    term: int = 0
 
 
 class RevokeRequest(_Message, frozen=True, tag="rev"):

@@ -3,6 +3,7 @@
 from typing import Any, Final, Protocol
 
 from leaderlease.node.engine.lease.state import Tenure
+from leaderlease.node.engine.relayed import plain_holder
 from leaderlease.paxos.lease import Holder
 from leaderlease.paxos.messages import RenewItem
 from leaderlease.paxos.register import LEASE as LEASE
@@ -40,6 +41,7 @@ class Session:
         level: The protocol level of the client. Send it nothing that a higher level introduced.
         last_seq: The client's last numbered message, and ``heard_ms`` when it came.
         tenures: The leases renewed for this session, by register. Only ``hold``, ``keep`` and ``drop`` change it.
+        granted: The register of each tenure, by the request that it was granted for.
         items: Renewal entries of the leases that every keepalive renews. Excludes permanent locks, and leases that are
             still under another node's ballot.
         shortest_ms: The shortest duration among the tenures; None if it must be recomputed.
@@ -52,9 +54,9 @@ class Session:
         awaits_change: It has asked for a change of members, and has not heard the outcome yet.
     """
 
-    __slots__ = ("asked", "awaits_change", "boot", "can_be_asked", "heard_ms", "is_closed", "items", "last_seq",
-                 "level", "mark", "name", "never_ms", "number", "opened_ms", "ordinal", "outbox", "principal",
-                 "resumes", "shortest_ms", "tenures", "waits", "watches")  # fmt: skip
+    __slots__ = ("asked", "awaits_change", "boot", "can_be_asked", "granted", "heard_ms", "is_closed", "items",
+                 "last_seq", "level", "mark", "name", "never_ms", "number", "opened_ms", "ordinal", "outbox",
+                 "principal", "resumes", "shortest_ms", "tenures", "waits", "watches")  # fmt: skip
 
     def __init__(
         self,
@@ -78,6 +80,7 @@ class Session:
         self.ordinal = 0
         self.mark = 0
         self.tenures: dict[str, Tenure] = {}
+        self.granted: dict[int, str] = {}
         self.items: dict[str, RenewItem] = {}
         self.shortest_ms: int | None = None
         self.can_be_asked = False
@@ -93,6 +96,9 @@ class Session:
         before = self.tenures.get(key)
         if before is None or before.nonce != tenure.nonce:
             self.mark ^= lease_mark(tenure.nonce) ^ (lease_mark(before.nonce) if before is not None else 0)
+        if before is not None:
+            self.granted.pop(before.request, None)
+        self.granted[tenure.request] = key
         self.shortest_ms = None
         self.keep(key, tenure)
         self.ordinal += 1
@@ -110,6 +116,7 @@ class Session:
         before = self.tenures.pop(key, None)
         self.items.pop(key, None)
         if before is not None:
+            self.granted.pop(before.request, None)
             self.shortest_ms = None
             self.mark ^= lease_mark(before.nonce)
             self.ordinal += 1
@@ -137,6 +144,7 @@ class Session:
 
     def shown(self, holder: Holder | None) -> Holder | None:
         """Return a holder as this client may see it: only administrators see nonces (H19)."""
+        holder = plain_holder(holder) if holder is not None else None
         if holder is None or self.principal.is_admin:
             return holder
         return Holder(holder.name, holder.pod_uid, "")

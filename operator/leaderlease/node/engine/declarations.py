@@ -21,6 +21,7 @@ from leaderlease.node.engine.carried_values import is_carried_declaration
 from leaderlease.node.engine.client_session import SPEC
 from leaderlease.node.engine.driver import Driver
 from leaderlease.node.engine.reads import Reading, Reads, ReadState
+from leaderlease.node.engine.sorted_names import SortedNames
 from leaderlease.parsing.names import plain_identity
 from leaderlease.parsing.times import format_duration
 from leaderlease.paxos.acceptor import Record
@@ -44,6 +45,7 @@ UNDECLARED_TTL_MS: Final = 5_000
 """How long a node caches that a lease is undeclared before it asks a majority again."""
 UNDECLARED_MAX: Final = 20_000
 """Maximum number of names cached as undeclared."""
+PAGE_ITEMS_MAX: Final = 1_000
 PAGE_BYTES_MAX: Final = 256 << 10
 """Specifications on one page of a list, in encoded bytes."""
 WRITE_MAX_MS: Final = 10_000
@@ -147,6 +149,7 @@ class Declarations:
         self._reads = reads
         self.is_automatic = auto_declare
         self.declared: dict[str, Spec] = {}
+        self._names = SortedNames(self.declared)
         self.carried: set[str] = set()
         self.longest_grant_ms = 0
         self.on_change: Callable[[str], None] = lambda name: None
@@ -175,10 +178,10 @@ class Declarations:
         """Return specifications that this node knows, in name order after ``after``, and where the next page begins."""
         found: list[tuple[str, Spec]] = []
         size = 0
-        for name in sorted(name for name in self.declared if name.startswith(prefix) and name > after):
+        for name in self._names.page(prefix, after, PAGE_ITEMS_MAX + 1):
             spec = self.declared[name]
             size += len(name) + len(_encoder.encode(spec))
-            if found and size > PAGE_BYTES_MAX:
+            if found and (size > PAGE_BYTES_MAX or len(found) == PAGE_ITEMS_MAX):
                 return tuple(found), found[-1][0]
             found.append((name, spec))
         return tuple(found), ""
@@ -279,6 +282,7 @@ class Declarations:
             if register is None or register.value is None:
                 del self._known[name]
                 if self.declared.pop(name, None) is not None:
+                    self._names.removed(name)
                     self.on_change(name)
             elif register.accepted < ballot:
                 del self._known[name]
@@ -305,8 +309,10 @@ class Declarations:
         if value.body:
             spec = self.declared[name] = _read(name, value.body)
             self.longest_grant_ms = max(self.longest_grant_ms, (spec.duration_ms or 0) + spec.lock_delay_ms)
-        else:
-            self.declared.pop(name, None)
+            if before is None:
+                self._names.added(name)
+        elif self.declared.pop(name, None) is not None:
+            self._names.removed(name)
         if value.body and is_carried_declaration(value):
             self.carried.add(name)
         else:

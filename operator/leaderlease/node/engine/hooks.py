@@ -6,15 +6,15 @@ from typing import Any
 from leaderlease.paxos.acceptor import Record
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Value
-from leaderlease.paxos.messages import Accept, CandidateInfo
+from leaderlease.paxos.messages import Accept, CandidateInfo, Peek
 
 
 class Hooks:
     """Each callback does nothing until it is set."""
 
     def __init__(self) -> None:
-        self.waiting: Callable[[str], tuple[CandidateInfo, ...]] = lambda key: ()
-        """Candidates that wait here for a lease with a preference: sent to members that peek."""
+        self.waiting: Callable[[Peek], tuple[CandidateInfo, ...]] = lambda peek: ()
+        """Returns the candidates that wait here, for the answer to a peek."""
         self.serves: Callable[[str], bool] = lambda key: False
         """Returns whether this node serves the holder of a lease, for the answer to a peek."""
         self.on_unready: Callable[[tuple[str, ...]], None] = lambda pods: None

@@ -17,6 +17,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from leaderlease.errors import ConfigError
+from leaderlease.node.engine.background import in_steps
 from leaderlease.node.engine.carried_values import CARRIED_NONCE, CONFIRMED, LOCKS_KEY, is_carried_lock
 from leaderlease.node.engine.client_session import LEASE
 from leaderlease.node.engine.declarations import Declarations
@@ -103,14 +104,26 @@ class Locks:
         )
 
     def _mark_queues(self) -> None:
-        for key, lease in list(self._leases.states.items()):
-            changed = tuple(marked for who in lease.queue if (marked := self.marked(who)) is not who)
-            for who in lease.queue:
-                if self._is_confirmed and (who.is_barred or key in self._carried):
-                    self._tell(who, "")
-                self.explain(key, self.marked(who))
-            if changed:
-                self._leases.take(key, Redeclared(changed))
+        keys = list(self._leases.states)
+        if self._is_confirmed:
+            self._driver.background.run(in_steps(keys, self._mark_queue))
+            return
+        # No candidate may get a lock before it is barred.
+        for key in keys:
+            self._mark_queue(key)
+
+    def _mark_queue(self, key: str) -> int:
+        lease = self._leases.states.get(key)
+        if lease is None or not lease.queue:
+            return 0
+        changed = tuple(marked for who in lease.queue if (marked := self.marked(who)) is not who)
+        for who in lease.queue:
+            if self._is_confirmed and (who.is_barred or key in self._carried):
+                self._tell(who, "")
+            self.explain(key, self.marked(who))
+        if changed:
+            self._leases.take(key, Redeclared(changed))
+        return len(lease.queue)
 
     # --- learning --------------------------------------------------------------------------------------------
 

@@ -5,8 +5,8 @@ Rule 1: a preference decides who asks for the lease, and which successor a holde
         candidates.
 Rule 2: before a node tries to take such a lease, it asks the other nodes for their candidates, and waits once, briefly,
         for a better one. If nobody has taken the lease then, it tries.
-Rule 3: a holder that has led for long enough is asked to step down for a better candidate, and decides itself when
-        (H23). Equal candidates never replace each other.
+Rule 3: a holder that has led for long enough is asked to step down for a better candidate that has just answered
+        (S12), and decides itself when (H23). Equal candidates never replace each other.
 """
 
 from collections.abc import Callable
@@ -19,12 +19,12 @@ from leaderlease.node.engine.lease.preference import better_than
 from leaderlease.node.engine.lease.state import Tenure
 from leaderlease.node.engine.leases import Leases
 from leaderlease.node.engine.ports import Timer
+from leaderlease.node.engine.presence import Presence
 from leaderlease.node.engine.reads import Reading, Reads
+from leaderlease.node.engine.relayed import plain_name
 from leaderlease.paxos.messages import CandidateInfo
 from leaderlease.wire.session import Spec, StepDownRequested
 
-WAITING_MAX: Final = 16
-"""Candidates that a node reports to others, for one lease."""
 FAILBACK_CHECK_MS: Final = 1_000
 FAILBACK_LEASES_MAX: Final = 200
 """How often a node looks for better candidates than its holders, and for how many leases each time, in turn."""
@@ -44,12 +44,14 @@ class Preferences:
         driver: Driver,
         reads: Reads,
         leases: Leases,
+        presence: Presence,
         spec_of: Callable[[str], Spec | None],
     ) -> None:
         self.spec_of = spec_of
         self._driver = driver
         self._reads = reads
         self._leases = leases
+        self._presence = presence
         self._led: dict[str, None] = {}
         """Leases held through this node that have or had a preference, in the order in which to check them."""
         self._asked_until_ms: dict[str, int] = {}
@@ -60,16 +62,6 @@ class Preferences:
         """Return the preference of a lease; empty if it has none."""
         spec = self.spec_of(name)
         return "" if spec is None or spec.preference == "None" else spec.preference
-
-    def waiting(self, key: str) -> tuple[CandidateInfo, ...]:
-        """Return the candidates that wait here, the best first: for members that peek.
-
-        Every lease prefers ready candidates, and this node cannot know whether one at another node is unready.
-        """
-        lease = self._leases.states.get(key)
-        if lease is None:
-            return ()
-        return tuple(islice((who.info for who in lease.queue if who.is_waiting and not who.is_barred), WAITING_MAX))
 
     def look_for_better(self, key: str) -> None:
         """Begin to look for better candidates than the holder that is served here (rule 3)."""
@@ -100,15 +92,22 @@ class Preferences:
         if spec is None or now_ms - tenure.since_ms < spec.no_failback_ms or tenure.nonce in self._asked_until_ms:
             return
 
-        def on_read(reading: Reading) -> None:
+        def better(reading: Reading) -> CandidateInfo | None:
             lease, value = self._leases.states.get(key), reading.value
-            session = self._leases.sessions.get(tenure.session)
             is_served = lease is not None and lease.tenure is not None and lease.tenure.nonce == tenure.nonce
-            if not is_served or session is None or value is None or value.nonce != tenure.nonce or reading.is_vacant:
-                return
-            best = better_than(self.of(name), tenure.info, reading.waiting)
-            if best is not None:
+            if not is_served or value is None or value.nonce != tenure.nonce or reading.is_vacant:
+                return None
+            return better_than(self.of(name), tenure.info, reading.waiting)
+
+        def on_read(reading: Reading) -> None:
+            if (best := better(reading)) is not None:
+                # Wait for the best one, so that a faster second best does not cause two handovers.
+                self._presence.search(key, lambda found: best in found.waiting, on_present)
+
+        def on_present(reading: Reading) -> None:
+            best, session = better(reading), self._leases.sessions.get(tenure.session)
+            if best is not None and session is not None and tenure.nonce not in self._asked_until_ms:
                 self._asked_until_ms[tenure.nonce] = self._driver.ports.now_ms() + ASK_AGAIN_MS
-                session.push(StepDownRequested(name, tenure.nonce, best.name))
+                session.push(StepDownRequested(name, tenure.nonce, plain_name(best.name)))
 
         self._reads.read(key, on_read, is_complete=True)

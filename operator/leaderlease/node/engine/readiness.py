@@ -13,9 +13,10 @@ from typing import Final
 from msgspec.structs import replace
 
 from leaderlease.errors import ConfigError
+from leaderlease.node.engine.background import Job, in_steps
 from leaderlease.node.engine.driver import Driver
-from leaderlease.node.engine.lease.events import Redeclared
 from leaderlease.node.engine.lease.state import Candidate
+from leaderlease.node.engine.lease.turn import key_of
 from leaderlease.node.engine.leases import Leases
 from leaderlease.node.engine.ports import Timer
 from leaderlease.paxos.messages import Ping
@@ -38,6 +39,7 @@ class Readiness:
         self._driver = driver
         self._leases = leases
         self._timer: Timer | None = None
+        self._is_outdated = self._is_marking = False
 
     def report(self, pods: tuple[str, ...]) -> None:
         """Handle the report of an operator, and pass it to the other members.
@@ -65,9 +67,22 @@ class Readiness:
     def _set(self, pods: frozenset[str]) -> None:
         """Sort every queue with a candidate whose readiness has changed."""
         changed, self.unready = self.unready ^ pods, pods
-        if not changed:
-            return
-        for key, lease in list(self._leases.states.items()):
-            turned = tuple(self.marked(who) for who in lease.queue if who.holder.pod_uid in changed)
-            if turned:
-                self._leases.take(key, Redeclared(turned))
+        self._is_outdated |= bool(changed)
+        if changed and not self._is_marking:
+            self._driver.background.run(self._mark_all())
+
+    def _mark_all(self) -> Job:
+        """Mark the candidates of all leases. The reports that arrive meanwhile share one more pass."""
+        self._is_marking = True
+        while self._is_outdated:
+            self._is_outdated = False
+            yield from in_steps(list(self._leases.states), self._mark)
+        self._is_marking = False
+
+    def _mark(self, key: str) -> int:
+        lease = self._leases.states.get(key)
+        if lease is None or not lease.queue:
+            return 0
+        if turned := {key_of(who) for who in lease.queue if self.marked(who) is not who}:
+            self._driver.background.run(self._leases.update(key, turned, lambda found: tuple(map(self.marked, found))))
+        return len(lease.queue)

@@ -71,11 +71,14 @@ OnRead = Callable[[Reading], object]
 
 
 class Read:
-    """One read under way."""
+    """One read under way. ``candidates`` are the fields of its ``Peek`` that choose the candidates to report."""
 
-    __slots__ = ("answers", "is_complete", "key", "on_read", "timer", "until_ms")
+    __slots__ = ("answers", "candidates", "is_complete", "key", "on_read", "timer", "until_ms")
 
-    def __init__(self, key: str, on_read: OnRead, is_complete: bool, until_ms: int) -> None:
+    def __init__(
+        self, key: str, on_read: OnRead, is_complete: bool, until_ms: int, candidates: tuple[str, int | None]
+    ) -> None:
+        self.candidates = candidates
         self.key = key
         self.on_read = on_read
         self.is_complete = is_complete
@@ -93,14 +96,26 @@ class Reads:
         # No answer to an earlier boot of this node can name a read of this one.
         self._next = driver.proposer.incarnation << PER_BOOT_BITS
 
-    def read(self, key: str, on_read: OnRead, *, is_complete: bool = False) -> None:
+    def __len__(self) -> int:
+        return len(self._reads)
+
+    def read(
+        self,
+        key: str,
+        on_read: OnRead,
+        *,
+        is_complete: bool = False,
+        identity: str = "",
+        heard_within_ms: int | None = None,
+    ) -> None:
         """Read a register from a majority, or with ``is_complete`` from all reachable members.
 
-        A read never writes a value or starts a lease's timer.
+        A read never writes a value or starts a lease's timer. ``Peek`` explains the last two arguments.
         """
         self._next += 1
         number, driver = self._next, self._driver
-        self._reads[number] = Read(key, on_read, is_complete, driver.ports.now_ms() + READ_MAX_MS)
+        until_ms = driver.ports.now_ms() + READ_MAX_MS
+        self._reads[number] = Read(key, on_read, is_complete, until_ms, (identity, heard_within_ms))
         self._ask(number)
 
     def read_vacancy(self, key: str, on_read: OnRead) -> None:
@@ -124,7 +139,7 @@ class Reads:
         read.timer = driver.ports.call_later(min(READ_TIMEOUT_MS, left_ms), lambda: self._out_of_time(number))
         for member in driver.quorum.ordered:
             if member not in read.answers:
-                driver.send(member, Peek(driver.epoch, read.key, number))
+                driver.send(member, Peek(driver.epoch, read.key, number, *read.candidates))
 
     def again(self) -> None:
         """Repeat all open reads, because another epoch has begun and earlier answers no longer count (K7)."""

@@ -13,6 +13,7 @@ from leaderlease.node.engine.lease.effects import StopTimers
 from leaderlease.node.engine.lease.events import Owed, Released
 from leaderlease.node.engine.lease.state import Duty
 from leaderlease.node.engine.leases import Leases, OnEnd, is_known_here
+from leaderlease.node.engine.presence import Presence
 from leaderlease.node.engine.reads import Reading, Reads, ReadState
 from leaderlease.paxos.lease import NONCE_HEX
 from leaderlease.paxos.messages import StepDown
@@ -21,13 +22,20 @@ from leaderlease.paxos.messages import StepDown
 class Releases:
     """Handles requests to release or revoke a lease."""
 
-    def __init__(self, driver: Driver, reads: Reads, leases: Leases) -> None:
+    def __init__(self, driver: Driver, reads: Reads, leases: Leases, presence: Presence) -> None:
         self._driver = driver
         self._reads = reads
         self._leases = leases
+        self._presence = presence
 
     def release(self, session: Session, name: str, nonce: str, successor: str, is_holder: bool, on_end: OnEnd) -> None:
         """Release for ``nonce``, whether its lease is kept here or by another node (H19: never by name)."""
+        # A successor at the holder's node gets the lease in the same ballot, without the question that others get.
+        self._presence.check_successor(
+            LEASE + name, successor, lambda present: self._release(session, name, nonce, present, is_holder, on_end)
+        )
+
+    def _release(self, session: Session, name: str, nonce: str, successor: str, is_holder: bool, on_end: OnEnd) -> None:
         key = LEASE + name
         if is_known_here(self._leases.states.get(key), nonce):
             caller = self._leases.caller(on_end)

@@ -22,7 +22,7 @@ def node_status(driver: Driver, name: str, version: str, sessions: int, unready:
         version=version,
         ballot_highest=max(driver.proposer.counter, driver.acceptor.counter_max),
         fsync_p99_ms=driver.stats.fsync_p99_ms(),
-        leases_held=sum(1 for _ in driver.acceptor.live(driver.ports.now_ms())),
+        leases_held=driver.acceptor.count_held(driver.ports.now_ms()),
         sessions=sessions,
         members_total=len(quorum.members),
         members_healthy=len(healthy),

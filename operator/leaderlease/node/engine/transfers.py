@@ -5,15 +5,20 @@ Rule 2: a request is complete when a node that serves the holder has it. A holde
         search is repeated as long as the caller waits.
 Rule 3: members of earlier versions do not report whom they serve. If one of them answers, all members are asked once,
         as these versions expect.
+Rule 4: a successor that waits must answer first (S12). One that waits nowhere may be about to ask, and is passed on.
+Rule 5: a request is for one term: the one that it names, or else the first that this node finds.
 """
 
 from collections.abc import Callable
-from typing import Final
+from functools import partial
+from typing import Final, NamedTuple
 
 from leaderlease.node.engine.client_session import LEASE
 from leaderlease.node.engine.driver import Driver
 from leaderlease.node.engine.leases import Leases, OnEnd
+from leaderlease.node.engine.presence import Presence
 from leaderlease.node.engine.reads import Reading, Reads, ReadState
+from leaderlease.node.engine.relayed import plain_name
 from leaderlease.paxos.messages import StepDown
 from leaderlease.wire.session import Spec, StepDownRequested
 
@@ -23,27 +28,69 @@ DELIVERY_MAX_MS: Final = 10_000
 """After this the caller hears that the outcome is unknown."""
 
 
+class _Request(NamedTuple):
+    name: str
+    successor: str
+    term: int
+    until_ms: int
+    on_end: OnEnd
+
+
 class Transfers:
     """Handles the requests to step down that one node receives."""
 
-    def __init__(self, driver: Driver, reads: Reads, leases: Leases, spec_of: Callable[[str], Spec | None]) -> None:
+    def __init__(
+        self, driver: Driver, reads: Reads, leases: Leases, presence: Presence, spec_of: Callable[[str], Spec | None]
+    ) -> None:
         self._driver = driver
         self._reads = reads
         self._leases = leases
+        self._presence = presence
         self._spec_of = spec_of
 
-    def ask(self, name: str, successor: str, on_end: OnEnd) -> None:
-        """Ask the holder to step down; ``successor`` may name the next."""
+    def ask(self, name: str, successor: str, on_end: OnEnd, term: int = 0) -> None:
+        """Ask the holder of ``term``, or with 0 the current one, to step down; ``successor`` may name the next."""
         spec = self._spec_of(name)
         if spec is not None and spec.mode != "Active":
             on_end(0, "refused", f"{name} is {spec.mode}: it admits no new holder, so there would be no leader")
             return
-        self._check(name, successor, self._driver.ports.now_ms() + DELIVERY_MAX_MS, on_end)
+        request = _Request(name, successor, term, self._driver.ports.now_ms() + DELIVERY_MAX_MS, on_end)
+        if successor:
+            self._check_successor(request)
+        else:
+            self._deliver(request)
 
-    def _check(self, name: str, successor: str, until_ms: int, on_end: OnEnd) -> None:
+    def _check_successor(self, request: _Request) -> None:
+        """Deliver a request, unless its successor waits and does not answer (rule 4)."""
+        key, successor = LEASE + request.name, request.successor
+
+        def is_there(reading: Reading) -> bool:
+            return any(plain_name(info.name) == successor for info in reading.waiting)
+
+        def on_read(reading: Reading) -> None:
+            if is_there(reading) and reading.value is not None and request.term in (0, reading.value.term):
+                self._presence.search(key, is_there, partial(on_searched, reading.value.term), successor)
+            elif reading.state is ReadState.UNAVAILABLE and not self.serves(key):
+                request.on_end(0, "quorum", self._driver.quorum.missing(reading.answered))
+            else:
+                self._deliver(request)
+
+        def on_searched(term: int, reading: Reading) -> None:
+            if reading.state is ReadState.UNAVAILABLE:
+                request.on_end(0, "quorum", self._driver.quorum.missing(reading.answered))
+            elif is_there(reading) or (reading.value is not None and reading.value.term != term):
+                self._deliver(request._replace(term=term))
+            else:
+                text = f"{successor} does not answer, so the holder was not asked to step down; name another successor"
+                request.on_end(0, "refused", f"{request.name}: {text}")
+
+        self._reads.read(key, on_read, is_complete=True, identity=successor)
+
+    def _deliver(self, request: _Request) -> None:
+        name, successor, term, until_ms, on_end = request
         driver, key = self._driver, LEASE + name
-        if term := self._tell(key, successor):
-            on_end(term, "", "")
+        if told := self._tell(key, successor, term):
+            on_end(told, "", "")
             return
 
         def on_read(reading: Reading) -> None:
@@ -52,13 +99,15 @@ class Transfers:
                 on_end(0, "quorum", driver.quorum.missing(reading.answered))
             elif reading.is_vacant or value is None:
                 on_end(0, "not_holder", f"{name}: nobody holds it")
+            elif term not in (0, value.term):
+                on_end(0, "not_holder", f"{name}: nobody holds it under term {term}; its term is {value.term}")
             elif reading.served_by or reading.is_unsaid:
                 step_down = StepDown(key, successor, value.term)
                 for member in reading.served_by or driver.quorum.members - {driver.member}:
                     driver.send(member, step_down)
                 on_end(value.term, "", "")
             elif driver.ports.now_ms() < until_ms:
-                driver.ports.call_later(LOOK_AGAIN_MS, lambda: self._check(name, successor, until_ms, on_end))
+                driver.ports.call_later(LOOK_AGAIN_MS, lambda: self._deliver(request._replace(term=value.term)))
             else:
                 on_end(
                     0,
@@ -89,7 +138,7 @@ class Transfers:
         if session is None:
             return 0
         holder = lease.tenure.value.holder
-        # The previous holder may have released while the request was on its way. Then the successor has the lease.
+        # Older clients name no term, so their request may find the lease with its successor already.
         if holder is None or holder.name != successor:
             session.push(StepDownRequested(key[len(LEASE) :], served[0], successor))
         return served[1]
@@ -99,4 +148,4 @@ class Transfers:
         if message.nonce:
             self._leases.end_for_others(message.key, message.nonce)
         else:
-            self._tell(message.key, message.successor, message.term)
+            self._tell(message.key, plain_name(message.successor), message.term)

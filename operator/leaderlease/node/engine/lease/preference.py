@@ -11,6 +11,8 @@ from msgspec.structs import replace
 from leaderlease.paxos.messages import CandidateInfo
 
 ORDINAL_NONE: Final = 1 << 31
+BY_AGE: Final = ("Priority", "NewestReplicaSet")
+"""The preferences under which the age of a ReplicaSet counts."""
 
 Rank = tuple[bool, int, int]
 """Rank of a candidate: readiness, then the declared preference, then the newest rollout; smaller is better."""
@@ -22,25 +24,26 @@ def ranking(preference: str, candidates: Iterable[CandidateInfo]) -> Callable[[C
     ``NewestReplicaSet`` groups pods by the template hash in their names, ``app-<hash>-<suffix>``. A ReplicaSet is as
     old as its oldest candidate, so one recently replaced pod does not make an old ReplicaSet look new.
     """
-    since: dict[tuple[str, str], int] = {}
+    since: dict[tuple[str, str] | None, int] = {}
     for info in candidates:
-        group = _replica_set(info.name)
+        group = replica_set(info.name)
         if group is not None and info.since_ms:
             since[group] = min(info.since_ms, since.get(group, info.since_ms))
 
-    def newest(info: CandidateInfo) -> int:
-        group = _replica_set(info.name)
-        return -since.get(group, 0) if group is not None else 0
+    return lambda info: rank_of(preference, info, since.get(replica_set(info.name), 0))
 
+
+def rank_of(preference: str, info: CandidateInfo, age_ms: int) -> Rank:
+    """Return the rank of a candidate whose ReplicaSet began at the wall clock time ``age_ms``; 0 is unknown."""
     match preference:
         case "Priority":
-            return lambda info: (info.is_unready, -info.priority, newest(info))
+            return info.is_unready, -info.priority, -age_ms
         case "Ordinal":
-            return lambda info: (info.is_unready, _ordinal(info.name), 0)
+            return info.is_unready, _ordinal(info.name), 0
         case "NewestReplicaSet":
-            return lambda info: (info.is_unready, newest(info), 0)
+            return info.is_unready, -age_ms, 0
         case _:
-            return lambda info: (info.is_unready, 0, 0)
+            return info.is_unready, 0, 0
 
 
 def better_than(preference: str, present: CandidateInfo, candidates: Iterable[CandidateInfo]) -> CandidateInfo | None:
@@ -60,6 +63,7 @@ def _ordinal(pod: str) -> int:
     return int(tail) if tail.isascii() and tail.isdigit() and len(tail) < 10 else ORDINAL_NONE
 
 
-def _replica_set(pod: str) -> tuple[str, str] | None:
+def replica_set(pod: str) -> tuple[str, str] | None:
+    """Return the workload and the template hash in the name of a pod; None if it has another form."""
     parts = pod.rsplit("-", 2)
     return (parts[0], parts[1]) if len(parts) == 3 else None

@@ -45,7 +45,6 @@ from leaderlease.node.engine.lease.state import (
     Confirming,
     Duty,
     ForCandidate,
-    Lease,
     Tenure,
     Transferring,
     renew_item,
@@ -77,10 +76,10 @@ class Queue(Holding):
                 self._attempt(who)
         elif lease.is_reading:
             return
-        elif is_guarded and all(candidate.is_waiting for candidate in lease.queue):
+        elif is_guarded and not lease.queue.has_impatient:
             self._wait_for_guard()
         elif lease.pause:
-            if lease.pause == "held" and not all(candidate.is_waiting for candidate in lease.queue):
+            if lease.pause == "held" and lease.queue.has_impatient:
                 self._read(is_complete=False)
         elif around.is_stalled:
             self._pause(BACKOFF_MAX_MS, "later")
@@ -126,30 +125,21 @@ class Queue(Holding):
         is_its = around.value is not None and around.value.nonce == who.nonce
         if is_its or event.is_known or who.held_term:
             # The holder has moved here from another node. The guards that block other candidates let it pass.
-            lease.queue = (who, *lease.queue)
+            lease.queue = lease.queue.led_by(who)
             lease.pinned, lease.pause, lease.failures = who.nonce, "", 0
-        elif around.preference or (lease.queue and lease.queue[-1].info.is_unready and not who.info.is_unready):
-            self._sort((*lease.queue, who))
         else:
-            lease.queue = (*lease.queue, who)
-
-    def _sort(self, queue: tuple[Candidate, ...]) -> None:
-        """Sort the queue. Equal candidates keep their order, and a pinned first candidate stays first."""
-        lease, preference = self.lease, self.around.preference
-        if len(queue) > 1 and (preference or any(who.info.is_unready for who in queue)):
-            rank = ranking(preference, [who.info for who in queue])
-            queue = tuple(sorted(queue, key=lambda who: (who.nonce != lease.pinned, rank(who.info))))
-        lease.queue = queue
+            lease.queue = lease.queue.joined(who).ranked(around.preference, lease.pinned)
 
     def _put_holder_first(self, seen: Value | None) -> bool:
-        return seen is not None and bool(seen.nonce) and self._put_first(lambda who: who.nonce == seen.nonce)
+        return seen is not None and bool(seen.nonce) and self._put_first(self.lease.queue.with_nonce(seen.nonce))
 
     def cancelled(self, event: Cancelled) -> None:
         """Remove a candidate, and release what is in progress or was just granted for it (rule 3)."""
         lease, tenure = self.lease, self.lease.tenure
         mine = (event.session, event.request)
-        gone = next((who for who in lease.queue if key_of(who) == mine), None)
-        lease.queue = tuple(who for who in lease.queue if key_of(who) != mine)
+        gone = lease.queue.get(*mine)
+        if gone is not None:
+            self._leave(gone)
         attempt = lease.attempt
         if isinstance(attempt, ForCandidate) and key_of(attempt.candidate) == mine:
             lease.attempt = replace(attempt, cancel="final" if event.is_final else attempt.cancel or "old")
@@ -168,7 +158,7 @@ class Queue(Holding):
     def closed(self, event: Closed) -> None:
         """Handle a closed connection: stop its renewals here. Its lease stays until it expires."""
         lease, attempt = self.lease, self.lease.attempt
-        lease.queue = tuple(who for who in lease.queue if who.session != event.session)
+        lease.queue = lease.queue.without(lease.queue.of_session(event.session))
         if isinstance(attempt, ForCandidate) and attempt.candidate.session == event.session:
             lease.attempt = replace(attempt, is_gone=True)
         if lease.tenure is not None and lease.tenure.session == event.session:
@@ -177,12 +167,12 @@ class Queue(Holding):
     def redeclared(self, event: Redeclared) -> None:
         """Update the waiting candidates, and refuse those that the declaration no longer admits."""
         lease = self.lease
-        changed = {key_of(who): who for who in event.changed}
         refused = {key_of(who) for who, _ in event.refused}
         if lease.attempt is None and any(who.is_barred for who in lease.queue):
             # Another candidate may be next now, and only the next step knows whether that one is silent (rule 4).
             self._pause(0)
-        self._sort(tuple(changed.get(key_of(who), who) for who in lease.queue if key_of(who) not in refused))
+        queue = lease.queue.without(who for who, _ in event.refused).updated(event.changed)
+        lease.queue = queue.ranked(self.around.preference, lease.pinned)
         attempt = lease.attempt
         if isinstance(attempt, ForCandidate) and key_of(attempt.candidate) in refused:
             lease.attempt = replace(attempt, cancel=attempt.cancel or "old")
@@ -191,10 +181,7 @@ class Queue(Holding):
     def spoke(self, event: Spoke) -> None:
         """Handle a message from a session that was probed or skipped: its candidates are alive."""
         lease, attempt = self.lease, self.lease.attempt
-        lease.queue = tuple(
-            replace(who, is_silent=False) if who.session == event.session and who.is_silent else who
-            for who in lease.queue
-        )
+        lease.queue = lease.queue.updated(replace(who, is_silent=False) for who in lease.queue.silent(event.session))
         if isinstance(attempt, Asking) and attempt.candidate.session == event.session:
             if attempt.is_ready and (attempt.cancel or attempt.is_gone):
                 # Its request has ended meanwhile (rule 3). The promises serve the next candidate.
@@ -240,9 +227,10 @@ class Queue(Holding):
         self._start(Acquiring(who), Start(who.nonce, intent, who.session, is_prepared, standby))
 
     def _pass_over(self, who: Candidate) -> None:
-        """Skip a silent candidate and try the next one. The skipped candidate keeps its place."""
-        silent = replace(who, is_silent=True)
-        self.lease.queue = tuple(silent if key_of(other) == key_of(who) else other for other in self.lease.queue)
+        """Skip the candidates of a silent session and try the next one. The skipped candidates keep their places."""
+        queue = self.lease.queue
+        skipped = (other for other in queue.of_session(who.session) if not other.held_term)
+        self.lease.queue = queue.updated(replace(other, is_silent=True) for other in skipped)
         self.effects.append(Ask(who.session, is_told=False))
         self._pause(0)
 
@@ -361,14 +349,14 @@ class Queue(Holding):
         """Remove the candidates that do not wait from the queue. The current attempt answers its own candidate."""
         attempt = self.lease.attempt
         tried = key_of(attempt.candidate) if isinstance(attempt, ForCandidate) else None
-        leaving = [who for who in self.lease.queue if not who.is_waiting and key_of(who) != tried]
+        leaving = [who for who in self.lease.queue.impatient() if key_of(who) != tried]
         if leaving:
-            self.lease.queue = tuple(who for who in self.lease.queue if who.is_waiting or key_of(who) == tried)
+            self.lease.queue = self.lease.queue.without(leaving)
         return leaving
 
     def _deny_impatient(self, seen: Value | None, retry_after_ms: int | None) -> None:
         """Answer the candidates that do not wait. The others stay in the queue."""
-        if self.lease.queue:
+        if self.lease.queue.has_impatient:
             self.effects += [Deny(who, seen, retry_after_ms) for who in self._take_impatient()]
 
     def _refuse_without_quorum(self, missing: str) -> None:
@@ -393,7 +381,7 @@ class Queue(Holding):
         if not event.is_available:
             self._refuse_without_quorum(event.missing)
         elif event.is_vacant or self._put_holder_first(event.value):
-            who = next_of(lease)
+            who = lease.queue.next
             if who is None or lease.attempt is not None:
                 return
             if self._leaves_it(who, event):
@@ -417,11 +405,3 @@ class Queue(Holding):
             return False
         lease.left_term = term
         return True
-
-
-def next_of(lease: Lease) -> Candidate | None:
-    """Return the candidate whose turn it is: the first that is not silent, nor barred from the term it wants."""
-    for who in lease.queue:
-        if not who.is_silent and (who.held_term or not who.is_barred):
-            return who
-    return None

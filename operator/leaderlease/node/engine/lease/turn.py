@@ -1,6 +1,6 @@
 """One step of a lease: its copy of the state, its input and its effects, which all parts share."""
 
-from collections.abc import Callable
+from collections.abc import Iterable
 from typing import Final
 
 from msgspec.structs import replace
@@ -54,24 +54,20 @@ class Turn:
         self.lease.pause = why
         self._check_in(delay_ms)
 
-    def _put_first(self, is_it: Callable[[Candidate], bool]) -> bool:
-        """Put the first candidate that ``is_it`` matches at the head of the queue; return whether there is one."""
-        who = next((who for who in self.lease.queue if is_it(who)), None)
+    def _put_first(self, candidates: Iterable[Candidate]) -> bool:
+        """Put the first of these candidates at the head of the queue; return whether there is one."""
+        who = next(iter(candidates), None)
         if who is None:
             return False
-        self.lease.queue = (who, *(other for other in self.lease.queue if other is not who))
+        self.lease.queue = self.lease.queue.led_by(who)
         self.lease.pinned = who.nonce
         return True
 
     def _leave(self, who: Candidate) -> None:
-        queue = self.lease.queue
-        if queue and queue[0] is who:
-            self.lease.queue = queue[1:]
-        else:
-            self.lease.queue = tuple(other for other in queue if key_of(other) != key_of(who))
+        self.lease.queue = self.lease.queue.without((who,))
 
     def _answer(self, who: Candidate, effect: Deny | Fail) -> None:
-        if any(key_of(other) == key_of(who) for other in self.lease.queue):
+        if self.lease.queue.get(*key_of(who)) is not None:
             self._leave(who)
             self.effects.append(effect)
 
@@ -86,13 +82,10 @@ class Turn:
 
     def _release(self, value: Value, ballots: frozenset[Ballot], successor: str, caller: int) -> None:
         lease, around = self.lease, self.around
-
-        def is_successor(who: Candidate) -> bool:
-            return who.holder.name == successor and not who.is_barred
-
-        if successor and lease.attempt is None and self._put_first(is_successor):
+        who = next((who for who in lease.queue.named(successor) if not who.is_barred), None) if successor else None
+        if who is not None and lease.attempt is None:
             # Write {successor, term + 1} directly, so that no other candidate can win in between.
-            who = lease.queue[0]
+            self._put_first((who,))
             intent = Transfer(value.nonce, who.holder, who.duration_ms, who.lock_delay_ms, around.wall_ms)
             self._start(Transferring(value, ballots, who, caller), Start(value.nonce, intent, who.session))
         elif value.is_permanent:

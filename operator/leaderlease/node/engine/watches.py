@@ -1,0 +1,62 @@
+"""The watches of all sessions, indexed by what they watch: a transition costs nothing for the other watches."""
+
+from collections import Counter
+from collections.abc import Callable
+
+from leaderlease.wire.session import Transition
+
+Subscriber = Callable[[Transition], None]
+
+
+class Watch:
+    """One subscription."""
+
+    __slots__ = ("is_exact", "prefix", "push", "request")
+
+    def __init__(self, request: int, prefix: str, is_exact: bool, push: Subscriber) -> None:
+        self.request = request
+        self.prefix = prefix
+        self.is_exact = is_exact
+        self.push = push
+
+
+class Watches:
+    """A set of watches."""
+
+    def __init__(self) -> None:
+        self._watches: dict[tuple[str, bool], dict[Watch, None]] = {}
+        self._lengths: Counter[int] = Counter()
+        """The number of prefix watches, by the length of their prefix."""
+
+    def __bool__(self) -> bool:
+        return bool(self._watches)
+
+    def __contains__(self, watch: Watch) -> bool:
+        return watch in self._watches.get((watch.prefix, watch.is_exact), ())
+
+    def add(self, watch: Watch) -> None:
+        """Add a new watch."""
+        self._watches.setdefault((watch.prefix, watch.is_exact), {})[watch] = None
+        if not watch.is_exact:
+            self._lengths[len(watch.prefix)] += 1
+
+    def discard(self, watch: Watch) -> None:
+        """Remove a watch, if it is there."""
+        if watch not in self:
+            return
+        key, length = (watch.prefix, watch.is_exact), len(watch.prefix)
+        del self._watches[key][watch]
+        if not self._watches[key]:
+            del self._watches[key]
+        if not watch.is_exact:
+            self._lengths[length] -= 1
+            if not self._lengths[length]:
+                del self._lengths[length]
+
+    def of(self, name: str) -> list[Watch]:
+        """Return the watches that include a lease."""
+        found = list(self._watches.get((name, True), ()))
+        for length in self._lengths:
+            if length <= len(name):
+                found += self._watches.get((name[:length], False), ())
+        return found

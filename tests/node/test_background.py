@@ -1,0 +1,155 @@
+"""Work that grows with the number of leases is done in bounded steps (S10). Steps are counted, not timed."""
+
+import gc
+from collections.abc import Callable
+from itertools import pairwise
+
+import pytest
+
+from leaderlease.node.engine.background import STEP_ITEMS
+from leaderlease.node.engine.driver import ATTEMPT_TIMEOUT_MS
+from leaderlease.node.engine.learner import CONGESTED_MS
+from leaderlease.node.metrics import _leases as lease_metrics
+from leaderlease.paxos.lease import Holder
+from leaderlease.paxos.register import PRUNED_MAX, STALE_MAX, Changes
+from leaderlease.wire import session as wire
+from support.core import ALICE, BOB
+from support.counting import steps_of
+from support.nodes import Client, Cluster, holding
+
+FEW, MANY = 2 * STEP_ITEMS + 20, 4 * STEP_ITEMS + 40
+
+
+def with_leases(count: int) -> tuple[Cluster, Client]:
+    cluster = Cluster(1)
+    client = cluster[1].client()
+    for number in range(count):
+        client.acquire(Holder("alice", "uid", f"{number + 1:032x}"), name=f"shop/{number:05}", duration_ms=60_000)
+    cluster.run(2_000)
+    return cluster, client
+
+
+def longest_turn(cluster: Cluster, begin: Callable[[], object]) -> int:
+    """Return the steps of the longest callback, among ``begin`` and all that follows from it at once."""
+    steps = [steps_of(begin)]
+    while cluster.soon:
+        steps.append(steps_of(cluster.soon.popleft()))
+    return max(steps)
+
+
+WORK: dict[str, Callable[[Cluster, Client], object]] = {
+    "watch": lambda cluster, client: client.tell(wire.WatchRequest(1, "shop/", False)),
+    "close": lambda cluster, client: client.cut(),
+    "readiness": lambda cluster, client: cluster[1].sessions.readiness.report(("uid",)),
+    "status": lambda cluster, client: cluster[1].sessions.status(),
+    "metrics": lambda cluster, client: list(lease_metrics(cluster[1].sessions)),
+}
+
+
+@pytest.mark.parametrize("work", WORK)
+def test_s10_the_longest_turn_does_not_grow_with_the_leases(work: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("leaderlease.paxos.table.COUNTED_MAX", 100)
+
+    def turn_with(count: int) -> int:
+        cluster, client = with_leases(count)
+        return longest_turn(cluster, lambda: WORK[work](cluster, client))
+
+    assert turn_with(MANY) < 1.2 * turn_with(FEW)
+
+
+def test_a_prefix_watch_gets_every_lease_at_the_pace_of_its_client() -> None:
+    cluster, _ = with_leases(FEW)
+    watcher, is_behind = cluster[1].client(), [False]
+    watcher.session = cluster[1].sessions.open(watcher, "watcher", is_congested=lambda: is_behind[0])
+    watcher.tell(wire.WatchRequest(1, "shop/", False))
+    is_behind[0] = True
+    cluster[1].client().acquire(BOB, name="shop/00000-new")
+    cluster.run(100)
+    assert [one.kind for one in watcher.inbox] == ["state"] * STEP_ITEMS + ["acquired"]
+    is_behind[0] = False
+    cluster.run(CONGESTED_MS)
+    assert [one.name for one in watcher.inbox if one.kind == "state"] == [f"shop/{n:05}" for n in range(FEW)]
+
+
+def test_a_watch_that_ends_or_is_replaced_gets_nothing_more() -> None:
+    cluster, _ = with_leases(FEW)
+    watcher = cluster[1].client()
+    for _ in range(2):
+        watcher.tell(wire.WatchRequest(1, "shop/", False))
+    watcher.tell(wire.UnwatchRequest(1))
+    cluster[1].client().acquire(BOB, name="shop/new")
+    cluster.run()
+    assert len(watcher.inbox) == 2 * STEP_ITEMS
+
+
+def test_s10_a_transition_costs_nothing_for_the_watches_of_other_leases() -> None:
+    def steps_with(watches: int) -> int:
+        cluster = Cluster(1)
+        alice = holding(cluster)
+        for number in range(watches):
+            cluster[1].client().tell(wire.WatchRequest(1, f"other/{number:03}", bool(number % 2)))
+        return steps_of(lambda: alice.release(ALICE))
+
+    assert steps_with(200) == steps_with(2)
+
+
+def test_lists_follow_the_names_that_come_and_go_after_the_first_page(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("leaderlease.node.engine.declarations.PAGE_ITEMS_MAX", 2)
+    cluster = Cluster(1)
+    declarations = cluster[1].sessions.declarations
+    assert (declarations.page("", ""), cluster[1].sessions.local_view()) == (((), ""), [])
+    for name, spec in [*((f"shop/{name}", wire.Spec(1_000)) for name in "dbca"), ("shop/b", None)]:
+        declarations.declare(name, spec, lambda *end: None)
+        cluster[1].client().acquire(ALICE, name=name)
+        cluster.run()
+    pages = [declarations.page("shop/", after) for after in ("", "shop/c")]
+    assert [([name[-1] for name, _ in items], after) for items, after in pages] == [(["a", "c"], "shop/c"), (["d"], "")]
+    assert [info.name[-1] for info in cluster[1].sessions.local_view()] == list("abcd")
+
+
+def test_s10_ballots_that_time_out_together_end_in_steps() -> None:
+    cluster, ended = Cluster(), []
+    cluster.loses = lambda source, target, message: True
+    for number in range(FEW):
+        cluster[1].driver.start(f"l/shop/{number}", "", None, ended.append)
+    cluster.now_ms += ATTEMPT_TIMEOUT_MS
+    cluster[1].driver._expire_old()
+    assert len(ended) == STEP_ITEMS
+    cluster.run(10)
+    assert len(ended) == FEW
+
+
+def test_s10_superseded_changes_are_pruned_in_steps() -> None:
+    changes, keys = Changes(0), [str(number) for number in range(2 * PRUNED_MAX)]
+    sizes = []
+    for key in keys * 6:
+        changes.note(key)
+        sizes.append(len(changes._keys))
+    assert max(before - after for before, after in pairwise(sizes)) < PRUNED_MAX
+    assert max(sizes) <= 2 * len(keys) + STALE_MAX + 1
+    assert list(changes.after(0)) == list(zip(keys, range(5 * len(keys) + 1, changes.last + 1), strict=True))
+
+
+def test_s10_held_leases_add_no_objects_that_the_garbage_collector_visits() -> None:
+    gc.collect()
+    before = len(gc.get_objects())
+    cluster, client = with_leases(MANY)
+    gc.collect()
+    assert len(client.session.tenures) == MANY
+    assert len(gc.get_objects()) - before < MANY // 2, cluster
+
+
+def test_a_client_is_asked_once_for_all_leases_whose_turn_has_come() -> None:
+    cluster, holder = with_leases(5)
+    waiter = cluster[1].client()
+    for number in range(5):
+        waiter.acquire(BOB, name=f"shop/{number:05}")
+    waiter.tell(wire.KeepAlive(9, (), False))
+    cluster.run(2_000)
+    for key, tenure in list(holder.session.tenures.items()):
+        holder.release(tenure.value.holder, name=key[2:])
+    cluster.run(100)
+    assert sum(answer.asks for answer in waiter.got(wire.KeptAlive)) == 1
+    waiter.tell(wire.KeepAlive(10, (), False))
+    cluster.run(100)
+    assert len(waiter.got(wire.Granted)) == 5

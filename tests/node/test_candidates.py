@@ -1,0 +1,193 @@
+"""The queue of a lease keeps its order, and many candidates cost linear time. Steps are counted, not timed."""
+
+from typing import Any
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+from msgspec.structs import replace
+
+from leaderlease.node.engine.background import STEP_ITEMS
+from leaderlease.node.engine.lease import ordered
+from leaderlease.node.engine.lease.candidates import NOBODY, REPLICAS_MAX
+from leaderlease.node.engine.lease.preference import ranking
+from leaderlease.node.engine.lease.state import WAITERS_MAX, Candidate
+from leaderlease.node.engine.leases import GONE_MS
+from leaderlease.paxos.lease import Holder
+from leaderlease.paxos.messages import CandidateInfo
+from leaderlease.wire import session as wire
+from support.core import ALICE
+from support.counting import steps_of
+from support.nodes import NAME, Client, Cluster, declare, holding, lease_at
+
+HOUR_MS = 3_600_000
+
+
+def candidate(number: int, name: str = "", **info: Any) -> Candidate:
+    holder = Holder(name or f"app-h{number % 3}-{number}", f"uid-{number}", f"{number:032x}")
+    return Candidate(number % 5, number, holder, True, 1_000, info=CandidateInfo(holder.name, **info))
+
+
+@given(st.lists(st.sets(st.integers(0, 80), max_size=3) | st.sets(st.integers(0, 80)), max_size=40))
+def test_runs_hold_the_same_items_as_a_sorted_set(changes: list[set[int]]) -> None:
+    runs: ordered.Runs = ()
+    model: set[tuple[int]] = set()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(ordered, "RUN_ITEMS", 2)
+        patch.setattr(ordered, "REBUILD_SHARE", 1)
+        for numbers in changes:
+            items = {(number,) for number in numbers}
+            runs = ordered.changed(runs, items & model, items - model)
+            model ^= items
+            later = sorted(item for item in model if item >= (40,))
+            assert [item for run in runs for item in run] == sorted(model)
+            assert all(0 < len(run) < 4 for run in runs)
+            assert list(ordered.starting_at(runs, (40,))) == later
+            assert ordered.find(runs, (40,)) == next(iter(later), None)
+
+
+@pytest.mark.parametrize("preference", ["", "Priority", "Ordinal", "NewestReplicaSet"])
+@given(st.lists(st.tuples(st.sampled_from(["join", "join", "leave", "turn"]), st.integers(1, 20), st.integers(0, 2))))
+def test_the_queue_is_in_the_order_of_rank_after_every_change(preference: str, changes: list[Any]) -> None:
+    queue, model = NOBODY, dict[int, Candidate]()
+    for change, number, priority in changes:
+        if change == "join" and number not in model:
+            model[number] = candidate(number, priority=priority, since_ms=number * 7 % 11)
+            queue = queue.joined(model[number]).ranked(preference, "")
+        elif change == "leave" and number in model:
+            queue = queue.without([model.pop(number)])
+        elif change == "turn" and (who := model.get(number)):
+            model[number] = replace(who, info=replace(who.info, is_unready=not who.info.is_unready))
+            queue = queue.updated([model[number]])
+        ranks = list(map(ranking(preference, [who.info for who in model.values()]), (who.info for who in queue)))
+        assert ranks == sorted(ranks)
+        assert (set(queue), len(queue)) == (set(model.values()), len(model))
+        assert set(queue.of_session(1)) == {who for who in model.values() if who.session == 1}
+
+
+def test_a_holder_stays_first_when_another_candidate_is_pinned() -> None:
+    moved, stale, ready = replace(candidate(1, is_unready=True), held_term=3), candidate(2), candidate(3)
+    queue = NOBODY.joined(ready).led_by(moved).led_by(stale).ranked("", stale.nonce)
+    assert list(queue) == [stale, moved, ready]
+
+
+def test_a_candidate_that_is_no_longer_pinned_returns_to_its_rank() -> None:
+    unready, ready = candidate(1, is_unready=True), candidate(2)
+    assert list(NOBODY.joined(ready).led_by(unready).ranked("", "")) == [ready, unready]
+
+
+@pytest.mark.parametrize(("replicas", "first"), [(REPLICAS_MAX - 1, "b"), (REPLICAS_MAX, "a")])
+def test_a_late_replica_dates_only_a_small_replica_set(replicas: int, first: str) -> None:
+    queue = NOBODY.ranked("NewestReplicaSet", "").joined(candidate(100, "app-b-0", since_ms=20))
+    for number in range(replicas):
+        queue = queue.joined(candidate(number, f"app-a-{number}", since_ms=30))
+    queue = queue.joined(candidate(101, "app-a-old", since_ms=10))
+    assert queue.next.holder.name.split("-")[1] == first
+
+
+class Crowd:
+    """Candidates of one held lease at one node, in one session or each in its own."""
+
+    def __init__(self, size: int, preference: str, *, is_shared: bool) -> None:
+        self.cluster = Cluster(1)
+        self.spec = wire.Spec(HOUR_MS, preference=preference)
+        declare(self.cluster, self.spec)
+        self.holder = holding(self.cluster)
+        shared = self.cluster[1].client()
+        self.clients = [shared if is_shared else self.cluster[1].client() for _ in range(size)]
+        self.sessions = list(dict.fromkeys(self.clients))
+
+    def ask(self) -> None:
+        """Each is older than all before it, which changes the age of its ReplicaSet."""
+        for number, client in enumerate(self.clients, 1):
+            holder = candidate(number).holder
+            client.tell(wire.AcquireRequest(number, 1, NAME, holder, 0, True, 0, number % 9, 10**6 - number))
+        assert len(lease_at(self.cluster).queue) == len(self.clients)
+
+    def cancel(self) -> None:
+        for number, client in enumerate(self.clients, 1):
+            client.tell(wire.CancelRequest(number, True))
+        assert not lease_at(self.cluster).queue
+
+    def disconnect(self) -> None:
+        for client in self.sessions:
+            client.cut()
+        assert not lease_at(self.cluster).queue
+
+    def speak_again(self) -> None:
+        self.cluster.run(GONE_MS)
+        self.holder.release(ALICE)
+        self.cluster.run(1_000)
+        assert all(who.is_silent for who in lease_at(self.cluster).queue)
+        for client in self.sessions:
+            client.keepalive()
+        self.cluster.run(1_000)
+        assert not any(who.is_silent for who in lease_at(self.cluster).queue)
+
+    def redeclare(self) -> None:
+        declare(self.cluster, replace(self.spec, duration_ms=HOUR_MS // 2, preference="Ordinal"))
+        assert {who.duration_ms for who in lease_at(self.cluster).queue} == {HOUR_MS // 2}
+
+    def refuse(self) -> None:
+        declare(self.cluster, replace(self.spec, mode="Paused"))
+        assert not lease_at(self.cluster).queue
+
+    def turn_unready(self) -> None:
+        pods = tuple(f"uid-{number}" for number in range(1, len(self.clients), 3))
+        self.cluster[1].sessions.readiness.report(pods)
+        self.cluster.run()
+        assert sum(who.info.is_unready for who in lease_at(self.cluster).queue) == len(pods)
+
+
+def steps_for_each(size: int, action: str, preference: str, is_shared: bool) -> float:
+    crowd = Crowd(size, preference, is_shared=is_shared)
+    if action != "ask":
+        crowd.ask()
+    return steps_of(getattr(crowd, action)) / size
+
+
+ACTIONS = ["ask", "cancel", "disconnect", "speak_again", "redeclare", "refuse", "turn_unready"]
+
+
+@pytest.mark.parametrize(
+    ("size", "preference", "is_shared"),
+    [
+        (400, "Priority", False),
+        (400, "None", True),
+        pytest.param(WAITERS_MAX, "NewestReplicaSet", False, marks=pytest.mark.nightly),
+        pytest.param(WAITERS_MAX, "Priority", True, marks=pytest.mark.nightly),
+    ],
+)
+@pytest.mark.parametrize("action", ACTIONS)
+def test_s10_a_candidate_costs_no_more_steps_in_a_long_queue(
+    action: str, size: int, preference: str, is_shared: bool
+) -> None:
+    few, many = (steps_for_each(count, action, preference, is_shared) for count in (100, size))
+    # Changing single entries takes three times the steps of building a short queue again.
+    assert many < (4 if size == WAITERS_MAX else 1.3) * few
+
+
+def test_s10_a_cancel_costs_no_more_steps_in_a_session_with_many_leases() -> None:
+    def steps_with(leases: int) -> int:
+        cluster = Cluster(1)
+        client: Client = cluster[1].client()
+        requests = [client.acquire(ALICE, name=f"shop/{number}") for number in range(leases)]
+        cluster.run()
+        steps = steps_of(lambda: client.tell(wire.CancelRequest(requests[-1], True)))
+        assert len(client.session.tenures) == leases - 1
+        return steps
+
+    assert steps_with(300) < 1.1 * steps_with(2)
+
+
+def test_a_long_queue_gets_a_new_duration_in_steps_but_is_refused_at_once() -> None:
+    crowd = Crowd(3 * STEP_ITEMS, "None", is_shared=True)
+    crowd.ask()
+    sessions = crowd.cluster[1].sessions
+    sessions.declarations.declared[NAME] = wire.Spec(5_000)
+    sessions.admit_again(NAME)
+    durations = [who.duration_ms for who in lease_at(crowd.cluster).queue]
+    assert durations == [5_000] * 2 * STEP_ITEMS + [HOUR_MS] * STEP_ITEMS
+    sessions.declarations.declared[NAME] = wire.Spec(5_000, mode="Paused")
+    sessions.admit_again(NAME)
+    assert not lease_at(crowd.cluster).queue
