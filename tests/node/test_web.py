@@ -9,7 +9,8 @@ import urllib.request
 import uuid
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
+from types import SimpleNamespace
+from typing import Any, cast
 
 import pytest
 
@@ -18,6 +19,7 @@ from leaderlease.local.quorum import LocalQuorum
 from leaderlease.node.config import NodeConfig
 from leaderlease.node.node import Node
 from leaderlease.node.web import Web
+from leaderlease.wire.http import Request
 from support.refusals import names
 
 
@@ -194,3 +196,13 @@ def test_dry_run_in_the_query_of_a_change_is_refused(quorum: LocalQuorum, query:
         assert connection.getresponse().status == status
     finally:
         connection.close()
+
+
+async def test_s10_large_answers_are_built_in_different_turns_of_the_event_loop() -> None:
+    web = Web(cast(Node, SimpleNamespace(certificates=None, sessions=None)))
+    scrapes = [asyncio.ensure_future(web.handle(Request("GET", "/metrics", {}, {}, b""))) for _ in range(5)]
+    finished = [0]
+    while finished[-1] < len(scrapes):
+        await asyncio.sleep(0)
+        finished.append(sum(scrape.done() for scrape in scrapes))
+    assert set(finished) == set(range(len(scrapes) + 1))
