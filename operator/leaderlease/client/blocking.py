@@ -307,9 +307,9 @@ class Client:
         """The same as ``leaderlease.Client.withdraw``."""
         return self._call(self._inner.withdraw(name, after=after))
 
-    def step_down(self, name: str, successor: str = "") -> int:
+    def step_down(self, name: str, successor: str = "", *, term: int | None = None) -> int:
         """The same as ``leaderlease.Client.step_down``."""
-        return self._call(self._inner.step_down(name, successor))
+        return self._call(self._inner.step_down(name, successor, term=term))
 
     def revoke(self, name: str, term: int) -> int:
         """The same as ``leaderlease.Client.revoke``."""

@@ -1,0 +1,86 @@
+"""No argument, and nothing that a node sends, keeps a holder from releasing. A watch does not delay renewals."""
+
+import asyncio
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+import leaderlease
+from leaderlease.wire import session as wire
+from support.fakenode import FakeQuorum
+
+NAME = "shop/billing"
+
+
+@pytest.mark.parametrize(
+    "invalid",
+    [{"successor": object()}, {"successor": "x" * 200_000}, {"successor": "\udcff"}, {"timeout": "soon"}],
+    ids=["object", "long", "surrogate", "timeout"],
+)
+@pytest.mark.parametrize("is_own", [True, False])
+async def test_a_release_ignores_an_invalid_option(
+    quorum: FakeQuorum, caplog: pytest.LogCaptureFixture, invalid: dict[str, Any], is_own: bool
+) -> None:
+    node = await quorum.node()
+    async with leaderlease.connect(node.endpoint) as client:
+        lease = await client.acquire(NAME, "alice")
+        assert await (client.release(lease, **invalid) if is_own else client.release_for(NAME, lease.nonce, **invalid))
+        assert quorum.lease(NAME).holder is None
+    assert next(iter(invalid)) in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("sent", "plain"), [("bob\nFORGED", "bob\\nFORGED"), ("x" * 500_000, "x" * 253)], ids=["line", "long"]
+)
+async def test_a_successor_from_an_older_node_is_made_plain(quorum: FakeQuorum, sent: str, plain: str) -> None:
+    node = await quorum.node()
+    async with leaderlease.connect(node.endpoint) as client:
+        async with await client.acquire(NAME, "alice") as lease:
+            node.push(wire.StepDownRequested(NAME, lease.nonce, sent))
+            await lease.step_down_requested.wait()
+        assert lease.successor == (await quorum.received(wire.ReleaseRequest)).successor == plain
+
+
+@pytest.mark.parametrize(
+    "answer", [wire.Failed(0, "invalid", "no"), wire.Failed(0, "new", "no"), wire.Verified(0, True, 1)]
+)
+async def test_a_lease_with_a_duration_expires_if_its_release_is_refused(quorum: FakeQuorum, answer: Any) -> None:
+    node = await quorum.node()
+    node.answers[wire.ReleaseRequest] = lambda connection, asked: connection.push(
+        replace(answer, request=asked.request)
+    )
+    async with leaderlease.connect(node.endpoint) as client:
+        lease = await client.acquire(NAME, "alice")
+        assert (await lease.release(), lease.remaining()) == (False, 0)
+
+
+async def test_a_term_is_sent_and_also_checked_for_a_node_that_ignores_it(quorum: FakeQuorum) -> None:
+    node = await quorum.node()
+    node.hello = replace(node.hello, level=wire.STEP_DOWN_TERM_LEVEL - 1)
+    async with leaderlease.connect(node.endpoint) as client:
+        lease = await client.acquire(NAME, "alice")
+        with pytest.raises(leaderlease.NotHolder):
+            await client.step_down(NAME, term=lease.term + 1)
+        assert await client.step_down(NAME, term=lease.term) == lease.term
+        assert (await quorum.received(wire.StepDownRequest)).term == lease.term
+
+
+async def test_a_busy_reader_of_a_watch_leaves_turns_to_the_event_loop(
+    quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("leaderlease.client.queries.WATCH_TURN_S", 0)
+    node = await quorum.node()
+
+    def send_all(connection: Any, asked: wire.WatchRequest) -> None:
+        for number in range(5):
+            connection.push(wire.Transition(asked.request, f"shop/{number}", "state", 1, None, 0))
+
+    node.answers[wire.WatchRequest] = send_all
+    async with leaderlease.connect(node.endpoint) as client:
+        watch, turns = client.watch("shop/"), list[int]()
+        for number in range(5):
+            await anext(watch)
+            assert turns == list(range(number))
+            asyncio.get_running_loop().call_soon(turns.append, number)
+        await watch.aclose()
