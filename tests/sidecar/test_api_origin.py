@@ -129,3 +129,36 @@ async def test_successor_is_one_identity_without_a_final_line_end(
     request = Request("POST", "/v1/leases/billing/transfer", query, {}, body)
     await cast(Any, Api(cast(Parts, parts), is_local=True).handle(request))
     assert asked == [successor]
+
+
+@pytest.mark.parametrize("body", [b'{"successor": "a\\nb"}', b'{"successor": 7}', b"pod-b"])
+async def test_a_release_with_an_invalid_successor_names_none(body: bytes) -> None:
+    named: list[str] = []
+
+    async def release(successor: str) -> None:
+        named.append(successor)
+
+    candidate = SimpleNamespace(view=SimpleNamespace(name="shop/billing", identity="pod-a", leader=""), release=release)
+    api = Api(cast(Parts, SimpleNamespace(candidates={"billing": candidate})), is_local=True)
+    with pytest.raises(HttpError) as caught:
+        await cast(Any, api.handle(Request("POST", "/v1/leases/billing/release", {}, {}, body)))
+    assert (named, caught.value.status) == ([""], 409)
+
+
+@pytest.mark.parametrize(
+    ("leader", "is_stale", "term"), [("pod-b", False, 7), ("pod-b", True, None), ("", False, None)]
+)
+async def test_a_standby_asks_the_leader_that_it_reports_to_step_down(leader: str, is_stale: bool, term: Any) -> None:
+    terms: list[int | None] = []
+
+    async def step_down(name: str, successor: str, *, term: int | None) -> int:
+        terms.append(term)
+        return 7
+
+    view = SimpleNamespace(name="shop/billing", lease=None, leader=leader, term=7, is_stale=lambda: is_stale)
+    parts = SimpleNamespace(
+        candidates={"billing": SimpleNamespace(view=view)}, client=SimpleNamespace(step_down=step_down)
+    )
+    request = Request("POST", "/v1/leases/billing/step-down", {}, {}, b"")
+    await cast(Any, Api(cast(Parts, parts), is_local=True).handle(request))
+    assert terms == [term]

@@ -8,6 +8,7 @@ Rule 4: foreign web pages cannot make a browser change anything here.
 
 import asyncio
 import ipaddress
+import logging
 from collections.abc import Awaitable, Callable
 from typing import Any, Final, Protocol
 from urllib.parse import urlsplit
@@ -44,6 +45,9 @@ class Parts(Protocol):
     feed: Feed
     candidates: dict[str, Candidate]
     servers: list[Server]
+
+
+log = logging.getLogger(__name__)
 
 
 class Successor(msgspec.Struct, forbid_unknown_fields=True):
@@ -101,7 +105,9 @@ class Api:
                 if not self._is_local:
                     raise HttpError(403, f"{action} is available only on the local address")
                 _check_origin(request, self._host)
-                return self._act(action, candidate, _successor(request, is_needed=action == "transfer"))
+                if action == "release":
+                    return self._release(candidate, _successor_if_valid(request))
+                return self._step_down(candidate, _successor(request, is_needed=action == "transfer"))
         raise HttpError(404, f"{request.path[:80]!r} does not exist; the paths are {PATHS}")
 
     # --- reading ---------------------------------------------------------------------------------------------
@@ -200,15 +206,14 @@ class Api:
 
     # --- acting ----------------------------------------------------------------------------------------------
 
-    async def _act(self, action: str, candidate: Candidate, successor: str) -> Answer:
+    async def _step_down(self, candidate: Candidate, successor: str) -> Answer:
         view = candidate.view
-        if action == "release":
-            return await self._release(candidate, successor)
         favour = f" in favour of {successor}" if successor else ""
         lease = view.lease
         if lease is not None and candidate.step_down(successor, f"the application asked to step down{favour}"):
             return json_response(202, {"lease": view.name, "stepping_down": True, "term": lease.term})
-        term = await _ask(self._parts.client.step_down(view.name, successor))
+        known = view.term if view.leader and not view.is_stale() else None
+        term = await _ask(self._parts.client.step_down(view.name, successor, term=known))
         return json_response(202, {"lease": view.name, "stepping_down": True, "term": term or view.term})
 
     async def _release(self, candidate: Candidate, successor: str) -> Answer:
@@ -296,6 +301,15 @@ def _term(request: Request) -> int:
         return parse_term(request.query.get("term", ""))
     except ConfigError as error:
         raise HttpError(400, f"{error}, as in ?term=7") from None
+
+
+def _successor_if_valid(request: Request) -> str:
+    """Return the successor of a release. The work has ended, so an invalid one must not keep the lease held."""
+    try:
+        return _successor(request, is_needed=False)
+    except HttpError as error:
+        log.warning("%s; the release names no successor", error)
+        return ""
 
 
 def _successor(request: Request, *, is_needed: bool) -> str:
