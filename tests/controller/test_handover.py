@@ -8,6 +8,7 @@ import pytest
 from leaderlease.controller.handover import (
     ASK_AGAIN_S,
     HUNG_S,
+    SILENT_S,
     START_SPREAD_S,
     START_TOGETHER_MAX_S,
     STARTING_S,
@@ -19,7 +20,7 @@ from leaderlease.controller.handover import (
 )
 from leaderlease.controller.quorum_view import LeaseHistory, Term
 from leaderlease.controller.resource import Pod, pod_of
-from leaderlease.errors import LeaderLeaseError
+from leaderlease.errors import LeaderLeaseError, LeaseRefused, NotHolder
 from leaderlease.paxos.lease import Holder
 from support.observations import AT_MS, HEALTHY, held, observed, pod
 
@@ -202,6 +203,36 @@ async def test_a_request_that_failed_is_repeated() -> None:
     assert await handover.check(seen) == ASK_AGAIN_S
     await handover.check(seen)
     assert asked == [("default", "shop/billing", "billing-1")]
+
+
+async def test_a_successor_that_does_not_answer_is_replaced_by_the_next() -> None:
+    asked = []
+
+    async def ask(quorum: str, name: str, decision: Decision) -> None:
+        asked.append((decision.successor, decision.term))
+        raise LeaseRefused("it does not answer")
+
+    pods = (candidate(0, is_terminating=True), STANDBY, msgspec.structs.replace(STANDBY, name="billing-2"))
+    handover, seen = Handover(lambda namespace: pods, ask), observed(held(), pods=pods)
+    assert [await handover.check(seen) for _ in range(2)] == [0, 0]
+    assert 0 < await handover.check(seen) <= SILENT_S
+    assert asked == [("billing-1", seen.history.term), ("billing-2", seen.history.term)]
+    assert seen.history.term > 0
+
+
+def test_a_successor_that_did_not_answer_is_named_again_later() -> None:
+    pods = (candidate(0, is_terminating=True), STANDBY)
+    seen = observed(held(), pods=pods)
+    known = Known(seen.history.holder.nonce, silent=((STANDBY.name, 50.0),))
+    assert [decide(seen, pods, known, now_s=now_s, unix_s=0).successor for now_s in (49.0, 50.0)] == ["", STANDBY.name]
+
+
+async def test_a_term_that_has_ended_before_the_request_is_no_failure() -> None:
+    async def ask(quorum: str, name: str, decision: Decision) -> None:
+        raise NotHolder("its term is 2")
+
+    pods = (candidate(0, is_terminating=True), STANDBY)
+    assert await Handover(lambda namespace: pods, ask).check(observed(held(), pods=pods)) == ASK_AGAIN_S
 
 
 def read(sidecar: Any = None, app: Any = None, statuses: Any = ()) -> Pod:

@@ -12,9 +12,12 @@ Rule 6: pods that start together become ready up to a probe's period apart. So a
         the moment when another pod is ready, unless one was already ready at the grant.
 Rule 7: a holder that the lease no longer admits is asked at once, even without a successor. If it is elected again, it
         stays: nodes do not apply these rules to an administrator, so asking would never end.
+Rule 8: a request names the term, so it reaches no later holder. If the nodes refuse it because the successor does not
+        answer, that pod is no successor for ``SILENT_S``.
 """
 
 import datetime
+import logging
 import time
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Final
@@ -24,6 +27,7 @@ from msgspec.structs import replace
 
 from leaderlease.controller.observed import Observed
 from leaderlease.controller.resource import Json, Pod, is_admitted
+from leaderlease.errors import LeaseRefused, NotHolder
 
 STARTING_S: Final = 0.5
 """How long a new holder may stay unready if another pod was ready at the grant."""
@@ -36,12 +40,16 @@ HUNG_S: Final = 5.0
 FORMER_S: Final = 30.0
 """How long a pod counts as a recent leader (rule 2)."""
 ASK_AGAIN_S: Final = 30.0
+SILENT_S: Final = 10.0
+"""How long a pod whose sidecar did not answer is not named again (rule 8)."""
 LABEL_TEMPLATE: Final = "pod-template-hash"
 """The label that identifies the ReplicaSet of a Deployment's pod."""
 HOLDERS_MAX: Final = 4_096
 """Maximum number of leases whose holder is remembered."""
 DISMISSED_MAX: Final = 64
 """Maximum number of pods per lease that are remembered for rule 7."""
+
+logger = logging.getLogger("leaderlease.operator.handover")
 
 
 class Known(msgspec.Struct, frozen=True):
@@ -55,6 +63,7 @@ class Known(msgspec.Struct, frozen=True):
         since_s: When its wait began; None while it does not wait.
         asked_s: When it was asked to step down; None if it was not.
         dismissed: Uid and nonce of the holders that were asked because they are not admitted (rule 7).
+        silent: The pods that did not answer as successor, each with the time until which it is skipped.
     """
 
     nonce: str = ""
@@ -64,6 +73,7 @@ class Known(msgspec.Struct, frozen=True):
     since_s: float | None = None
     asked_s: float | None = None
     dismissed: tuple[tuple[str, str], ...] = ()
+    silent: tuple[tuple[str, float], ...] = ()
 
 
 class Decision(msgspec.Struct, frozen=True):
@@ -74,12 +84,14 @@ class Decision(msgspec.Struct, frozen=True):
         pause_s: The time until the next decision; None if only a change needs one.
         reason: Why the holder is asked to step down now; empty if it is not.
         successor: The pod that is named; empty for any.
+        term: The term of the holder that is asked.
     """
 
     known: Known
     pause_s: float | None = None
     reason: str = ""
     successor: str = ""
+    term: int = 0
 
 
 def successor(holder: Pod, pods: Iterable[Pod], lease: str, history: Iterable[Json], now_s: float) -> Pod | None:
@@ -117,6 +129,17 @@ def decide(seen: Observed, pods: Iterable[Pod], known: Known, *, now_s: float, u
         now_s: Monotonic seconds.
         unix_s: Unix seconds.
     """
+    silent = {name: until_s for name, until_s in known.silent if until_s > now_s}
+    pods = (pod for pod in pods if pod.name not in silent)
+    decision = _decide(seen, pods, replace(known, silent=tuple(silent.items())), now_s, unix_s)
+    if decision.reason:
+        return replace(decision, term=seen.history.term)
+    if silent and decision.pause_s is not None:
+        return replace(decision, pause_s=min(decision.pause_s, min(silent.values()) - now_s))
+    return decision
+
+
+def _decide(seen: Observed, pods: Iterable[Pod], known: Known, now_s: float, unix_s: float) -> Decision:
     holder, pod = seen.history.holder, seen.holder_pod
     is_active = seen.spec.mode == "Active" and seen.is_quorum_available
     if holder is None or pod is None or pod.is_over or not is_active or (pod.is_terminating and pod.drains):
@@ -196,7 +219,16 @@ class Handover:
         pods, known = self._pods(seen.body["metadata"]["namespace"]), self._known.get(seen.name, Known())
         decision = decide(seen, pods, known, now_s=time.monotonic(), unix_s=time.time())
         if decision.reason:
-            await self._ask(seen.spec.quorum, seen.name, decision)
+            try:
+                await self._ask(seen.spec.quorum, seen.name, decision)
+            except NotHolder:
+                logger.debug("%s: term %d has ended before its holder was asked", seen.name, decision.term)
+            except LeaseRefused as error:
+                if not decision.successor:
+                    raise
+                logger.warning("%s", error)
+                silent = (*decision.known.silent, (decision.successor, time.monotonic() + SILENT_S))
+                decision = Decision(replace(decision.known, asked_s=None, silent=silent), pause_s=0.0)
         if seen.name not in self._known and len(self._known) >= HOLDERS_MAX:
             del self._known[next(iter(self._known))]
         self._known[seen.name] = decision.known

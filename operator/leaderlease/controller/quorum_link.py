@@ -202,9 +202,9 @@ class QuorumLink:
         if self.declared is not None:
             self.declared[name] = spec
 
-    async def step_down(self, name: str, successor: str) -> None:
-        """Ask the holder of a lease to step down for another; raises as :meth:`declare`."""
-        await self._connected().step_down(name, successor)
+    async def step_down(self, name: str, successor: str, term: int) -> None:
+        """Ask the holder of a term to step down for another; raises as :meth:`declare`."""
+        await self._connected().step_down(name, successor, term=term or None)
 
     async def withdraw(self, name: str) -> None:
         """Withdraw a declaration; raises as :meth:`declare`."""

@@ -262,7 +262,7 @@ class Reconciler:
     async def _ask(self, quorum: str, name: str, decision: Decision) -> None:
         link = self._links.get(quorum)
         if link is not None:
-            await link.step_down(name, decision.successor)
+            await link.step_down(name, decision.successor, decision.term)
             successor = decision.successor or "any candidate"
             logger.info("%s: its holder %s and was asked to step down for %s", name, decision.reason, successor)
 
