@@ -6,6 +6,7 @@ import signal
 import subprocess
 import sys
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import yaml
@@ -211,6 +212,28 @@ def test_transfer_by_one_endpoint_reaches_candidates_of_the_others(cli: Cli, quo
             until("bob waits", lambda: json.loads(cli(*waiting).out)["candidates"] == ["bob"])
             ran = cli("transfer", "ops/far", "--to", "bob", "--endpoints", first)
             assert ran.out == "ops/far: alice -> bob, term 1 -> 2\n", ran.err
+
+
+def test_transfer_fails_if_the_holder_gets_the_lease_again(ask: Cli, endpoints: str) -> None:
+    with blocking.connect(endpoints) as client, ThreadPoolExecutor(1) as pool:
+        first = client.acquire("ops/again", "alice")
+
+        def campaign_again() -> blocking.Lease:
+            assert first.step_down_requested.wait(60)
+            first.release()
+            return client.acquire("ops/again", "alice")
+
+        second = pool.submit(campaign_again)
+        refused(ask("transfer", "ops/again"), 1, ("ops/again", "alice", "term 2"))
+        second.result().release()
+
+
+def test_transfer_to_a_candidate_with_the_identity_of_the_holder_succeeds(ask: Cli, endpoints: str) -> None:
+    with Candidate(endpoints, "ops/twins", "alice") as first:
+        first.wait()
+        with Candidate(endpoints, "ops/twins", "alice"):
+            until("it waits", lambda: json.loads(ask("get", "ops/twins", "-o", "json").out)["candidates"])
+            assert ask("transfer", "ops/twins").out == "ops/twins: alice -> alice, term 1 -> 2\n"
 
 
 def test_transfer_that_is_not_done_in_time_says_who_holds(ask: Cli) -> None:
