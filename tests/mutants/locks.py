@@ -8,17 +8,17 @@ T = "node/test_locks.py::test_"
 C = "lifecycle/test_carried.py::test_"
 
 _LOCKS: Final = (
-    ("an unconfirmed era grants permanent locks", "next_of", "not who.is_barred", "True",
+    ("an unconfirmed era grants permanent locks", "Candidates._items_of", "not who.is_barred", "True",
      f"{T}waiting_candidate_learns_the_command_and_gets_the_lock_after_the_confirmation"),
-    ("a barred holder cannot continue its term", "next_of", "who.held_term or ", "",
+    ("a barred holder cannot continue its term", "Candidates._items_of", "who.held_term or ", "",
      f"{T}holder_of_a_timed_lease_can_move_after_it_is_declared_as_a_permanent_lock"),
     ("timed leases wait for the confirmation", "Locks.marked", "who.duration_ms is None and ", "",
      f"{T}timed_lease_does_not_wait_behind_a_barred_candidate"),
-    ("a transfer grants a barred lock", "Turn._release", " and not who.is_barred", "",
+    ("a transfer grants a barred lock", "Turn._release", " if not who.is_barred", "",
      f"{T}handover_grants_no_permanent_lock"),
-    ("a new declaration does not bar a candidate", "Sessions.admit_again", "self.locks.marked(redeclared)",
+    ("a new declaration does not bar a candidate", "Sessions._redeclared", "self.locks.marked(redeclared)",
      "redeclared", f"{T}candidate_is_barred_when_its_lease_is_declared_as_a_permanent_lock"),
-    ("a holder steps down for a barred candidate", "Preferences.waiting", " and not who.is_barred", "",
+    ("a holder steps down for a barred candidate", "Presence.waiting", " and not who.is_barred", "",
      f"{T}holder_is_not_asked_to_step_down_for_a_barred_candidate"),
     ("a silent candidate gets the lock at the confirmation", "Queue.redeclared", "self._pause(0)", "pass",
      f"{T}candidate_that_has_gone_silent_does_not_get_the_lock_at_the_confirmation"),

@@ -37,7 +37,7 @@ NODE = (
              "round_.due_ms = now_ms + CONFIRM_TIMEOUT_MS",
              "round_.due_ms = None",
              "round_.due_ms = now_ms - CONFIRM_TIMEOUT_MS"),
-            ("Releases.release",
+            ("Releases._release",
              "self._leases.take(key, Released(session.number, nonce, successor, is_holder, caller))",
              "self._leases.take(key, Released(None, nonce, successor, is_holder, caller))"),
             ("Released.note_all",
@@ -107,9 +107,6 @@ NODE = (
     (
         "The other condition or branch gives the same result.",
         (
-            ("ranking",
-             "return -since.get(group, 0) if group is not None else 0",
-             "return -since.get(group, 0) if (group is not None) or True else 0"),
             ("Renewals._hurry", "if due_ms < round_.due_ms:", "if due_ms <= round_.due_ms:"),
             ("Leases._around",
              'self._silence(lease, now_ms) if lease.queue else "",',
@@ -149,16 +146,6 @@ NODE = (
     (
         "A constant part of a rank is the same for all candidates, and a longer tuple is not less than its own prefix.",
         (
-            ("ranking",
-             "return lambda info: (info.is_unready, _ordinal(info.name), 0)",
-             "return lambda info: (info.is_unready, _ordinal(info.name), 1)"),
-            ("ranking",
-             "return lambda info: (info.is_unready, newest(info), 0)",
-             "return lambda info: (info.is_unready, newest(info), 1)"),
-            ("ranking",
-             "return lambda info: (info.is_unready, 0, 0)",
-             "return lambda info: (info.is_unready, 1, 0)",
-             "return lambda info: (info.is_unready, 0, 1)"),
             ("better_than",
              "return best if best is not None and rank(best)[:2] < rank(present)[:2] else None",
              "return best if best is not None and rank(best)[:3] < rank(present)[:2] else None"),
@@ -205,13 +192,6 @@ NODE = (
     (
         "Only a shortcut differs: the longer way gives the same result.",
         (
-            ("Queue.asked",
-             "elif around.preference or (lease.queue and lease.queue[-1].info.is_unready and not who.info.is_unready):",
-             "elif around.preference or (lease.queue and lease.queue[-1].info.is_unready or not who.info.is_unready):"),
-            ("Queue._sort",
-             "if len(queue) > 1 and (preference or any(who.info.is_unready for who in queue)):",
-             "if len(queue) > 1 or (preference or any(who.info.is_unready for who in queue)):",
-             "if len(queue) >= 1 and (preference or any(who.info.is_unready for who in queue)):"),
             ("Renewals._flush",
              "if len(session.items) < len(session.tenures):",
              "if len(session.items) <= len(session.tenures):"),
@@ -314,9 +294,6 @@ NODE = (
     (
         "Not equivalent: the name of the lease is missing from a message.",
         (
-            ("Sessions.admit_again",
-             "why_not = _refusal(session.principal, name, who.holder, spec)",
-             "why_not = _refusal(session.principal, None, who.holder, spec)"),
             ("_refusal",
              "return admission_refusal(principal, name, spec)",
              "return admission_refusal(principal, None, spec)"),

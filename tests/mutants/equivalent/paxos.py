@@ -126,7 +126,6 @@ PAXOS = (
             ("Copy.compare",
              "if number > self._began or key not in self.entries:",
              "if number >= self._began or key not in self.entries:"),
-            ("Table.__init__", "self._is_sorted = True", "self._is_sorted = None", "self._is_sorted = False"),
             ("Table.keys_after", "self._is_sorted = True", "self._is_sorted = None", "self._is_sorted = False"),
         ),
     ),
@@ -162,9 +161,6 @@ PAXOS = (
         "Numbers of changes are positive and below 2**63.",
         (
             ("Changes.__init__", 'self._numbers = array("q")', 'self._numbers = array("Q")'),
-            ("Changes.note",
-             'self._keys, self._numbers = [key for key, _ in kept], array("q", (number for _, number in kept))',
-             'self._keys, self._numbers = [key for key, _ in kept], array("Q", (number for _, number in kept))'),
             ("Changes.restart",
              'self._numbers = array("q", range(self.first + 1, self.last + 1))',
              'self._numbers = array("Q", range(self.first + 1, self.last + 1))'),
@@ -173,22 +169,11 @@ PAXOS = (
     (
         "Both sequences always have the same length.",
         (
-            ("Changes.note",
-             "kept = [(key, number) for key, number in zip(self._keys, self._numbers, strict=True)",
-             "kept = [(key, number) for key, number in zip(self._keys, self._numbers, strict=None)",
-             "kept = [(key, number) for key, number in zip(self._keys, self._numbers, )",
-             "kept = [(key, number) for key, number in zip(self._keys, self._numbers, strict=False)"),
             ("Changes.restart",
              "self._latest = dict(zip(self._keys, self._numbers, strict=True))",
              "self._latest = dict(zip(self._keys, self._numbers, strict=None))",
              "self._latest = dict(zip(self._keys, self._numbers, ))",
              "self._latest = dict(zip(self._keys, self._numbers, strict=False))"),
-        ),
-    ),
-    (
-        "Numbers of changes only have to increase.",
-        (
-            ("Changes.restart", "self.first = self.last + 1", "self.first = self.last + 2"),
         ),
     ),
     (
