@@ -18,7 +18,7 @@ _LOCKS: Final = (
      f"{T}handover_grants_no_permanent_lock"),
     ("a new declaration does not bar a candidate", "Sessions._redeclared", "self.locks.marked(redeclared)",
      "redeclared", f"{T}candidate_is_barred_when_its_lease_is_declared_as_a_permanent_lock"),
-    ("a holder steps down for a barred candidate", "Presence.waiting", " and not who.is_barred", "",
+    ("a holder steps down for a barred candidate", "Presence.waiting", "lease.queue.able()", "lease.queue",
      f"{T}holder_is_not_asked_to_step_down_for_a_barred_candidate"),
     ("a silent candidate gets the lock at the confirmation", "Queue.redeclared", "self._pause(0)", "pass",
      f"{T}candidate_that_has_gone_silent_does_not_get_the_lock_at_the_confirmation"),
