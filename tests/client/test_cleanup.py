@@ -7,6 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 import leaderlease
+from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire
 from support.fakenode import FakeQuorum
 
@@ -84,3 +85,19 @@ async def test_a_busy_reader_of_a_watch_leaves_turns_to_the_event_loop(
             assert turns == list(range(number))
             asyncio.get_running_loop().call_soon(turns.append, number)
         await watch.aclose()
+
+
+async def test_the_candidates_of_one_lease_share_the_reads_of_its_holder(
+    quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("leaderlease.client.waiting.FIRST_LOOK_S", 0)
+    node = await quorum.node()
+    async with leaderlease.connect(node.endpoint) as client:
+        quorum.take(NAME, Holder("bob", "", "b" * 32))
+        candidates = [asyncio.create_task(client.acquire(NAME, "alice")) for _ in range(20)]
+        await quorum.received(wire.GetRequest)
+        await client.status()
+        assert sum(isinstance(message, wire.GetRequest) for _, message in quorum.log) == 1
+        for candidate in candidates:
+            candidate.cancel()
+        await asyncio.gather(*candidates, return_exceptions=True)
