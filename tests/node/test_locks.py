@@ -169,8 +169,11 @@ def test_holder_is_not_asked_to_step_down_for_a_barred_candidate() -> None:
     cluster = recovered()
     alice = holding(cluster, 1)
     declare(cluster, wire.Spec(None, preference="Priority"))
-    client_at(cluster, 2).tell(wire.AcquireRequest(1, 1, NAME, BOB, 0, True, priority=9))
-    renew_for(cluster, alice, 3_000)
+    bob = client_at(cluster, 2)
+    bob.tell(wire.AcquireRequest(1, 1, NAME, BOB, 0, True, priority=9))
+    for _ in range(10):
+        bob.keepalive()
+        renew_for(cluster, alice, 300)
     assert not alice.got(wire.StepDownRequested)
 
 
