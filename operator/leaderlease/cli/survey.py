@@ -44,6 +44,7 @@ async def ask_standings(connection: Connection, timeout_s: float) -> list[Standi
     """Return the standing of each endpoint; None if it does not answer."""
 
     async def ask(endpoint: str) -> Standing | None:
+        await connection.resolve([endpoint])
         try:
             return await ask_standing(endpoint, timeout_s=timeout_s, tls=connection.tls, token=connection.token)
         except LeaderLeaseError:

@@ -30,12 +30,16 @@ class Dialer:
     def __init__(self, tls: ssl.SSLContext | None) -> None:
         self._tls = tls
         self._names = Names()
+        self._kept: set[str] = set()
         self._hints: dict[str, tuple[str, float]] = {}
 
     def keep(self, addresses: Iterable[str]) -> None:
         """Replace the addresses whose names are resolved ahead. An invalid one fails when it is dialled."""
+        before, self._kept = self._kept, set(addresses)
+        if before == self._kept:
+            return
         places = []
-        for address in addresses:
+        for address in self._kept:
             with contextlib.suppress(ConfigError):
                 places.append(parse_address(address, "address"))
         self._names.keep(places)

@@ -4,6 +4,8 @@ Rule 1: names are resolved before they are needed, and again every ``REFRESH_S``
 Rule 2: a connection tries the last known addresses at once, and new ones as soon as a fresh lookup has found them.
 Rule 3: a failed lookup keeps the known addresses. They are dropped once the name has been unknown for ``GONE_MAX_S``.
 Rule 4: a lookup outlives the attempt that began it, so a late answer serves the next one.
+Rule 5: a name without known addresses borrows an answer from elsewhere in this process if its own lookup is slow, and
+        the answer is at most ``REFRESH_S`` old. Short-lived clients, such as those that poll each node, need that.
 
 Lookups run in daemon threads, at most one for each name. An event loop would use its thread pool, which the
 application may have filled, and for which the process waits when it exits.
@@ -14,10 +16,11 @@ import contextlib
 import random
 import socket
 import threading
+import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, Final
+from typing import Any, ClassVar, Final
 
 from aiohappyeyeballs import start_connection
 
@@ -29,6 +32,8 @@ RETRY_FIRST_S: Final = 1.0
 """The pause after a failed lookup. It doubles up to ``REFRESH_S``."""
 GONE_MAX_S: Final = 600.0
 """How long the addresses of a name that no longer exists are tried. Another pod may get them."""
+PATIENCE_S: Final = 0.1
+"""After this time, a lookup counts as slow."""
 OTHERS_MAX: Final = 64
 """Names whose addresses are remembered, besides those given to ``keep``."""
 
@@ -86,6 +91,9 @@ class _Name:
 class Names:
     """The host names of one session or node."""
 
+    _recent: ClassVar[dict[Place, tuple[Addresses, float]]] = {}
+    """The latest answers in this process, with their times. Replaced as a whole, because threads share it."""
+
     def __init__(self) -> None:
         self._names: dict[Place, _Name] = {}
         self._kept: set[Place] = set()
@@ -120,14 +128,36 @@ class Names:
         if numeric := _numeric(host, port):
             return await _connect(first + numeric, limit_s)
         lookup, name = self._look_up((host, port)), self._names[host, port]
-        known = first + [one for one in name.known.found if one not in first]
+        found = name.known.found or await self._borrow((host, port), lookup)
+        known = first + [one for one in found if one not in first]
         until_s = name.asked_s + limit_s if known else asyncio.get_running_loop().time() + LOOKUP_MAX_S
         return await _race(known, lookup, limit_s=limit_s, until_s=until_s)
+
+    async def addresses(self, host: str, port: int) -> Addresses:
+        """Return the addresses of a host: fresh ones, or the known ones if the lookup fails or is slow.
+
+        Raises:
+            OSError, UnicodeError: The lookup has failed, and no address is known.
+        """
+        if numeric := _numeric(host, port):
+            return numeric
+        lookup, name = self._look_up((host, port)), self._names[host, port]
+        await asyncio.wait({lookup}, timeout=PATIENCE_S if name.known.found else LOOKUP_MAX_S)
+        if name.known.found:
+            return name.known.found
+        raise error if lookup.done() and not isinstance(error := lookup.result(), list) else _unanswered()
+
+    async def _borrow(self, place: Place, lookup: "asyncio.Future[Answer]") -> Addresses:
+        found, at_s = Names._recent.get(place, ([], 0.0))
+        if not found or time.monotonic() > at_s + REFRESH_S:
+            return []
+        await asyncio.wait({lookup}, timeout=PATIENCE_S)
+        return [] if lookup.done() else found
 
     def _look_up(self, place: Place) -> "asyncio.Future[Answer]":
         """Return the lookup that is under way, or begin one."""
         loop = asyncio.get_running_loop()
-        name = self._names[place] = self._names.pop(place, None) or _Name()
+        name = self._names[place] = self._names.pop(place, _Name())
         for oldest in [one for one in self._names if one not in self._kept][:-OTHERS_MAX]:
             del self._names[oldest]
         if name.lookup is not None and name.lookup.get_loop() is loop:
@@ -142,8 +172,26 @@ class Names:
         loop = lookup.get_loop()
         name.known, name.lookup = after(name.known, answer, loop.time()), None
         lookup.set_result(answer)
+        if isinstance(answer, list):
+            others = [one for one in Names._recent.items() if one[0] != place][-OTHERS_MAX:]
+            Names._recent = dict([*others, (place, (answer, time.monotonic()))])
         if place in self._kept and self._names[place] is name:
             name.refresh = loop.call_later(refresh_in_s(name.known.failures, random.random()), self._look_up, place)
+
+
+async def resolve_any(endpoints: Iterable[Place]) -> None:
+    """Wait until one endpoint has addresses, or all lookups have failed. Connections can then borrow them (rule 5)."""
+    names = Names()
+    lookups = [asyncio.create_task(names.addresses(host, port)) for host, port in endpoints]
+    try:
+        for lookup in asyncio.as_completed(lookups):
+            with contextlib.suppress(OSError, UnicodeError):
+                await lookup
+                return
+    finally:
+        for task in lookups:
+            task.cancel()
+        await asyncio.gather(*lookups, return_exceptions=True)
 
 
 async def _race(known: Addresses, lookup: "asyncio.Future[Answer]", *, limit_s: float, until_s: float) -> socket.socket:
@@ -151,7 +199,7 @@ async def _race(known: Addresses, lookup: "asyncio.Future[Answer]", *, limit_s: 
     loop = asyncio.get_running_loop()
     attempts = {loop.create_task(_connect(known, limit_s))} if known else set()
     lookups = {lookup}
-    error: BaseException = socket.gaierror(socket.EAI_AGAIN, "no name server answers")
+    error: BaseException = _unanswered()
     try:
         while attempts or (lookups and loop.time() < until_s):
             waiting: set[asyncio.Future[Any]] = {*attempts, *lookups}
@@ -184,6 +232,10 @@ async def _connect(found: Addresses, limit_s: float) -> socket.socket:
 def _close_unused(attempt: "asyncio.Task[socket.socket]") -> None:
     if not attempt.cancelled() and attempt.exception() is None:
         attempt.result().close()
+
+
+def _unanswered() -> OSError:
+    return socket.gaierror(socket.EAI_AGAIN, "no name server answers")
 
 
 def _ask(place: Place, on_answer: Callable[[Answer], None]) -> None:

@@ -1,6 +1,7 @@
 """Short, readable reasons why a connection failed or ended, in place of errno numbers and library names."""
 
 import errno
+import socket
 from typing import Final
 
 from leaderlease.errors import ConfigError
@@ -19,8 +20,8 @@ def reason_of(error: BaseException) -> str:
         return REFUSED
     if isinstance(error, ConnectionResetError):
         return CLOSED
-    if type(error).__name__ == "gaierror":
-        return "unknown host"
+    if isinstance(error, socket.gaierror):
+        return "unknown host: no name server answers" if error.errno == socket.EAI_AGAIN else "unknown host"
     if isinstance(error, TimeoutError) and not error.errno:
         return "no answer in time"
     # ``ssl`` is not imported for this: a client without TLS does not pay for it.

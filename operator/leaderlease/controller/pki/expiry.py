@@ -20,6 +20,7 @@ from leaderlease.client.endpoints import parse_endpoint
 from leaderlease.controller.conditions import TRUE, Condition
 from leaderlease.controller.resource import GROUP, Json
 from leaderlease.errors import ConfigError
+from leaderlease.wire.names import Names
 from leaderlease.wire.reload import PERIOD_S, ClientTls, Reloader
 from leaderlease.wire.tls_dial import dial_options
 
@@ -87,10 +88,11 @@ async def read_validity(endpoint: str, context: ssl.SSLContext) -> Validity | No
     try:
         host, port = parse_endpoint(endpoint)
         async with asyncio.timeout(HANDSHAKE_TIMEOUT_S):
-            _, writer = await asyncio.open_connection(host, port, **dial_options(context, host))
+            connected = await Names().connect(host, port, HANDSHAKE_TIMEOUT_S)
+            _, writer = await asyncio.open_connection(sock=connected, **dial_options(context, host))
     except ssl.SSLCertVerificationError as error:
         return Validity() if error.verify_code == _HAS_EXPIRED else None
-    except (OSError, ConfigError):
+    except (OSError, UnicodeError, ConfigError):
         return None
     found = writer.get_extra_info("peercert")
     writer.close()
