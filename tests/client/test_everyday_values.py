@@ -13,7 +13,7 @@ import pytest
 
 import leaderlease
 from leaderlease import blocking
-from leaderlease.client.credentials import credentials
+from leaderlease.client.credentials import Credentials
 from leaderlease.client.endpoints import parse_endpoints
 from leaderlease.wire import session as wire
 from support.fakenode import FakeNode, FakeQuorum
@@ -160,6 +160,6 @@ def test_endpoints_come_from_lines_and_mappings(given: Any) -> None:
 
 
 def test_tls_true_verifies_nodes_with_the_trust_store_of_the_system() -> None:
-    context = credentials(True)()
+    context = Credentials(True).tls()
     assert context is not None
     assert (context.verify_mode, context.check_hostname) == (ssl.CERT_REQUIRED, True)

@@ -25,27 +25,31 @@ def write_certificate(home: Path, authority: trustme.CA, **options: Any) -> tupl
     return cert, key
 
 
-def test_renewed_certificate_is_taken(tmp_path: Path) -> None:
+async def test_renewed_certificate_is_taken(tmp_path: Path) -> None:
     """Once for each state of the files; files that do not fit together leave the old one in use."""
     authority = trustme.CA()
     certificate = Certificate(*write_certificate(tmp_path, authority))
-    assert certificate.poll() is False
+    assert await certificate.check_files() is False
     write_certificate(tmp_path, authority)
-    assert (certificate.poll(), certificate.poll(), certificate.files.reloads) == (True, False, 1)
+    assert (await certificate.check_files(), await certificate.check_files(), certificate.files.reloads) == (
+        True,
+        False,
+        1,
+    )
     trustme.CA().issue_cert("other").private_key_pem.write_to_path(tmp_path / "tls.key")
-    assert (certificate.poll(), certificate.files.reloads) == (False, 1)
+    assert (await certificate.check_files(), certificate.files.reloads) == (False, 1)
     write_certificate(tmp_path, authority)
-    assert certificate.poll() is True
+    assert await certificate.check_files() is True
 
 
-def test_renewed_certificate_that_does_not_say_when_it_ends_is_taken(tmp_path: Path) -> None:
+async def test_renewed_certificate_that_does_not_say_when_it_ends_is_taken(tmp_path: Path) -> None:
     """The file may be replaced once more before it is read for that: the end of the one before stands."""
     authority = trustme.CA()
     certificate = Certificate(*write_certificate(tmp_path, authority))
     before = certificate.ends_at_s
     write_certificate(tmp_path, authority)
     certificate.files.ends_s = dict  # type: ignore[method-assign]
-    assert certificate.poll() is True
+    assert await certificate.check_files() is True
     assert certificate.ends_at_s == before
 
 

@@ -19,6 +19,7 @@ from leaderlease.errors import ConfigError, RemoteProtocolError
 from leaderlease.paxos.messages import Ping
 from leaderlease.wire import tls
 from leaderlease.wire.codec import PEER
+from leaderlease.wire.reload import ClientTls
 from leaderlease.wire.tls_dial import dial_options
 from support.refusals import raises
 
@@ -251,15 +252,17 @@ async def test_reload_serves_the_new_certificate(authority: Authority, server: P
     async with listening(context) as (port, _):
         with pytest.raises(ssl.SSLCertVerificationError):
             await received(port, connecting, "renamed.example")
-        tls.reload(context, *authority.issue("renewed", "renamed.example"))
+        tls.renew([context], tls.read((*authority.issue("renewed", "renamed.example"), authority.ca)))
         assert await received(port, connecting, "renamed.example") == [Ping(1, 2)]
 
 
 async def test_reload_adds_a_new_ca(tmp_path: Path, authority: Authority, server: Pair) -> None:
     """During a rotation of the CA, certificates of the old and of the new one are trusted."""
     successor = Authority(tmp_path, "successor")
-    context = tls.client_context(None, None, authority.ca)
-    tls.reload(context, *authority.issue("member"), successor.ca)
+    files = ClientTls(None, None, authority.ca)
+    context = files.context
+    authority.ca.write_bytes(successor.ca.read_bytes())
+    assert files.poll()
     for pair in (server, successor.issue("successors", DNS_NAME)):
         async with listening(tls.server_context(*pair, None, require_client=False)) as (port, _):
             assert await received(port, context, DNS_NAME) == [Ping(1, 2)]
@@ -269,7 +272,7 @@ async def test_a_failed_reload_keeps_the_old_pair(authority: Authority, server: 
     """A half-written rotation is an error, and the old certificate goes on serving."""
     context = tls.server_context(*server, None, require_client=False)
     with pytest.raises(ConfigError):
-        tls.reload(context, client.cert, server.key)
+        tls.renew([context], tls.read((client.cert, server.key, None)))
     async with listening(context) as (port, _):
         assert await received(port, tls.client_context(None, None, authority.ca), DNS_NAME) == [Ping(1, 2)]
 

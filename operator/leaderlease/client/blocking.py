@@ -360,7 +360,8 @@ class Client:
             raise ConnectionFailed("the client is not connected: use it inside its `with` block")
         if text := elsewhere(self._process):
             raise ConnectionFailed(text)
-        if threading.current_thread() is self._thread:
+        token = self._inner._token
+        if threading.current_thread() is self._thread or (callable(token) and token.is_caller):
             raise ConnectionFailed(
                 "this call would block itself, because it runs in the client's own thread; call it from another thread"
             )

@@ -2,18 +2,20 @@
 
 import asyncio
 import contextlib
+import socket
 from collections.abc import Callable, Mapping
 from typing import Final
 
 from leaderlease.client import arguments
-from leaderlease.client.credentials import credentials
+from leaderlease.client.credentials import Credentials
 from leaderlease.client.endpoints import parse_endpoint
 from leaderlease.errors import ConnectionFailed, RemoteProtocolError
 from leaderlease.wire.codec import CLIENT
+from leaderlease.wire.names import Names
 from leaderlease.wire.reasons import CLOSED, reason_of
 from leaderlease.wire.session import Hello, Refused, own_hello
 from leaderlease.wire.standing import VOTING, WAITING, Inquiry, Permit, Standing
-from leaderlease.wire.tls_dial import dial_options
+from leaderlease.wire.tls_dial import DialOptions, dial_options
 
 READ_BYTES: Final = 64 << 10
 
@@ -45,8 +47,11 @@ async def ask_standing(
     inquiry = Inquiry(permit=permit, hosts=tuple((hosts or {}).items()))
     hello = own_hello("client", name="leaderlease", token=text or "", inquiry=inquiry)
     try:
+        place = parse_endpoint(endpoint)
+        options = dial_options(Credentials(tls).tls(), place.host)
         async with asyncio.timeout(timeout_s):
-            answer = await _exchange(endpoint, hello, tls, ip)
+            connected = await Names().connect(ip or place.host, place.port, timeout_s)
+            answer = await _exchange(connected, hello, options)
     except (OSError, UnicodeError, RemoteProtocolError) as error:
         raise ConnectionFailed(f"{endpoint}: {reason_of(error)}", {endpoint: reason_of(error)}) from error
     if answer.standing is not None:
@@ -61,10 +66,8 @@ async def ask_standing(
     raise ConnectionFailed(f"{endpoint} refuses this client: {answer.text}", {endpoint: answer.text})
 
 
-async def _exchange(endpoint: str, hello: Hello, tls: object, ip: str) -> Hello | Refused:
-    place = parse_endpoint(endpoint)
-    options = dial_options(credentials(tls)(), place.host)
-    reader, writer = await asyncio.open_connection(ip or place.host, place.port, **options)
+async def _exchange(connected: socket.socket, hello: Hello, options: DialOptions) -> Hello | Refused:
+    reader, writer = await asyncio.open_connection(sock=connected, **options)
     try:
         writer.write(CLIENT.encode([hello]))
         decoder = CLIENT.decoder()

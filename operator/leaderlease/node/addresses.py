@@ -56,9 +56,23 @@ def own_endpoint(member: str, *, listen_client: str, peer_address: str, bound_po
     return MemberEndpoint(member, f"[{host}]:{port}" if ":" in host else f"{host}:{port}", peer_host)
 
 
+def own_names(*addresses: str) -> list[str]:
+    """Return the DNS names in the addresses at which this node listens."""
+    hosts = [address.strip().rpartition(":")[0].strip("[]") for address in addresses]
+    return [host for host in hosts if host and not _is_address(host)]
+
+
 def passed_on(endpoint: MemberEndpoint, *, is_local: bool) -> MemberEndpoint:
     """Return what remains of an endpoint at the other end of a connection: a loopback address stays on its machine."""
     return endpoint if is_local or not is_loopback(endpoint.address) else MemberEndpoint(endpoint.member)
+
+
+def _is_address(host: str) -> bool:
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        return False
+    return True
 
 
 def _is_unspecified(host: str) -> bool:

@@ -5,6 +5,7 @@ import ssl
 from collections.abc import Callable
 from typing import Final
 
+from leaderlease.node.addresses import own_names
 from leaderlease.node.config import NodeConfig
 from leaderlease.node.connection import HELLO_TIMEOUT_S
 from leaderlease.parsing.hosts import parse_listen
@@ -74,10 +75,12 @@ class Listeners:
         assert config.tls_key is not None
         assert config.tls_ca is not None
         files = (config.tls_cert, config.tls_key, config.tls_ca)
-        self._peer_tls = tls.server_context(*files, require_client=True)
-        self._client_tls = tls.server_context(*files, require_client=config.tls_client_auth)
-        self.dial_tls = tls.client_context(*files)
-        self.certificates = Reloader(files, (self._peer_tls, self._client_tls, self.dial_tls))
+        contexts = self._peer_tls, self._client_tls, self.dial_tls = (
+            tls.server_context(*files, require_client=True),
+            tls.server_context(*files, require_client=config.tls_client_auth),
+            tls.client_context(*files),
+        )
+        self.certificates = Reloader(files, contexts, names=own_names(config.address, config.listen_client))
         self._following = asyncio.get_running_loop().create_task(self.certificates.run())
 
 

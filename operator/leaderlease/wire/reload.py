@@ -1,27 +1,33 @@
 """Renewed certificates: checks the files regularly, and uses renewed ones for new connections.
 
 Rule 1: connections that exist are not touched, so nobody loses a lease when certificates are renewed.
-Rule 2: a renewed CA is trusted in addition to the previous one, because nodes switch one at a time.
-Rule 3: files that cannot be used leave the old ones in use; it is logged once for each state of the files.
+Rule 2: a renewed CA is trusted in addition to the previous ones, because nodes switch one at a time. That holds even if
+        the certificate beside it is refused.
+Rule 3: files that cannot be used (``tls_trial``) leave the old ones in use; it is logged once for each state of the
+        files. They are tried again at each check, because a certificate can become valid.
+Rule 4: no event loop reads the files. A read that hangs counts as files that cannot be used.
 """
 
 import asyncio
+import dataclasses
 import logging
-from collections.abc import Callable, Sequence
+import threading
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from leaderlease.errors import ConfigError
 from leaderlease.wire import tls
+from leaderlease.wire.errand import STUCK_S, Errand
+from leaderlease.wire.pems import Files, Pems
 
 if TYPE_CHECKING:
-    import ssl
+    from leaderlease.wire.tls_context import RenewableContext
 
 PERIOD_S: Final = 5.0
 """How often the files are checked. The kubelet takes longer than this to update them."""
-
-Files = tuple[Path | None, Path | None, Path | None]
-"""Certificate, key and CA; None for files that a context does not need."""
+BUNDLES_MAX: Final = 32
+"""Different contents of the CA file that stay trusted."""
 
 logger = logging.getLogger("leaderlease.tls")
 
@@ -33,6 +39,7 @@ class Reloader:
         files: Certificate, key and CA.
         contexts: All contexts that use them.
         explain: Rewrites an error message if flags other than ``--tls-*`` name the files.
+        names: DNS names by which this server is dialled, besides those that its clients have sent.
 
     Attributes:
         reloads: How often renewed files were loaded.
@@ -40,48 +47,103 @@ class Reloader:
     """
 
     def __init__(
-        self, files: Files, contexts: Sequence["ssl.SSLContext"], explain: Callable[[ConfigError], object] = str
+        self,
+        files: Files,
+        contexts: "Sequence[RenewableContext]",
+        explain: Callable[[ConfigError], object] = str,
+        names: Iterable[str] = (),
     ) -> None:
         self._files = files
         self._contexts = tuple(contexts)
         self._explain = explain
+        self._names = tuple(names)
         self._seen = tls.stamp(files)
-        self._in_use = self._contents()
+        self._in_use = self._contexts[0].pems
+        self._bundles = [self._in_use.ca]
+        self._told: tuple[tls.Stamp, str] | None = None
+        self._loading = threading.Lock()
+        self._errand = Errand("check certificates", self.poll)
         self.reloads = 0
         self.is_refused = False
 
     async def run(self) -> None:
-        """Poll the files until cancelled."""
+        """Check the files until cancelled."""
         while True:
             await asyncio.sleep(PERIOD_S)
-            self.poll()
+            await self.check()
+
+    async def check(self) -> bool:
+        """Call ``poll`` outside of the event loop (rule 4)."""
+        try:
+            return await self._errand.result(STUCK_S)
+        except OSError as error:
+            paths = ", ".join(str(path) for path in self._files if path is not None)
+            self._refuse(self._seen, f"{paths} cannot be read: {error.strerror or f'no answer in {STUCK_S:g} s'}")
+            return False
 
     def poll(self) -> bool:
-        """Check the files once, and return whether renewed ones were loaded (rule 3)."""
+        """Check the files once, and return whether renewed ones were loaded (rule 3). This can hang."""
         stamp = tls.stamp(self._files)
-        if stamp == self._seen:
+        if stamp == self._seen and not self.is_refused:
             return False
-        self._seen = stamp
-        cert, key, ca = self._files
         try:
-            for context in self._contexts:
-                if cert is not None and key is not None:
-                    tls.reload(context, cert, key, ca)
-                elif ca is not None:
-                    tls.trust(context, ca)
+            self._trust_more()
+            pems = tls.read(self._files, waits=False)
+            with self._loading:
+                is_new = self._take(pems)
         except ConfigError as error:
-            logger.error("the renewed certificates are invalid, so the old ones stay in use: %s", self._explain(error))
-            self.is_refused = True
+            self._refuse(stamp, str(self._explain(error)))
             return False
-        self._in_use = self._contents()
-        self.reloads += 1
-        self.is_refused = False
-        logger.info("new connections use the renewed certificates")
+        self._seen, self._told, self.is_refused = stamp, None, False
+        if is_new:
+            self.reloads += 1
+            logger.info("new connections use the renewed certificates")
+        return is_new
+
+    def _trust_more(self) -> None:
+        """Add the CAs in the file to the certificate in use (rule 2)."""
+        ca = self._files[2]
+        if ca is not None and (bundle := tls.read_ca_bundle(ca, waits=False)) not in self._bundles:
+            with self._loading:
+                self._use(self._in_use, bundle)
+
+    def _take(self, pems: Pems) -> bool:
+        """Use these contents, and return whether they are new.
+
+        Raises:
+            ConfigError: They are worse than those in use.
+        """
+        from leaderlease.wire.tls_trial import objection, plan_trials
+
+        if pems == self._in_use:
+            return False
+        tls.check_ca_bundle(self._files[2], pems.ca)
+        trials = plan_trials(
+            serves=any(context.is_server for context in self._contexts),
+            dials=any(not context.is_server for context in self._contexts),
+            names=dict.fromkeys([*self._names, *(name for context in self._contexts for name in context.asked)]),
+            present=pems.ca,
+            ever="".join(self._bundles),
+        )
+        if pems.cert and (why := objection(pems, self._in_use, trials)):
+            raise ConfigError(why)
+        self._use(pems, pems.ca)
+        self._in_use = pems
         return True
+
+    def _use(self, pair: Pems, bundle: str) -> None:
+        bundles = [*(one for one in self._bundles if one != bundle), bundle][-BUNDLES_MAX:]
+        tls.renew(self._contexts, dataclasses.replace(pair, ca="".join(bundles)))
+        self._bundles = bundles
+
+    def _refuse(self, stamp: tls.Stamp, why: str) -> None:
+        if self._told != (stamp, why):
+            logger.error("the renewed certificates are invalid, so the old ones stay in use: %s", why)
+        self._told, self.is_refused = (stamp, why), True
 
     def pem(self, kind: str) -> bytes:
         """Return the ``leaf`` or ``authority`` file as it was when it was loaded; empty if there is none."""
-        return self._in_use[kind]
+        return self._in_use.cert if kind == "leaf" else self._in_use.ca.encode()
 
     def ends_s(self) -> dict[str, float]:
         """Return when the certificates in use expire, in Unix seconds.
@@ -93,22 +155,13 @@ class Reloader:
         from cryptography import x509
 
         found = {}
-        for kind, content in self._in_use.items():
+        for kind in ("leaf", "authority"):
             try:
-                chain = x509.load_pem_x509_certificates(content)
+                chain = x509.load_pem_x509_certificates(self.pem(kind))
             except ValueError:
                 continue
             ends = [one.not_valid_after_utc.timestamp() for one in chain]
             found[kind] = ends[0] if kind == "leaf" else max(ends)
-        return found
-
-    def _contents(self) -> dict[str, bytes]:
-        found = {}
-        for kind, path in (("leaf", self._files[0]), ("authority", self._files[2])):
-            try:
-                found[kind] = path.read_bytes() if path is not None else b""
-            except OSError:
-                found[kind] = b""
         return found
 
 
@@ -125,5 +178,5 @@ class ClientTls(Reloader):
     """
 
     def __init__(self, cert: Path | None, key: Path | None, ca: Path) -> None:
-        self.context: ssl.SSLContext = tls.client_context(cert, key, ca)
+        self.context = tls.client_context(cert, key, ca)
         super().__init__((cert, key, ca), (self.context,))

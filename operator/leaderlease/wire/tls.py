@@ -5,21 +5,27 @@ it. With ``require_client``, it refuses connections without one.
 Policy 2: the connecting side also compares the DNS name that it dialled with the SAN (``tls_dial``). IP addresses are
 not compared, because pods change theirs. A process that dials an address thus trusts every *server* certificate of the
 CA, so client certificates carry only the extended key usage clientAuth.
-Policy 3: keys are files without a password. ``reload`` rotates them, and affects only new connections.
+Policy 3: keys are files without a password. ``reload`` renews them, and affects only new connections.
+Policy 4: each file is read once, and loaded from memory. So what was checked is what is used.
 
 ``ssl`` is imported when it is used: a client without TLS does not pay for it.
 """
 
+import contextlib
+import os
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.files import read_text
+from leaderlease.parsing.files import decode, read_bytes
+from leaderlease.wire.pems import Files, Pems
 
 if TYPE_CHECKING:
     import ssl
+
+    from leaderlease.wire.tls_context import RenewableContext
 
 CERT_FLAG: Final = "--tls-cert"
 KEY_FLAG: Final = "--tls-key"
@@ -28,9 +34,11 @@ Stamp = tuple[tuple[int, int, int], ...]
 PEM_BYTES_MAX: Final = 1 << 20
 """One file of certificates or one key, in bytes."""
 _BEGIN: Final = re.compile(rb"^-----BEGIN ", re.MULTILINE)
+_KEY_MARKS: Final = ("PRIVATE KEY", "EC PRIVATE KEY", "RSA PRIVATE KEY", "ENCRYPTED PRIVATE KEY")
+_DESCRIPTORS: Final = Path("/proc/self/fd")
 
 
-def server_context(cert: Path, key: Path, ca: Path | None, *, require_client: bool) -> "ssl.SSLContext":
+def server_context(cert: Path, key: Path, ca: Path | None, *, require_client: bool) -> "RenewableContext":
     """Return the context of a listening port.
 
     Args:
@@ -44,18 +52,19 @@ def server_context(cert: Path, key: Path, ca: Path | None, *, require_client: bo
     """
     import ssl
 
+    from leaderlease.wire.tls_context import RenewableContext
+
     if require_client and ca is None:
         raise ConfigError(f"{CA_FLAG} is not set: it is required to verify client certificates")
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    _harden(context)
+    context = RenewableContext(ssl.PROTOCOL_TLS_SERVER, read((cert, key, ca)))
     if ca is not None:
-        _trust(context, ca)
         context.verify_mode = ssl.CERT_REQUIRED if require_client else ssl.CERT_OPTIONAL
-    reload(context, cert, key)
+    context.sni_callback = context.note_name
+    _load(context, context.pems)
     return context
 
 
-def client_context(cert: Path | None, key: Path | None, ca: Path) -> "ssl.SSLContext":
+def client_context(cert: Path | None, key: Path | None, ca: Path) -> "RenewableContext":
     """Return the context of a connection that this process opens.
 
     Connect with ``tls_dial.dial_options``: the context compares names (policy 2).
@@ -70,62 +79,80 @@ def client_context(cert: Path | None, key: Path | None, ca: Path) -> "ssl.SSLCon
     """
     import ssl
 
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    _harden(context)
-    _trust(context, ca)
-    if cert is not None and key is not None:
-        reload(context, cert, key)
-    elif cert is not None:
+    from leaderlease.wire.tls_context import RenewableContext
+
+    context = RenewableContext(ssl.PROTOCOL_TLS_CLIENT, read((cert, key, ca)))
+    _load(context, context.pems)
+    if cert is not None and key is None:
         raise ConfigError(f"{KEY_FLAG} is not set, but {CERT_FLAG} {cert} needs its key")
-    elif key is not None:
+    if cert is None and key is not None:
         raise ConfigError(f"{CERT_FLAG} is not set, but {KEY_FLAG} {key} needs its certificate")
     return context
 
 
-def reload(context: "ssl.SSLContext", cert: Path, key: Path, ca: Path | None = None) -> None:
-    """Use renewed files for every connection from now on; connections that exist are not touched.
+def renew(contexts: "Iterable[RenewableContext]", pems: Pems) -> None:
+    """Use these contents for every connection from now on. Connections that exist are not touched.
 
-    The files are tried on another context first, so that a half-written pair leaves the old one in use.
+    Raises:
+        ConfigError: As ``server_context``. No context has changed.
+    """
+    import ssl
+
+    pairs = [(context, ssl.SSLContext(context.protocol)) for context in contexts]
+    for context, renewed in pairs:
+        renewed.verify_mode = context.verify_mode
+        if context.is_server:
+            renewed.sni_callback = context.note_name
+        _load(renewed, pems)
+    for context, renewed in pairs:
+        context.renewed = renewed
+
+
+def read(files: Files, *, waits: bool = True) -> Pems:
+    """Return the contents of the files. Half a pair is not read.
 
     Args:
-        context: From ``server_context`` or ``client_context``.
-        cert: As for those functions.
-        key: As for those functions.
-        ca: An additional CA to trust. Earlier CAs stay trusted until the process exits.
+        waits: Wait for the writer of a FIFO.
 
     Raises:
-        ConfigError: As ``server_context``; try again when the files change.
+        ConfigError: A file cannot be read, or is not PEM.
     """
-    import ssl
-
-    trial = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    _load_pair(trial, cert, key)
-    if ca is not None:
-        _trust(trial, ca)
-        _trust(context, ca)
-    _load_pair(context, cert, key)
-
-
-def trust(context: "ssl.SSLContext", ca: Path) -> None:
-    """Also trust a renewed CA, for all future connections. Earlier CAs stay trusted.
-
-    Raises:
-        ConfigError: The file contains no valid certificate.
-    """
-    import ssl
-
-    _trust(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), ca)
-    _trust(context, ca)
+    cert, key, ca = files
+    bundle = read_ca_bundle(ca, waits=waits) if ca is not None else ""
+    if cert is None or key is None:
+        return Pems(files, ca=bundle)
+    chain, _ = _read(CERT_FLAG, cert, ("CERTIFICATE",), "certificate", waits=waits)
+    secret, text = _read(KEY_FLAG, key, _KEY_MARKS, "private key", waits=waits)
+    for flag, path, content in ((CERT_FLAG, cert, chain), (KEY_FLAG, key, secret)):
+        if not _BEGIN.search(content):
+            raise ConfigError(
+                f"{flag} {path} must start with -----BEGIN, without a byte-order mark or spaces: save it as plain "
+                "ASCII text"
+            )
+    if "ENCRYPTED" in text:
+        raise ConfigError(f"{KEY_FLAG} {key} is encrypted: use a key without a password")
+    return Pems(files, chain, secret, bundle)
 
 
-def read_ca_bundle(ca: Path) -> str:
+def read_ca_bundle(ca: Path, *, waits: bool = True) -> str:
     """Return a CA file as plain PEM that every client accepts, even if it is indented, as when copied from YAML.
 
     Raises:
         ConfigError: The file cannot be read, or contains no certificate.
     """
-    text = _read(CA_FLAG, ca, ("CERTIFICATE",), "certificate")
+    _, text = _read(CA_FLAG, ca, ("CERTIFICATE",), "certificate", waits=waits)
     return "".join(f"{line.strip()}\n" for line in text.encode("ascii", "ignore").decode().splitlines())
+
+
+def check_ca_bundle(ca: Path | None, bundle: str) -> None:
+    """Check that OpenSSL can load the contents of a CA file.
+
+    Raises:
+        ConfigError: It holds a damaged certificate.
+    """
+    import ssl
+
+    _load(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), Pems((None, None, ca), ca=bundle))
 
 
 def stamp(files: Iterable[Path | None]) -> Stamp:
@@ -143,60 +170,81 @@ def stamp(files: Iterable[Path | None]) -> Stamp:
     return tuple(stamps)
 
 
-def _harden(context: "ssl.SSLContext") -> None:
+def load_pair(context: "ssl.SSLContext", pems: Pems) -> None:
+    """Give a context its certificate and key.
+
+    Raises:
+        ConfigError: One of them is damaged, or they do not belong together.
+    """
     import ssl
 
-    context.minimum_version = ssl.TLSVersion.TLSv1_3
-
-
-def _read(flag: str, path: Path, marks: tuple[str, ...], what: str) -> str:
-    """Return the text of a PEM file. OpenSSL's own errors name neither the file nor the problem."""
-    text = read_text(path, flag, PEM_BYTES_MAX, "replace")
-    if not any(f"-----BEGIN {mark}-----" in text for mark in marks):
-        raise ConfigError(f"{flag} {path} must hold a {what} in PEM format")
-    return text
-
-
-def _trust(context: "ssl.SSLContext", ca: Path) -> None:
-    import ssl
-
+    cert, key, _ = pems.files
     try:
-        context.load_verify_locations(cadata=read_ca_bundle(ca))
-    except (ssl.SSLError, OSError) as error:
-        raise ConfigError(f"{CA_FLAG} {ca} holds a damaged certificate: {_reason(error)}") from error
-
-
-def _load_pair(context: "ssl.SSLContext", cert: Path, key: Path) -> None:
-    import ssl
-
-    _read(CERT_FLAG, cert, ("CERTIFICATE",), "certificate")
-    kinds = ("PRIVATE KEY", "EC PRIVATE KEY", "RSA PRIVATE KEY", "ENCRYPTED PRIVATE KEY")
-    text = _read(KEY_FLAG, key, kinds, "private key")
-    for flag, path in ((CERT_FLAG, cert), (KEY_FLAG, key)):
-        if not _BEGIN.search(path.read_bytes()):
-            raise ConfigError(
-                f"{flag} {path} must start with -----BEGIN, without a byte-order mark or spaces: save it as plain "
-                "ASCII text"
-            )
-    if "ENCRYPTED" in text:
-        raise ConfigError(f"{KEY_FLAG} {key} is encrypted: use a key without a password")
-    try:
-        context.load_cert_chain(cert, key)
-    except (ssl.SSLError, OSError) as error:
-        if "MISMATCH" in _reason(error):
+        with _as_file(pems.cert) as chain, _as_file(pems.key) as secret:
+            context.load_cert_chain(chain, secret)
+    except ssl.SSLError as error:
+        if "MISMATCH" in _reason(error) or "NO_CERTIFICATE_ASSIGNED" in _reason(error):
             sentence = f"{KEY_FLAG} {key} is not the key of the certificate in {CERT_FLAG} {cert}"
-        elif _is_certificate(cert):
+        elif _is_certificate(pems.cert):
             sentence = f"{KEY_FLAG} {key} holds a damaged private key: {_reason(error)}"
         else:
             sentence = f"{CERT_FLAG} {cert} holds a damaged certificate: {_reason(error)}"
         raise ConfigError(sentence) from error
+    except OSError as error:
+        raise ConfigError(f"{CERT_FLAG} {cert} cannot be loaded: {_reason(error)}") from error
 
 
-def _is_certificate(path: Path) -> bool:
+def _load(context: "ssl.SSLContext", pems: Pems) -> None:
+    import ssl
+
+    context.minimum_version = ssl.TLSVersion.TLSv1_3
+    if context.protocol == ssl.PROTOCOL_TLS_SERVER:
+        # No client resumes a session, so tickets would only cost time in each handshake.
+        context.num_tickets = 0
+    if pems.ca:
+        try:
+            context.load_verify_locations(cadata=pems.ca)
+        except (ssl.SSLError, OSError) as error:
+            raise ConfigError(f"{CA_FLAG} {pems.files[2]} holds a damaged certificate: {_reason(error)}") from error
+    if pems.cert:
+        load_pair(context, pems)
+
+
+def _read(flag: str, path: Path, marks: tuple[str, ...], what: str, *, waits: bool) -> tuple[bytes, str]:
+    """Return the content and the text of a PEM file. OpenSSL's own errors name neither the file nor the problem."""
+    content = read_bytes(path, flag, PEM_BYTES_MAX, waits=waits)
+    text = decode(content, f"{flag} {path}", PEM_BYTES_MAX, "replace")
+    if not any(f"-----BEGIN {mark}-----" in text for mark in marks):
+        raise ConfigError(f"{flag} {path} must hold a {what} in PEM format")
+    return content, text
+
+
+@contextlib.contextmanager
+def _as_file(content: bytes) -> Iterator[Path]:
+    """Yield a path with this content, because ``ssl`` loads keys only from files. On Linux, it is on no disk."""
+    try:
+        descriptor = os.memfd_create("pem") if _DESCRIPTORS.is_dir() else None
+    except (AttributeError, OSError):
+        descriptor = None
+    if descriptor is not None:
+        with os.fdopen(descriptor, "wb") as file:
+            file.write(content)
+            file.flush()
+            yield _DESCRIPTORS / str(descriptor)
+        return
+    import tempfile
+
+    with tempfile.TemporaryDirectory() as folder:
+        path = Path(folder, "pem")
+        path.write_bytes(content)
+        yield path
+
+
+def _is_certificate(content: bytes) -> bool:
     import ssl
 
     try:
-        ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_verify_locations(cafile=path)
+        ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_verify_locations(cadata=content.decode("ascii", "ignore"))
     except (ssl.SSLError, OSError):
         return False
     return True

@@ -3,9 +3,15 @@
 This is policy 2 of ``tls``. Clients, members and nodes at their first start all connect through it.
 """
 
+import functools
 import ipaddress
 import ssl
-from typing import Any, TypedDict
+from typing import Any, Final, TypedDict
+
+from leaderlease.wire.tls_context import RenewableContext
+
+STAND_INS_MAX: Final = 8
+"""Contexts whose stand-in is kept, so that not every connection creates one."""
 
 
 class DialOptions(TypedDict, total=False):
@@ -21,7 +27,14 @@ def dial_options(context: ssl.SSLContext | None, host: str) -> DialOptions:
         return {}
     if not _is_address(host):
         return {"ssl": context, "server_hostname": host}
-    return {"ssl": _WithoutName.around(context), "server_hostname": ""}
+    if isinstance(context, RenewableContext):
+        context = context.renewed or context
+    return {"ssl": _stand_in(context), "server_hostname": ""}
+
+
+@functools.lru_cache(maxsize=STAND_INS_MAX)
+def _stand_in(original: ssl.SSLContext) -> ssl.SSLContext:
+    return _WithoutName.around(original)
 
 
 def _is_address(host: str) -> bool:

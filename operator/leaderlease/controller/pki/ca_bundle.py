@@ -7,6 +7,7 @@ Rule 3: if the file cannot be read, nothing is written, and one log line says so
 """
 
 import asyncio
+import contextlib
 import logging
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
@@ -18,6 +19,7 @@ from leaderlease.controller.own_quorum import is_of_another
 from leaderlease.controller.resource import ANNOTATION_CA, INJECTED, LEADER_QUORUM, Pod, certificates_digest
 from leaderlease.errors import ConfigError
 from leaderlease.wire import tls
+from leaderlease.wire.errand import Errand
 from leaderlease.wire.reload import PERIOD_S
 
 PEM_BYTES_MAX: Final = 64 << 10
@@ -33,8 +35,8 @@ def read_ca_bundle(path: Path) -> str:
         ValueError: It cannot be read, or holds no certificate, or a damaged one.
     """
     try:
-        text = tls.read_ca_bundle(path)
-        tls.client_context(None, None, path)
+        text = tls.read_ca_bundle(path, waits=False)
+        tls.check_ca_bundle(path, text)
     except ConfigError as error:
         raise ValueError(f"{path}: the CA of the nodes' certificates cannot be read: {error}") from error
     if not certificates_digest(text) or len(text) > PEM_BYTES_MAX:
@@ -79,13 +81,17 @@ class CaBundle:
 
     async def run(self) -> None:
         """Poll the file until cancelled."""
+        reading, told = Errand("read CAs", self.poll), self.pem
         while True:
-            if self.poll():
+            with contextlib.suppress(OSError):  # The read hangs, which the operator's own certificates report.
+                await reading.result(PERIOD_S)
+            if certificates_digest(self.pem) != certificates_digest(told):
+                told = self.pem
                 self._on_change()
             await asyncio.sleep(PERIOD_S)
 
     def poll(self) -> bool:
-        """Read the file once, and return whether its CAs have changed (rule 3)."""
+        """Read the file once, and return whether its CAs have changed (rule 3). This can hang."""
         stamp = tls.stamp((self._ca,))
         if stamp == self._seen:
             return False

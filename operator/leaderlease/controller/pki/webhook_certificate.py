@@ -8,14 +8,11 @@ import asyncio
 import logging
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from leaderlease.errors import ConfigError
 from leaderlease.wire import tls
 from leaderlease.wire.reload import PERIOD_S, Reloader
-
-if TYPE_CHECKING:
-    import ssl
 
 SOON_S: Final = 7 * 86_400
 """The operator warns about a certificate that expires within this time."""
@@ -41,7 +38,7 @@ class Certificate:
         self._cert = cert
         self._warned_at_s = 0.0
         try:
-            self.context: ssl.SSLContext = tls.server_context(cert, key, None, require_client=False)
+            self.context = tls.server_context(cert, key, None, require_client=False)
         except ConfigError as error:
             raise _named(error) from error
         self.files = Reloader((cert, key, None), (self.context,), explain=_named)
@@ -53,12 +50,12 @@ class Certificate:
     async def run(self) -> None:
         """Poll the files until cancelled."""
         while True:
-            self.poll()
+            await self.check_files()
             await asyncio.sleep(PERIOD_S)
 
-    def poll(self) -> bool:
+    async def check_files(self) -> bool:
         """Check the files once, and return whether renewed ones were loaded (rule 1)."""
-        if is_new := self.files.poll():
+        if is_new := await self.files.check():
             self.ends_at_s = self.files.ends_s().get("leaf", self.ends_at_s)
             self._warned_at_s = 0.0
         self._warn()
