@@ -8,11 +8,13 @@ from typing import Final
 from leaderlease.node.addresses import own_names
 from leaderlease.node.config import NodeConfig
 from leaderlease.node.connection import HELLO_TIMEOUT_S
+from leaderlease.node.handshakes import Handshakes
 from leaderlease.parsing.hosts import parse_listen
 from leaderlease.wire.reasons import cannot_listen
 from leaderlease.wire.reload import Reloader
 
-LISTEN_BACKLOG: Final = 1024
+LISTEN_BACKLOG: Final = 4096
+"""Linux allows no more by default. A client beyond it would repeat its SYN only after a second."""
 
 Accept = Callable[[], asyncio.Protocol]
 
@@ -33,6 +35,7 @@ class Listeners:
         self.dial_tls: ssl.SSLContext | None = None
         self._peer_tls: ssl.SSLContext | None = None
         self._client_tls: ssl.SSLContext | None = None
+        self._handshakes: Handshakes | None = None
         self._following: asyncio.Task[None] | None = None
         if config.has_tls:
             self._load_tls()
@@ -56,13 +59,27 @@ class Listeners:
         Raises:
             ConfigError: It cannot be opened.
         """
-        if self.clients is None:
-            self.clients = await _listen("--listen-client", self._config.listen_client, self._client_tls, accept)
+        if self.clients is not None:
+            return
+        flag, address, tls = "--listen-client", self._config.listen_client, self._client_tls
+        self.clients = await _listen(flag, address, None, accept, is_serving=tls is None)
+        if tls is not None:
+            # The peer port needs no queue, so members never wait behind clients.
+            sockets = [one.dup() for one in self.clients.sockets]
+            self._handshakes = Handshakes(sockets, tls, accept, HELLO_TIMEOUT_S)
+            try:
+                for one in sockets:
+                    one.listen(LISTEN_BACKLOG)
+            except OSError as error:
+                self._handshakes.close()
+                raise cannot_listen(flag, address, error) from error
 
     def close(self) -> None:
         """Accept no more connections."""
         if self._following is not None:
             self._following.cancel()
+        if self._handshakes is not None:
+            self._handshakes.close()
         for listening in (self.peers, self.clients):
             if listening is not None:
                 listening.close()
@@ -84,13 +101,15 @@ class Listeners:
         self._following = asyncio.get_running_loop().create_task(self.certificates.run())
 
 
-async def _listen(flag: str, address: str, tls: ssl.SSLContext | None, accept: Accept) -> asyncio.Server:
+async def _listen(
+    flag: str, address: str, tls: ssl.SSLContext | None, accept: Accept, *, is_serving: bool = True
+) -> asyncio.Server:
     host, port = parse_listen(address, flag)
     # The hello has its own timeout. By default, a TLS handshake could hang for 60 s, and a shutdown for 30 s.
     limit_s = HELLO_TIMEOUT_S if tls is not None else None
     try:
         return await asyncio.get_running_loop().create_server(
-            accept, host, port,
+            accept, host, port, start_serving=is_serving,
             ssl=tls, ssl_handshake_timeout=limit_s, ssl_shutdown_timeout=limit_s, backlog=LISTEN_BACKLOG,
         )  # fmt: skip
     except OSError as error:
