@@ -3,6 +3,7 @@
 import asyncio
 import shutil
 import socket
+from collections.abc import Callable
 
 import pytest
 
@@ -226,9 +227,8 @@ async def test_nodes_find_each_other_by_the_hints_of_an_administrator(
     await until(lambda: three.nodes[0].sessions.driver.is_quorum_connected())
 
 
-def _unknown_name(host: str, port: int, loop: asyncio.AbstractEventLoop, asked: asyncio.Future) -> None:
-    answer = names._Answer([], socket.gaierror(socket.EAI_NONAME, "unknown"), loop.time())
-    loop.call_soon_threadsafe(asked.set_result, answer)
+def _unknown_name(place: names.Place, on_answer: Callable[[names.Answer], None]) -> None:
+    asyncio.get_running_loop().call_soon(on_answer, socket.gaierror(socket.EAI_NONAME, "unknown"))
 
 
 @running
