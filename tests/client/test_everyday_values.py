@@ -160,6 +160,6 @@ def test_endpoints_come_from_lines_and_mappings(given: Any) -> None:
 
 
 def test_tls_true_verifies_nodes_with_the_trust_store_of_the_system() -> None:
-    context = Credentials(True).tls()
+    context = Credentials(True).tls
     assert context is not None
     assert (context.verify_mode, context.check_hostname) == (ssl.CERT_REQUIRED, True)

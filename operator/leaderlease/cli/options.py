@@ -74,4 +74,10 @@ def token_of(path: Path | None) -> str | Callable[[], str]:
         raise ConfigError(f"--token-file {shown_path(path, '--token-file')} {error.strerror}") from error
     if not token or not token.isascii():
         raise ConfigError(f"--token-file {path} must hold a token")
-    return lambda: read_token(path, waits=False) or token
+
+    def read_again() -> str:
+        nonlocal token
+        token = read_token(path, waits=False) or token
+        return token
+
+    return read_again

@@ -1,7 +1,7 @@
 """One attempt of a session to connect to a node, and then the connection: TCP, TLS and frames."""
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 
 from leaderlease.client.links import Link
@@ -15,6 +15,8 @@ if TYPE_CHECKING:
 
 WRITE_BUFFER_MAX: Final = 8 << 20
 """Maximum number of bytes that the node has not read. Beyond it, the client closes the connection."""
+
+Refresh = Callable[[float], Awaitable[None]]
 
 
 class Owner(Protocol):
@@ -39,19 +41,27 @@ class Connection(asyncio.Protocol):
     Args:
         limit_s: The timeout of TCP. The owner drops a connection whose handshake takes too long.
         tls: Returns the present TLS settings, or None.
+        refresh: Gets fresh certificates and a fresh token.
 
     Attributes:
         ended: Done when neither a task nor a socket is left.
     """
 
     def __init__(
-        self, owner: Owner, link: Link, names: Names, limit_s: float, tls: "Callable[[], ssl.SSLContext | None]"
+        self,
+        owner: Owner,
+        link: Link,
+        names: Names,
+        limit_s: float,
+        tls: "Callable[[], ssl.SSLContext | None]",
+        refresh: Refresh | None = None,
     ) -> None:
         loop = asyncio.get_running_loop()
         self.link = link
         self.has_tls = False
         self.ended: asyncio.Future[None] = loop.create_future()
         self._owner = owner
+        self._refresh = refresh
         self._decoder = CLIENT.decoder()
         self._transport: asyncio.Transport | None = None
         self._reason = ""
@@ -114,6 +124,8 @@ class Connection(asyncio.Protocol):
 
     async def _dial(self, names: Names, limit_s: float, tls: "Callable[[], ssl.SSLContext | None]") -> None:
         try:
+            if self._refresh is not None:
+                await self._refresh(limit_s)
             options = self._options(tls())
             connected = await names.connect(*self.link.route.endpoint, limit_s)
             self._owner.reached(self)

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from leaderlease.client import arguments
 from leaderlease.client.campaign import Campaign
 from leaderlease.client.clock import Clock, Instant, elapsed_ms
-from leaderlease.client.connection import Connection
+from leaderlease.client.connection import Connection, Refresh
 from leaderlease.client.core import SessionCore
 from leaderlease.client.endpoints import Endpoint
 from leaderlease.client.events import Announced, Ended, Event, Failure, Ready, Replied
@@ -63,6 +63,7 @@ class Session:
         on_event: Called with every event of the core about a lease or a watch.
         tls: Called for each connection, so that renewed files are used.
         token: Called for each connection, so that a renewed token is used. ``OSError`` fails the attempt.
+        refresh: Awaited before each attempt, with its timeout, so that ``tls`` and ``token`` need not wait.
         learns: Also connect to the members that the nodes announce.
 
     Attributes:
@@ -81,6 +82,7 @@ class Session:
         tls: "Callable[[], ssl.SSLContext | None]" = lambda: None,
         spread: bool = False,
         token: Callable[[], str | None] | None = None,
+        refresh: Refresh | None = None,
         learns: bool = True,
     ) -> None:
         self.endpoints = tuple(endpoints)
@@ -89,6 +91,7 @@ class Session:
         self._on_event = on_event
         self._tls = tls
         self._token = token
+        self._refresh = refresh
         self._learns = learns
         self.on_learned: Callable[[], None] = lambda: None
         self.routes = Routes(self.endpoints, has_tls=tls() is not None)
@@ -265,7 +268,7 @@ class Session:
     def _carry_out(self, action: Action) -> None:
         match action:
             case Dial(link, limit_ms):
-                link.owner = Connection(self, link, self._names, limit_ms / 1000, self._tls)
+                link.owner = Connection(self, link, self._names, limit_ms / 1000, self._tls, self._refresh)
                 self._connections.add(link.owner)
             case HangUp(link, reason):
                 link.owner.drop(reason)

@@ -48,7 +48,7 @@ async def ask_standing(
     hello = own_hello("client", name="leaderlease", token=text or "", inquiry=inquiry)
     try:
         place = parse_endpoint(endpoint)
-        options = dial_options(Credentials(tls).tls(), place.host)
+        options = dial_options(Credentials(tls).tls, place.host)
         async with asyncio.timeout(timeout_s):
             connected = await Names().connect(ip or place.host, place.port, timeout_s)
             answer = await _exchange(connected, hello, options)

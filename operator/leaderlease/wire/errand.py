@@ -5,7 +5,7 @@ when it exits.
 """
 
 import asyncio
-import concurrent.futures
+import contextlib
 import contextvars
 import threading
 import time
@@ -30,7 +30,7 @@ class Errand(Generic[Result]):
     def __init__(self, name: str, work: Callable[[], Result]) -> None:
         self._name = name
         self._work = work
-        self._calls: list[concurrent.futures.Future[Result]] = []
+        self._calls: list[asyncio.Future[Result | Exception]] = []
         self._began_s = 0.0
 
     @property
@@ -38,19 +38,20 @@ class Errand(Generic[Result]):
         """Whether the latest call has not returned yet."""
         return bool(self._calls) and not self._calls[-1].done()
 
-    def start(self) -> "concurrent.futures.Future[Result]":
-        """Return the call that is under way, or begin one. It cannot be cancelled."""
+    def start(self) -> "asyncio.Future[Result | Exception]":
+        """Return the call that is under way, or begin one. Do not cancel it."""
+        loop = asyncio.get_running_loop()
+        self._calls = [call for call in self._calls if call.get_loop() is loop]
         hung = [call for call in self._calls if not call.done()]
         if len(hung) >= THREADS_MAX or (self.is_busy and time.monotonic() < self._began_s + STUCK_S):
-            return self._calls[-1]
-        call: concurrent.futures.Future[Result] = concurrent.futures.Future()
-        call.set_running_or_notify_cancel()
+            return hung[-1]
+        call: asyncio.Future[Result | Exception] = loop.create_future()
         self._calls, self._began_s = [*hung, call], time.monotonic()
         run = contextvars.copy_context().run
         try:
             threading.Thread(target=run, args=(self._call, call), name=self._name, daemon=True).start()
         except RuntimeError as error:  # The pod has no process IDs left.
-            call.set_exception(OSError(0, str(error)))
+            call.set_result(OSError(0, str(error)))
         return call
 
     async def result(self, limit_s: float) -> Result:
@@ -60,11 +61,24 @@ class Errand(Generic[Result]):
             TimeoutError: It has not returned in time. It continues.
             OSError: No thread can be started.
         """
-        async with asyncio.timeout(limit_s):
-            return await asyncio.wrap_future(self.start())
+        call = self.start()
+        await asyncio.wait({call}, timeout=limit_s)
+        if not call.done():
+            raise TimeoutError
+        if isinstance(outcome := call.result(), Exception):
+            raise outcome
+        return outcome
 
-    def _call(self, call: "concurrent.futures.Future[Result]") -> None:
+    async def wait(self, age_s: float) -> None:
+        """Wait until the latest call has returned, or is this old."""
+        if self.is_busy and (left_s := self._began_s + age_s - time.monotonic()) > 0:
+            await asyncio.wait({self._calls[-1]}, timeout=left_s)
+
+    def _call(self, call: "asyncio.Future[Result | Exception]") -> None:
+        outcome: Result | Exception
         try:
-            call.set_result(self._work())
+            outcome = self._work()
         except Exception as error:  # noqa: BLE001  (whoever waits for the result gets it)
-            call.set_exception(error)
+            outcome = error
+        with contextlib.suppress(RuntimeError):  # The loop was closed meanwhile.
+            call.get_loop().call_soon_threadsafe(call.set_result, outcome)

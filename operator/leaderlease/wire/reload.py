@@ -42,6 +42,7 @@ class Reloader:
         names: DNS names by which this server is dialled, besides those that its clients have sent.
 
     Attributes:
+        errand: Calls ``poll`` in a thread.
         reloads: How often renewed files were loaded.
         is_refused: The present files are invalid, so the older ones stay in use.
     """
@@ -62,7 +63,7 @@ class Reloader:
         self._bundles = [self._in_use.ca]
         self._told: tuple[tls.Stamp, str] | None = None
         self._loading = threading.Lock()
-        self._errand = Errand("check certificates", self.poll)
+        self.errand = Errand("check certificates", self.poll)
         self.reloads = 0
         self.is_refused = False
 
@@ -75,7 +76,7 @@ class Reloader:
     async def check(self) -> bool:
         """Call ``poll`` outside of the event loop (rule 4)."""
         try:
-            return await self._errand.result(STUCK_S)
+            return await self.errand.result(STUCK_S)
         except OSError as error:
             paths = ", ".join(str(path) for path in self._files if path is not None)
             self._refuse(self._seen, f"{paths} cannot be read: {error.strerror or f'no answer in {STUCK_S:g} s'}")
