@@ -1,0 +1,128 @@
+"""Tokens and certificate files that hang, fail or change (``client/credentials.py``, ``wire/errand.py``)."""
+
+import asyncio
+import os
+import threading
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+import trustme
+
+import leaderlease
+from leaderlease.cli.options import token_of
+from leaderlease.client import credentials
+from leaderlease.client.credentials import Credentials
+from leaderlease.wire import errand, tls
+from leaderlease.wire import session as wire
+from support.fakenode import FakeQuorum
+from support.waiting import until_async
+
+PATIENT_S = 100.0
+
+
+@pytest.fixture
+def mounted() -> Iterator[threading.Event]:
+    """Reads hang while this is clear."""
+    event = threading.Event()
+    event.set()
+    yield event
+    event.set()
+
+
+async def test_a_holder_moves_with_its_last_token_while_the_function_hangs(
+    quorum: FakeQuorum, mounted: threading.Event
+) -> None:
+    first, second = await quorum.node(), await quorum.node()
+
+    def token() -> str:
+        return "good" if mounted.wait(60) else "late"
+
+    async with leaderlease.connect([first.endpoint, second.endpoint], token=token) as client:
+        lease = await client.acquire("shop/billing", "alice")
+        old, new = (first, second) if client.endpoint == first.endpoint else (second, first)
+        mounted.clear()
+        old.push(wire.GoAway("this node is shutting down"))
+        await quorum.received(wire.KeepAlive, node=new)
+        assert lease.remaining() > 0
+    assert {message.token for _, message in quorum.log if isinstance(message, wire.Hello)} == {"good"}
+
+
+async def test_the_first_token_may_take_longer(quorum: FakeQuorum) -> None:
+    node = await quorum.node()
+    async with leaderlease.connect(node.endpoint, token=lambda: threading.Event().wait(0.3) or "slow"):
+        assert (await quorum.received(wire.Hello)).token == "slow"
+
+
+async def test_a_token_function_that_needs_the_event_loop_works(quorum: FakeQuorum) -> None:
+    node = await quorum.node()
+    async with leaderlease.connect(node.endpoint, token=lambda: asyncio.get_running_loop() and "on the loop"):
+        assert (await quorum.received(wire.Hello)).token == "on the loop"
+
+
+def _fifo(path: Path) -> None:
+    path.unlink()
+    os.mkfifo(path)
+
+
+@pytest.mark.parametrize("spoil", [_fifo, lambda path: path.write_text(""), Path.unlink], ids=["FIFO", "empty", "gone"])
+async def test_a_spoiled_token_file_leaves_the_last_token_until_it_is_renewed(
+    tmp_path: Path, spoil: Callable[[Path], object]
+) -> None:
+    path = tmp_path / "token"
+    path.write_text("first")
+    given = Credentials(None, token_of(path))
+    path.write_text("second")
+    await given.refresh(PATIENT_S)
+    spoil(path)
+    for _ in range(2):
+        await given.refresh(PATIENT_S)
+    assert given.token() == "second"
+    path.unlink(missing_ok=True)
+    path.write_text("third")
+    await given.refresh(PATIENT_S)
+    assert given.token() == "third"
+
+
+async def test_a_token_stays_recent_without_new_connections(
+    quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(credentials, "REFRESH_S", 0.01)
+    node, tokens = await quorum.node(), ["first"]
+    async with leaderlease.connect(node.endpoint, token=lambda: tokens[-1]) as client:
+        tokens.append("second")
+        await until_async(lambda: client._token() == "second", 5)
+    assert client._credentials._timer.cancelled()
+
+
+async def test_an_attempt_gets_renewed_certificates_but_does_not_wait_for_a_hung_mount(
+    tmp_path: Path, mounted: threading.Event, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    ca, stamp = tmp_path / "ca.crt", tls.stamp
+    trustme.CA().cert_pem.write_to_path(ca)
+    given = Credentials((None, None, ca))
+    monkeypatch.setattr(tls, "stamp", lambda files: mounted.wait(60) and stamp(files))
+    trustme.CA().cert_pem.write_to_path(ca, append=True)
+    mounted.clear()
+    await given.refresh(0.1)
+    assert given.tls.renewed is None
+    mounted.set()
+    await given.refresh(PATIENT_S)
+    assert len(given.tls.renewed.get_ca_certs()) == 2
+
+
+async def test_hung_calls_are_bounded_and_their_late_tokens_are_ignored(
+    mounted: threading.Event, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    answers = iter([lambda: mounted.wait(60) and "old", lambda: "new", *[lambda: mounted.wait(60) and ""] * 99])
+    token = credentials.TokenFunction(lambda: next(answers)())
+    mounted.clear()
+    hung = token.errand.start()
+    assert token.errand.start() is hung
+    monkeypatch.setattr(errand, "STUCK_S", 0)
+    await token.errand.result(20)
+    calls = {hung, *(token.errand.start() for _ in range(20))}
+    assert len(calls) == errand.THREADS_MAX
+    mounted.set()
+    await asyncio.wait(calls)
+    assert token() == "new"

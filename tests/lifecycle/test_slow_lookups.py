@@ -1,0 +1,55 @@
+"""Real nodes and commands whose name servers are slow."""
+
+import asyncio
+import shutil
+
+import pytest
+
+import leaderlease
+from leaderlease.cli.connection import Connection
+from leaderlease.cli.survey import survey
+from leaderlease.wire.names import Names
+from support.resolver import Resolver
+from support.three import Three, running, until
+
+
+def _named(three: Three) -> tuple[tuple[str, str], ...]:
+    return tuple((name, address.replace("127.0.0.1", f"{name}.test")) for name, address in three.peers)
+
+
+@pytest.mark.parametrize("delay_s", [2.2, *(pytest.param(slow, marks=pytest.mark.nightly) for slow in (5, 10))])
+@running
+async def test_a_first_start_and_a_first_connection_outlast_slow_lookups(
+    three: Three, monkeypatch: pytest.MonkeyPatch, delay_s: float
+) -> None:
+    """The shortest delay is longer than every connect timeout."""
+    Resolver(monkeypatch).delay_s = delay_s
+    await three.stop(0, 1)
+    for data in three.data:
+        shutil.rmtree(data)
+    await three.start(0, 1, 2, peers=_named(three))
+    await three.joined()
+    await three.stop(2)
+    Names._recent = {}
+    await three.start(2, peers=_named(three))
+    await three.joined()
+
+    endpoints = tuple(endpoint.replace("127.0.0.1", "nodes.test") for endpoint in three.endpoints)
+    command = Connection(tuple(f"cli.{one}" for one in endpoints), None, 2.0, is_timeout_default=True)
+    surveying = asyncio.create_task(survey(command))
+    async with leaderlease.connect(endpoints) as client:
+        assert (await client.status()).name
+    assert [one.failure for one in await surveying if one.standing is not None] == ["", "", ""]
+
+
+@running
+async def test_a_node_resolves_addresses_that_it_has_not_needed_yet(
+    three: Three, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Its peers answer at their stored addresses first."""
+    Resolver(monkeypatch)
+    await three.start(2, peers=_named(three))
+    names = three.nodes[2].peers.dialer._names
+    await until(lambda: {host for host, _ in names._kept} == {"node-0.test", "node-1.test"})
+    await three.stop(2)
+    assert not names._kept

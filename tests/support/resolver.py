@@ -1,0 +1,40 @@
+"""A name server for the names ``*.test``, in place of the system's resolver."""
+
+import socket
+import threading
+from typing import Any
+
+import pytest
+
+from leaderlease.wire.names import Names
+
+
+class Resolver:
+    """Knows every name as 127.0.0.1, unless ``answers`` has another address or an error number for it.
+
+    Attributes:
+        answering: Lookups hang while this is clear.
+        delay_s: The time that each lookup takes.
+        asked: The names of all lookups that have begun.
+    """
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.answers: dict[str, str | int] = {}
+        self.asked: list[str] = []
+        self.delay_s = 0.0
+        self.answering = threading.Event()
+        self.answering.set()
+        self._real = socket.getaddrinfo
+        monkeypatch.setattr(socket, "getaddrinfo", self._look_up)
+        monkeypatch.setattr(Names, "_recent", {})
+
+    def _look_up(self, host: Any, port: Any, *more: Any, **options: Any) -> Any:
+        if not str(host).endswith(".test") or options.get("flags") == socket.AI_NUMERICHOST:
+            return self._real(host, port, *more, **options)
+        self.asked.append(host)
+        self.answering.wait(120)
+        threading.Event().wait(self.delay_s)
+        answer = self.answers.get(host, "127.0.0.1")
+        if isinstance(answer, int):
+            raise socket.gaierror(answer, "no address")
+        return self._real(answer, port, *more, **options)

@@ -1,0 +1,189 @@
+"""Connections to host names while name servers are slow or wrong (``wire/names.py``)."""
+
+import asyncio
+import socket
+from collections.abc import Iterator
+
+import pytest
+
+import leaderlease
+from leaderlease.sidecar import health
+from leaderlease.sidecar.config import GateConfig
+from leaderlease.wire import names
+from leaderlease.wire import session as wire
+from leaderlease.wire.names import GONE_MAX_S, REFRESH_S, Known, Names, after, refresh_in_s, resolve_any
+from support.fakenode import FakeQuorum
+from support.resolver import Resolver
+from support.waiting import until_async
+
+NAME = "node.test"
+LIMIT_S = 20.0
+FOUND = [(socket.AF_INET, socket.SOCK_STREAM, 6, "", ("127.0.0.1", 1))]
+GONE, SILENT = socket.gaierror(socket.EAI_NONAME, ""), socket.gaierror(socket.EAI_AGAIN, "")
+
+
+@pytest.fixture
+def resolver(monkeypatch: pytest.MonkeyPatch) -> Iterator[Resolver]:
+    made = Resolver(monkeypatch)
+    yield made
+    made.answering.set()
+
+
+@pytest.fixture
+def port() -> Iterator[int]:
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        yield server.getsockname()[1]
+
+
+async def reached(known: Names, port: int, limit_s: float = LIMIT_S) -> str:
+    async with asyncio.timeout(10):
+        with await known.connect(NAME, port, limit_s) as connected:
+            return str(connected.getpeername()[0])
+
+
+async def answered(known: Names, port: int) -> None:
+    await until_async(lambda: known._names[NAME, port].lookup is None)
+
+
+def test_addresses_outlast_silent_name_servers_but_not_their_name() -> None:
+    assert after(after(Known(FOUND), SILENT, 0), SILENT, 10 * GONE_MAX_S).found == FOUND
+    gone = after(Known(FOUND), GONE, 5)
+    assert after(gone, GONE, GONE_MAX_S).found == FOUND
+    assert after(gone, GONE, GONE_MAX_S + 5).found == []
+    assert after(gone, FOUND, 6) == Known(FOUND)
+
+
+def test_a_failed_lookup_is_repeated_soon_and_then_less_often() -> None:
+    assert [refresh_in_s(failures, 1) for failures in (0, 1, 2, 3, 99)] == [REFRESH_S, 1, 2, 4, REFRESH_S]
+
+
+async def test_a_name_is_resolved_ahead_and_used_while_lookups_hang(resolver: Resolver, port: int) -> None:
+    known = Names()
+    known.keep([(NAME, port), ("127.0.0.1", port), ("x" * 70, port)])
+    await answered(known, port)
+    Names._recent = {}
+    resolver.answering.clear()
+    assert [await reached(known, port) for _ in range(3)] == ["127.0.0.1"] * 3
+    await until_async(lambda: len(resolver.asked) > 1)
+    assert resolver.asked == [NAME, NAME], "the attempts share one lookup"
+    known.close()
+
+
+@pytest.mark.parametrize("error", [socket.EAI_AGAIN, socket.EAI_NONAME])
+async def test_a_failed_lookup_keeps_the_address(resolver: Resolver, port: int, error: int) -> None:
+    known = Names()
+    await reached(known, port)
+    resolver.answers[NAME] = error
+    for _ in range(2):
+        assert await reached(known, port) == "127.0.0.1"
+        await answered(known, port)
+
+
+@pytest.mark.parametrize("old", ["refuses", "is silent"])
+async def test_one_attempt_finds_a_new_address(
+    resolver: Resolver, port: int, old: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    known, real = Names(), names.start_connection
+
+    async def connect(found: names.Addresses, **options: object) -> socket.socket:
+        if old == "is silent" and found[0][-1][0] == "127.0.0.2":
+            await asyncio.Event().wait()
+        return await real(found, **options)
+
+    monkeypatch.setattr(names, "start_connection", connect)
+    resolver.answers[NAME] = "127.0.0.2"
+    await known.addresses(NAME, port)
+    resolver.answers.clear()
+    assert await reached(known, port) == "127.0.0.1"
+    await until_async(lambda: asyncio.all_tasks() == {asyncio.current_task()})
+
+
+async def test_a_known_address_that_refuses_does_not_wait_for_a_hung_lookup(resolver: Resolver, port: int) -> None:
+    known = Names()
+    resolver.answers[NAME] = "127.0.0.2"
+    await known.addresses(NAME, port)
+    resolver.answering.clear()
+    with pytest.raises(ConnectionRefusedError):
+        await reached(known, port, 0.5)
+
+
+async def test_a_late_answer_serves_the_next_attempt(resolver: Resolver, port: int) -> None:
+    known = Names()
+    resolver.answering.clear()
+    attempt = asyncio.create_task(reached(known, port))
+    await until_async(lambda: resolver.asked)
+    attempt.cancel()
+    resolver.answering.set()
+    await answered(known, port)
+    resolver.answering.clear()
+    assert await reached(known, port) == "127.0.0.1"
+
+
+async def test_the_first_lookup_has_a_bound_of_its_own(
+    resolver: Resolver, port: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    resolver.delay_s = 0.6
+    assert await reached(Names(), port, 0.5) == "127.0.0.1"
+    monkeypatch.setattr(names, "LOOKUP_MAX_S", 0.01)
+    resolver.answering.clear()
+    with pytest.raises(socket.gaierror, match="no name server answers"):
+        await Names().connect("other.test", port, LIMIT_S)
+
+
+async def test_kept_names_are_refreshed_until_close(
+    resolver: Resolver, port: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(names, "REFRESH_S", 0.01)
+    known = Names()
+    known.keep([(NAME, port)])
+    await until_async(lambda: len(resolver.asked) > 2, 5)
+    known.close()
+    await answered(known, port)
+    assert known._names[NAME, port].refresh is None
+
+
+async def test_a_new_client_borrows_only_a_recent_answer_and_prefers_a_fresh_one(
+    resolver: Resolver, port: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await resolve_any([(NAME, port)])
+    resolver.answering.clear()
+    assert await reached(Names(), port) == "127.0.0.1"
+    with monkeypatch.context() as later:
+        later.setattr(names, "REFRESH_S", 0)
+        later.setattr(names, "LOOKUP_MAX_S", 0.2)
+        with pytest.raises(socket.gaierror):
+            await reached(Names(), port)
+    monkeypatch.setattr(names, "PATIENCE_S", LIMIT_S)
+    resolver.answers[NAME] = "127.0.0.2"
+    resolver.answering.set()
+    with pytest.raises(ConnectionRefusedError):
+        await reached(Names(), port)
+
+
+async def test_the_number_of_remembered_names_is_bounded(resolver: Resolver) -> None:
+    known = Names()
+    for port in range(1, names.OTHERS_MAX + 10):
+        await known.addresses(NAME, port)
+    assert len(known._names) == names.OTHERS_MAX
+    assert len(Names._recent) <= names.OTHERS_MAX + 1
+
+
+async def test_a_holder_moves_to_a_name_while_lookups_hang(resolver: Resolver) -> None:
+    quorum = FakeQuorum()
+    first, second = await quorum.node(), await quorum.node()
+    async with leaderlease.connect([f"first.test:{first.port}", f"{NAME}:{second.port}"]) as client:
+        lease = await client.acquire("shop/billing", "alice")
+        await answered(client._session._names, second.port)
+        resolver.answering.clear()
+        old, new = (first, second) if client.endpoint.startswith("first") else (second, first)
+        old.push(wire.GoAway("this node is shutting down"))
+        await quorum.received(wire.KeepAlive, node=new)
+        assert lease.remaining() > 0
+    await quorum.close()
+
+
+async def test_a_health_check_passes_while_lookups_hang(resolver: Resolver, port: int) -> None:
+    config = GateConfig("tcp", NAME, port, timeout_s=5)
+    assert await health.check(config) == ""
+    resolver.answering.clear()
+    assert await health.check(config) == ""

@@ -1,0 +1,243 @@
+"""Which renewed certificates are refused (``wire/tls_trial.py``), and files that hang."""
+
+import asyncio
+import contextlib
+import os
+import ssl
+import threading
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Any
+
+import pytest
+import trustme
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.x509.oid import ExtendedKeyUsageOID
+
+from leaderlease.node.addresses import own_names
+from leaderlease.wire import reload, tls
+from leaderlease.wire.reload import ClientTls, Reloader
+from leaderlease.wire.tls_dial import dial_options
+from support.waiting import until_async
+
+SERVER, CLIENT = ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH
+OWN, SERVICE = "node-0.test", "nodes.test"
+
+
+class Secret:
+    """The files of one process."""
+
+    def __init__(self, folder: Path) -> None:
+        folder.mkdir(exist_ok=True)
+        self.files = self.cert, self.key, self.ca = tuple(folder / name for name in ("tls.crt", "tls.key", "ca.crt"))
+
+    def trust(self, *authorities: trustme.CA) -> None:
+        self._write(self.ca, b"".join(one.cert_pem.bytes() for one in authorities))
+
+    def issue(
+        self,
+        authority: trustme.CA,
+        *,
+        names: tuple[str, ...] = (OWN, SERVICE),
+        usages: tuple[x509.ObjectIdentifier, ...] = (SERVER, CLIENT),
+        valid_s: tuple[int, int] = (-1000, 1000),
+        chain: int = 9,
+        **options: Any,
+    ) -> bytes:
+        """Write a certificate and its key, and return the certificate as a handshake shows it."""
+        issued = authority.issue_cert(*names, **options)
+        model = x509.load_pem_x509_certificate(issued.cert_chain_pems[0].bytes())
+        begins, ends = (datetime.now(UTC) + timedelta(seconds=one) for one in valid_s)
+        builder = x509.CertificateBuilder(model.issuer, model.subject, model.public_key(), 7, begins, ends)
+        for one in model.extensions:
+            is_usage = isinstance(one.value, x509.ExtendedKeyUsage)
+            builder = builder.add_extension(x509.ExtendedKeyUsage(usages) if is_usage else one.value, one.critical)
+        leaf = builder.sign(
+            serialization.load_pem_private_key(authority.private_key_pem.bytes(), None), hashes.SHA256()
+        )
+        rest = b"".join(one.bytes() for one in issued.cert_chain_pems[1:chain])
+        self._write(self.cert, leaf.public_bytes(serialization.Encoding.PEM) + rest)
+        self._write(self.key, issued.private_key_pem.bytes())
+        return leaf.public_bytes(serialization.Encoding.DER)
+
+    def _write(self, path: Path, content: bytes) -> None:
+        path.with_suffix(".new").write_bytes(content)
+        path.with_suffix(".new").replace(path)
+
+
+class Member(Secret):
+    """The contexts of a node."""
+
+    def __init__(self, folder: Path, authority: trustme.CA, **options: Any) -> None:
+        super().__init__(folder)
+        self.trust(authority)
+        self.first = self.issue(authority, **options)
+        self.server, self.client = tls.server_context(*self.files, require_client=True), tls.client_context(*self.files)
+        self.reloader = Reloader(self.files, (self.server, self.client), names=[OWN])
+
+    def shown_to(self, other: "Member", name: str = OWN) -> bytes | None:
+        """Return the certificate that another member sees when it dials this one. Raise if either refuses."""
+        up, down = ssl.MemoryBIO(), ssl.MemoryBIO()
+        options = dial_options(other.client, name)
+        client = options["ssl"].wrap_bio(down, up, server_hostname=options["server_hostname"] or None)
+        for end in (client, self.server.wrap_bio(up, down, server_side=True)) * 3:
+            with contextlib.suppress(ssl.SSLWantReadError):
+                end.do_handshake()
+        return client.getpeercert(binary_form=True)
+
+
+@pytest.fixture
+def authority() -> trustme.CA:
+    return trustme.CA()
+
+
+@pytest.fixture
+def node(tmp_path: Path, authority: trustme.CA) -> Member:
+    return Member(tmp_path, authority)
+
+
+@pytest.mark.parametrize(
+    ("fault", "words"),
+    [
+        ({"usages": (SERVER,)}, "for a client: uns"),
+        ({"usages": (CLIENT,)}, "for a server: uns"),
+        ({"valid_s": (-1000, -10)}, "has expired"),
+        ({"valid_s": (500, 1000)}, "not yet valid"),
+        ({"names": (SERVICE,)}, f"the server {OWN}"),
+        ({"authority": "other"}, "by --tls-ca"),
+        ({"authority": "intermediate", "chain": 1}, "by --tls-ca"),
+    ],
+    ids=["no client", "no server", "expired", "too early", "other name", "other CA", "half a chain"],
+)
+def test_a_certificate_that_peers_would_refuse_leaves_the_old_one(
+    node: Member, authority: trustme.CA, fault: dict[str, Any], words: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    issuers = {"other": trustme.CA(), "intermediate": authority.create_child_ca()}
+    node.issue(**fault | {"authority": issuers.get(fault.get("authority"), authority)})
+    assert (node.reloader.poll(), node.reloader.poll(), node.reloader.is_refused) == (False, False, True)
+    (record,) = caplog.records
+    assert words in record.message
+    assert node.shown_to(node) == node.first
+    good = node.issue(issuers["intermediate"])
+    assert (node.reloader.poll(), node.reloader.is_refused) == (True, False)
+    assert node.shown_to(node) == node.shown_to(node, "127.0.0.1") == good
+
+
+def test_a_name_may_be_dropped_only_if_no_client_has_used_it(node: Member, authority: trustme.CA) -> None:
+    node.issue(authority, names=(OWN, SERVICE, "unused.test"))
+    assert node.reloader.poll()
+    node.shown_to(node, SERVICE)
+    with pytest.raises(ssl.SSLCertVerificationError):
+        node.shown_to(node, "wrong.test")
+    node.issue(authority, names=(OWN,))
+    assert not node.reloader.poll()
+    node.issue(authority, names=(OWN, SERVICE))
+    assert node.reloader.poll()
+
+
+def test_only_dns_names_count_as_own_names() -> None:
+    assert own_names("a.test:1", ":2", "[::]:3", "10.0.0.1:4") == ["a.test"]
+
+
+async def test_a_certificate_is_taken_once_it_has_become_valid(node: Member, authority: trustme.CA) -> None:
+    renewed = node.issue(authority, valid_s=(2, 1000))
+    await until_async(node.reloader.poll, 20)
+    assert node.shown_to(node) == renewed
+
+
+def test_a_fault_that_the_old_certificate_has_too_refuses_nothing(tmp_path: Path, authority: trustme.CA) -> None:
+    """A quorum of one node dials nobody."""
+    node = Member(tmp_path, authority, usages=(SERVER,), names=(SERVICE,))
+    node.issue(authority, usages=(SERVER,), names=(SERVICE,))
+    assert node.reloader.poll()
+
+
+def test_a_certificate_with_another_type_of_key_replaces_the_old_one(node: Member, authority: trustme.CA) -> None:
+    renewed = node.issue(authority, key_type=trustme.KeyType.RSA)
+    assert node.reloader.poll()
+    assert node.shown_to(node) == renewed
+
+
+def test_members_accept_each_other_at_every_step_of_a_ca_replacement(tmp_path: Path, authority: trustme.CA) -> None:
+    new, members = trustme.CA(), [Member(tmp_path / name, authority) for name in "ab"]
+    for trusted, signer in (((authority, new), None), ((new, authority), new), ((new,), None)):
+        for one in members:
+            one.trust(*trusted)
+            if signer is not None:
+                one.issue(signer)
+            assert one.reloader.poll()
+            assert members[0].shown_to(members[1])
+            assert members[1].shown_to(members[0])
+    members[0].issue(authority)
+    assert not members[0].reloader.poll(), "a member that has restarted no longer trusts the old CA"
+
+
+def test_a_new_ca_is_trusted_beside_a_refused_certificate(node: Member, authority: trustme.CA, tmp_path: Path) -> None:
+    new = trustme.CA()
+    other = Member(tmp_path / "other", new)
+    other.trust(new, authority)
+    assert other.reloader.poll()
+    node.trust(authority, new)
+    node.issue(authority, usages=(SERVER,))
+    assert not node.reloader.poll()
+    assert node.shown_to(other) == node.first
+
+
+def test_a_ca_file_without_the_ca_of_the_node_is_reported(node: Member) -> None:
+    node.trust(trustme.CA())
+    assert (node.reloader.poll(), node.reloader.is_refused) == (False, True)
+    assert node.shown_to(node) == node.first
+
+
+def test_a_client_checks_its_certificate_as_a_client_only(tmp_path: Path, authority: trustme.CA) -> None:
+    """The CA of the nodes need not be its own."""
+    secret = Secret(tmp_path)
+    secret.trust(authority)
+    secret.issue(authority)
+    files = ClientTls(*secret.files)
+    for issuer, usage in ((authority, SERVER), (trustme.CA(), CLIENT)):
+        secret.issue(issuer, usages=(usage,))
+        assert not files.poll()
+    secret.trust(trustme.CA())
+    secret.issue(authority, usages=(CLIENT,), names=("renamed.test",))
+    assert files.poll()
+
+
+@pytest.mark.parametrize("index", [0, 1, 2], ids=["certificate", "key", "CA"])
+def test_a_fifo_or_half_a_file_leaves_the_old_ones(node: Member, index: int) -> None:
+    path = node.files[index]
+    whole = path.read_bytes()
+    path.write_bytes(whole[:-40])
+    assert (node.reloader.poll(), node.reloader.is_refused) == (False, True)
+    path.unlink()
+    os.mkfifo(path)
+    assert (node.reloader.poll(), node.reloader.is_refused) == (False, True)
+    assert node.shown_to(node) == node.first
+    path.unlink()
+    path.write_bytes(whole)
+    assert (node.reloader.poll(), node.reloader.is_refused) == (False, False)
+
+
+async def test_a_hung_mount_is_reported_and_blocks_no_loop(
+    node: Member, authority: trustme.CA, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    mounted, stamp = threading.Event(), tls.stamp
+    monkeypatch.setattr(tls, "stamp", lambda files: mounted.wait(10) and stamp(files))
+    monkeypatch.setattr(reload, "STUCK_S", 0.01)
+    monkeypatch.setattr(reload, "PERIOD_S", 0.01)
+    renewed = node.issue(authority)
+    running = asyncio.create_task(node.reloader.run())
+    await until_async(lambda: node.reloader.is_refused, 5)
+    mounted.set()
+    await until_async(lambda: node.reloader.reloads, 20)
+    running.cancel()
+    assert node.shown_to(node) == renewed
+
+
+def test_keys_load_on_a_system_without_files_in_memory(
+    tmp_path: Path, authority: trustme.CA, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delattr(os, "memfd_create")
+    node = Member(tmp_path, authority)
+    assert node.shown_to(node) == node.first
