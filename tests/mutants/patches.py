@@ -16,6 +16,7 @@ from mutants.locks import LOCKS
 from mutants.members import MEMBERS
 from mutants.moving import MOVING
 from mutants.places import occurrences, replaced
+from mutants.reaching import REACHING
 from mutants.recovery import RECOVERY
 from mutants.standby import STANDBY
 
@@ -430,5 +431,5 @@ MUTANTS = (
            ("controller/test_plan.py::test_h37_the_mirror_says_that_it_is_a_hint_and_nothing_is_read_from_it",)),
     *(Mutant(*one) for one in MOVING),
     *(Mutant(*one) for one in (*ADDRESSES, *ADMINISTRATION, *AROUND, *EPOCHS, *HOLDING_ON, *LIFECYCLE)),
-    *(Mutant(*one) for one in (*LOCKS, *MEMBERS, *RECOVERY, *STANDBY)),
+    *(Mutant(*one) for one in (*LOCKS, *MEMBERS, *REACHING, *RECOVERY, *STANDBY)),
 )  # fmt: skip
