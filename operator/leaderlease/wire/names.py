@@ -24,6 +24,8 @@ from typing import Any, ClassVar, Final
 
 from aiohappyeyeballs import start_connection
 
+from leaderlease.wire.reasons import UNANSWERED
+
 LOOKUP_MAX_S: Final = 15.0
 """How long a connection waits for a name without known addresses. Each dead name server costs 5 s."""
 REFRESH_S: Final = 30.0
@@ -235,7 +237,7 @@ def _close_unused(attempt: "asyncio.Task[socket.socket]") -> None:
 
 
 def _unanswered() -> OSError:
-    return socket.gaierror(socket.EAI_AGAIN, "no name server answers")
+    return socket.gaierror(socket.EAI_AGAIN, UNANSWERED)
 
 
 def _ask(place: Place, on_answer: Callable[[Answer], None]) -> None:

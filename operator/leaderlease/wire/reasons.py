@@ -1,13 +1,13 @@
 """Short, readable reasons why a connection failed or ended, in place of errno numbers and library names."""
 
 import errno
-import socket
 from typing import Final
 
 from leaderlease.errors import ConfigError
 
 REFUSED: Final = "connection refused"
 CLOSED: Final = "the other side closed the connection"
+UNANSWERED: Final = "no name server answers"
 NOT_DECLARED: Final = "is not declared"
 """In the refusal of a candidate, in every release. Clients wait at this one after a recovery."""
 NO_MAJORITY: Final = "it cannot reach a majority of the nodes"
@@ -23,8 +23,8 @@ def reason_of(error: BaseException) -> str:
         return REFUSED
     if isinstance(error, ConnectionResetError):
         return CLOSED
-    if isinstance(error, socket.gaierror):
-        return "unknown host: no name server answers" if error.errno == socket.EAI_AGAIN else "unknown host"
+    if type(error).__name__ == "gaierror":
+        return f"unknown host: {UNANSWERED}" if UNANSWERED in error.args else "unknown host"
     if isinstance(error, TimeoutError) and not error.errno:
         return "no answer in time"
     # ``ssl`` is not imported for this: a client without TLS does not pay for it.
