@@ -104,7 +104,7 @@ async def test_an_attempt_gets_renewed_certificates_but_does_not_wait_for_a_hung
     monkeypatch.setattr(tls, "stamp", lambda files: mounted.wait(60) and stamp(files))
     trustme.CA().cert_pem.write_to_path(ca, append=True)
     mounted.clear()
-    await given.refresh(0.1)
+    await asyncio.wait_for(given.refresh(0.1), errand.STUCK_S - 1)
     assert given.tls.renewed is None
     mounted.set()
     await given.refresh(PATIENT_S)

@@ -32,7 +32,7 @@ ADDRESSES: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = 
     ("the pause between redials has no limit", BESIDES, "pause_s",
      "min(BACKOFF_MAX_S, ", "min(60.0, ", REDIAL),
     ("a redial waits for the name server", BESIDES, "Names.connect",
-     "for one in name.known.found if", "for one in () if", REDIAL),
+     "for one in found if", "for one in () if", REDIAL),
     ("a node announces every address", BESIDES, "own_endpoint",
      "peer_host if _is_unspecified(host) else host", "host",
      (f"{PEERS}a_node_announces_an_address_that_can_be_dialled",)),

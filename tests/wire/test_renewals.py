@@ -16,9 +16,12 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from leaderlease.node.addresses import own_names
+from leaderlease.node.config import NodeConfig
+from leaderlease.node.listeners import Listeners
 from leaderlease.wire import reload, tls
 from leaderlease.wire.reload import ClientTls, Reloader
 from leaderlease.wire.tls_dial import dial_options
+from support.nodes import CLUSTER
 from support.waiting import until_async
 
 SERVER, CLIENT = ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH
@@ -134,6 +137,15 @@ def test_a_name_may_be_dropped_only_if_no_client_has_used_it(node: Member, autho
     assert not node.reloader.poll()
     node.issue(authority, names=(OWN, SERVICE))
     assert node.reloader.poll()
+
+
+async def test_a_node_checks_both_roles_and_its_own_name(node: Member, authority: trustme.CA, tmp_path: Path) -> None:
+    files = dict(zip(("tls_cert", "tls_key", "tls_ca"), node.files, strict=True))
+    listeners = Listeners(NodeConfig(name="a", data=tmp_path, peers=(("a", f"{OWN}:1"),), cluster=CLUSTER, **files))
+    for fault in ({"usages": (SERVER,)}, {"usages": (CLIENT,)}, {"names": (SERVICE,)}, {}):
+        node.issue(authority, **fault)
+        assert await listeners.certificates.check() == (not fault)
+    listeners.close()
 
 
 def test_only_dns_names_count_as_own_names() -> None:
