@@ -247,9 +247,14 @@ async def test_a_hung_mount_is_reported_and_blocks_no_loop(
     assert node.shown_to(node) == renewed
 
 
-def test_keys_load_on_a_system_without_files_in_memory(
-    tmp_path: Path, authority: trustme.CA, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("is_linux", [True, False])
+def test_keys_load_without_memfd_create_and_on_linux_without_a_temporary_folder(
+    tmp_path: Path, authority: trustme.CA, monkeypatch: pytest.MonkeyPatch, is_linux: bool
 ) -> None:
-    monkeypatch.delattr(os, "memfd_create")
+    monkeypatch.delattr(os, "memfd_create", raising=False)
+    if is_linux:
+        monkeypatch.setattr("tempfile.tempdir", str(tmp_path / "missing"))
+    else:
+        monkeypatch.setattr(tls, "_DESCRIPTORS", tmp_path / "missing")
     node = Member(tmp_path, authority)
     assert node.shown_to(node) == node.first

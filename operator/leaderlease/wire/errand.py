@@ -78,7 +78,7 @@ class Errand(Generic[Result]):
         outcome: Result | Exception
         try:
             outcome = self._work()
-        except Exception as error:  # noqa: BLE001  (whoever waits for the result gets it)
+        except Exception as error:  # noqa: BLE001  (``result`` raises it)
             outcome = error
         with contextlib.suppress(RuntimeError):  # The loop was closed meanwhile.
             call.get_loop().call_soon_threadsafe(call.set_result, outcome)

@@ -35,6 +35,7 @@ PEM_BYTES_MAX: Final = 1 << 20
 """One file of certificates or one key, in bytes."""
 _BEGIN: Final = re.compile(rb"^-----BEGIN ", re.MULTILINE)
 _KEY_MARKS: Final = ("PRIVATE KEY", "EC PRIVATE KEY", "RSA PRIVATE KEY", "ENCRYPTED PRIVATE KEY")
+_CLOSE_ON_EXEC: Final = 1
 _DESCRIPTORS: Final = Path("/proc/self/fd")
 
 
@@ -222,11 +223,7 @@ def _read(flag: str, path: Path, marks: tuple[str, ...], what: str, *, waits: bo
 @contextlib.contextmanager
 def _as_file(content: bytes) -> Iterator[Path]:
     """Yield a path with this content, because ``ssl`` loads keys only from files. On Linux, it is on no disk."""
-    try:
-        descriptor = os.memfd_create("pem") if _DESCRIPTORS.is_dir() else None
-    except (AttributeError, OSError):
-        descriptor = None
-    if descriptor is not None:
+    if _DESCRIPTORS.is_dir() and (descriptor := _file_in_memory()) >= 0:
         with os.fdopen(descriptor, "wb") as file:
             file.write(content)
             file.flush()
@@ -238,6 +235,18 @@ def _as_file(content: bytes) -> Iterator[Path]:
         path = Path(folder, "pem")
         path.write_bytes(content)
         yield path
+
+
+def _file_in_memory() -> int:
+    """Return the descriptor of a new file, or -1."""
+    with contextlib.suppress(AttributeError, OSError):
+        return os.memfd_create("pem")
+    with contextlib.suppress(AttributeError, ImportError, OSError):
+        # Pythons that were built for an old C library, such as conda's, lack that function.
+        import ctypes
+
+        return int(ctypes.CDLL(None).memfd_create(b"pem", _CLOSE_ON_EXEC))
+    return -1
 
 
 def _is_certificate(content: bytes) -> bool:
