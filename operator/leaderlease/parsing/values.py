@@ -76,6 +76,11 @@ def printable(text: str) -> str:
     return _UNSEEN.sub(lambda found: ascii(found[0])[1:-1], text)
 
 
+def printable_line(text: str) -> str:
+    """The same as :func:`printable`, and line ends too, so that the text cannot start a line of a log."""
+    return printable(text).replace("\n", "\\n")
+
+
 def refuse(field: str, value: object, allowed: str) -> NoReturn:
     """Raise the error for an invalid value.
 
