@@ -130,3 +130,9 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: p
         terminalreporter.section("not tested", sep="-")
         for line in lines:
             terminalreporter.write_line(line)
+
+
+@pytest.fixture
+def patient(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let a brief wait for a log or a file last until the work is done, as it does on a machine that is not busy."""
+    monkeypatch.setattr("leaderlease.background.worker.allowance_s", lambda *_: 60.0)

@@ -83,14 +83,14 @@ class Tracer:
 
 
 def _disk_threads(node: Node) -> list[Path]:
-    """Wait until the process has a thread of Python besides its event loop, and return those."""
+    """Wait until the process has a thread of Python besides its event loop and its log, and return those."""
     assert node.process is not None
     pid = node.process.pid
 
     def others() -> list[Path]:
         assert node.is_running, f"{node.name} ended:\n{node.tail()}"
         tasks = [task for task in Path(f"/proc/{pid}/task").iterdir() if task.name != str(pid)]
-        return [task for task in tasks if (task / "comm").read_text() != "libuv-worker\n"]
+        return [task for task in tasks if (task / "comm").read_text() not in ("libuv-worker\n", "log\n")]
 
     return until(f"{node.name} has a thread for its disk", others)
 

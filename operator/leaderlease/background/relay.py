@@ -1,0 +1,41 @@
+"""Calls the application's log handlers in a thread, so that a handler that blocks cannot stop renewals.
+
+Rule 1: records keep their order, their fields and their context variables. A handler that is quick has the record when
+        the logging call returns.
+Rule 2: a message is one line, whatever text of a user it contains.
+"""
+
+import contextvars
+import logging
+from collections.abc import Callable
+from typing import Final
+
+from leaderlease.background.backlog import NOTICE, Backlog
+from leaderlease.parsing.values import printable_line
+
+_backlog: Final = Backlog(
+    "leaderlease log", lambda lines: logging.getLogger("leaderlease.session").warning(NOTICE, lines), linger_s=0.0
+)
+
+
+def relay(*names: str) -> None:
+    """Pass the records of these loggers through the thread."""
+    for name in names:
+        # First, so that the application's filters run only in the thread.
+        logging.getLogger(name).filters.insert(0, _divert)
+
+
+def log_later(log: Callable[[], object]) -> None:
+    """Call a function that logs in the thread, with the caller's context variables."""
+    context = contextvars.copy_context()
+    _backlog.put(lambda: context.run(log), 0)
+
+
+def _divert(record: logging.LogRecord) -> bool:
+    if _backlog.worker.is_this_thread:
+        return True
+    text = record.getMessage()
+    if (line := printable_line(text)) != text:
+        record.msg, record.args = line, ()
+    log_later(lambda: logging.getLogger(record.name).handle(record))
+    return False

@@ -1,0 +1,81 @@
+"""Standard error and standard output that never block: logs, warnings, tracebacks and ``print`` all go through them.
+
+The descriptors keep their flags. ``O_NONBLOCK`` would also apply to the other processes that share them.
+"""
+
+import io
+import os
+import select
+import sys
+from typing import Any, TextIO
+
+from leaderlease.background.backlog import NOTICE, Backlog
+
+
+class _Queued(io.RawIOBase):
+    """Writes to a descriptor in a thread.
+
+    Args:
+        is_log: Lines that cannot be written count as dropped. Otherwise the error is raised, at the latest by the next
+            write, and the notice about dropped lines goes to standard error.
+    """
+
+    def __init__(self, descriptor: int, *, is_log: bool) -> None:
+        self._descriptor = descriptor
+        self._is_log = is_log
+        self._error: OSError | None = None
+        # The thread stays, because the log matters most when no further thread can be started.
+        self._backlog = Backlog("log", self._tell, linger_s=None)
+
+    def writable(self) -> bool:
+        return True
+
+    def fileno(self) -> int:
+        return self._descriptor
+
+    def isatty(self) -> bool:
+        return os.isatty(self._descriptor)
+
+    def write(self, buffer: Any, /) -> int:
+        if data := bytes(buffer):
+            self._backlog.put(lambda: self._send(data), len(data), max(1, data.count(b"\n")))
+        error, self._error = self._error, None
+        if error is not None:
+            raise error
+        return len(data)
+
+    def _tell(self, lines: int) -> None:
+        if self._is_log:
+            self._send(f"leaderlease: warning: {NOTICE % lines}\n".encode())
+        else:
+            sys.stderr.write(f"leaderlease: warning: standard output: {NOTICE % lines}\n")
+
+    def _send(self, data: bytes) -> None:
+        while data:
+            try:
+                data = data[os.write(self._descriptor, data) :]
+            except BlockingIOError:
+                # Another process has set O_NONBLOCK.
+                select.select([], [self._descriptor], [])
+            except OSError as error:
+                self._backlog.dropped += data.count(b"\n")
+                self._error = None if self._is_log else error
+                return
+
+
+def queue_stderr() -> None:
+    """Make ``sys.stderr`` write through a queue. A stream that a program has put in its place is left alone."""
+    if sys.stderr is sys.__stderr__:
+        sys.stderr = _queued(sys.stderr, is_log=True)
+
+
+def queue_stdout() -> None:
+    """The same for ``sys.stdout``."""
+    if sys.stdout is sys.__stdout__:
+        sys.stdout = _queued(sys.stdout, is_log=False)
+
+
+def _queued(stream: TextIO, *, is_log: bool) -> TextIO:
+    stream.flush()
+    raw: Any = _Queued(stream.fileno(), is_log=is_log)
+    return io.TextIOWrapper(raw, stream.encoding, "backslashreplace", line_buffering=True)

@@ -1,0 +1,185 @@
+"""A thread that runs jobs in order.
+
+Rule 1: submitting a job never waits. A job that has not begun is replaced by a later one with the same key.
+Rule 2: a caller may wait briefly, so that a healthy pipe or disk keeps the order of events. All such waits of a process
+        share one allowance. After a wait has run out, nobody waits for that worker until it has caught up.
+Rule 3: the thread is a daemon, so a job that hangs does not keep the process alive.
+"""
+
+import asyncio
+import contextlib
+import errno
+import math
+import os
+import threading
+import time
+import traceback
+from collections import OrderedDict
+from collections.abc import Callable, Hashable
+from pathlib import Path
+from typing import Final, TypeVar
+
+BRIEF_S: Final = 0.1
+"""The allowance of rule 2: the longest wait."""
+BRIEF_SHARE: Final = 0.05
+"""The allowance refills at this rate, so waits take no larger share of the time."""
+LINGER_S: Final = 60.0
+"""How long an idle thread stays."""
+
+T = TypeVar("T")
+Job = Callable[[], object]
+
+
+def allowance_s(repaid_at_s: float, now_s: float) -> float:
+    """Return how long a caller may wait now, if the allowance is full again at ``repaid_at_s`` (rule 2)."""
+    return max(0.0, BRIEF_S - max(0.0, repaid_at_s - now_s) * BRIEF_SHARE)
+
+
+class Worker:
+    """Runs jobs in a thread that starts with the first one. The caller bounds the number of keys and of other jobs.
+
+    Args:
+        linger_s: How long the thread stays without a job; None: until the process ends.
+    """
+
+    _repaid_at_s = -math.inf
+
+    def __init__(self, name: str, linger_s: float | None = LINGER_S) -> None:
+        self._name = name
+        self._linger_s = linger_s
+        self._reset()
+
+    def _reset(self) -> None:
+        self._process = os.getpid()
+        # The lock is reentrant: a signal handler or a finalizer can log while this thread holds it.
+        self._changed = threading.Condition()
+        self._jobs: OrderedDict[Hashable, Job] = OrderedDict()
+        self._wakers: list[Callable[[], None]] = []
+        self._thread: threading.Thread | None = None
+        self._began_s: float | None = None
+        self._is_behind = False
+
+    @property
+    def _lock(self) -> threading.Condition:
+        if self._process != os.getpid():
+            # A forked child has no thread, and the jobs are those of its parent.
+            self._reset()
+        return self._changed
+
+    @property
+    def backlog(self) -> int:
+        """The number of jobs that have not ended."""
+        with self._lock:
+            return len(self._jobs) + (self._began_s is not None)
+
+    @property
+    def busy_s(self) -> float:
+        """For how long the present job has been running; 0 if there is none."""
+        began_s = self._began_s
+        return 0.0 if began_s is None else time.monotonic() - began_s
+
+    @property
+    def is_this_thread(self) -> bool:
+        """Whether a job of this worker is the caller."""
+        return threading.current_thread() is self._thread
+
+    def submit(self, job: Job, key: Hashable = None) -> None:
+        """Run a job after those that were submitted before (rule 1)."""
+        with self._lock:
+            self._jobs[object() if key is None else key] = job
+            self._changed.notify_all()
+            if self._thread is None:
+                self._thread = threading.Thread(target=self._serve, name=self._name, daemon=True)
+                try:
+                    self._thread.start()
+                except RuntimeError:
+                    # No thread is available. The next job tries again.
+                    self._thread = None
+
+    def wait_briefly(self) -> None:
+        """Wait for all jobs, as far as rule 2 allows."""
+        if not self.backlog or self._is_behind or self.is_this_thread:
+            return
+        began_s = time.monotonic()
+        with self._lock:
+            self._is_behind = not self.join(allowance_s(Worker._repaid_at_s, began_s))
+        Worker._repaid_at_s = max(Worker._repaid_at_s, began_s) + min(time.monotonic() - began_s, BRIEF_S) / BRIEF_SHARE
+
+    def join(self, timeout_s: float) -> bool:
+        """Block until all jobs have ended, and return whether they did in time."""
+        with self._lock:
+            return self._changed.wait_for(lambda: not self.backlog, timeout_s)
+
+    async def idle(self, timeout_s: float = math.inf) -> bool:
+        """The same as :meth:`join`, while the event loop keeps running."""
+        loop, is_idle = asyncio.get_running_loop(), asyncio.Event()
+
+        def wake() -> None:
+            with contextlib.suppress(RuntimeError):  # The loop is closed.
+                loop.call_soon_threadsafe(is_idle.set)
+
+        with self._lock:
+            if not self.backlog:
+                return True
+            self._wakers.append(wake)
+        try:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(None if math.isinf(timeout_s) else timeout_s):
+                    await is_idle.wait()
+        finally:
+            with self._lock, contextlib.suppress(ValueError):
+                self._wakers.remove(wake)
+        return is_idle.is_set()
+
+    async def call(self, job: Callable[[], T]) -> T:
+        """Run a job, and return its result or raise its exception. A cancellation withdraws it, unless it has begun."""
+        loop = asyncio.get_running_loop()
+        outcome: asyncio.Future[T] = loop.create_future()
+
+        def deliver(setter: Callable[[], None]) -> None:
+            with contextlib.suppress(RuntimeError):  # The loop is closed.
+                loop.call_soon_threadsafe(lambda: None if outcome.done() else setter())
+
+        def run() -> None:
+            try:
+                result = job()
+            except Exception as error:  # noqa: BLE001
+                failure = error
+                deliver(lambda: outcome.set_exception(failure))
+            else:
+                deliver(lambda: outcome.set_result(result))
+
+        self.submit(run, outcome)
+        try:
+            if self._thread is None and self.backlog:
+                raise OSError(errno.EAGAIN, "no thread can be started")
+            return await outcome
+        finally:
+            with self._lock:
+                self._jobs.pop(outcome, None)
+
+    def _serve(self) -> None:
+        with contextlib.suppress(OSError):
+            # `ps -T` then shows which thread hangs.
+            Path("/proc/thread-self/comm").write_text(self._name)
+        while (job := self._next()) is not None:
+            try:
+                job()
+            except BaseException:  # noqa: BLE001
+                # Later jobs must still run, even if a log handler calls sys.exit().
+                with contextlib.suppress(OSError, ValueError):
+                    traceback.print_exc()
+
+    def _next(self) -> Job | None:
+        with self._lock:
+            self._began_s = None
+            if not self._jobs:
+                self._is_behind = False
+                self._changed.notify_all()
+                while self._wakers:
+                    self._wakers.pop()()
+            if not self._changed.wait_for(lambda: self._jobs, self._linger_s):
+                self._thread = None
+                return None
+            self._began_s = time.monotonic()
+            return self._jobs.popitem(last=False)[1]
