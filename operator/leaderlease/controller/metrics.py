@@ -3,10 +3,11 @@
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from prometheus_client import CollectorRegistry, Counter, Histogram, disable_created_metrics
-from prometheus_client.core import GaugeMetricFamily
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
+from leaderlease.background.backlog import DROPPED_HELP, dropped_lines
 from leaderlease.version import __version__
 
 ReadCertificate = Callable[[], tuple[Mapping[str, float], bool]]
@@ -89,3 +90,4 @@ class _Gauges(Collector):
         )
         info.add_metric([__version__], 1)
         yield info
+        yield CounterMetricFamily("leaderlease_log_lines_dropped", DROPPED_HELP, value=dropped_lines())

@@ -13,6 +13,7 @@ from prometheus_client import CollectorRegistry
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
 from prometheus_client.registry import Collector
 
+from leaderlease.background.backlog import DROPPED_HELP, dropped_lines
 from leaderlease.node.engine.client_session import LEASE
 from leaderlease.node.engine.driver import Driver
 from leaderlease.node.engine.histogram import Durations
@@ -49,6 +50,7 @@ class NodeCollector(Collector):
         """Yield every metric of this node."""
         info = {"version": __version__, "python": platform.python_version()}
         yield _gauge("build_info", "Version of the running software, as a label.", [(1, info)])
+        yield _counter("log_lines_dropped", DROPPED_HELP, dropped_lines())
         if self._node.certificates is not None:
             yield from _certificates(self._node.certificates)
         sessions = self._node.sessions
