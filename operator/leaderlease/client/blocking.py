@@ -15,6 +15,7 @@ from functools import partial
 from types import TracebackType
 from typing import Any, Final, Self, TypeVar
 
+from leaderlease.background.relay import log_later
 from leaderlease.client import arguments, sdk
 from leaderlease.client.blocking_lease import Lead, Lease
 from leaderlease.client.blocking_quorum import Quorum
@@ -377,6 +378,7 @@ class Client:
 
 def _serve(loop: asyncio.AbstractEventLoop) -> None:
     asyncio.set_event_loop(loop)
+    loop.set_exception_handler(lambda _, context: log_later(partial(loop.default_exception_handler, context)))
     try:
         loop.run_forever()
         if left := asyncio.all_tasks(loop):
