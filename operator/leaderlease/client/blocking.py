@@ -16,6 +16,7 @@ from types import TracebackType
 from typing import Any, Final, Self, TypeVar
 
 from leaderlease.background.relay import log_later
+from leaderlease.background.worker import Worker
 from leaderlease.client import arguments, sdk
 from leaderlease.client.blocking_lease import Lead, Lease
 from leaderlease.client.blocking_quorum import Quorum
@@ -189,10 +190,10 @@ class Client:
         duration: Duration = None,
         on_lost: Callable[[], None] | None = None,
     ) -> Lease:
-        """The same as ``leaderlease.Client.resume_for``. ``remaining`` is called in the client's thread."""
-        ticket = Ticket()
+        """The same as ``leaderlease.Client.resume_for``. ``remaining`` is called in a separate thread."""
+        ticket, worker = Ticket(), Worker("leaderlease remaining", linger_s=0.0)
         try:
-            ask = partial(self._inner.resume_for, name, identity, nonce, remaining, duration=duration)
+            ask = partial(self._inner._resume, name, identity, nonce, remaining, duration=duration, worker=worker)
             lease = self._granted(ticket, ask, on_lost)
             assert isinstance(lease, Lease)
             return lease
