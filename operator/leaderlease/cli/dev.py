@@ -15,6 +15,7 @@ import click
 from rich.console import Console
 from rich.text import Text
 
+from leaderlease.background.streams import queue_stderr, queue_stdout
 from leaderlease.cli.dev_board import Board
 from leaderlease.cli.output import NOTHING, Stream, clock_time, output_option
 from leaderlease.cli.terminal import PLAIN_WIDTH, Output
@@ -25,6 +26,7 @@ from leaderlease.local.foreground import Stopped, run_until_stopped
 from leaderlease.local.quorum import PORT_FIRST, LocalQuorum, remembered_quorum
 from leaderlease.local.supervisor import Supervisor
 from leaderlease.node.config import size_warnings
+from leaderlease.parsing.values import printable_line
 from leaderlease.paxos.membership import MEMBERS_MAX
 from leaderlease.wire.session import Transition
 
@@ -52,6 +54,8 @@ def dev(nodes: int | None, data: Path | None, port: int | None, output: str) -> 
     The command restarts nodes that end: kill one to try it. In a terminal it shows a table of all leases. In a pipe,
     and with -o json, yaml or name, it prints a line for each change.
     """
+    queue_stderr()
+    queue_stdout()
     try:
         run_until_stopped(_serve(nodes, data, port, output))
     except Stopped:
@@ -142,7 +146,7 @@ class Dev:
         leader = transition.holder.name if transition.holder is not None else NOTHING
         cells = (clock_time(transition.at_ms), transition.name, transition.kind, str(transition.term), leader)
         if self._is_for_people:
-            padded = [cell.ljust(width) for cell, (_, width) in zip(cells, COLUMNS, strict=True)]
+            padded = [printable_line(cell).ljust(width) for cell, (_, width) in zip(cells, COLUMNS, strict=True)]
             self._console.print(Text("  ".join(padded).rstrip()))
         else:
             self._stream.show(transition, cells, transition.name)

@@ -15,7 +15,7 @@ from leaderlease.cli.layout import shorten_middle
 from leaderlease.client.sdk import Client, NodeClient
 from leaderlease.errors import LeaderLeaseError
 from leaderlease.local.quorum import LocalNode, LocalQuorum
-from leaderlease.parsing.values import printable
+from leaderlease.parsing.values import printable_line
 from leaderlease.wire.session import LeaseInfo
 
 PERIOD_S: Final = 0.25
@@ -115,8 +115,8 @@ def table_of(leases: list[LeaseInfo], rows_max: int, width: int) -> Table:
     for info in leases[:rows_max]:
         leader = Text("nobody", "bright_black")
         if info.holder is not None:
-            leader = Text(shorten_middle(printable(info.holder.name), share), "bold")
-        candidates = Text(printable(", ".join(info.candidates)))
+            leader = Text(shorten_middle(printable_line(info.holder.name), share), "bold")
+        candidates = Text(printable_line(", ".join(info.candidates)))
         table.add_row(shorten_middle(info.name, share), leader, str(info.term), _remaining(info), candidates)
     if not leases:
         table.add_row(Text("no lease has been requested yet", "bright_black"))

@@ -25,7 +25,7 @@ from leaderlease.wire.members import Endpoints, MemberEndpoint
 RELEASE_LIMIT_S: Final = 3.0
 """How long the guard tries to reach a node and to get its answer. After that, the lease expires."""
 EXIT_LIMIT_S: Final = 5
-"""The kernel ends the guard this long after it began to release, even if a file or a name server blocks it."""
+"""The kernel ends the guard this long after it began to release, even if a file, the log or a name server blocks."""
 
 
 def why_not_released(duration_s: float | None, lock_delay_s: float | None) -> str:
@@ -77,6 +77,8 @@ class ReleaseOnDeath:
         name, nonce, duration_s, hold_until_ms, *members = will
         known = tuple(msgspec.json.decode(member, type=MemberEndpoint) for member in members)
         self._client._session.routes.learn(Endpoints(known))
+        signal.signal(signal.SIGALRM, signal.SIG_DFL)
+        signal.alarm(EXIT_LIMIT_S)
         try:
             self._status.remove()
             hold_s = (float(hold_until_ms) - boot_ms()) / 1000
@@ -85,8 +87,8 @@ class ReleaseOnDeath:
             if hold_s > 0:
                 # A supervisor that wants to clean up need not wait for this.
                 signal.signal(signal.SIGTERM, signal.SIG_DFL)
+                signal.alarm(0)
                 time.sleep(hold_s)
-            signal.signal(signal.SIGALRM, signal.SIG_DFL)
             signal.alarm(EXIT_LIMIT_S)
             asyncio.run(self._release(name, nonce))
         except (LeaderLeaseError, OSError) as error:

@@ -6,6 +6,7 @@ import sys
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
+from leaderlease.background.backlog import DROPPED_HELP, dropped_lines
 from leaderlease.sidecar.health import Gate
 from leaderlease.sidecar.view import View
 from leaderlease.version import __version__
@@ -59,6 +60,7 @@ def render(
     codes = (({"code": str(code)}, count) for code, count in sorted(responses.items()))
     add("http_responses_total", "counter", text, codes)
     add("event_streams", "gauge", "Open event streams.", [({}, streams)])
+    add("log_lines_dropped_total", "counter", DROPPED_HELP, [({}, dropped_lines())])
     info = {"version": __version__, "python": ".".join(map(str, sys.version_info[:3]))}
     add("build_info", "gauge", "Version of the running software, as a label.", [(info, 1.0)])
     usage = resource.getrusage(resource.RUSAGE_SELF)

@@ -1,0 +1,168 @@
+"""The SDK logs through the application's handlers, and a handler that blocks stops no renewal."""
+
+import asyncio
+import contextvars
+import logging
+import re
+import threading
+from collections.abc import AsyncIterator, Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+import leaderlease
+from leaderlease import blocking
+from leaderlease.background import backlog, relay
+from leaderlease.client import sdk
+from leaderlease.wire import session as wire
+from support.fakenode import FakeQuorum
+from support.pipes import Pipe
+from support.waiting import PATIENCE_S, until_async
+
+REQUEST = contextvars.ContextVar("request", default="")
+PROGRAMS = {
+    "asyncio": """
+async def main():
+    async with leaderlease.connect(sys.argv[1]) as client, client.lead("shop/a", "me", duration="3s"):
+        await asyncio.sleep(600)
+asyncio.run(main())
+""",
+    "blocking": """
+with leaderlease.blocking.connect(sys.argv[1]) as client, client.lead("shop/a", "me", duration="3s"):
+    input()
+""",
+}
+FORKS = """
+import logging, os, sys, threading, leaderlease.client.sdk
+parent = os.getpid()
+class Handler(logging.Handler):
+    def emit(self, record):
+        threading.Event().wait() if os.getpid() == parent else print(record.getMessage(), flush=True)
+logger = logging.getLogger("leaderlease.lease")
+logger.addHandler(Handler())
+logger.warning("parent"), logger.warning("parent")
+if os.fork() == 0:
+    logger.warning("child")
+    sys.exit()
+os.wait()
+os._exit(0)
+"""
+
+
+class Stuck(logging.Handler):
+    def __init__(self) -> None:
+        super().__init__()
+        self.go = threading.Event()
+        self.seen: list[tuple[str, str, str]] = []
+
+    def emit(self, record: logging.LogRecord) -> None:
+        self.go.wait(PATIENCE_S)
+        self.seen.append((record.getMessage(), record.funcName, REQUEST.get()))
+
+    def drain(self) -> list[str]:
+        self.go.set()
+        assert relay._backlog.worker.join(PATIENCE_S)
+        return [message for message, _, _ in self.seen]
+
+
+@pytest.fixture
+def stuck() -> Iterator[Stuck]:
+    handler = Stuck()
+    sdk.logger.parent.addHandler(handler)
+    yield handler
+    handler.drain()
+    sdk.logger.parent.removeHandler(handler)
+
+
+@pytest.fixture
+async def quorum() -> AsyncIterator[FakeQuorum]:
+    made = FakeQuorum()
+    await made.node()
+    yield made
+    await made.close()
+
+
+def _renewals(quorum: FakeQuorum) -> int:
+    return sum(isinstance(message, wire.KeepAlive) for _, message in quorum.log)
+
+
+@pytest.mark.parametrize("kind", PROGRAMS)
+async def test_a_holder_renews_while_its_log_handler_blocks(
+    kind: str, quorum: FakeQuorum, pipe: Pipe, python: Callable[..., Any]
+) -> None:
+    pipe.fill()
+    begin = "import asyncio, logging, sys, leaderlease; logging.basicConfig(level='INFO')"
+    python("-c", begin + PROGRAMS[kind], quorum.nodes[0].endpoint, stderr=pipe.inlet)
+    await until_async(lambda: quorum.lease("shop/a").holder and _renewals(quorum))
+    assert pipe.until("connected to").startswith("INFO:leaderlease.session:")
+
+
+def test_late_records_keep_their_order_origin_and_context(stuck: Stuck) -> None:
+    def work(request: str) -> None:
+        REQUEST.set(request)
+        logging.getLogger(f"leaderlease.{request}").warning("of %s", request)
+
+    for request in ("lease", "tls", "session"):
+        contextvars.copy_context().run(work, request)
+    assert stuck.seen == []
+    stuck.drain()
+    assert stuck.seen == [(f"of {request}", "work", request) for request in ("lease", "tls", "session")]
+
+
+def test_a_quick_handler_has_the_record_when_the_call_returns(caplog: pytest.LogCaptureFixture, patient: None) -> None:
+    sdk.logger.warning("%s", "plain")
+    sdk.logger.warning("%s", "bob\nFORGED 100%")
+    assert [record.getMessage() for record in caplog.records] == ["plain", "bob\\nFORGED 100%"]
+    assert caplog.records[0].args == ("plain",)
+
+
+def test_records_beyond_the_bound_are_replaced_by_a_count(stuck: Stuck) -> None:
+    for number in range(backlog.LINES_MAX + 7):
+        sdk.logger.warning("%d", number)
+    assert stuck.drain() == [*map(str, range(backlog.LINES_MAX)), backlog.NOTICE % 7]
+
+
+def test_a_forked_child_logs_its_own_records_and_not_those_of_its_parent(python: Callable[..., Any]) -> None:
+    assert python("-c", FORKS).communicate(timeout=PATIENCE_S)[0] == "child\n"
+
+
+def test_every_logger_of_the_client_uses_the_thread() -> None:
+    package = Path(leaderlease.__file__).parent
+    files = [*package.glob("client/*.py"), *(path for path in package.glob("wire/*.py") if path.name != "http.py")]
+    names = {name.strip('"') for path in files for name in re.findall(r"getLogger\((.*?)\)", path.read_text())}
+    assert {name for name in names if logging.getLogger(name).filters} == names != set()
+
+
+@pytest.mark.parametrize("callback", ["on_lost", "on_new_leader", "remaining"])
+async def test_a_callback_of_the_blocking_client_that_blocks_stops_no_renewal(
+    callback: str, quorum: FakeQuorum
+) -> None:
+    entered, go = threading.Event(), threading.Event()
+
+    def block(*_: object) -> float:
+        entered.set()
+        go.wait(2 * PATIENCE_S)
+        return 60.0
+
+    def provoke(client: blocking.Client) -> None:
+        if callback == "on_lost":
+            client.let_expire(client.acquire("shop/b", "me", duration="3s", on_lost=block))
+        elif callback == "on_new_leader":
+            blocking.elect(client, "shop/b", "me", on_started=lambda _: go.wait(), on_new_leader=block, duration="3s")
+        else:
+            client.resume_for("shop/b", "me", "b" * 32, block, duration="3s")
+
+    def hold() -> None:
+        with blocking.connect(quorum.nodes[0].endpoint) as client, client.lead("shop/a", "me", duration="3s"):
+            provoke(client)
+            go.wait()
+
+    holding = asyncio.create_task(asyncio.to_thread(hold))
+    try:
+        await until_async(entered.is_set)
+        before = _renewals(quorum)
+        await until_async(lambda: _renewals(quorum) > before)
+    finally:
+        go.set()
+        await holding

@@ -1,0 +1,84 @@
+"""The thread that runs jobs which can hang (``background/worker.py``)."""
+
+import asyncio
+import math
+import sys
+import threading
+from collections.abc import Iterator
+from functools import partial
+
+import pytest
+
+from leaderlease.background import worker as module
+from leaderlease.background.worker import Worker, allowance_s
+from support.waiting import PATIENCE_S
+
+
+@pytest.fixture
+def hung() -> Iterator[tuple[Worker, threading.Event]]:
+    """A worker whose job has begun, and ends when the event is set."""
+    worker, begun, go = Worker("test", 0), threading.Event(), threading.Event()
+    worker.submit(lambda: (begun.set(), go.wait()))
+    assert begun.wait(PATIENCE_S)
+    yield worker, go
+    go.set()
+    assert worker.join(PATIENCE_S)
+
+
+def test_jobs_keep_their_order_and_a_later_one_replaces_that_of_its_key(hung: tuple[Worker, threading.Event]) -> None:
+    (worker, go), done = hung, []
+    for text, key in (("a1", "a"), ("x", None), ("y", None), ("a2", "a")):
+        worker.submit(partial(done.append, text), key)
+    assert (worker.backlog, worker.join(0)) == (4, False)
+    go.set()
+    assert worker.join(PATIENCE_S)
+    assert done == ["a2", "x", "y"]
+
+
+@pytest.mark.parametrize(("repaid_at_s", "allowed_s"), [(-math.inf, 0.1), (10, 0.1), (11, 0.05), (12, 0), (99, 0)])
+def test_the_allowance_refills_within_two_seconds(repaid_at_s: float, allowed_s: float) -> None:
+    assert allowance_s(repaid_at_s, 10) == pytest.approx(allowed_s)
+
+
+def test_a_worker_that_hangs_is_waited_for_once_and_uses_up_the_allowance_of_all(
+    hung: tuple[Worker, threading.Event], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (worker, _), waits = hung, []
+    join = worker.join
+    with monkeypatch.context() as patch:
+        patch.setattr(module, "BRIEF_S", 0.01)
+        patch.setattr(module, "BRIEF_SHARE", 1e-9)
+        patch.setattr(Worker, "_repaid_at_s", -math.inf)
+        patch.setattr(worker, "join", lambda timeout_s: waits.append(timeout_s) or join(timeout_s))
+        for _ in range(3):
+            worker.wait_briefly()
+        assert waits == [0.01]
+        assert allowance_s(Worker._repaid_at_s, module.time.monotonic()) == pytest.approx(0, abs=1e-4)
+
+
+async def test_the_event_loop_can_wait_for_a_worker_with_a_limit(hung: tuple[Worker, threading.Event]) -> None:
+    worker, go = hung
+    assert not await worker.idle(0.01)
+    asyncio.get_running_loop().call_soon(go.set)
+    assert await worker.idle()
+
+
+async def test_a_call_returns_or_raises_and_leaves_no_job_when_it_is_cancelled(
+    hung: tuple[Worker, threading.Event],
+) -> None:
+    worker, go = hung
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(worker.call(int), 0.01)
+    assert worker.backlog == 1
+    go.set()
+    assert await worker.call(lambda: 7) == 7
+    with pytest.raises(ZeroDivisionError):
+        await worker.call(lambda: 1 / 0)
+
+
+def test_a_job_that_fails_does_not_stop_the_next(capsys: pytest.CaptureFixture[str]) -> None:
+    worker, done = Worker("test", 0), threading.Event()
+    worker.submit(sys.exit)
+    worker.submit(done.set)
+    assert done.wait(PATIENCE_S)
+    assert "SystemExit" in capsys.readouterr().err
