@@ -19,7 +19,7 @@ def pipe() -> Iterator[Pipe]:
 
 @pytest.fixture
 def python() -> Iterator[Callable[..., "subprocess.Popen[str]"]]:
-    """A function that starts Python with these words. Its input and output are pipes, unless the test says otherwise."""
+    """A function that starts Python with these words. Its input and output are pipes by default."""
     started: list[subprocess.Popen[str]] = []
 
     def start(*words: object, **streams: Any) -> "subprocess.Popen[str]":

@@ -58,9 +58,9 @@ def test_a_worker_that_hangs_is_waited_for_once_and_uses_up_the_allowance_of_all
 
 async def test_the_event_loop_can_wait_for_a_worker_with_a_limit(hung: tuple[Worker, threading.Event]) -> None:
     worker, go = hung
-    assert not await worker.idle(0.01)
+    assert not await worker.catch_up(0.01)
     asyncio.get_running_loop().call_soon(go.set)
-    assert await worker.idle()
+    assert await worker.catch_up()
 
 
 async def test_a_call_returns_or_raises_and_leaves_no_job_when_it_is_cancelled(

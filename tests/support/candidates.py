@@ -57,6 +57,12 @@ class Boot:
     def refresh(self) -> None:
         self.refreshed.append(self.view.state)
 
+    def wait_briefly(self) -> None:
+        """The directory has no thread here."""
+
+    async def leave_file(self, view: View) -> None:
+        """No write is ever under way."""
+
     def is_in_file(self, view: View) -> bool:
         return self.is_file_stuck or view.is_leader()
 

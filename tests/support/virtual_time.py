@@ -10,11 +10,13 @@ from typing import Any
 
 import pytest
 
+from leaderlease.background.worker import Worker
 from leaderlease.client import sdk
 from leaderlease.client.clock import Instant
 from leaderlease.paxos.lease import RHO_PPM_DEFAULT
 from leaderlease.wire import names
 from leaderlease.wire.names import Addresses
+from support.waiting import PATIENCE_S
 
 START_S = 1_000.0
 TEST_MAX_S = 600.0
@@ -50,6 +52,10 @@ class VirtualTime:
         self.now_s = START_S
         self.errors: list[dict[str, Any]] = []
         self._servers: dict[int, Callable[[], asyncio.Protocol]] = {}
+        self._workers: set[Worker] = set()
+        submit = Worker.submit
+        # Time stands still while a thread writes a file or a log.
+        monkeypatch.setattr(Worker, "submit", lambda worker, *job: (self._workers.add(worker), submit(worker, *job)))
         loop: Any = asyncio.get_running_loop()
         self._select, loop._selector.select = loop._selector.select, self._jump
         self._create_server, loop.create_server = loop.create_server, self._listen
@@ -60,6 +66,8 @@ class VirtualTime:
 
     def _jump(self, timeout_s: float | None) -> Any:
         self.now_s += TURN_S
+        for worker in self._workers:
+            assert worker.join(PATIENCE_S), "a thread hangs"
         if not (ready := self._select(0)) and timeout_s != 0:
             assert timeout_s is not None, "every task waits, and no timer is set"
             assert self.now_s < START_S + TEST_MAX_S, "the test does not end"

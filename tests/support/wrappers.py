@@ -1,6 +1,7 @@
 """`leaderlease run` as a process, with a real child; and what is seen of both from outside."""
 
 import asyncio
+import contextlib
 import os
 import signal
 import subprocess
@@ -28,7 +29,11 @@ def worked(path: Path, term: int | None = None) -> list[tuple[int, float]]:
 
 def children(pid: int) -> list[int]:
     """Return the pids of what a process started and has not waited for."""
-    return [int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
+    found = []
+    for thread in Path(f"/proc/{pid}/task").iterdir():
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            found += map(int, (thread / "children").read_text().split())
+    return found
 
 
 def descendants(pid: int) -> list[int]:
@@ -59,10 +64,8 @@ class Runs:
         process = subprocess.Popen(
             [sys.executable, *self.program, "run", "--lease", self.lease, *options, "--", *map(str, command)],
             env={**os.environ, "LEADERLEASE_ENDPOINTS": ",".join(self.quorum.endpoints)},
-            stdout=subprocess.PIPE,
-            stderr=subprocess.PIPE,
             text=True,
-            **attributes,
+            **{"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, **attributes},
         )
         self.processes.append(process)
         return process

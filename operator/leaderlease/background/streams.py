@@ -65,13 +65,13 @@ class _Queued(io.RawIOBase):
 
 def queue_stderr() -> None:
     """Make ``sys.stderr`` write through a queue. A stream that a program has put in its place is left alone."""
-    if sys.stderr is sys.__stderr__:
+    if sys.__stderr__ is not None and sys.stderr is sys.__stderr__:
         sys.stderr = _queued(sys.stderr, is_log=True)
 
 
 def queue_stdout() -> None:
     """The same for ``sys.stdout``."""
-    if sys.stdout is sys.__stdout__:
+    if sys.__stdout__ is not None and sys.stdout is sys.__stdout__:
         sys.stdout = _queued(sys.stdout, is_log=False)
 
 

@@ -16,6 +16,7 @@ import time
 import traceback
 from collections import OrderedDict
 from collections.abc import Callable, Hashable
+from itertools import islice
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -53,8 +54,11 @@ class Worker:
         self._process = os.getpid()
         # The lock is reentrant: a signal handler or a finalizer can log while this thread holds it.
         self._changed = threading.Condition()
-        self._jobs: OrderedDict[Hashable, Job] = OrderedDict()
-        self._wakers: list[Callable[[], None]] = []
+        self._jobs: OrderedDict[Hashable, tuple[int, Job]] = OrderedDict()
+        """Each job with its place in the order."""
+        self._places = 0
+        self._wakers: dict[Callable[[], None], int] = {}
+        """Each is called when the jobs up to a place have ended."""
         self._thread: threading.Thread | None = None
         self._began_s: float | None = None
         self._is_behind = False
@@ -86,7 +90,9 @@ class Worker:
     def submit(self, job: Job, key: Hashable = None) -> None:
         """Run a job after those that were submitted before (rule 1)."""
         with self._lock:
-            self._jobs[object() if key is None else key] = job
+            self._places += 1
+            key = object() if key is None else key
+            self._jobs[key] = (self._jobs[key][0] if key in self._jobs else self._places, job)
             self._changed.notify_all()
             if self._thread is None:
                 self._thread = threading.Thread(target=self._serve, name=self._name, daemon=True)
@@ -110,26 +116,26 @@ class Worker:
         with self._lock:
             return self._changed.wait_for(lambda: not self.backlog, timeout_s)
 
-    async def idle(self, timeout_s: float = math.inf) -> bool:
-        """The same as :meth:`join`, while the event loop keeps running."""
-        loop, is_idle = asyncio.get_running_loop(), asyncio.Event()
+    async def catch_up(self, timeout_s: float = math.inf) -> bool:
+        """Wait for the jobs that were submitted so far, and return whether they have ended in time."""
+        loop, is_done = asyncio.get_running_loop(), asyncio.Event()
 
         def wake() -> None:
             with contextlib.suppress(RuntimeError):  # The loop is closed.
-                loop.call_soon_threadsafe(is_idle.set)
+                loop.call_soon_threadsafe(is_done.set)
 
         with self._lock:
             if not self.backlog:
                 return True
-            self._wakers.append(wake)
+            self._wakers[wake] = self._places
         try:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(None if math.isinf(timeout_s) else timeout_s):
-                    await is_idle.wait()
+                    await is_done.wait()
         finally:
-            with self._lock, contextlib.suppress(ValueError):
-                self._wakers.remove(wake)
-        return is_idle.is_set()
+            with self._lock:
+                self._wakers.pop(wake, None)
+        return is_done.is_set()
 
     async def call(self, job: Callable[[], T]) -> T:
         """Run a job, and return its result or raise its exception. A cancellation withdraws it, unless it has begun."""
@@ -176,10 +182,12 @@ class Worker:
             if not self._jobs:
                 self._is_behind = False
                 self._changed.notify_all()
-                while self._wakers:
-                    self._wakers.pop()()
+            next_place = min((place for place, _ in islice(self._jobs.values(), 1)), default=math.inf)
+            for wake in [wake for wake, place in self._wakers.items() if place < next_place]:
+                del self._wakers[wake]
+                wake()
             if not self._changed.wait_for(lambda: self._jobs, self._linger_s):
                 self._thread = None
                 return None
             self._began_s = time.monotonic()
-            return self._jobs.popitem(last=False)[1]
+            return self._jobs.popitem(last=False)[1][1]

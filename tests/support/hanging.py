@@ -1,0 +1,39 @@
+"""A file whose next writer hangs in the kernel, as on a frozen disk, and then continues."""
+
+import fcntl
+import os
+import signal
+from pathlib import Path
+
+from support.waiting import until
+
+
+class HangingFile:
+    """Creates a file with a kernel lease on it. The kernel ends such a lease 45 s after a writer began to wait."""
+
+    def __init__(self, path: Path, *, also_readers: bool = False) -> None:
+        draft = path.with_name("draft")
+        self._handle = os.open(draft, os.O_RDONLY | os.O_CREAT | os.O_CLOEXEC, 0o644)
+        # The usual notice about a writer is SIGIO, which would end this process.
+        fcntl.fcntl(self._handle, fcntl.F_SETSIG, signal.SIGURG)
+        fcntl.fcntl(self._handle, fcntl.F_SETLEASE, fcntl.F_WRLCK if also_readers else fcntl.F_RDLCK)
+
+        def is_placed() -> bool:
+            try:
+                path.hardlink_to(draft)
+            except FileExistsError:
+                return False
+            return True
+
+        until("no write is under way", is_placed)
+        draft.unlink()
+
+    def until_hanging(self) -> None:
+        """Wait until a process hangs in ``open``."""
+        until("a writer hangs", lambda: fcntl.fcntl(self._handle, fcntl.F_GETLEASE) == fcntl.F_UNLCK)
+
+    def close(self) -> None:
+        """Let the writer continue."""
+        if self._handle >= 0:
+            os.close(self._handle)
+            self._handle = -1
