@@ -37,6 +37,11 @@ def test_a_unit_hands_its_socket_to_the_command(recipes: Recipes, tmp_path: Path
     assert "sockets 1, mine 1" in unit.output
 
 
+def test_a_unit_sends_sigterm_to_the_wrapper_alone() -> None:
+    """The wrapper passes it on. By default, systemd would also send it to the command."""
+    assert "KillMode=mixed" in recipe("ini").splitlines()
+
+
 def test_a_container_needs_no_init(recipes: Recipes) -> None:
     """The wrapper is process 1 there: it passes signals on, and ends with the command's code."""
     service = yaml.safe_load(recipe("yaml"))["services"]["billing"]

@@ -34,6 +34,15 @@ print("ready", flush=True)
 while True:
     signal.pause()
 """
+HAS_A_WORKER = """
+import signal, subprocess, sys
+worker = subprocess.Popen(["sleep", "600"])
+signal.pthread_sigmask(signal.SIG_BLOCK, {int(sys.argv[1]), signal.SIGTERM})
+print("ready", flush=True)
+signal.sigwait({int(sys.argv[1])})
+print("reloaded", flush=True)
+print("the worker ended with", worker.wait(), flush=True)
+"""
 RSS_MAX_KIB = (36 if sys.version_info >= (3, 14) else 32) * 1024
 """The same imports take 3 to 4 MiB more under Python 3.14 than under 3.11."""
 """The budget of what runs beside the work (architecture)."""
@@ -131,6 +140,16 @@ def test_signals_reach_the_command(runs: Runs) -> None:
         assert next_line(process) == f"got {number.name.removeprefix('SIG')}"
     process.terminate()
     assert end(process)[0] == 5
+
+
+@pytest.mark.parametrize("number", [signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2])
+def test_a_signal_to_reload_spares_the_workers_and_sigterm_does_not(runs: Runs, number: signal.Signals) -> None:
+    process = runs.start(sys.executable, "-c", HAS_A_WORKER, int(number))
+    assert next_line(process) == "ready"
+    process.send_signal(number)
+    assert next_line(process) == "reloaded"
+    process.terminate()
+    assert next_line(process) == f"the worker ended with {-signal.SIGTERM}"
 
 
 def test_memory_stays_within_its_budget(runs: Runs) -> None:

@@ -39,6 +39,8 @@ IGNORED: Final = (
     *(signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU, signal.SIGPIPE),
 )
 """Signals that a terminal or supervisor may send to all processes. The guard exits only when the wrapper does."""
+FOR_CMD_ALONE: Final = frozenset({signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2})
+"""Signals that ask a service to reload or to reopen its log. They would kill its workers."""
 CHANGED_BY_PYTHON: Final = (signal.SIGPIPE, signal.SIGXFSZ)
 """Signals that Python ignores. CMD gets their default handling back."""
 NAMES_OF_PID: Final = ("LISTEN_PID", "WATCHDOG_PID")
@@ -116,11 +118,10 @@ class GuardLink:
         self.pid = 0
 
     def reap_others(self) -> None:
-        """Reap inherited child processes that have exited."""
-        for pid in children(os.getpid()):
-            if pid != self.pid:
-                with contextlib.suppress(ChildProcessError):
-                    os.waitpid(pid, os.WNOHANG)
+        """Reap inherited child processes that have exited. This does not search ``/proc``, which can take long."""
+        with contextlib.suppress(ChildProcessError):
+            while (ended := os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)) and ended.si_pid != self.pid:
+                os.waitpid(ended.si_pid, 0)
 
     def close(self) -> None:
         """End the guard, and wait until it and all its descendants have ended. Can be called again.
@@ -178,6 +179,15 @@ def fork_guard(argv: Sequence[str], on_death: OnDeath | None = None) -> GuardLin
     return GuardLink(mine, pid)
 
 
+def serve_checks(argv: Sequence[str]) -> None:
+    """Be the guard of a sidecar's health checks (``check_guard``). The connection is standard input."""
+    link = socket.socket(fileno=os.dup(0))
+    os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
+    guard = _Guard(link, argv)
+    link.send(b"ready")
+    guard.serve()
+
+
 def _has_reaped_all() -> bool:
     """Return whether the guard has no child left. It may not be allowed to kill the processes of another user."""
     try:
@@ -202,7 +212,8 @@ class _Guard:
         self._wrapper_group = os.getpgrp()
         self._terminal = self._foreground_terminal()
         # A separate process group: signals to the wrapper's group must not end the process that cleans up.
-        os.setpgid(0, 0)
+        if self._wrapper_group != self._pid:
+            os.setpgid(0, 0)
         # If the guard is stopped, the wrapper's exit resumes it.
         self._libc.prctl(_PR_SET_PDEATHSIG, signal.SIGCONT, 0, 0, 0)
         self._libc.prctl(_PR_SET_NAME, GUARD_NAME.encode(), 0, 0, 0)
@@ -385,7 +396,10 @@ class _Guard:
 
     def _signal(self, number: int) -> None:
         with contextlib.suppress(ProcessLookupError, PermissionError):
-            os.killpg(self._child, number)
+            if number in FOR_CMD_ALONE:
+                os.kill(self._child, number)
+            else:
+                os.killpg(self._child, number)
 
     def _pass_on(self, number: int) -> None:
         """Send a signal to CMD. Before the child has executed CMD it would ignore the signal, so queue it."""
@@ -405,18 +419,15 @@ class _Guard:
             return
         code = None
         self._signal(signal.SIGKILL)
-        while True:
-            killable = kill_below(self._pid)
-            try:
-                pid, status = os.waitpid(-1, os.WNOHANG)
-            except ChildProcessError:
-                break
-            if pid == self._child:
-                code = os.waitstatus_to_exitcode(status)
-            if code is not None and not killable:
-                # The remaining processes belong to another user, and the guard may not kill them.
-                break
-            if pid == 0:
+        with contextlib.suppress(ChildProcessError):
+            while True:
+                killable = kill_below(self._pid)
+                while (ended := os.waitpid(-1, os.WNOHANG)) != (0, 0):
+                    if ended[0] == self._child:
+                        code = os.waitstatus_to_exitcode(ended[1])
+                if code is not None and not killable:
+                    # The remaining processes belong to another user, and the guard may not kill them.
+                    break
                 time.sleep(REAP_POLL_S)
         self._child = 0
         if self._report >= 0:

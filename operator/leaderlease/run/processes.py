@@ -18,17 +18,21 @@ GUARD_NAME = "ll-guard"
 """The name of the guard process, as ``ps`` shows it."""
 
 
+def has_proc() -> bool:
+    """Return whether ``/proc`` shows the PID namespace of this process."""
+    try:
+        return str((PROC / "self").readlink()) == str(os.getpid())
+    except OSError:
+        return False
+
+
 def check_proc() -> None:
     """Make sure that processes can be found.
 
     Raises:
         ConfigError: ``/proc`` is not mounted, or belongs to another PID namespace.
     """
-    try:
-        is_ours = str((PROC / "self").readlink()) == str(os.getpid())
-    except OSError:
-        is_ours = False
-    if not is_ours:
+    if not has_proc():
         raise ConfigError(
             f"run: needs {PROC} of its own PID namespace, to end all processes of CMD before the lease expires"
         )
@@ -52,9 +56,11 @@ def kill_below(pid: int) -> list[int]:
 
 
 def _below(pid: int, find: Callable[[int], list[int]]) -> Iterator[int]:
-    for child in find(pid):
-        yield child
-        yield from _below(child, find)
+    parents = [pid]
+    while parents:
+        found = find(parents.pop())
+        yield from found
+        parents += found
 
 
 def _kill(pid: int) -> bool:
@@ -82,5 +88,6 @@ def _listed(pid: int) -> list[int]:
     found: list[int] = []
     with contextlib.suppress(OSError):
         for task in (PROC / str(pid) / "task").iterdir():
-            found += map(int, (task / CHILDREN).read_text().split())
+            with contextlib.suppress(OSError):  # This thread has ended.
+                found += map(int, (task / CHILDREN).read_text().split())
     return found

@@ -1,0 +1,129 @@
+"""Runs the command of a health check under a guard, so that nothing that it started outlives it or its timeout.
+
+Rule 1: one guard serves all checks, one after the other. It ends with the sidecar, and is replaced if it dies.
+Rule 2: a check does not start while a process of the previous one is left, so processes cannot pile up.
+Rule 3: the guard starts the command and enforces the timeout, so the event loop waits for neither.
+"""
+
+import asyncio
+import contextlib
+import os
+import socket
+import subprocess
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+from leaderlease.background.worker import Worker
+from leaderlease.run.guard import MESSAGE_BYTES_MAX, boot_ms
+
+START_TIMEOUT_S: Final = 10.0
+"""How long the start of a guard may take. It does not count as time of the check."""
+KILL_TIMEOUT_S: Final = 1.0
+"""How long after the timeout a check waits for the report that its processes have ended."""
+_PROGRAM: Final = (
+    "import sys; sys.path.append(sys.argv[1]); "
+    "from leaderlease.run.guard import serve_checks; serve_checks(sys.argv[2:])"
+)
+
+
+class CheckGuard:
+    """The sidecar's end of the connection to the guard, which starts with the first check."""
+
+    def __init__(self, argv: Sequence[str]) -> None:
+        self._argv = tuple(argv)
+        self._worker = Worker("health")
+        self._turn = asyncio.Lock()
+        self._link: socket.socket | None = None
+        self._process: subprocess.Popen[bytes] | None = None
+        self._is_busy = False
+        """The guard has yet to report its start, or the end of a check."""
+
+    async def run(self, timeout_s: float) -> int:
+        """Run the command once, and return its exit code; it is negative after a signal.
+
+        Raises:
+            OSError: The command cannot be started, or it has not ended in time (``TimeoutError``).
+        """
+        async with self._turn:
+            if self._link is None:
+                self._start()
+                await self._report(START_TIMEOUT_S)
+            elif self._is_busy:
+                await self._report(timeout_s)
+            assert self._link is not None
+            kill_ms = boot_ms() + timeout_s * 1000
+            with contextlib.suppress(ConnectionError):  # The report says that the guard has ended.
+                self._link.send(f"start\0{kill_ms}\0{kill_ms}".encode())
+            self._is_busy = True
+            match await self._report(timeout_s + KILL_TIMEOUT_S):
+                case ["failed", number]:
+                    raise OSError(int(number), os.strerror(int(number)))
+                case ["exited", code]:
+                    return int(code)
+            raise TimeoutError
+
+    async def close(self) -> None:
+        """End the guard, and with it a check that still runs."""
+        self._hang_up()
+        self._worker.submit(self._reap, "reap")
+        await self._worker.catch_up(KILL_TIMEOUT_S)
+
+    def _start(self) -> None:
+        self._link, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        self._link.setblocking(False)
+        self._is_busy = True
+        self._worker.submit(lambda: self._spawn(theirs))
+
+    def _spawn(self, theirs: socket.socket) -> None:
+        self._reap()
+        # Without site packages, the guard takes little memory. A failure closes the link.
+        words = [sys.executable, "-P", "-S", "-c", _PROGRAM, str(Path(__file__).parents[2]), *self._argv]
+        with theirs, contextlib.suppress(OSError):
+            self._process = subprocess.Popen(
+                words,
+                stdin=theirs.fileno(),
+                stdout=subprocess.DEVNULL,
+                stderr=subprocess.DEVNULL,
+                start_new_session=True,
+            )
+
+    def _reap(self) -> None:
+        if self._process is not None:
+            self._process.wait()
+
+    def _hang_up(self) -> None:
+        if self._link is not None:
+            self._link.close()
+            self._link = None
+
+    async def _report(self, timeout_s: float) -> list[str]:
+        """Wait until the guard is free. Return its last message, or ``late`` if it has ended the command."""
+        assert self._link is not None
+        late: list[str] = []
+        async with asyncio.timeout(timeout_s):
+            while True:
+                try:
+                    data = await self._receive(self._link)
+                except ConnectionResetError:
+                    data = b""
+                if not data:
+                    self._hang_up()
+                    raise ChildProcessError("the process that runs the checks has ended, or cannot be started")
+                fields = data.decode().split("\0")
+                if fields != ["late"]:
+                    self._is_busy = False
+                    return late or fields
+                late = fields
+
+    async def _receive(self, link: socket.socket) -> bytes:
+        """Return the next message. Unlike ``sock_recv``, this loses none if it is cancelled."""
+        loop, is_readable = asyncio.get_running_loop(), asyncio.Event()
+        descriptor = link.fileno()
+        loop.add_reader(descriptor, is_readable.set)
+        try:
+            await is_readable.wait()
+        finally:
+            loop.remove_reader(descriptor)
+        return link.recv(MESSAGE_BYTES_MAX)
