@@ -273,3 +273,12 @@ async def test_h23_what_was_given_up_long_before_its_end_is_released_after_its_d
         assert await life.has_said("lost") == ("lost", False, False)
         release = await quorum.received(wire.ReleaseRequest)
         assert (release.nonce, release.is_holder) == (nonce, True)
+
+
+async def test_h23_a_higher_limit_is_recorded_before_the_term_is_resumed(quorum: FakeQuorum, tmp_path: Path) -> None:
+    """A later write could hang, and the next process would not wait for the deadlines of this one."""
+    async with living(quorum, tmp_path, max_remaining_s=1.0) as life:
+        await life.has_said("elected")
+    for limit_s in (5.0, 2.0):
+        async with living(quorum, tmp_path, max_remaining_s=limit_s):
+            assert [record.horizon_ms for record in records(tmp_path)] == [5_000]

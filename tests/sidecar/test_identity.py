@@ -1,6 +1,8 @@
 """What a restart may go on with: rules over records on a real directory, and a clock that the test moves."""
 
+import contextlib
 import errno
+import fcntl
 import os
 import shutil
 import time
@@ -9,6 +11,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from leaderlease.background.worker import Worker
 from leaderlease.client.clock import Instant
 from leaderlease.errors import ConfigError
 from leaderlease.sidecar import identity
@@ -17,7 +20,9 @@ from leaderlease.sidecar.identity import Record, StateDir
 from leaderlease.sidecar.view import View
 from support import messages as said
 from support.candidates import save
+from support.hanging import HangingFile
 from support.refusals import names, raises
+from support.waiting import PATIENCE_S
 
 LEASE = "shop/billing"
 NONCE = "0123456789abcdef" * 2
@@ -395,3 +400,17 @@ def test_a_private_file_is_private_from_its_creation(tmp_path: Path, monkeypatch
     monkeypatch.setattr(os, "fchmod", lambda handle, _: modes.append(os.fstat(handle).st_mode & 0o777))
     identity.write_atomically(tmp_path / "file", b"secret", 0o600)
     assert modes == [0o600]
+
+
+def test_h19_a_directory_stays_locked_while_a_write_is_under_way(tmp_path: Path, clock: Clock) -> None:
+    """The late write would replace a record of the next process."""
+    state = StateDir(tmp_path, clock)
+    state.worker = Worker("test", 0)
+    with contextlib.closing(HangingFile(tmp_path / ".shop_a.nonce.tmp")):
+        save(state, "shop/a", "pod-a", NONCE, 8, 3_000.0, clock())
+        state.close()
+        with (tmp_path / "lock").open() as lock, pytest.raises(BlockingIOError):
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    assert state.worker.join(PATIENCE_S)
+    state.close()
+    StateDir(tmp_path, clock).close()

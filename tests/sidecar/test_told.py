@@ -1,12 +1,15 @@
 """What an application is told (``sidecar/view.py``, ``file.py``): computed from clocks when it asks, never too much."""
 
+import contextlib
 import json
+import threading
 import time
 from pathlib import Path
 from typing import cast
 
 import pytest
 
+from leaderlease.background.worker import Worker
 from leaderlease.client.campaign import Campaign, Phase
 from leaderlease.client.clock import Instant
 from leaderlease.client.lease import Lease
@@ -15,6 +18,8 @@ from leaderlease.paxos.lease import Holder, validity_ms
 from leaderlease.sidecar.file import LeaderFile
 from leaderlease.sidecar.identity import boot_id
 from leaderlease.sidecar.view import REASON_CHARS_MAX, View
+from support.hanging import HangingFile
+from support.waiting import PATIENCE_S
 
 NAME, ME = "shop/billing", "pod-a"
 STALE_MS = 10_000.0
@@ -251,3 +256,24 @@ def test_the_file_of_the_previous_process_stays_until_a_term_in_it_ends(tmp_path
     view.state = "waiting"
     file.write()
     assert (json.loads(path.read_text())["is_leader"], file.reports(view)) == (False, False)
+
+
+def test_h23_a_write_counts_as_published_while_it_waits_and_while_it_is_under_way(tmp_path: Path) -> None:
+    """No file exists yet, and the sidecar stops leading before the write ends."""
+    told, worker, go = Told(), Worker("test", 0), threading.Event()
+    told.hold()
+    told.view.state = "leading"
+    file = LeaderFile(tmp_path / "leader.json", [told.view], told.clock, worker)
+    published = (True, told.now_ms + VALIDITY_MS)
+    with contextlib.closing(HangingFile(tmp_path / ".leader.json.tmp")) as hanging:
+        worker.submit(go.wait)
+        file.write()
+        assert (file.reports(told.view), file.deadline_ms(told.view)) == published
+        go.set()
+        hanging.until_hanging()
+        told.view.is_stepping_down = True
+        file.write()
+        assert (file.reports(told.view), file.deadline_ms(told.view)) == published
+    assert worker.join(PATIENCE_S)
+    assert (file.reports(told.view), file.deadline_ms(told.view)) == (False, 0)
+    assert not json.loads((tmp_path / "leader.json").read_text())["is_leader"]

@@ -7,6 +7,8 @@ Rule 2: a nonce continues only in the pod, boot and directory that wrote it, and
 Rule 3: one process at a time uses a directory, so no two share a nonce (H19).
 Rule 4: the next process releases marked nonces when their work has ended, and keeps their records until a majority has
         answered. It also releases a permanent lock whose holder ended with an earlier boot of this machine.
+Rule 5: while leases are held, a thread writes the records. Rule 1 then holds unless the disk is too slow for a brief
+        wait, because the application must learn of an end at once. A release always waits for its mark.
 
 A renewal that was not recorded only makes the record end earlier than the lease.
 """
@@ -23,6 +25,7 @@ from typing import Final
 
 import msgspec
 
+from leaderlease.background.worker import Job, Worker
 from leaderlease.client.clock import Clock, Instant
 from leaderlease.errors import ConfigError
 from leaderlease.paxos.lease import NONCE_HEX
@@ -130,6 +133,9 @@ class StateDir:
     Args:
         pod_uid: UID of the pod that this process runs in; empty outside Kubernetes.
 
+    Attributes:
+        worker: Writes the records (rule 5); None: the caller does, as at the start.
+
     Raises:
         ConfigError: The directory cannot be used, or another process uses it.
     """
@@ -143,6 +149,7 @@ class StateDir:
         self._records: dict[str, Record] = {}
         self._failing: set[str] = set()
         self._lock = -1
+        self.worker: Worker | None = None
         if path is None:
             return
         try:
@@ -251,6 +258,12 @@ class StateDir:
         )
         self._write(record)
 
+    def extend_horizon(self, lease: str, horizon_ms: float) -> None:
+        """Record the limit of this process before it publishes a deadline, because its next write may be late."""
+        record = self._records.get(lease)
+        if record is not None and record.horizon_ms is not None and record.horizon_ms < horizon_ms:
+            self._write(msgspec.structs.replace(record, horizon_ms=None if math.isinf(horizon_ms) else horizon_ms))
+
     def mark(self, lease: str, work_s: float) -> None:
         """Mark the record for release, once its work has had ``work_s`` seconds to stop; infinity: with proof."""
         if (record := self._records.get(lease)) is None:
@@ -266,6 +279,15 @@ class StateDir:
         if self._path is None:
             return
         self._records[record.lease] = record
+        self._change(record.lease, lambda: self._replace(record))
+
+    def _change(self, lease: str, job: Job) -> None:
+        if self.worker is None:
+            job()
+        else:
+            self.worker.submit(job, lease)
+
+    def _replace(self, record: Record) -> None:
         try:
             write_atomically(self._file(record.lease), msgspec.json.encode(record), 0o600)
             self._failing.discard(record.lease)
@@ -278,7 +300,7 @@ class StateDir:
                     error,
                 )
             self._failing.add(record.lease)
-            self.erase(record.lease)
+            self._unlink(record.lease)
 
     def erase(self, lease: str, nonce: str = "") -> None:
         """Remove the record of a lease; with ``nonce``, only if the record has that nonce."""
@@ -286,13 +308,22 @@ class StateDir:
         if self._path is None or (nonce and (record is None or record.nonce != nonce)):
             return
         self._records.pop(lease, None)
+        self._change(lease, lambda: self._unlink(lease))
+
+    def _unlink(self, lease: str) -> None:
         try:
             self._file(lease).unlink(missing_ok=True)
         except OSError as error:
             log.warning("%s: the record of its nonce cannot be removed: %s", lease, error)
 
+    async def is_written(self, timeout_s: float = math.inf) -> bool:
+        """Wait until the disk has the changes so far, and return whether it had them in time."""
+        return self.worker is None or await self.worker.catch_up(timeout_s)
+
     def close(self) -> None:
-        """Let another process use the directory."""
+        """Let another process use the directory, unless a write is still under way (rule 3)."""
+        if self.worker is not None and self.worker.backlog:
+            return
         if self._lock >= 0:
             os.close(self._lock)
             self._lock = -1

@@ -6,8 +6,10 @@ Rule 1: a process is reaped only if nobody has waited for it during a whole peri
 import asyncio
 import contextlib
 import os
+from functools import partial
 from typing import Final
 
+from leaderlease.background.worker import Worker
 from leaderlease.run.processes import children
 
 PERIOD_S: Final = 5.0
@@ -16,8 +18,9 @@ PERIOD_S: Final = 5.0
 async def reap_orphans() -> None:
     """Wait for orphans that have ended, until cancelled."""
     seen: set[int] = set()
+    worker = Worker("orphans")
     while True:
-        seen = _reap(seen)
+        seen = await worker.call(partial(_reap, seen))
         await asyncio.sleep(PERIOD_S)
 
 

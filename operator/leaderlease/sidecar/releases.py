@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from collections.abc import Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Final, NamedTuple, TypeVar
 
 from leaderlease.client.lease import Lease
@@ -20,6 +20,9 @@ SUCCESSOR_TIMEOUT_S: Final = 0.3
 """How long a sidecar looks for a successor at a release."""
 CONFIRM_TIMEOUT_S: Final = 2.0
 """How long a majority may take to confirm that a released term has ended."""
+DISK_TIMEOUT_S: Final = 1.0
+"""How long a release waits for the disk before the lease is left to expire. It still follows when the disk answers."""
+DISK_HANGS: Final = "the disk of --state-dir or --file does not answer"
 
 T = TypeVar("T")
 log = logging.getLogger(__name__)
@@ -44,15 +47,26 @@ class Releases:
 
     Args:
         preference: Which successor to name if the lease has no preference.
+        leave_file: Returns when no write of ``leader.json`` that is under way can report the lease any more.
     """
 
-    def __init__(self, view: View, client: Client, directory: StateDir, preference: str) -> None:
+    def __init__(
+        self,
+        view: View,
+        client: Client,
+        directory: StateDir,
+        *,
+        preference: str,
+        leave_file: Callable[[], Awaitable[None]],
+    ) -> None:
+        self._leave_file = leave_file
         self._view = view
         self._client = client
         self._directory = directory
         self._preference = preference
         self._attempts: dict[str, asyncio.Task[str]] = {}
         """The first attempt for each nonce, until it has ended."""
+        self._postponed: asyncio.Task[Any] | None = None
         self._tasks: set[asyncio.Task[Any]] = set()
 
     def start(self, term: Term, lease: Lease | None, successor: str | None) -> None:
@@ -66,8 +80,9 @@ class Releases:
         attempt.add_done_callback(lambda _: self._attempts.pop(term.nonce, None))
 
     async def outcome(self, term: Term) -> str:
-        """Wait for the release that has just started. Return why no node confirmed it; empty if one did."""
-        return await asyncio.shield(self._attempts[term.nonce])
+        """Wait for the release of a term, if it is under way. Return why it failed; otherwise an empty string."""
+        attempt = self._attempts.get(term.nonce)
+        return "" if attempt is None else await asyncio.shield(attempt)
 
     async def finish(self) -> None:
         """Wait until each release has been tried once."""
@@ -98,6 +113,32 @@ class Releases:
         return task
 
     async def _release(self, term: Term, lease: Lease | None, successor: str | None) -> str:
+        try:
+            async with asyncio.timeout(DISK_TIMEOUT_S):
+                await self._until_written()
+        except TimeoutError:
+            log.warning("%s: the release of term %d waits: %s", self._view.name, term.number, DISK_HANGS)
+            if lease is not None and not term.is_permanent:
+                self._client.let_expire(lease)
+                lease = None
+            self._start(self._release_later(term, lease, successor))
+            return DISK_HANGS
+        return await self._send(term, lease, successor)
+
+    async def _until_written(self) -> None:
+        """Wait for the mark, so that the next process cannot resume a released term (H18), and for the file (H23)."""
+        await self._directory.is_written()
+        await self._leave_file()
+
+    async def _release_later(self, term: Term, lease: Lease | None, successor: str | None) -> None:
+        # One such task is enough: a later term proves that the earlier one has ended.
+        if self._postponed is not None:
+            self._postponed.cancel()
+        self._postponed = asyncio.current_task()
+        await self._until_written()
+        await self._send(term, lease, successor)
+
+    async def _send(self, term: Term, lease: Lease | None, successor: str | None) -> str:
         if successor is None:
             successor = await self._find_successor()
         problem = await self._try(term, lease, successor)

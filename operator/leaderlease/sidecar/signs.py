@@ -4,6 +4,7 @@ Rule 1: the port is read from the kernel's table of listeners. No connection is 
         alive, and its log stays clean.
 Rule 2: the file lock is reported as free only while the sidecar holds it exclusively. So an application that restarts
         gets its lock after the term has ended, and never sees that term.
+Rule 3: threads make the system calls, because a file system can hang.
 """
 
 import asyncio
@@ -11,11 +12,12 @@ import contextlib
 import fcntl
 import logging
 import os
-import threading
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
+from functools import partial
 from pathlib import Path
 from typing import Final
 
+from leaderlease.background.worker import Worker
 from leaderlease.errors import ConfigError
 from leaderlease.parsing.sidecar import FILE_TERMINATING
 
@@ -60,10 +62,11 @@ async def watch_port(port: int, report: Callable[[bool], None]) -> None:
     """Report whether the port is open, at the start and after each change, until cancelled."""
     was_open: bool | None = None
     is_failing = False
+    worker, look = Worker("app-port"), partial(is_listening, port)
     while True:
         try:
             # Read twice: a listener is skipped if an earlier one closes during the read.
-            is_open = is_listening(port) or (was_open is not False and is_listening(port))
+            is_open = await worker.call(look) or (was_open is not False and await worker.call(look))
         except (OSError, ValueError) as error:
             if not is_failing:
                 log.warning("--app-port %d: the listeners cannot be read, so a crash is not noticed: %s", port, error)
@@ -104,30 +107,38 @@ class LockFile:
             os.fchmod(handle, 0o644)
         return handle
 
-    async def watch(self, report: Callable[[bool], None]) -> None:
+    async def watch(self, report: Callable[[bool], Awaitable[None]]) -> None:
         """Report whether the application holds the lock, at the start and after each change (rule 2)."""
+        worker = Worker("lock-file")
         is_free_reported = False
         while True:
-            try:
-                fcntl.flock(self._handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            except BlockingIOError:
+            if not await worker.call(partial(self._try_lock, keeps=not is_free_reported)):
                 log.info("the application holds the lock file")
                 self.is_held, is_free_reported = True, False
-                report(True)
-                await self._acquire()
+                await report(True)
+                await worker.call(partial(fcntl.flock, self._handle, fcntl.LOCK_EX))
                 self.is_held = False
-            try:
+            if not is_free_reported:
                 # If the file was replaced, the application may hold the new one, and this lock proves nothing.
-                if not is_free_reported and self._is_current():
+                if await worker.call(self._is_current):
                     is_free_reported = True
-                    report(False)
-            finally:
-                fcntl.flock(self._handle, fcntl.LOCK_UN)
+                    await report(False)
+                await worker.call(partial(fcntl.flock, self._handle, fcntl.LOCK_UN))
             await asyncio.sleep(POLL_S)
-            if not self._is_current():
-                with contextlib.suppress(OSError):
-                    replaced, self._handle = self._handle, self._open()
-                    os.close(replaced)
+
+    def _try_lock(self, *, keeps: bool) -> bool:
+        """Return whether the lock on the present file is free. With ``keeps``, this process then holds it."""
+        if not self._is_current():
+            with contextlib.suppress(OSError):
+                replaced, self._handle = self._handle, self._open()
+                os.close(replaced)
+        try:
+            fcntl.flock(self._handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            return False
+        if not keeps:
+            fcntl.flock(self._handle, fcntl.LOCK_UN)
+        return True
 
     def _is_current(self) -> bool:
         try:
@@ -135,31 +146,13 @@ class LockFile:
         except OSError:
             return False
 
-    async def _acquire(self) -> None:
-        """Wait for the exclusive lock. The thread is a daemon, because nothing can interrupt its wait."""
-        loop, ended = asyncio.get_running_loop(), asyncio.Event()
-        failures: list[OSError] = []
-
-        def wait() -> None:
-            try:
-                fcntl.flock(self._handle, fcntl.LOCK_EX)
-            except OSError as error:
-                failures.append(error)
-            with contextlib.suppress(RuntimeError):  # The event loop is closed.
-                loop.call_soon_threadsafe(ended.set)
-
-        threading.Thread(target=wait, name="lock-file", daemon=True).start()
-        await ended.wait()
-        if failures:
-            raise failures[0]
-
 
 async def watch_termination(state_dir: Path, report: Callable[[], None]) -> None:
     """Report once that the pod is being deleted. A native sidecar gets SIGTERM only after its application has ended."""
-    path = state_dir / FILE_TERMINATING
+    path, worker = state_dir / FILE_TERMINATING, Worker("termination")
     # The hook also runs before a restart of this container.
     with contextlib.suppress(OSError):
-        path.unlink()
-    while not os.access(path, os.F_OK):  # noqa: ASYNC110
+        await worker.call(path.unlink)
+    while not await worker.call(partial(os.access, path, os.F_OK)):  # noqa: ASYNC110
         await asyncio.sleep(POLL_S)
     report()

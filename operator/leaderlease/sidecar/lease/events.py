@@ -77,6 +77,10 @@ class WorkEnded(Struct, frozen=True):
     successor: str
 
 
+class ProofHolds(Struct, frozen=True):
+    """``leader.json`` was written late, and the application cannot have begun to work since the proof."""
+
+
 class Terminating(Struct, frozen=True):
     """The pod is being deleted, or the sidecar has received SIGTERM."""
 
@@ -102,6 +106,7 @@ Event = (
     | PortSeen
     | LockSeen
     | WorkEnded
+    | ProofHolds
     | Terminating
     | Exiting
     | TimePassed

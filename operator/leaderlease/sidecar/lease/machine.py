@@ -9,7 +9,7 @@ Rule 5: a nonce is stored before its term is announced, and marked before its en
 Rule 6: an inherited nonce continues only under its own term. Otherwise its lease expires: the application may have been
         promised more than the record says.
 Rule 7: proof counts only if ``leader.json`` stops reporting the term in the same turn. Otherwise the application, or
-        its next process, can read the term there again.
+        its next process, can read the term there again. After a slow write, a proof that still holds is repeated.
 Rule 8: a candidate whose application seems to be down is elected if no other waits. It steps down again unless the
         application returns soon, because nodes never take a lease from a holder. Until then it publishes only
         short deadlines, because its release has to wait for them.
@@ -73,6 +73,8 @@ def step(state: State, event: events.Event, around: Around) -> Step:
             return _check_lock(state, is_held, around)
         case events.WorkEnded(successor):
             return _prove(replace(state, successor=successor or state.successor), RELEASED, around)
+        case events.ProofHolds():
+            return _prove(state, state.reason, around)
         case events.Terminating():
             return _observe(state, is_terminating=True), ()
         case events.Exiting(has_ended):

@@ -100,7 +100,7 @@ class Around(Struct, frozen=True, kw_only=True):
     Attributes:
         now_ms: Read after ``remaining_ms``, so that their sum is never too early.
         remaining_ms: The validity of the term that is being renewed; 0 if there is none, or if it is lost.
-        is_in_file: ``leader.json`` on the disk says that this sidecar leads.
+        is_in_file: ``leader.json`` says that this sidecar leads, on the disk or in a write that is under way.
         latest_term: The highest term of the lease that the sidecar has seen.
         grace_ms: The least time between the end of leadership and a release without proof.
         remaining_max_ms: No published deadline is further away than this.

@@ -1,0 +1,132 @@
+"""Nothing that ``--health exec:`` has started outlives its check (``run/check_guard.py``)."""
+
+import asyncio
+import contextlib
+import os
+import signal
+import socket
+import threading
+from collections.abc import AsyncIterator, Callable
+from pathlib import Path
+
+import pytest
+
+from leaderlease.run import check_guard
+from leaderlease.run.check_guard import CheckGuard
+from leaderlease.sidecar import health
+from leaderlease.sidecar.config import parse_gate
+from support.hanging import HangingFile
+from support.sidecars import Sidecars
+from support.waiting import PATIENCE_S, until, until_async
+from support.wrappers import descendants, is_alive
+
+Guards = Callable[..., CheckGuard]
+
+
+def _script(pids: Path, then: str) -> str:
+    """Return a script that starts a daemon in another session, whose parent has ended."""
+    start = f"(setsid sh -c 'echo $$ >> {pids}; echo; exec sleep 1000' &) | read line"
+    return f"{start}; {then}"
+
+
+def _left(pids: Path) -> list[str]:
+    """Return the daemons that exist, also as zombies."""
+    return [pid for pid in pids.read_text().split() if Path("/proc", pid).exists()]
+
+
+@pytest.fixture
+async def guards() -> AsyncIterator[Guards]:
+    made: list[CheckGuard] = []
+    yield lambda *argv: made.append(CheckGuard(argv)) or made[-1]
+    for guard in made:
+        await guard.close()
+
+
+@pytest.mark.parametrize("code", [0, 3])
+async def test_a_daemon_of_a_check_has_ended_when_the_result_comes(guards: Guards, tmp_path: Path, code: int) -> None:
+    pids = tmp_path / "pids"
+    guard = guards("sh", "-c", _script(pids, f"exit {code}"))
+    for _ in range(3):
+        assert await guard.run(PATIENCE_S) == code
+        assert _left(pids) == []
+
+
+@pytest.mark.parametrize("is_killed", [False, True], ids=["timeout", "the sidecar is killed"])
+def test_a_check_that_hangs_leaves_no_daemon(sidecars: Sidecars, tmp_path: Path, is_killed: bool) -> None:
+    pids, script = tmp_path / "pids", tmp_path / "check"
+    script.write_text(_script(pids, "sleep 1000"))
+    times = ("--health-period", "1m", "--health-timeout", "1m" if is_killed else "1s", "--health-failures", "1")
+    sidecar = sidecars.start("pod-a", "daemons", "--health", f"exec:sh {script}", *times)
+    until("the daemon runs", lambda: pids.exists() and pids.read_text())
+    if is_killed:
+        below = descendants(sidecar.process.pid)
+        sidecar.kill()
+        until("all have ended", lambda: not any(map(is_alive, below)))
+    else:
+        until("the check has failed", lambda: "no answer within 1 s" in sidecar.document()["reason"])
+        assert len(descendants(sidecar.process.pid)) == 1
+    assert _left(pids) == []
+
+
+async def test_a_check_that_was_cancelled_does_not_give_its_result_to_the_next(guards: Guards, tmp_path: Path) -> None:
+    begun, go = tmp_path / "begun", tmp_path / "go"
+    guard = guards("sh", "-c", f"mkdir {begun} || exit 7; until [ -e {go} ]; do sleep 0.01; done")
+    first = asyncio.create_task(guard.run(PATIENCE_S))
+    await until_async(begun.exists)
+    first.cancel()
+    with pytest.raises(TimeoutError):
+        await guard.run(0.05)
+    go.touch()
+    assert await guard.run(PATIENCE_S) == 7
+
+
+async def test_a_guard_that_was_killed_costs_one_check(guards: Guards) -> None:
+    guard = guards("true")
+    assert await guard.run(PATIENCE_S) == 0
+    os.kill(guard._process.pid, signal.SIGKILL)
+    with pytest.raises(ChildProcessError):
+        await guard.run(PATIENCE_S)
+    assert await guard.run(PATIENCE_S) == 0
+
+
+async def test_a_guard_that_is_stopped_fails_the_check(guards: Guards, monkeypatch: pytest.MonkeyPatch) -> None:
+    guard = guards("true")
+    assert await guard.run(PATIENCE_S) == 0
+    os.kill(guard._process.pid, signal.SIGSTOP)
+    with monkeypatch.context() as patch, pytest.raises(TimeoutError):  # noqa: PT012
+        patch.setattr(check_guard, "KILL_TIMEOUT_S", 0)
+        await guard.run(0.05)
+    os.kill(guard._process.pid, signal.SIGCONT)
+    assert await guard.run(PATIENCE_S) == 0
+
+
+async def test_a_command_whose_start_hangs_in_the_kernel_runs_into_its_timeout(guards: Guards, tmp_path: Path) -> None:
+    program = tmp_path / "program"
+    with contextlib.closing(HangingFile(program, also_readers=True)):
+        program.chmod(0o755)
+        with pytest.raises(TimeoutError):
+            await guards(str(program)).run(0.2)
+
+
+async def test_without_proc_a_check_still_ends_with_its_group(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(health, "has_proc", lambda: False)
+    file = tmp_path / "pid"
+    assert await health.check(parse_gate(f"exec:sh -c 'sleep 1000 & echo $! > {file}'", timeout_s=PATIENCE_S)) == ""
+    await until_async(lambda: not is_alive(int(file.read_text())))
+
+
+async def test_lookups_that_hang_fail_their_checks_and_do_not_pile_up(monkeypatch: pytest.MonkeyPatch) -> None:
+    go, asked, real = threading.Event(), [], socket.getaddrinfo
+
+    def look_up(host: str, port: int, **options: int) -> object:
+        if "flags" not in options:
+            asked.append(host)
+            go.wait(PATIENCE_S)
+        return real(host, port, **options)
+
+    monkeypatch.setattr(socket, "getaddrinfo", look_up)
+    for _ in range(5):
+        assert "no answer" in await health.check(parse_gate("tcp://localhost:1", timeout_s=0.02))
+    go.set()
+    assert await health._lookups.catch_up(PATIENCE_S)
+    assert len(asked) <= 1

@@ -1,0 +1,255 @@
+"""A real sidecar or wrapper renews while its files, its log or its checks hang, and still keeps its promise."""
+
+import contextlib
+import fcntl
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import time
+import uuid
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+
+import leaderlease.blocking
+from leaderlease.local.quorum import LocalQuorum
+from leaderlease.parsing.sidecar import FILE_TERMINATING
+from support.application import Application
+from support.hanging import HangingFile
+from support.levels import require
+from support.pipes import Pipe
+from support.processes import boot_ms
+from support.program import Program, free_ports
+from support.sidecars import Sidecar, Sidecars, ask
+from support.waiting import PATIENCE_S, until
+from support.wrappers import Runs, end, next_line
+
+Hang = Callable[[Path], HangingFile]
+SHORT, LONG = ("--duration", "3s"), ("--duration", "10m")
+WAITS = ("sh", "-c", "echo $LEASE_TERM; read line")
+
+
+@pytest.fixture
+def hang() -> Iterator[Hang]:
+    """A function that makes the next replacement of a file hang, given its temporary file."""
+    with contextlib.ExitStack() as stack:
+        yield lambda path: stack.enter_context(contextlib.closing(HangingFile(path)))
+
+
+def _file(sidecar: Sidecar) -> Path:
+    return sidecar.file.with_name(f".{sidecar.file.name}.tmp")
+
+
+def _record(sidecar: Sidecar, lease: str) -> Path:
+    return sidecar.state / f".test_{lease}.nonce.tmp"
+
+
+def _lead(sidecars: Sidecars, lease: str, *options: str) -> Sidecar:
+    """Return a leader that has written both of its files."""
+    sidecar = sidecars.start("pod-a", lease, *options)
+    until("the file reports it", lambda: sidecar.file.exists() and json.loads(sidecar.file.read_text())["is_leader"])
+    until("the record is written", lambda: list(sidecar.state.glob("*.nonce")))
+    return sidecar
+
+
+def _is_held(nodes: LocalQuorum, name: str) -> bool:
+    with leaderlease.blocking.connect(nodes.endpoints) as client:
+        return bool(client.verify(name, 1))
+
+
+def _renews(nodes: LocalQuorum, name: str) -> None:
+    """Wait until term 1 has outlasted a lease of 3 s that began now."""
+    end_s = time.monotonic() + 3.2
+    until("the time has passed", lambda: time.monotonic() > end_s)
+    assert _is_held(nodes, name)
+
+
+# --- the sidecar -------------------------------------------------------------------------------------------------
+
+
+def test_a_sidecar_renews_and_answers_while_its_files_hang(sidecars: Sidecars, nodes: LocalQuorum, hang: Hang) -> None:
+    sidecar = _lead(sidecars, "files", *SHORT)
+    files = [hang(_file(sidecar)), hang(_record(sidecar, "files"))]
+    for file in files:
+        file.until_hanging()
+    _renews(nodes, "test/files")
+    assert sidecar.document()["token"] == 1
+    until("it says so", lambda: "--file is out of" in sidecar.output and "--state-dir is out of" in sidecar.output)
+    for file in files:
+        file.close()
+    until("the file is current", lambda: json.loads(sidecar.file.read_text())["valid_until_boottime_ms"] > boot_ms())
+
+
+def test_h23_a_shutdown_releases_nothing_while_the_file_can_report_the_term(
+    sidecars: Sidecars, nodes: LocalQuorum, hang: Hang
+) -> None:
+    sidecar = _lead(sidecars, "exit", *LONG)
+    hang(_file(sidecar))
+    assert sidecar.stop() == 0
+    assert json.loads(sidecar.file.read_text())["is_leader"]
+    assert _is_held(nodes, "test/exit")
+
+
+def test_h23_with_a_file_that_hangs_the_next_holder_begins_after_the_deadline_of_the_late_write(
+    sidecars: Sidecars, nodes: LocalQuorum, hang: Hang
+) -> None:
+    sidecar = _lead(sidecars, "deadline", *LONG, "--max-remaining", "2s", "--step-down-grace", "0")
+    file = hang(_file(sidecar))
+    file.until_hanging()
+    with leaderlease.blocking.connect(nodes.endpoints) as client, ThreadPoolExecutor() as pool:
+        latest_ms = boot_ms() + sidecar.document()["remaining_ms"]
+        pool.submit(sidecar.ask, "POST", "/v1/leases/deadline/release")
+        with client.acquire("test/deadline", "next", duration="10m", timeout=PATIENCE_S):
+            assert boot_ms() >= latest_ms
+
+
+@pytest.mark.parametrize("proof", ["release", "lock file"])
+def test_a_proof_counts_when_a_slow_write_has_ended(
+    sidecars: Sidecars, nodes: LocalQuorum, hang: Hang, tmp_path: Path, proof: str
+) -> None:
+    """Otherwise a slow disk would make the next holder wait for ten minutes."""
+    lease, lock = f"slow-{len(proof)}", tmp_path / "lock"
+    sidecar = _lead(sidecars, lease, *LONG, "--lock-file", str(lock))
+    with contextlib.closing(Application()) as application, ThreadPoolExecutor() as pool:
+        application.start(lock)
+        until("it sees the lock", lambda: "holds the lock file" in sidecar.output)
+        file = hang(_file(sidecar))
+        if proof == "release":
+            pool.submit(sidecar.ask, "POST", f"/v1/leases/{lease}/release")
+        else:
+            application.kill()
+        sidecar.until_state("stepping_down")
+        if proof == "lock file":
+            with lock.open() as restarted, pytest.raises(BlockingIOError):
+                fcntl.flock(restarted, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        file.close()
+        until("it is released", lambda: not _is_held(nodes, f"test/{lease}"))
+
+
+@pytest.mark.parametrize("duration", ["10m", "never"])
+def test_h18_a_release_waits_until_its_record_is_marked(
+    sidecars: Sidecars, nodes: LocalQuorum, hang: Hang, duration: str
+) -> None:
+    """The next process could otherwise resume a term whose release is on its way."""
+    lease = f"mark-{duration}"
+    sidecar = _lead(sidecars, lease, "--duration", duration)
+    record = hang(_record(sidecar, lease))
+    reply = sidecar.ask("POST", f"/v1/leases/{lease}/release")
+    assert (reply.json["released"], b"--state-dir" in reply.body, sidecar.is_leader()) == (False, True, False)
+    assert _is_held(nodes, f"test/{lease}")
+    record.close()
+    until("it is released", lambda: not _is_held(nodes, f"test/{lease}"))
+
+
+@pytest.mark.nightly
+def test_a_sidecar_renews_while_every_file_that_it_polls_hangs(
+    sidecars: Sidecars, nodes: LocalQuorum, tmp_path: Path
+) -> None:
+    require("process", os.geteuid() == 0 and shutil.which("strace"), "not root, or no strace")
+    (port,), lock = free_ports(1), tmp_path / "app.lock"
+    options = ("--lock-file", str(lock), "--app-port", str(port), "--drain", f"tcp://127.0.0.1:{port}")
+    sidecar = _lead(sidecars, "polls", *SHORT, *options)
+    pid, calls = sidecar.process.pid, tmp_path / "calls"
+    paths = (lock, sidecar.state / FILE_TERMINATING, "/proc/net/tcp", f"/proc/{pid}/task")
+    tracer = Program("strace", tmp_path / "strace")
+    words = ["strace", "-f", "-o", str(calls), "-e", "inject=all:delay_enter=600s", "-p", str(pid)]
+    tracer.launch([*words, *(f"--trace-path={path}" for path in paths)])
+    try:
+        until("all hang", lambda: calls.exists() and all(str(path) in calls.read_text() for path in paths))
+        _renews(nodes, "test/polls")
+        assert sidecar.document()["token"] == 1
+    finally:
+        tracer.kill()
+
+
+def test_a_sidecar_imports_nothing_while_it_leads(sidecars: Sidecars) -> None:
+    """An import reads the disk in the event loop."""
+    sidecar = sidecars.make("pod-a", "imports", *LONG, "--health", "exec:true")
+    sidecar.variables["PYTHONPROFILEIMPORTTIME"] = "1"
+    sidecar.start().until_leader()
+    for path in ("/metrics", "/v1/leases", "/v1/leases/imports/verify?term=1", "/nothing?a=%20"):
+        sidecar.ask("GET", path)
+    sidecar.ask("POST", "/v1/leases/imports/transfer", '{"successor": "b"}', Origin="http://localhost")
+    assert sidecar.ask("POST", "/v1/leases/imports/release").status == 200
+    assert "import time" not in sidecar.output.split("elected, term 1")[1]
+
+
+# --- the wrapper -------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.nightly
+def test_h23_a_wrapper_renews_while_its_status_file_hangs_and_releases_after_its_removal(
+    runs: Runs, hang: Hang, tmp_path: Path
+) -> None:
+    status = tmp_path / "status"
+    process = runs.start(*WAITS, options=(*SHORT, "--status-file", str(status)), stdin=subprocess.PIPE)
+    assert next_line(process) == "1"
+    hang(tmp_path / f".status.{process.pid}").until_hanging()
+    _renews(runs.quorum, runs.lease)
+    latest_ms = boot_ms() + 1_000
+    print(file=process.stdin, flush=True)
+    until("it is released", lambda: not runs.holder())
+    assert boot_ms() > latest_ms
+    assert end(process)[0] == 0
+
+
+def test_h23_a_permanent_lock_is_released_only_when_its_status_file_is_gone(
+    runs: Runs, hang: Hang, tmp_path: Path
+) -> None:
+    """The first write hangs. The command starts without the file, and the write ends after the command."""
+    status = tmp_path / "status"
+    with leaderlease.blocking.connect(runs.quorum.endpoints) as client, client.lead(runs.lease, "other"):
+        process = runs.start("true", options=("-q", "--duration", "never", "--status-file", str(status)))
+        file = hang(tmp_path / f".status.{process.pid}")
+    assert "CMD starts without" in process.stderr.readline()
+    assert "release has to wait" in process.stderr.readline()
+    assert runs.holder()
+    file.close()
+    assert (end(process)[0], status.exists(), runs.holder()) == (0, False, "")
+
+
+def test_a_wrapper_runs_its_command_and_exits_although_its_log_is_full(runs: Runs) -> None:
+    """The command still has a blocking standard error."""
+    with contextlib.closing(Pipe()) as pipe:
+        pipe.fill()
+        process = runs.start(sys.executable, "-c", "import os; print(os.get_blocking(2))", stderr=pipe.inlet)
+        assert end(process)[:2] == (0, "True\n")
+
+
+# --- the log of nodes and sidecars -------------------------------------------------------------------------------
+
+
+def test_a_node_and_a_sidecar_serve_with_a_full_log_and_survive_sighup(tmp_path: Path) -> None:
+    client, peer, web, api = free_ports(4)
+    node = ["node", "--name", "a", "--data", str(tmp_path / "a"), "--peers", f"a=127.0.0.1:{peer}", "--bootstrap"]
+    node += [f"--listen-{kind}=127.0.0.1:{port}" for kind, port in (("client", client), ("peer", peer), ("http", web))]
+    sidecar = ["sidecar", "--lease", "a", "--endpoints", f"127.0.0.1:{client}", "--listen", f"127.0.0.1:{api}", *LONG]
+
+    def leads() -> bool:
+        with contextlib.suppress(OSError):
+            return ask(api, "GET", "/leader").status == 200
+        return False
+
+    with contextlib.ExitStack() as stack:
+        pipe = stack.enter_context(contextlib.closing(Pipe()))
+        pipe.fill()
+        processes = []
+        for words in ([*node, "--auto-declare", "--cluster", str(uuid.uuid4())], sidecar):
+            command = [sys.executable, "-m", "leaderlease", *words]
+            environment = {**os.environ, "LEADERLEASE_BOOTSTRAP_LISTEN": "0"}
+            processes.append(stack.enter_context(subprocess.Popen(command, stderr=pipe.inlet, env=environment)))
+            stack.callback(processes[-1].kill)
+        until("the sidecar leads", leads)
+        for process, port in zip(processes, (web, api), strict=True):
+            process.send_signal(signal.SIGHUP)
+            assert b"leaderlease_log_lines_dropped_total 0" in ask(port, "GET", "/metrics").body
+        assert ask(api, "GET", "/v1/leases/a/verify?term=1").status == 200
+        pipe.until("elected, term 1")
+        for process in reversed(processes):
+            process.terminate()
+            assert process.wait(PATIENCE_S) == 0
