@@ -1,10 +1,13 @@
 """``leaderlease dev`` as people run it, piped."""
 
+import contextlib
 import json
 import os
 import re
 import signal
 import socket
+import subprocess
+import sys
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -14,10 +17,14 @@ import pytest
 import leaderlease
 from leaderlease.local.quorum import LocalQuorum
 from support import messages as said
+from support.pipes import Pipe
 from support.refusals import names
+from support.waiting import PATIENCE_S, until
+from support.wrappers import children
 
 Start = Callable[..., Any]
 LEASE = "shop/billing"
+DEV = (sys.executable, "-m", "leaderlease", "dev", "--nodes", "1", "--port")
 
 
 def _endpoint(port: int, node: int = 0) -> str:
@@ -61,6 +68,50 @@ def test_killed_node_is_started_again_and_sigterm_leaves_nothing(command: Start,
         assert client.acquire(LEASE, "alice", timeout=10).term == 1
     assert dev.end() == 0
     dev.leaves_nothing()
+
+
+def test_dev_and_its_nodes_survive_sighup(command: Start, first_port: int) -> None:
+    dev = command("dev", "--nodes", "1", "--port", str(first_port))
+    dev.said(said.DEV_IS_READY)
+    before = dev.processes()
+    for pid in before:
+        os.kill(pid, signal.SIGHUP)
+    assert _term(first_port) == 1
+    dev.said("released")
+    assert dev.processes() == before
+    assert dev.end() == 0
+
+
+def test_dev_ends_when_its_terminal_closes(tmp_path: Path, first_port: int) -> None:
+    """Otherwise it would keep its ports, where nobody sees it."""
+    window, terminal = os.openpty()
+    words = ["setsid", "--ctty", *DEV, str(first_port), "--data", str(tmp_path), "-o", "json"]
+    with subprocess.Popen(words, stdin=terminal, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as dev:
+        try:
+            os.close(terminal)
+            assert any(said.DEV_IS_READY in line for line in dev.stderr)
+            os.close(window)
+            assert dev.wait(PATIENCE_S) == 0
+        finally:
+            dev.kill()
+
+
+@pytest.mark.nightly
+def test_dev_serves_and_stops_although_nobody_reads_its_output(tmp_path: Path, first_port: int) -> None:
+    with contextlib.closing(Pipe()) as pipe:
+        words = [*DEV, str(first_port), "--data", str(tmp_path)]
+        with subprocess.Popen(words, stdout=pipe.inlet, stderr=pipe.inlet) as dev:
+            try:
+                pipe.until("get --watch")
+                pipe.fill()
+                assert _term(first_port) == 1
+                (node,) = children(dev.pid)
+                os.kill(node, signal.SIGKILL)
+                until("the node is started again", lambda: set(children(dev.pid)) - {node})
+                dev.terminate()
+                assert dev.wait(PATIENCE_S) == 0
+            finally:
+                dev.kill()
 
 
 def test_killed_dev_leaves_no_node(command: Start, tmp_path: Path, first_port: int) -> None:

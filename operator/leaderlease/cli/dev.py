@@ -57,7 +57,7 @@ def dev(nodes: int | None, data: Path | None, port: int | None, output: str) -> 
     queue_stderr()
     queue_stdout()
     try:
-        run_until_stopped(_serve(nodes, data, port, output))
+        run_until_stopped(_serve(nodes, data, port, output), is_service=True)
     except Stopped:
         # A signal is the normal way to stop this command.
         return 0

@@ -1,6 +1,7 @@
 """Runs a command that owns other processes, and lets it clean up when a signal stops it."""
 
 import asyncio
+import os
 import signal
 from collections.abc import Coroutine
 from typing import Any, Final
@@ -25,21 +26,35 @@ class Stopped(Exception):
         return 128 + self.number
 
 
-def run_until_stopped(work: Coroutine[Any, Any, None]) -> None:
+def run_until_stopped(work: Coroutine[Any, Any, None], *, is_service: bool = False) -> None:
     """Run ``work``; the first of ``STOP_SIGNALS`` cancels it, later ones do not disturb its cleaning up.
+
+    Args:
+        is_service: SIGHUP counts only if the terminal has closed, and never under ``nohup``.
 
     Raises:
         Stopped: It was cancelled by a signal.
     """
-    asyncio.run(_run(work))
+    asyncio.run(_run(work, is_service))
 
 
-async def _run(work: Coroutine[Any, Any, None]) -> None:
+def _has_terminal() -> bool:
+    try:
+        os.close(os.open("/dev/tty", os.O_RDONLY | os.O_NONBLOCK))
+    except OSError:
+        return False
+    return True
+
+
+async def _run(work: Coroutine[Any, Any, None], is_service: bool) -> None:
+    needs_terminal = _has_terminal() and signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN
     loop = asyncio.get_running_loop()
     task = loop.create_task(work)
     caught: list[int] = []
 
     def stop(number: int) -> None:
+        if number == signal.SIGHUP and is_service and (not needs_terminal or _has_terminal()):
+            return
         if not caught:
             caught.append(number)
             task.cancel()
