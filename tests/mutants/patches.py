@@ -11,6 +11,7 @@ from mutants.administration import ADMINISTRATION
 from mutants.around import AROUND
 from mutants.epochs import EPOCHS
 from mutants.first_start import LIFECYCLE
+from mutants.hanging import NOT_WAITING
 from mutants.holding import HOLDING_ON
 from mutants.locks import LOCKS
 from mutants.members import MEMBERS
@@ -430,5 +431,6 @@ MUTANTS = (
            ("controller/test_plan.py::test_h37_the_mirror_says_that_it_is_a_hint_and_nothing_is_read_from_it",)),
     *(Mutant(*one) for one in MOVING),
     *(Mutant(*one) for one in (*ADDRESSES, *ADMINISTRATION, *AROUND, *EPOCHS, *HOLDING_ON, *LIFECYCLE)),
+    *(Mutant(*one) for one in NOT_WAITING),
     *(Mutant(*one) for one in (*LOCKS, *MEMBERS, *RECOVERY, *STANDBY)),
 )  # fmt: skip
