@@ -242,3 +242,20 @@ def test_answer_to_a_bad_request_does_not_repeat_its_secret(serve: Callable[...,
     answer = _exchange(serve, sent)
     assert answer.startswith(b"HTTP/1.1 ")
     assert b"hunter2" not in answer
+
+
+def test_a_stream_that_nobody_reads_is_closed_and_holds_up_no_writer(serve: Callable[..., None]) -> None:
+    writers: list[Callable[[bytes], None]] = []
+
+    async def story(connect: Connect) -> None:
+        reader, writer = await connect()
+        writer.write(GET % 0)
+        await reader.readuntil(b"\r\n\r\n")
+        # The reader shares this event loop, so it reads nothing meanwhile.
+        for _ in range(1_000):
+            for write in writers:
+                write(b"x" * http.STREAM_BUFFER_BYTES_MAX)
+        assert writers == []
+        writer.close()
+
+    serve(lambda _: http.Stream(writers.append, writers.clear), story)
