@@ -17,6 +17,7 @@ from mutants.locks import LOCKS
 from mutants.members import MEMBERS
 from mutants.moving import MOVING
 from mutants.places import occurrences, replaced
+from mutants.reaching import REACHING
 from mutants.recovery import RECOVERY
 from mutants.standby import STANDBY
 
@@ -432,5 +433,5 @@ MUTANTS = (
     *(Mutant(*one) for one in MOVING),
     *(Mutant(*one) for one in (*ADDRESSES, *ADMINISTRATION, *AROUND, *EPOCHS, *HOLDING_ON, *LIFECYCLE)),
     *(Mutant(*one) for one in NOT_WAITING),
-    *(Mutant(*one) for one in (*LOCKS, *MEMBERS, *RECOVERY, *STANDBY)),
+    *(Mutant(*one) for one in (*LOCKS, *MEMBERS, *REACHING, *RECOVERY, *STANDBY)),
 )  # fmt: skip

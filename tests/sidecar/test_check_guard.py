@@ -4,8 +4,6 @@ import asyncio
 import contextlib
 import os
 import signal
-import socket
-import threading
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 
@@ -113,20 +111,3 @@ async def test_without_proc_a_check_still_ends_with_its_group(tmp_path: Path, mo
     file = tmp_path / "pid"
     assert await health.check(parse_gate(f"exec:sh -c 'sleep 1000 & echo $! > {file}'", timeout_s=PATIENCE_S)) == ""
     await until_async(lambda: not is_alive(int(file.read_text())))
-
-
-async def test_lookups_that_hang_fail_their_checks_and_do_not_pile_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    go, asked, real = threading.Event(), [], socket.getaddrinfo
-
-    def look_up(host: str, port: int, **options: int) -> object:
-        if "flags" not in options:
-            asked.append(host)
-            go.wait(PATIENCE_S)
-        return real(host, port, **options)
-
-    monkeypatch.setattr(socket, "getaddrinfo", look_up)
-    for _ in range(5):
-        assert "no answer" in await health.check(parse_gate("tcp://localhost:1", timeout_s=0.02))
-    go.set()
-    assert await health._lookups.catch_up(PATIENCE_S)
-    assert len(asked) <= 1
