@@ -19,6 +19,8 @@ NOT_WAITING: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] 
      (f"{RELAY}a_quick_handler_has_the_record_when_the_call_returns",)),
     ("a reload kills the workers of a command", BESIDES, "_Guard._signal", "number in FOR_CMD_ALONE", "False",
      ("sidecar/test_wrapper.py::test_a_signal_to_reload_spares_the_workers_and_sigterm_does_not",)),
+    ("SIGHUP ends a service", BESIDES, "Commands.resolve_command", "args[0].strip() in SERVICES", "False",
+     ("background/test_hangup.py::test_only_a_service_survives_sighup",)),
     ("a daemon outlives its health check", BESIDES, "_execute", " and has_proc()", " and False",
      ("sidecar/test_check_guard.py::test_a_check_that_hangs_leaves_no_daemon",)),
     ("a check gets the result of the previous one", BESIDES, "CheckGuard.run", "elif self._is_busy:", "elif False:",

@@ -8,7 +8,6 @@ Rule 3: files that cannot be used (``tls_trial``) leave the old ones in use; it 
 Rule 4: no event loop reads the files. A read that hangs counts as files that cannot be used.
 """
 
-import asyncio
 import dataclasses
 import logging
 import threading
@@ -16,6 +15,7 @@ from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from leaderlease.background import hangup
 from leaderlease.errors import ConfigError
 from leaderlease.wire import tls
 from leaderlease.wire.errand import STUCK_S, Errand
@@ -68,10 +68,8 @@ class Reloader:
         self.is_refused = False
 
     async def run(self) -> None:
-        """Check the files until cancelled."""
-        while True:
-            await asyncio.sleep(PERIOD_S)
-            await self.check()
+        """Check the files regularly and at each SIGHUP, until cancelled."""
+        await hangup.repeat(self.check, PERIOD_S)
 
     async def check(self) -> bool:
         """Call ``poll`` outside of the event loop (rule 4)."""

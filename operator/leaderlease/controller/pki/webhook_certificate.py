@@ -4,12 +4,12 @@ Rule 1: if files do not fit together, the old ones stay in use, and one log line
 Rule 2: a certificate that has expired or soon will is reported: the API server would only say that the webhook failed.
 """
 
-import asyncio
 import logging
 import time
 from pathlib import Path
 from typing import Final
 
+from leaderlease.background import hangup
 from leaderlease.errors import ConfigError
 from leaderlease.wire import tls
 from leaderlease.wire.reload import PERIOD_S, Reloader
@@ -48,10 +48,9 @@ class Certificate:
             raise ConfigError(f"{CERT_FLAG} {cert} holds a damaged certificate")
 
     async def run(self) -> None:
-        """Poll the files until cancelled."""
-        while True:
-            await self.check_files()
-            await asyncio.sleep(PERIOD_S)
+        """Check the files regularly and at each SIGHUP, until cancelled."""
+        await self.check_files()
+        await hangup.repeat(self.check_files, PERIOD_S)
 
     async def check_files(self) -> bool:
         """Check the files once, and return whether renewed ones were loaded (rule 1)."""
