@@ -85,7 +85,7 @@ class Run(GuardLink):
         await settle()
 
     def stop_renewing(self) -> None:
-        self.node.silent |= {wire.KeepAlive, wire.AcquireRequest}
+        self.node.silent |= {wire.KeepAlive, wire.AcquireRequest, wire.ResumeRequest}
 
     def releases(self) -> list[str]:
         """Return the successor of each release."""
