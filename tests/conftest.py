@@ -133,6 +133,7 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: p
 
 
 @pytest.fixture
-def patient(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Let a brief wait for a log or a file last until the work is done, as it does on a machine that is not busy."""
+def caplog(caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> pytest.LogCaptureFixture:
+    """Let the SDK wait for the thread of its log, as it does on a machine that is not busy."""
     monkeypatch.setattr("leaderlease.background.worker.allowance_s", lambda *_: 60.0)
+    return caplog

@@ -110,7 +110,7 @@ def test_late_records_keep_their_order_origin_and_context(stuck: Stuck) -> None:
     assert stuck.seen == [(f"of {request}", "work", request) for request in ("lease", "tls", "session")]
 
 
-def test_a_quick_handler_has_the_record_when_the_call_returns(caplog: pytest.LogCaptureFixture, patient: None) -> None:
+def test_a_quick_handler_has_the_record_when_the_call_returns(caplog: pytest.LogCaptureFixture) -> None:
     sdk.logger.warning("%s", "plain")
     sdk.logger.warning("%s", "bob\nFORGED 100%")
     assert [record.getMessage() for record in caplog.records] == ["plain", "bob\\nFORGED 100%"]
