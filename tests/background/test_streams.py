@@ -64,6 +64,7 @@ def test_a_full_queue_drops_and_counts_new_lines_and_says_so_in_their_place(pyth
     assert pipe.lines() == [*map(str, range(LINES_MAX)), notice, "after"]
 
 
+@pytest.mark.nightly
 @pytest.mark.parametrize(("ending", "code"), [("sys.exit(3)", 3), ("1 / 0", 1)])
 def test_a_process_exits_with_its_code_although_nobody_reads_its_log(
     python: Python, pipe: Pipe, ending: str, code: int

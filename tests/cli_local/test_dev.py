@@ -82,6 +82,7 @@ def test_dev_and_its_nodes_survive_sighup(command: Start, first_port: int) -> No
     assert dev.end() == 0
 
 
+@pytest.mark.nightly
 def test_dev_ends_when_its_terminal_closes(tmp_path: Path, first_port: int) -> None:
     """Otherwise it would keep its ports, where nobody sees it."""
     window, terminal = os.openpty()

@@ -95,6 +95,7 @@ def test_h23_a_shutdown_releases_nothing_while_the_file_can_report_the_term(
     assert _is_held(nodes, "test/exit")
 
 
+@pytest.mark.nightly
 def test_h23_with_a_file_that_hangs_the_next_holder_begins_after_the_deadline_of_the_late_write(
     sidecars: Sidecars, nodes: LocalQuorum, hang: Hang
 ) -> None:
@@ -167,6 +168,7 @@ def test_a_sidecar_renews_while_every_file_that_it_polls_hangs(
         tracer.kill()
 
 
+@pytest.mark.nightly
 def test_a_sidecar_imports_nothing_while_it_leads(sidecars: Sidecars) -> None:
     """An import reads the disk in the event loop."""
     sidecar = sidecars.make("pod-a", "imports", *LONG, "--health", "exec:true")
