@@ -130,3 +130,10 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: p
         terminalreporter.section("not tested", sep="-")
         for line in lines:
             terminalreporter.write_line(line)
+
+
+@pytest.fixture
+def caplog(caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> pytest.LogCaptureFixture:
+    """Let the SDK wait for the thread of its log, as it does on a machine that is not busy."""
+    monkeypatch.setattr("leaderlease.background.worker.allowance_s", lambda *_: 60.0)
+    return caplog

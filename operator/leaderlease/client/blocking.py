@@ -15,6 +15,8 @@ from functools import partial
 from types import TracebackType
 from typing import Any, Final, Self, TypeVar
 
+from leaderlease.background.relay import log_later
+from leaderlease.background.worker import Worker
 from leaderlease.client import arguments, sdk
 from leaderlease.client.blocking_lease import Lead, Lease
 from leaderlease.client.blocking_quorum import Quorum
@@ -188,10 +190,10 @@ class Client:
         duration: Duration = None,
         on_lost: Callable[[], None] | None = None,
     ) -> Lease:
-        """The same as ``leaderlease.Client.resume_for``. ``remaining`` is called in the client's thread."""
-        ticket = Ticket()
+        """The same as ``leaderlease.Client.resume_for``. ``remaining`` is called in a separate thread."""
+        ticket, worker = Ticket(), Worker("leaderlease remaining", linger_s=0.0)
         try:
-            ask = partial(self._inner.resume_for, name, identity, nonce, remaining, duration=duration)
+            ask = partial(self._inner._resume, name, identity, nonce, remaining, duration=duration, worker=worker)
             lease = self._granted(ticket, ask, on_lost)
             assert isinstance(lease, Lease)
             return lease
@@ -378,6 +380,7 @@ class Client:
 
 def _serve(loop: asyncio.AbstractEventLoop) -> None:
     asyncio.set_event_loop(loop)
+    loop.set_exception_handler(lambda _, context: log_later(partial(loop.default_exception_handler, context)))
     try:
         loop.run_forever()
         if left := asyncio.all_tasks(loop):
