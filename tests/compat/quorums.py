@@ -83,10 +83,10 @@ class MixedQuorum(LocalQuorum):
         super().kill(node)
         node.process = None
 
-    def upgrade(self, node: LocalNode) -> None:
-        """Restart one node with the current version, and wait until all serve."""
+    def upgrade(self, node: LocalNode, code: Code = CURRENT) -> None:
+        """Restart one node with another version, and wait until all serve."""
         self.stop_node(node)
-        self._versions[node] = CURRENT
+        self._versions[node] = code
         self.start_node(node)
         self.wait_ready()
 

@@ -10,10 +10,13 @@ from support.checkers.history import Kind
 from support.processes import Quorum, boot_ms
 from support.waiting import until
 
+SHORT = {"LEADERLEASE_DISK_TIMEOUT": "5s"}
+
 
 def test_a_disk_that_hangs_ends_its_node(own_quorum: Quorum) -> None:
     """Its volume may be in use elsewhere by now. Nobody has to ask it for a write, and the others keep the lease."""
     quorum, node = own_quorum, own_quorum.nodes[2]
+    node.environment = SHORT
     quorum.start()
     holder = quorum.hold("disk/hangs", "--duration", "3s")
     term = holder.wait(Kind.BELIEVE).term
@@ -34,6 +37,7 @@ def test_a_disk_that_hangs_ends_its_node(own_quorum: Quorum) -> None:
 def test_a_node_that_was_stopped_for_long_says_nothing_more(own_quorum: Quorum) -> None:
     """While it was stopped its member may have begun another life on another machine."""
     quorum, node = own_quorum, own_quorum.nodes[2]
+    node.environment = SHORT
     quorum.start()
     node.pause()
     stopped_ms = boot_ms()
@@ -46,6 +50,7 @@ def test_a_node_that_was_stopped_for_long_says_nothing_more(own_quorum: Quorum) 
 def test_a_volume_that_came_from_another_machine_is_waited_for(own_quorum: Quorum) -> None:
     """The process there may acknowledge renewals for some seconds more. An orderly end leaves nothing to wait for."""
     quorum, node = own_quorum, own_quorum.nodes[2]
+    node.environment = SHORT
     quorum.start()
     node.kill()
     mark = node.data / NAME

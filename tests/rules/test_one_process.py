@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from leaderlease.storage.proof import HEIR_WAIT_S, PROOF_S, Proof
+from leaderlease.storage.proof import PROOF_MIN_S, PROOF_S, Proof, heir_wait_s
 from leaderlease.wire import session as wire
 from support.core import BOB
 from support.nodes import Client, Cluster, Node, holding
@@ -20,9 +20,9 @@ STEP_MS = 250
 class TwoLives:
     """Member 3 twice: the old process with member 1, and the next one, which has the disk, with member 2."""
 
-    def __init__(self, cluster: Cluster, *, is_kept: bool) -> None:
+    def __init__(self, cluster: Cluster, *, is_kept: bool, timeout_s: float) -> None:
         self._cluster, self._is_kept = cluster, is_kept
-        self._proof = Proof(lambda: (cluster.now_ms * 1_000_000,))
+        self._proof = Proof(lambda: (cluster.now_ms * 1_000_000,), timeout_s=timeout_s)
         self._old = cluster[3]
         self._old.disk.is_locked = False  # the lock stayed behind, with the mount
         self._old.storage._schedule = lambda flush: None  # its writes hang
@@ -57,18 +57,19 @@ def _last_renewal_ms(alice: Client, sent_ms: dict[int, int]) -> int:
     return max(sent_ms.get(seq, 0) for seq in renewed)
 
 
+@pytest.mark.parametrize("timeout_s", [PROOF_MIN_S, PROOF_S])
 @pytest.mark.parametrize("is_kept", [True, False])
-def test_r9_a_volume_that_moved_makes_no_second_vote(is_kept: bool) -> None:
+def test_r9_a_volume_that_moved_makes_no_second_vote(is_kept: bool, timeout_s: float) -> None:
     """Who writes nothing is silent after a while, and the heir waits for that; without the rule two hold at once."""
     cluster = Cluster()
     alice = holding(cluster, 1, DURATION_MS)
-    lives = TwoLives(cluster, is_kept=is_kept)
+    lives = TwoLives(cluster, is_kept=is_kept, timeout_s=timeout_s)
     taken_ms = cluster.now_ms
     bob = cluster[2].client("bob")
     sent_ms: dict[int, int] = {}
     while not bob.got(wire.Granted):
         assert cluster.now_ms < taken_ms + 60_000, "somebody leads in the end"
-        if lives.new is None and cluster.now_ms >= taken_ms + (HEIR_WAIT_S * 1_000 if is_kept else 0):
+        if lives.new is None and cluster.now_ms >= taken_ms + (heir_wait_s(timeout_s) * 1_000 if is_kept else 0):
             lives.begin()
             cluster.run()
             bob.acquire(BOB, duration_ms=DURATION_MS)
@@ -77,4 +78,4 @@ def test_r9_a_volume_that_moved_makes_no_second_vote(is_kept: bool) -> None:
     believes_until_ms = _last_renewal_ms(alice, sent_ms) + DURATION_MS
     assert (believes_until_ms <= cluster.now_ms) == is_kept
     if is_kept:
-        assert believes_until_ms > taken_ms + PROOF_S * 1_000, "the old process did answer until its proof ended"
+        assert believes_until_ms > taken_ms + timeout_s * 1_000, "the old process did answer until its proof ended"

@@ -13,7 +13,7 @@ from leaderlease.storage import directory as storage_directory
 from leaderlease.storage import opening, writer
 from leaderlease.storage.directory import DATABASE, LOCK, LOG_BYTES, wal_of
 from leaderlease.storage.inspect import inspect
-from leaderlease.storage.proof import HEIR_WAIT_S, PROOF_S, Proof
+from leaderlease.storage.proof import PROOF_S, Proof, heir_wait_s
 from leaderlease.storage.sqlite import SqliteStorage
 from support.disks import Owner, record
 
@@ -102,7 +102,7 @@ def test_an_opening_that_fails_half_way_can_be_repeated(
     """SQLite removes a log that it has copied, also when the node never came up."""
     crashed = _crashed(directory)
 
-    def no_space(directory: Path, boot: object) -> None:
+    def no_space(directory: Path, copied: int, stored_s: float | None) -> None:
         raise OSError(28, "No space left on device")
 
     monkeypatch.setattr("leaderlease.storage.sqlite.Hold", no_space)
@@ -136,16 +136,16 @@ def test_only_a_volume_that_moved_after_a_crash_is_waited_for(
     assert owner.open(here).wait_s == 0
     monkeypatch.setattr(opening, "kernel", lambda: "of another machine")
     heir = owner.open(moved)
-    assert heir.wait_s == HEIR_WAIT_S
+    assert heir.wait_s == heir_wait_s(PROOF_S)
     died_waiting = _crashed(moved, "died waiting")
-    heir.settle()
+    owner.settle(heir)
     assert heir.wait_s == 0
     died_later = _crashed(moved, "died later")
     heir.close()
     left = owner.open(died_waiting)
-    assert left.wait_s == HEIR_WAIT_S, "it had not waited to the end"
+    assert left.wait_s == heir_wait_s(PROOF_S), "it had not waited to the end"
     left.close()
-    assert owner.open(died_waiting).wait_s == HEIR_WAIT_S, "nor had one that was told to stop meanwhile"
+    assert owner.open(died_waiting).wait_s == heir_wait_s(PROOF_S), "nor had one that was told to stop meanwhile"
     assert owner.open(died_later).wait_s == 0
     monkeypatch.undo()
     assert owner.open(moved).wait_s == 0
@@ -156,7 +156,7 @@ def test_the_heir_answers_after_the_last_word_of_the_process_before() -> None:
     steps = [0.0, 0.4, 1.0, PROOF_S - 0.01, PROOF_S, PROOF_S + 0.01, 60.0]
     for write_s, report_s, pause_s in itertools.product(steps, repeat=3):
         at = [0.0]
-        proof = Proof(lambda at=at: (int(at[0] * 1e9),))
+        proof = Proof(lambda at=at: (int(at[0] * 1e9),), timeout_s=PROOF_S)
         began = proof.clock()
         at[0] = taken_away_s = write_s
         at[0] += report_s
@@ -165,13 +165,13 @@ def test_the_heir_answers_after_the_last_word_of_the_process_before() -> None:
         except DiskFailed:
             continue
         at[0] += pause_s
-        assert not proof.holds() or at[0] < taken_away_s + HEIR_WAIT_S
+        assert not proof.holds() or at[0] < taken_away_s + heir_wait_s(PROOF_S)
 
 
 def test_a_write_after_a_pause_renews_no_proof_that_has_ended() -> None:
     """R9: the writer may wake before whoever looks at the proof; another process may have had the disk meanwhile."""
     at = [0.0]
-    proof = Proof(lambda: (int(at[0] * 1e9),))
+    proof = Proof(lambda: (int(at[0] * 1e9),), timeout_s=PROOF_S)
     at[0] = PROOF_S
     proof.take(proof.clock())
     at[0] = 2 * PROOF_S + 0.1
@@ -183,7 +183,7 @@ def test_a_write_after_a_pause_renews_no_proof_that_has_ended() -> None:
 def test_a_machine_that_slept_has_proved_nothing() -> None:
     """One clock stands still in a suspend: the other one counts."""
     at = [0, 0]
-    proof = Proof(lambda: tuple(at))
+    proof = Proof(lambda: tuple(at), timeout_s=PROOF_S)
     at[0] = int(PROOF_S * 1e9)
     assert proof.holds()
     at[0] += 1

@@ -9,6 +9,7 @@ from leaderlease.paxos.acceptor import Record
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Holder, Value
 from leaderlease.paxos.membership import Configuration, first_configuration
+from leaderlease.storage.proof import PROOF_S
 from leaderlease.storage.sqlite import SqliteStorage, open_storage
 
 CLUSTER = "c0c0c0c0-0000-4000-8000-000000000001"
@@ -37,9 +38,11 @@ class Owner:
         self.closures: SimpleQueue[Callable[[], None]] = SimpleQueue()
         self.failures: list[StorageError] = []
 
-    def open(self, directory: Path, expected_cluster: str | None = None) -> SqliteStorage:
+    def open(self, directory: Path, expected_cluster: str | None = None, timeout_s: float = PROOF_S) -> SqliteStorage:
         """Open the directory; its callbacks wait for ``until``."""
-        return open_storage(directory, self.closures.put, self.failures.append, expected_cluster=expected_cluster)
+        return open_storage(
+            directory, self.closures.put, self.failures.append, expected_cluster=expected_cluster, timeout_s=timeout_s
+        )
 
     def until(self, condition: Callable[[], object]) -> None:
         """Run closures in order until the condition holds."""
@@ -50,6 +53,12 @@ class Owner:
         """Run what is waiting now."""
         while not self.closures.empty():
             self.closures.get()()
+
+    def settle(self, storage: SqliteStorage) -> None:
+        """End the wait for the last process at once."""
+        done: list[bool] = []
+        storage.settle(lambda: done.append(True))
+        self.until(lambda: done)
 
     def store(self, storage: SqliteStorage, *records: Record) -> None:
         """Make each record durable in a batch of its own."""

@@ -12,6 +12,7 @@ from leaderlease.parsing.names import UUID_HINT, parse_uuid
 from leaderlease.parsing.times import parse_seconds, parse_timeout
 from leaderlease.parsing.values import split_list
 from leaderlease.paxos.membership import ERA_MAX, MEMBERS_MAX
+from leaderlease.storage.proof import PROOF_MAX_S, PROOF_MIN_S, PROOF_S
 
 PORT_CLIENT: Final = 7400
 PORT_PEER: Final = 7401
@@ -48,6 +49,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
         era: The era to found, after a majority of the disks was lost. With 0, that of the disk or the running cluster.
         longest_grant_s: Seconds after which an era begins: all leases of the previous one have ended.
         locks_ended: The holders of permanent locks of the previous era have ended.
+        disk_timeout_s: Seconds without a successful write after which the node exits.
         listen_client: host:port; port 0 takes any.
         listen_peer: host:port.
         listen_http: host:port; empty serves no HTTP.
@@ -73,6 +75,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     era: int = 0
     longest_grant_s: float = LONGEST_GRANT_S
     locks_ended: bool = False
+    disk_timeout_s: float = PROOF_S
     listen_client: str = f"127.0.0.1:{PORT_CLIENT}"
     listen_peer: str = f"127.0.0.1:{PORT_PEER}"
     listen_http: str = f"127.0.0.1:{PORT_HTTP}"
@@ -146,6 +149,7 @@ def check_config(config: NodeConfig) -> list[str]:
     if config.era and not config.cluster:
         raise ConfigError("--era needs --cluster, the same UUID as before")
     parse_seconds(config.longest_grant_s, "--longest-grant", 0.0, LONGEST_GRANT_MAX_S)
+    parse_seconds(config.disk_timeout_s, "--disk-timeout", PROOF_MIN_S, PROOF_MAX_S)
     for field in ("listen_client", "listen_peer", "listen_http"):
         if getattr(config, field):
             parse_listen(getattr(config, field), f"--{field.replace('_', '-')}")

@@ -17,10 +17,20 @@ from leaderlease.paxos.membership import Configuration
 
 FORMAT_FIRST = 1
 """Version of the format of a new disk."""
-FORMAT = 2
-"""Version of a disk with a term floor, which readers of version 1 would ignore. A newer one is refused."""
+FORMAT_FLOOR = 2
+"""Version of a disk with a term floor, which readers of version 1 would ignore."""
+FORMAT = 3
+"""Version of a disk that a process may still use: readers of version 2 would not wait for its timeout. A newer one is
+refused."""
 BOOT_HISTORY_MAX = 16
 """Number of earlier starts whose boot nonces a disk keeps."""
+
+
+def format_of(*, has_floor: bool, has_owner: bool) -> int:
+    """Return the lowest version whose readers are safe on a disk, so that a rollback works wherever it can."""
+    if has_owner:
+        return FORMAT
+    return FORMAT_FLOOR if has_floor else FORMAT_FIRST
 
 
 class Boot(msgspec.Struct, frozen=True, array_like=True):

@@ -27,6 +27,7 @@ class Inspection(msgspec.Struct, frozen=True):
         peers: Member uuid -> its latest boot, as seen.
         checked: Rows whose checksum was compared.
         problems: One sentence each; empty if the data is intact.
+        timeout_s: The disk timeout of a process that has not stopped cleanly; None if none is stored.
     """
 
     directory: str
@@ -38,6 +39,7 @@ class Inspection(msgspec.Struct, frozen=True):
     peers: dict[str, Boot]
     checked: int
     problems: tuple[str, ...]
+    timeout_s: float | None = None
 
     @property
     def epoch(self) -> int:
@@ -68,4 +70,5 @@ def inspect(directory: Path) -> Inspection:
         contents.peers,
         contents.checked,
         tuple(contents.problems),
+        contents.timeout_s,
     )

@@ -9,18 +9,19 @@ Rule 3: the mark holds the boot ID of the kernel that uses the directory. With t
         that the last process has ended. With another ID, that process may still run on a machine that lost the volume.
         The next process then waits (``proof``). It writes its own ID only afterwards, because it may die while it
         waits.
+Rule 4: the database holds the timeout of that process. A process that waits leaves it unchanged for the same reason,
+        and stores its own before it answers anybody. A timeout without a mark counts as that of an unknown kernel.
 
 Older versions ignore this file, and their batches have higher numbers.
 """
 
 import os
-import threading
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
-from leaderlease.storage.proof import HEIR_WAIT_S
+from leaderlease.storage.proof import heir_wait_s
 
 NAME: Final = "leaderlease.open"
 MARK_BYTES: Final = 256
@@ -69,6 +70,7 @@ class Hold:
     Args:
         directory: Locked by this process.
         copied: Number of the last batch in the database.
+        stored_s: The timeout in the database, if it has one.
 
     Attributes:
         wait_s: How long this process must not answer anybody (rule 3).
@@ -77,11 +79,12 @@ class Hold:
         OSError: The disk fails.
     """
 
-    def __init__(self, directory: Path, copied: int) -> None:
+    def __init__(self, directory: Path, copied: int, stored_s: float | None) -> None:
         self._directory = directory
-        self._mutex = threading.Lock()
         last, own = read_mark(directory), kernel()
-        self.wait_s = HEIR_WAIT_S if last is not None and last.kernel != own else 0.0
+        if last is None and stored_s is not None:
+            last = UNKNOWN
+        self.wait_s = heir_wait_s(stored_s) if last is not None and last.kernel != own else 0.0
         self._mark = Mark(copied, last.kernel if last is not None else own)
         scratch = directory / f"{NAME}.new"
         self._write(scratch, self._mark)
@@ -100,16 +103,13 @@ class Hold:
             self.wait_s = 0.0
 
     def release(self) -> None:
-        """Remove the mark: all writes are in the database. Before the end of its wait, a process keeps the old mark."""
-        if self.wait_s:
-            return
+        """Remove the mark: all writes are in the database, and ``wait_s`` has passed."""
         (self._directory / NAME).unlink(missing_ok=True)
         sync_directory(self._directory)
 
     def _change(self, **fields: int | str) -> None:
-        with self._mutex:
-            self._mark = msgspec.structs.replace(self._mark, **fields)
-            self._write(self._directory / NAME, self._mark)
+        self._mark = msgspec.structs.replace(self._mark, **fields)
+        self._write(self._directory / NAME, self._mark)
 
     def _write(self, path: Path, mark: Mark) -> None:
         fd = os.open(path, os.O_WRONLY | os.O_CREAT, 0o600)

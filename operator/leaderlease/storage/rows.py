@@ -27,6 +27,7 @@ RECORD: Final = "record"
 CEILING: Final = "ceiling"
 CONFIGURATION: Final = "configuration"
 MEMBER: Final = "member"
+OWNER: Final = "owner"
 PEER: Final = "peer"
 SUM: Final = "sum"
 
@@ -52,6 +53,12 @@ class Self(msgspec.Struct, frozen=True, array_like=True):
         return Boot(self.incarnation, self.boot_nonce, self.earlier)
 
 
+class Owner(msgspec.Struct, frozen=True, array_like=True):
+    """The timeout of the process that may still act as this member (``proof``). A clean stop removes this row."""
+
+    timeout_s: float
+
+
 class Sum(msgspec.Struct, frozen=True, array_like=True):
     """The sum over all other rows; ``sequence`` counts the batches."""
 
@@ -59,7 +66,7 @@ class Sum(msgspec.Struct, frozen=True, array_like=True):
     total: int
 
 
-Body = Record | Ceiling | Configuration | Self | Boot | Sum
+Body = Record | Ceiling | Configuration | Self | Owner | Boot | Sum
 Row = tuple[str, str, bytes, int]
 
 _encode = msgspec.msgpack.Encoder().encode
@@ -70,6 +77,7 @@ _decoders: dict[str, msgspec.msgpack.Decoder[Body]] = {
         CEILING: Ceiling,
         CONFIGURATION: Configuration,
         MEMBER: Self,
+        OWNER: Owner,
         PEER: Boot,
         SUM: Sum,
     }.items()
@@ -127,6 +135,7 @@ class Contents:
     def __init__(self) -> None:
         self.mine: Self | None = None
         self.configuration: Configuration | None = None
+        self.timeout_s: float | None = None
         self.format = 0
         self.ceiling = 0
         self.records: list[Record] = []
@@ -144,6 +153,11 @@ class Contents:
     def cluster(self) -> str:
         """uuid of the cluster; empty until the bootstrap."""
         return self.configuration.cluster if self.configuration is not None else ""
+
+    @property
+    def has_floor(self) -> bool:
+        """Whether the configuration has a term floor."""
+        return self.configuration is not None and self.configuration.floor > 0
 
     @property
     def identity(self) -> Identity:
@@ -179,6 +193,8 @@ class Contents:
                 self.configuration = body
             case Self():
                 self.mine = body
+            case Owner():
+                self.timeout_s = body.timeout_s
             case Boot():
                 self.peers[key] = body
             case Sum():

@@ -5,10 +5,11 @@ Rule 2: then the log is copied into the database. After a failed fsync the page 
         hold; copying writes and fsyncs it again, so what this boot starts from is durable (H26).
 Rule 3: then the incarnation rises, durably. Only after that does the node tell anybody who it is (R3, H24).
 Rule 4: before that, the directory is marked as in use. The mark is removed last (``opening``).
+Rule 5: the timeout of this process is stored with the new incarnation, or after the wait for the last process. The
+        disk then has format 3, until a clean stop removes the timeout (R9).
 """
 
 import contextlib
-import logging
 import secrets
 import sqlite3
 import uuid
@@ -21,7 +22,7 @@ from leaderlease.parsing.eras import cluster_of
 from leaderlease.paxos.acceptor import Ceiling, Record
 from leaderlease.paxos.membership import Configuration
 from leaderlease.storage.aside import finish_setting_aside
-from leaderlease.storage.base import Boot, Durable, Identity, Loaded
+from leaderlease.storage.base import FORMAT, Boot, Durable, Identity, Loaded
 from leaderlease.storage.directory import (
     DATABASE,
     DirectoryLock,
@@ -34,14 +35,16 @@ from leaderlease.storage.directory import (
     wal_of,
 )
 from leaderlease.storage.opening import Hold, read_mark, sync_directory
-from leaderlease.storage.proof import Proof
+from leaderlease.storage.proof import PROOF_S, Proof
 from leaderlease.storage.rows import (
     CEILING,
     CONFIGURATION,
+    OWNER,
     PEER,
     RECORD,
     SUM,
     Contents,
+    Owner,
     read_contents,
 )
 from leaderlease.storage.writer import Removal, Writer
@@ -49,7 +52,6 @@ from leaderlease.storage.writer import Removal, Writer
 CACHE_KIB: Final = 4_096
 """Size of SQLite's page cache."""
 
-logger = logging.getLogger("leaderlease.storage")
 Notify = Callable[[Callable[[], None]], object]
 
 
@@ -60,6 +62,7 @@ class SqliteStorage:
         identity: The owner of the disk; the cluster changes when ``configure`` is durable.
         configuration: As it was when the disk was opened; None on a blank one.
         proof: Until when this process may act as this member.
+        stalls: For how long the disk has not answered.
     """
 
     def __init__(
@@ -74,6 +77,7 @@ class SqliteStorage:
         self.identity = contents.identity
         self.configuration = contents.configuration
         self.proof = proof
+        self.stalls = writer.stalls
         self._hold = hold
         self._lock = lock
         self._loaded: Loaded | None = contents.loaded()
@@ -86,14 +90,9 @@ class SqliteStorage:
         """How long this process must not answer anybody: another may still do so as this member (``proof``, rule 2)."""
         return self._hold.wait_s
 
-    def settle(self) -> None:
-        """Note, durably, that ``wait_s`` has passed; may block.
-
-        Raises:
-            DiskFailed: That could not be written.
-        """
-        with _explained(self._lock.directory):
-            self._hold.settle()
+    def settle(self, on_durable: Durable) -> None:
+        """Record that ``wait_s`` has passed, and the timeout of this process. It may answer after ``on_durable``."""
+        self._writer.append(OWNER, "", Owner(self.proof.timeout_s), on_durable)
 
     def load(self) -> Loaded:
         """Return everything that is durable.
@@ -165,15 +164,8 @@ class SqliteStorage:
 
     def close(self) -> None:
         """Finish the queued writes, then close. No callback runs afterwards."""
-        connection, self._connection = self._connection, None
-        if not self._writer.close():
-            # The disk hangs and the writer thread still runs, so keep the lock until this process exits.
-            return
-        try:
-            if connection is not None:
-                _close_cleanly(connection, self._hold, self._lock.directory)
-        finally:
-            self._lock.release()
+        self._connection = None
+        self._writer.close()
 
 
 def open_storage(
@@ -182,6 +174,7 @@ def open_storage(
     on_failure: Callable[[StorageError], None],
     *,
     expected_cluster: str | None = None,
+    timeout_s: float = PROOF_S,
 ) -> SqliteStorage:
     """Open a member's disk; format it if the directory is empty.
 
@@ -190,6 +183,7 @@ def open_storage(
         notify: Runs a closure in the thread that owns the node: ``loop.call_soon_threadsafe``.
         on_failure: Runs there once, after a write failed; the process must exit (R9).
         expected_cluster: Refuse a directory of no era of this cluster. A blank one belongs to none.
+        timeout_s: How long this process may act as the member without a successful write (``proof``).
 
     Raises:
         WrongDirectory: The directory is locked, belongs to another cluster, or has a newer format.
@@ -201,7 +195,9 @@ def open_storage(
     lock = DirectoryLock(directory)
     try:
         with _explained(directory):
-            return _open_to_write(directory, lock, notify, on_failure, expected_cluster)
+            return _open_to_write(
+                directory, lock, notify, on_failure, expected_cluster=expected_cluster, timeout_s=timeout_s
+            )
     except BaseException:
         lock.release()
         raise
@@ -212,7 +208,9 @@ def _open_to_write(
     lock: DirectoryLock,
     notify: Notify,
     on_failure: Callable[[StorageError], None],
+    *,
     expected_cluster: str | None,
+    timeout_s: float,
 ) -> SqliteStorage:
     if not (directory / DATABASE).exists():
         format_directory(directory, str(uuid.uuid4()))
@@ -221,42 +219,46 @@ def _open_to_write(
     boot = before.boot.next(secrets.token_hex(16))
     connection = _connect(directory, contents)
     try:
-        hold = Hold(directory, contents.ledger.sequence)
+        hold = Hold(directory, contents.ledger.sequence, contents.timeout_s)
+        proof = Proof(timeout_s=timeout_s)
+        _begin(connection, contents, boot, None if hold.wait_s else timeout_s)
     except BaseException:
         _close(connection, directory)
         raise
-    proof = Proof()
-    try:
-        rows = contents.begin(boot)
-        connection.execute("BEGIN")
-        with connection:
-            connection.executemany("INSERT OR REPLACE INTO entry VALUES (?,?,?,?)", rows)
-    except BaseException:
-        _close_cleanly(connection, hold, directory)
-        raise
+
+    def finish() -> None:
+        # If the disk hangs, this never runs, and the lock stays until the process exits.
+        try:
+            _close(connection, directory)
+        finally:
+            lock.release()
+
     writer = Writer(
         connection,
-        contents.ledger,
-        notify,
-        on_failure,
-        lambda error: explain(directory, error),
-        proof,
-        lock.check,
-        hold,
+        contents,
+        notify=notify,
+        on_failure=on_failure,
+        explain=lambda error: explain(directory, error),
+        proof=proof,
+        check=lock.check,
+        hold=hold,
+        finish=finish,
     )
     return SqliteStorage(lock, contents, connection, writer, proof, hold)
 
 
-def _close_cleanly(connection: sqlite3.Connection, hold: Hold, directory: Path) -> None:
-    """Copy the log into the database, remove the mark, and only then let SQLite remove the log (rule 4)."""
-    try:
-        # After a failure this copies only what was committed, and fsynced, before it.
-        connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()
-        hold.release()
-    except (sqlite3.Error, OSError) as error:
-        logger.info("%s: left as after a crash: %s", directory, error)
-    finally:
-        _close(connection, directory)
+def _begin(connection: sqlite3.Connection, contents: Contents, boot: Boot, timeout_s: float | None) -> None:
+    """Store the new boot, and in the same transaction the timeout and its format, if one is given (rules 3 and 5)."""
+    rows = []
+    if timeout_s is not None:
+        contents.timeout_s = timeout_s
+        rows.append(contents.ledger.row(OWNER, "", Owner(timeout_s)))
+    rows += contents.begin(boot)
+    connection.execute("BEGIN")
+    with connection:
+        connection.executemany("INSERT OR REPLACE INTO entry VALUES (?,?,?,?)", rows)
+        if timeout_s is not None:
+            connection.execute(f"PRAGMA user_version={FORMAT}")
 
 
 def _close(connection: sqlite3.Connection, directory: Path) -> None:

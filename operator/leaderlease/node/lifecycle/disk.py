@@ -24,7 +24,9 @@ def open_disk(config: NodeConfig, on_failure: Callable[[StorageError], None]) ->
         StorageError: The directory cannot be used.
     """
     notify = asyncio.get_running_loop().call_soon_threadsafe
-    storage = open_storage(config.data, notify, on_failure, expected_cluster=config.cluster or None)
+    storage = open_storage(
+        config.data, notify, on_failure, expected_cluster=config.cluster or None, timeout_s=config.disk_timeout_s
+    )
     try:
         if storage.configuration is not None:
             _check_owner(config, storage.identity.member, storage.configuration)

@@ -1,7 +1,8 @@
 """Gathers the facts of a node, and carries out what ``decision`` says until the node may vote or learn (F1).
 
 Afterwards it continues to hear every hello, because a proof can end the vote at any time (F5). It decides nothing
-itself. A changed memory is durable before the node acts on it, or tells anybody.
+itself. Until the node votes or learns, a changed memory is durable before the node acts on it, or tells anybody. From
+then on, the event loop touches no file: a proof ends the vote at once, and is durable before the next decision.
 """
 
 import asyncio
@@ -10,6 +11,7 @@ import logging
 import math
 import ssl
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Final
 
 from msgspec.structs import replace
@@ -18,7 +20,8 @@ from leaderlease.errors import CorruptRecord, LeaderLeaseError, OtherMember, Quo
 from leaderlease.node.config import NodeConfig
 from leaderlease.node.dialer import Dialer
 from leaderlease.node.lifecycle import files, probe, reasons, report
-from leaderlease.node.lifecycle.carried import carry, first_records, merge
+from leaderlease.node.lifecycle.background import MemoryWriter, in_thread
+from leaderlease.node.lifecycle.carried import Carried, carry, first_records, merge
 from leaderlease.node.lifecycle.decision import Exit, Found, Join, Resume, SetAside, Stop, Wait, decide
 from leaderlease.node.lifecycle.disk import describe, open_disk, source_of_copy, starts_met, store_configuration
 from leaderlease.node.lifecycle.evidence import (
@@ -84,6 +87,10 @@ class Lifecycle:
         """The file stays as it is until the data is set aside, so that a restart finds the damage again."""
         self._heard: dict[tuple[str, str], Standing] = {}
         self._entered: Configuration | None = None
+        self._memory_writer: MemoryWriter | None = None
+        """Set once the node votes or learns."""
+        self._copies: dict[str, tuple[Carried, ...] | StorageError] = {}
+        """The files of carried registers, as they were then."""
         self._began_s = math.inf
         self._woken = asyncio.Event()
 
@@ -166,7 +173,8 @@ class Lifecycle:
 
     async def ask_around(self) -> None:
         """Dial every known address once, and then those that the answers name."""
-        self._read_known_clusters()
+        listed = await in_thread(partial(self._listed_era, self.facts))
+        self.facts = replace(self.facts, listed=listed)
         answers: dict[str, Answer] = {}
         for _ in range(2):
             hello = report.hello_without_vote(self.facts, self.standing())
@@ -228,16 +236,27 @@ class Lifecycle:
         self._damage = None
 
     async def close(self) -> None:
-        """Close the disk, if it is open."""
+        """Close the disk, if it is open.
+
+        Raises:
+            StorageError: The memory is not durable, so the node must not start again in this process.
+        """
         storage, self.storage = self.storage, None
-        if storage is not None:
-            await asyncio.to_thread(storage.close)
+        try:
+            if self._memory_writer is not None:
+                await self._memory_writer.finish(self._config.disk_timeout_s)
+                self._memory_writer = None
+        finally:
+            if storage is not None:
+                await asyncio.to_thread(storage.close)
 
     def _enter(self, state: str, configuration: Configuration) -> Configuration:
         if state == LEARNING:
             self._note_copy(configuration)
         make_known(self._config.known_clusters, self.facts.origin, configuration)
         self._read_known_clusters()
+        self._copies = {name: self._read_copy(name) for name in (files.OWN_COPY, files.MERGED_COPY)}
+        self._memory_writer = MemoryWriter(self._config.data, self._on_failure)
         self.state, self.reason, self._entered = state, "", configuration
         return configuration
 
@@ -253,9 +272,17 @@ class Lifecycle:
         return type(self._damage)(f"{self._damage}. {decision.reason}")
 
     def _read_known_clusters(self) -> None:
-        facts = self.facts
-        listed = listed_era(self._config.known_clusters, facts.origin, (facts.mark, self._config.era))
-        self.facts = replace(facts, listed=listed)
+        self.facts = replace(self.facts, listed=self._listed_era(self.facts))
+
+    def _listed_era(self, facts: Facts) -> int:
+        return listed_era(self._config.known_clusters, facts.origin, (facts.mark, self._config.era))
+
+    def _read_copy(self, name: str) -> tuple[Carried, ...] | StorageError:
+        """Read carried registers. Damage is an error only when a founder asks for them."""
+        try:
+            return files.read_copy(self._config.data, name, self.facts.origin)
+        except StorageError as error:
+            return error
 
     # --- what the node hears and says ------------------------------------------------------------------------
 
@@ -301,10 +328,9 @@ class Lifecycle:
         if hello.inquiry is None or hello.inquiry.carried_from is None:
             return None
         name = files.MERGED_COPY if self.facts.disk.configuration else files.OWN_COPY
-        try:
-            carried = files.read_copy(self._config.data, name, self.facts.origin)
-        except StorageError as error:
-            self._on_failure(error)
+        carried = self._copies[name] if self._copies else self._read_copy(name)
+        if isinstance(carried, StorageError):
+            self._on_failure(carried)
             return None
         return probe.part_of(carried, hello.inquiry.carried_from)
 
@@ -333,5 +359,8 @@ class Lifecycle:
 
     def _remember(self, facts: Facts) -> None:
         if facts.memory != self.facts.memory and not self._has_damaged_marks:
-            files.write_memory(self._config.data, facts.origin, facts.memory)
+            if self._memory_writer is not None:
+                self._memory_writer.write(facts.origin, facts.memory)
+            else:
+                files.write_memory(self._config.data, facts.origin, facts.memory)
         self.facts = facts

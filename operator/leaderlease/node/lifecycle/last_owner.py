@@ -1,0 +1,28 @@
+"""Waits until the last process that used the disk can no longer act as this member (R9)."""
+
+import asyncio
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+from leaderlease.storage.proof import unslewed_s
+from leaderlease.storage.sqlite import SqliteStorage
+
+
+def reason_to_wait(data: Path, wait_s: float, wall_s: float) -> str:
+    """Return why and how long a node waits that begins its wait at ``wall_s``, in Unix seconds."""
+    end = time.strftime("%H:%M:%S", time.gmtime(wall_s + wait_s))
+    return (
+        f"{data} was not closed cleanly, before a reboot or on another machine: waiting {wait_s:g} s, until {end} UTC, "
+        "when its last process can no longer answer (twice its --disk-timeout). A restart begins this wait again"
+    )
+
+
+async def outwait(storage: SqliteStorage, clock: Callable[[], float] = unslewed_s) -> None:
+    """Return when the wait has passed, and the disk names this process as its owner."""
+    end_s = clock() + storage.wait_s
+    while (left_s := end_s - clock()) > 0:
+        await asyncio.sleep(left_s)
+    settled = asyncio.Event()
+    storage.settle(settled.set)
+    await settled.wait()

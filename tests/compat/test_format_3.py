@@ -1,0 +1,81 @@
+"""Format 3: earlier releases refuse a disk that a node may still use, and open it again after a clean stop.
+
+``samples/format-3.tar.xz`` holds the disks ``plain`` and ``compacted`` of ``node-0`` of release 0.1.1, as the first
+version with format 3 left them in a crash under another boot ID, with a disk timeout of 7 s. Never make it again.
+"""
+
+import contextlib
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from compat.disks import stored, terms_of, unpack_disks
+from compat.mixed import until_connected
+from compat.quorums import MixedQuorum
+from compat.shell import Shell
+from leaderlease import blocking
+from leaderlease.errors import WrongDirectory
+from leaderlease.storage.inspect import inspect
+from support.disks import Owner
+from support.releases import RELEASES, V0_1_0, V0_1_1, Release, extract, unpack
+from support.waiting import PATIENCE_S
+
+pytestmark = pytest.mark.compat
+
+SAMPLES = Path(__file__).with_name("samples") / "format-3.tar.xz"
+FORMATS = {"plain": 1, "compacted": 2}
+
+
+def _files(folder: Path) -> dict[str, bytes]:
+    return {path.name: path.read_bytes() for path in folder.iterdir() if path.is_file()}
+
+
+@pytest.mark.parametrize("moment", FORMATS)
+def test_stored_disk_of_format_3_opens_whole_after_its_wait(tmp_path: Path, moment: str) -> None:
+    extract(SAMPLES.read_bytes(), tmp_path)
+    inspected = Shell(tmp_path).json("node", "inspect", tmp_path / moment)
+    assert (inspected["format"], inspected["disk_timeout_s"], inspected["problems"]) == (3, 7, [])
+    assert stored(V0_1_1)[moment]["registers"][0].items() <= terms_of(inspected).items()
+    with contextlib.closing(Owner().open(tmp_path / moment)) as storage:
+        assert storage.wait_s == 14.5
+
+
+@pytest.mark.parametrize("moment", FORMATS)
+def test_disk_of_a_crashed_release_waits_10_5_s_and_returns_to_its_format(tmp_path: Path, moment: str) -> None:
+    unpack_disks(V0_1_1, tmp_path)
+    data, owner = tmp_path / moment / "node-0", Owner()
+    before = inspect(data)
+    with contextlib.closing(owner.open(data)) as storage:
+        assert storage.wait_s == 10.5
+        owner.settle(storage)
+    after = inspect(data)
+    assert (after.format, after.problems, after.configuration) == (FORMATS[moment], (), before.configuration)
+    assert after.registers == before.registers
+
+
+@pytest.mark.parametrize("release", [pytest.param(V0_1_0, marks=pytest.mark.nightly), *RELEASES[1:]], ids=str)
+def test_release_refuses_the_disk_of_a_killed_node_and_runs_on_it_after_a_clean_stop(
+    tmp_path: Path, release: Release
+) -> None:
+    code = unpack(release)
+    with MixedQuorum(tmp_path, settings_of=release) as quorum:
+        node = quorum.nodes[2]
+        until_connected(quorum)
+        with blocking.connect(node.endpoint) as client, client.acquire("shop/a", "alice", timeout=PATIENCE_S) as lease:
+            term = lease.term
+        quorum.kill(node)
+        before = _files(node.data)
+        command = [*code.command, "node", "--config", str(node.data.with_suffix(".toml"))]
+        if release == V0_1_1:
+            command += ["--join", "--replace-damaged"]
+        ran = subprocess.run(command, env=code.environment(), capture_output=True, text=True, timeout=PATIENCE_S)
+        assert ran.returncode == WrongDirectory.exit_code, ran.stderr
+        assert "written by a newer LeaderLease (format 3" in ran.stderr
+        assert _files(node.data) == before
+
+        quorum.start_node(node)
+        quorum.wait_ready()
+        quorum.upgrade(node, code)
+        with blocking.connect(node.endpoint) as client, client.acquire("shop/a", "bob", timeout=PATIENCE_S) as lease:
+            assert lease.term > term

@@ -1,0 +1,114 @@
+"""A node that votes keeps its event loop away from files, and a node that waits for the last owner says so."""
+
+import asyncio
+import contextlib
+import shutil
+import threading
+from collections.abc import Iterator
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import msgspec
+import pytest
+
+import leaderlease
+from leaderlease.client.standing import ask_standing
+from leaderlease.errors import DiskFailed, Excluded
+from leaderlease.node.lifecycle import files
+from leaderlease.node.lifecycle.background import MemoryWriter
+from leaderlease.node.lifecycle.facts import Memory
+from leaderlease.node.lifecycle.last_owner import outwait, reason_to_wait
+from leaderlease.storage import opening
+from leaderlease.wire.standing import WAITING, Inquiry
+from support.nodes import CLUSTER
+from support.three import WAIT_S, Three, running, until
+
+
+@contextlib.contextmanager
+def _stalled_files(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    """Hold every access to the files beside the database, and fail if the event loop makes one."""
+    loop_thread, answers, read = threading.current_thread(), threading.Event(), files._read
+
+    def stalled(*arguments: Any) -> Any:
+        assert threading.current_thread() is not loop_thread, "the event loop waits for the disk"
+        answers.wait(WAIT_S)
+        return read(*arguments)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(files, "_read", stalled)
+        try:
+            yield
+        finally:
+            answers.set()
+
+
+@running
+async def test_voter_serves_while_its_marks_wait_for_the_disk(three: Three, monkeypatch: pytest.MonkeyPatch) -> None:
+    hello = three.nodes[1].hello()
+    news = msgspec.structs.replace(hello, standing=msgspec.structs.replace(hello.standing, locks_flag_era=0))
+    with _stalled_files(monkeypatch):
+        three.nodes[0].lifecycle.hear(news)
+        async with leaderlease.connect(three.endpoints[0], wait=WAIT_S) as client:
+            assert (await client.status()).is_quorum_available
+    await three.stop(0)
+    assert files.read_memory(three.data[0], CLUSTER).locks_flag_era == 0
+
+
+@running
+async def test_proof_ends_the_vote_at_once_and_is_durable_before_the_next_start(
+    three: Three, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    node = three.nodes[0]
+    with _stalled_files(monkeypatch):
+        node.lifecycle.bar("it was copied")
+        assert node.sessions.driver.is_stopped
+        await until(lambda: node.storage is None)
+        done, _ = await asyncio.wait({three.tasks[0]}, timeout=0.3)
+        assert not done
+    with pytest.raises(Excluded):
+        await three.ended(0)
+    assert files.read_memory(three.data[0], CLUSTER).proof == "it was copied"
+
+
+@running
+async def test_voter_answers_a_late_founder_from_memory(three: Three, monkeypatch: pytest.MonkeyPatch) -> None:
+    asking = msgspec.structs.replace(three.nodes[1].hello(), inquiry=Inquiry(carried_from=0))
+    with _stalled_files(monkeypatch):
+        assert three.nodes[0].lifecycle.carried_part(asking) is not None
+
+
+async def test_marks_that_never_reach_the_disk_end_the_process(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    writer = MemoryWriter(tmp_path, lambda error: None)
+    with _stalled_files(monkeypatch):
+        writer.write(CLUSTER, Memory(mark=1))
+        with pytest.raises(DiskFailed, match=files.MARKS):
+            await writer.finish(0.01)
+
+
+@running
+async def test_heir_tells_clients_why_it_waits_and_tells_peers_nothing(
+    three: Three, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    shutil.copytree(three.data[1], crashed := three.data[1].with_name("crashed"))
+    await three.stop(1)
+    three.data[1] = crashed
+    monkeypatch.setattr(opening, "kernel", lambda: "after a reboot")
+    three.launch(1, disk_timeout_s=2)
+    await until(lambda: three.nodes[1].listeners.clients)
+    standing = await ask_standing(three.endpoints[1], timeout_s=WAIT_S)
+    assert (standing.state, standing.is_ready) == (WAITING, False)
+    assert "waiting 50.5 s" in standing.reason
+    assert three.nodes[1].listeners.peers is None
+
+
+def test_reason_names_the_end_of_the_wait() -> None:
+    assert "50.5 s, until 01:00:50 UTC" in reason_to_wait(Path("data"), 50.5, 3_600.0)
+
+
+async def test_wait_continues_if_the_clock_of_the_event_loop_is_fast() -> None:
+    readings = [0.0, 0.0, 0.009, 0.01]
+    left: list[int] = []
+    storage = SimpleNamespace(wait_s=0.01, settle=lambda done: (left.append(len(readings)), done()))
+    await outwait(storage, lambda: readings.pop(0))
+    assert left == [0]

@@ -1,0 +1,233 @@
+"""The disk timeout: what is stored, how long the next process waits, and when the disk has format 3 (R9)."""
+
+import contextlib
+import itertools
+import os
+import shutil
+import sqlite3
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from leaderlease.paxos.lease import RHO_PPM_DEFAULT
+from leaderlease.storage import directory as storage_directory
+from leaderlease.storage import opening, writer
+from leaderlease.storage.inspect import inspect
+from leaderlease.storage.proof import HEARTBEAT_S, PROOF_MAX_S, PROOF_S, Proof, heir_wait_s, now
+from leaderlease.storage.sqlite import SqliteStorage
+from leaderlease.storage.stalls import Stalls
+from support.disks import Owner, configuration, record
+from support.waiting import until
+
+
+class Volume:
+    """A data directory that moves between machines."""
+
+    def __init__(self, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.owner = Owner()
+        self.opened: list[SqliteStorage] = []
+        self._paths = (folder / str(number) for number in itertools.count())
+        self._monkeypatch = monkeypatch
+        self.path = next(self._paths)
+
+    def open(self, machine: str, timeout_s: float) -> SqliteStorage:
+        self._monkeypatch.setattr(opening, "kernel", lambda: machine)
+        self.opened.append(self.owner.open(self.path, timeout_s=timeout_s))
+        return self.opened[-1]
+
+    def copy(self) -> Path:
+        return Path(shutil.copytree(self.path, next(self._paths)))
+
+    def detach(self) -> None:
+        """Take the files away from the process that has them open."""
+        self.path = self.copy()
+
+    def stored(self) -> tuple[int, float | None]:
+        found = inspect(self.path)
+        assert found.problems == ()
+        return found.format, found.timeout_s
+
+    def fill(self, floor: int) -> None:
+        storage = self.open("a", 60)
+        storage.configure(configuration().next(configuration().members, floor), lambda: None)
+        self.owner.store(storage, record("l/a", 9))
+
+
+@pytest.fixture
+def volume(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Volume]:
+    monkeypatch.setattr(storage_directory, "LOG_BYTES", 1 << 16)
+    # No heartbeat changes the files while a test copies them.
+    monkeypatch.setattr(writer, "HEARTBEAT_S", 30.0)
+    made = Volume(tmp_path, monkeypatch)
+    yield made
+    for storage in made.opened:
+        storage.close()
+
+
+# --- the default ---------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("idle_s", [0.0, HEARTBEAT_S])
+@pytest.mark.parametrize("written_s", [0.0, 0.5, 2.0])
+def test_default_survives_a_stall_of_20_s_that_begins_anywhere_in_a_write(idle_s: float, written_s: float) -> None:
+    at = [0.0]
+    proof = Proof(lambda: (int(at[0] * 1e9),), timeout_s=PROOF_S)
+    at[0] += idle_s
+    began = proof.clock()
+    at[0] += written_s + 20
+    assert proof.holds()
+    proof.take(began)
+
+
+def test_wait_for_the_longest_timeout_covers_the_error_of_both_clocks() -> None:
+    error = RHO_PPM_DEFAULT / 1e6
+    assert heir_wait_s(PROOF_MAX_S) / (1 + error) > 2 * PROOF_MAX_S / (1 - error)
+
+
+# --- the wait ------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(("old_s", "new_s"), [(60, 20), (20, 60)])
+def test_heir_waits_for_the_stored_timeout_and_then_stores_its_own(volume: Volume, old_s: int, new_s: int) -> None:
+    volume.open("a", old_s)
+    volume.detach()
+    heir = volume.open("b", new_s)
+    assert heir.wait_s == 2 * old_s + 0.5
+    volume.owner.settle(heir)
+    volume.detach()
+    assert volume.stored() == (3, new_s)
+    assert volume.open("c", 30).wait_s == 2 * new_s + 0.5
+
+
+@pytest.mark.parametrize("is_clean", [True, False])
+def test_heir_that_ends_while_it_waits_leaves_the_old_timeout(volume: Volume, is_clean: bool) -> None:
+    volume.open("a", 60)
+    volume.detach()
+    heir = volume.open("b", 20)
+    heir.close() if is_clean else volume.detach()
+    assert volume.stored() == (3, 60)
+    assert volume.open("b", 20).wait_s == 120.5
+
+
+@pytest.mark.parametrize("new_s", [20, 90])
+def test_restart_under_the_same_kernel_replaces_the_timeout_without_a_wait(volume: Volume, new_s: int) -> None:
+    volume.open("a", 60)
+    volume.detach()
+    assert volume.open("a", new_s).wait_s == 0
+    volume.detach()
+    assert volume.stored() == (3, new_s)
+
+
+def test_heir_waits_10_5_s_if_no_timeout_is_stored(volume: Volume) -> None:
+    storage = volume.open("a", 60)
+    mark = (volume.path / opening.NAME).read_bytes()
+    storage.close()
+    (volume.path / opening.NAME).write_bytes(mark)
+    heir = volume.open("b", 60)
+    assert heir.wait_s == 10.5
+    volume.owner.settle(heir)
+    volume.detach()
+    assert volume.stored() == (3, 60)
+
+
+@pytest.mark.parametrize("is_missing", [True, False])
+def test_timeout_counts_although_the_mark_is_missing_or_damaged(volume: Volume, is_missing: bool) -> None:
+    volume.open("a", 60)
+    volume.detach()
+    mark = volume.path / opening.NAME
+    mark.unlink() if is_missing else mark.write_text("{")
+    assert volume.open("a", 20).wait_s == 120.5
+
+
+# --- the format ----------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(("floor", "version"), [(0, 1), (7, 2)])
+def test_disk_has_format_3_until_a_clean_stop(volume: Volume, floor: int, version: int) -> None:
+    volume.fill(floor)
+    assert (inspect(volume.copy()).format, volume.opened[0].wait_s) == (3, 0)
+    volume.detach()
+    volume.open("a", 60).close()
+    assert volume.stored() == (version, None)
+    assert volume.open("b", 60).wait_s == 0
+
+
+@pytest.mark.parametrize(("floor", "version"), [(0, 1), (7, 2)])
+def test_crash_at_any_step_of_a_start_or_stop_leaves_a_whole_disk_in_either_format(
+    volume: Volume, monkeypatch: pytest.MonkeyPatch, floor: int, version: int
+) -> None:
+    volume.fill(floor)
+    volume.opened[0].close()
+    crashes: list[Path] = []
+    connect, fsync = sqlite3.connect, os.fsync
+
+    def connect_traced(*arguments: Any, **options: Any) -> sqlite3.Connection:
+        connection = connect(*arguments, **options)
+        connection.set_trace_callback(lambda statement: crashes.append(volume.copy()))
+        return connection
+
+    with monkeypatch.context() as patch:
+        patch.setattr(sqlite3, "connect", connect_traced)
+        patch.setattr(os, "fsync", lambda fd: (crashes.append(volume.copy()), fsync(fd)))
+        volume.open("a", 40).close()
+    states = []
+    for volume.path in crashes:
+        states.append(volume.stored())
+        with contextlib.closing(volume.open("b", 20)) as heir:
+            assert heir.load().records == (record("l/a", 9),)
+            assert heir.wait_s == 80.5 or states[-1] == (version, None)
+    assert [state for state, _ in itertools.groupby(states)] == [(version, None), (3, 40), (version, None)]
+
+
+# --- a stop without the disk ---------------------------------------------------------------------------------
+
+
+def _let_pass(storage: SqliteStorage, seconds: int) -> None:
+    storage.proof.clock = lambda: tuple(at + seconds * 10**9 for at in now())
+
+
+def test_stop_after_the_timeout_leaves_timeout_and_mark_to_the_next_owner(volume: Volume) -> None:
+    storage = volume.open("a", 60)
+    _let_pass(storage, 61)
+    storage.close()
+    assert volume.stored() == (3, 60)
+    assert (volume.path / opening.NAME).exists()
+
+
+def test_stop_does_not_wait_for_a_hanging_disk_beyond_the_timeout(
+    volume: Volume, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    storage = volume.open("a", 1)
+    monkeypatch.setattr(writer, "HEARTBEAT_S", 0.01)
+    with storage._writer.mutex:
+        storage.close()
+        volume.detach()
+    assert volume.stored() == (3, 1)
+    storage._writer._thread.join()
+
+
+# --- stalls --------------------------------------------------------------------------------------------------
+
+
+def test_only_steps_longer_than_2_s_count_as_stalls_also_before_they_end() -> None:
+    at = [0.0]
+    stalls = Stalls(lambda: at[0])
+    with stalls.step():
+        at[0] += 2
+    at[0] += 100
+    assert (stalls.present_s(), stalls.total_s()) == (0, 0)
+    for before_s in (0, 8):
+        with stalls.step():
+            at[0] += 8
+            assert (stalls.present_s(), stalls.total_s()) == (8, before_s + 8)
+        assert (stalls.present_s(), stalls.total_s()) == (0, before_s + 8)
+
+
+def test_stalled_heartbeat_counts_as_a_stall(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(writer, "HEARTBEAT_S", 0.01)
+    monkeypatch.setattr("leaderlease.storage.stalls.STALL_S", 0.05)
+    with contextlib.closing(Owner().open(directory)) as storage, storage._writer.mutex:
+        until("the stall is seen", storage.stalls.present_s, 5)
+        assert storage.oldest_pending_ms() == 0
