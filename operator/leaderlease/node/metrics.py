@@ -107,8 +107,11 @@ def _quorum(node: Node, sessions: Sessions) -> Iterator[Metric]:
     yield _gauge("ballot_highest", "Highest ballot counter used or promised.", highest)
     yield _gauge("sessions", "Clients connected.", len(sessions.open_sessions))
     yield _gauge(
-        "disk_stalled", "1 if the disk is too slow, so that this node grants no leases.", driver.is_disk_stalled()
+        "disk_stalled", "1 if the disk is too slow, so that this node grants no leases.", node.is_disk_stalled()
     )
+    if node.storage is not None:
+        text = "Time spent in disk writes that took longer than 2 s, including the present one."
+        yield _counter("disk_stall_seconds", text, node.storage.stalls.total_s())
     is_caught_up = node.catchup is not None and node.catchup.is_caught_up()
     yield _gauge(
         "caught_up",
