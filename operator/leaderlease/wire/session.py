@@ -525,6 +525,8 @@ class NodeStatus(_Message, frozen=True, tag="ST"):
     """Number of declarations that come from an earlier era, and may be out of date (F9)."""
     longest_grant_ms: int = 0
     """The longest duration plus lock delay of any declaration that this node has seen since it started (F7)."""
+    is_disk_stalled: bool = False
+    """A record has been waiting for the disk, so the node grants no leases (H26)."""
 
 
 class GoAway(_Message, frozen=True, tag="GA"):

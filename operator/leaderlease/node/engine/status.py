@@ -32,4 +32,5 @@ def node_status(driver: Driver, name: str, version: str, sessions: int, unready:
         unready=unready,
         learners=learners,
         era=driver.configuration.era,
+        is_disk_stalled=driver.is_disk_stalled(),
     )
