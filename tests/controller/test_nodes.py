@@ -23,6 +23,7 @@ from leaderlease.controller.pod_trouble import STARTED_S
 from leaderlease.controller.quorum_plan import plan_quorum
 from leaderlease.controller.quorum_view import Member, QuorumView
 from leaderlease.controller.resource import Json, quorum_spec
+from leaderlease.storage.proof import PROOF_MAX_S, PROOF_S, heir_wait_s
 from support.observations import HEALTHY, LATER, NOW
 
 NOW_S = 1_000.0
@@ -48,6 +49,12 @@ def view(*down: str, names: tuple[str, ...] = NAMES) -> QuorumView:
     is_available = healthy > len(names) // 2
     numbers = {"healthy": healthy, "total": len(names), "is_available": is_available, "can_lose": 0}
     return msgspec.structs.replace(HEALTHY, members=members, epoch=1, **numbers)
+
+
+def status(name: str, reached: str, *, is_disk_stalled: bool = False) -> Any:
+    """Return the report of a node that reaches these peers."""
+    peers = [(peer, peer, peer in reached, 1.0) for peer in NAMES if peer != name]
+    return SimpleNamespace(name=name, peers=peers, is_disk_stalled=is_disk_stalled)
 
 
 DOWN = {"ready_s": 0.0, "is_running": False}
@@ -100,12 +107,26 @@ def test_the_last_node_restarts_when_the_others_reach_each_other(
     reached: dict[str, str], ready_s: float, waits_for: str
 ) -> None:
     seen = nodes(node(0), node(1, "new", ready_s=ready_s), node(2, "new"))
-    statuses = [
-        SimpleNamespace(name=name, peers=[(peer, peer, peer in peers, 1.0) for peer in NAMES if peer != name])
-        for name, peers in reached.items()
-    ]
+    statuses = [status(name, peers) for name, peers in reached.items()]
     found = confirm_restart(seen.pods[0], seen, view(), statuses, NOW_S)
     assert (found.pod is None, waits_for in found.why) == (bool(waits_for), True)
+
+
+@pytest.mark.parametrize(("stalled", "pod"), [("node-1", None), ("node-2", node(2))])
+def test_no_node_restarts_while_the_disk_of_another_stalls(stalled: str, pod: NodePod | None) -> None:
+    statuses = [status(name, " ".join(NAMES), is_disk_stalled=name == stalled) for name in NAMES]
+    assert confirm_restart(node(2), nodes(node(0), node(1), node(2)), view(), statuses, NOW_S).pod == pod
+
+
+@pytest.mark.parametrize("waited_s", [1.0, heir_wait_s(PROOF_S), heir_wait_s(PROOF_MAX_S)])
+def test_operator_restarts_no_node_that_waits_after_a_power_loss(waited_s: float) -> None:
+    waiting = {"ready_s": 0.0, "started_s": NOW_S - waited_s}
+    for seen, quorum in (
+        (nodes(*(node(i, "new", **waiting) for i in range(3))), view(*NAMES)),
+        (nodes(node(0, **waiting), node(1, **waiting), node(2, "new", **waiting)), view(*NAMES)),
+        (nodes(node(0), node(1), node(2, "new", **waiting)), view("node-2")),
+    ):
+        assert next_restart(seen, quorum, NOW_S).pod is None
 
 
 def test_five_nodes_go_on_without_a_lost_disk() -> None:

@@ -107,6 +107,12 @@ def test_nodes_without_bootstrap_begin_nothing() -> None:
 # --- give-up -------------------------------------------------------------------------------------------------
 
 
+def test_nodes_that_wait_after_a_power_loss_have_lost_no_disk() -> None:
+    waiting = tuple(replace(saying(one, state=WAITING), is_ready=False) for one in voters())
+    plan = settle(running(), waiting)
+    assert (plan.reason, plan.restart, plan.permit, plan.era) == ("", (), None, 0)
+
+
 def test_two_lost_disks_are_reported_and_the_printed_command_recovers() -> None:
     lost = settle(running(), two_lost())
     assert (lost.reason, lost.era) == ("DisksLost", 0)

@@ -242,6 +242,8 @@ def confirm_restart(
         if status is None:
             if other not in nodes.old and now_s < other.ready_s + DNS_CACHE_MAX_S:
                 return Restart(why=f"{other.name} does not answer at its DNS name yet")
+        elif status.is_disk_stalled:
+            return Restart(why=f"the disk of {other.name} does not answer")
         elif 1 + sum(is_up and name != pod.name for name, _, is_up, _ in status.peers) <= view.total // 2:
             return Restart(why=f"without {pod.name}, {other.name} would not reach a majority yet")
     return Restart(pod)
