@@ -36,6 +36,7 @@ ENUMS: Final = {
 }
 RANGES: Final = {
     r"node\.replicas": (1, 9),
+    r"node\.diskTimeoutSeconds": (2, 240),
     r"operator\.replicas": (0, 9),
     r"webhook\.timeoutSeconds": (1, 30),
     r"webhook\.port": (1, 65_535),

@@ -64,6 +64,8 @@ node:
   bootstrapTimeoutSeconds: 60
   # -- Seconds until a pod with an empty disk replaces its lost member. 0 disables it.
   replaceAfterSeconds: 60
+  # -- Seconds without a successful write after which a node exits. After a power loss, its next start waits twice as long.
+  diskTimeoutSeconds: 25
   persistence:
     # -- Store the data of each node in a PersistentVolumeClaim. false uses an emptyDir, for tests only: deleting a pod loses its member.
     enabled: true

@@ -134,6 +134,7 @@ spec:
             {{- end }}
             - {name: LEADERLEASE_KNOWN_CLUSTERS, value: /etc/leaderlease/known/clusters}
             - {name: LEADERLEASE_BOOTSTRAP_TIMEOUT, value: {{ .bootstrapTimeoutSeconds | quote }}}
+            - {name: LEADERLEASE_DISK_TIMEOUT, value: {{ .diskTimeoutSeconds | quote }}}
             - {name: LEADERLEASE_JOIN, value: "true"}
             - {name: LEADERLEASE_REPLACE_DAMAGED, value: "true"}
             - {name: LEADERLEASE_AUTO_REPLACE, value: {{ gt (int .replaceAfterSeconds) 0 | quote }}}

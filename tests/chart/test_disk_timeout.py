@@ -1,0 +1,44 @@
+"""The disk timeout reaches the nodes, and nothing in the chart cuts short the wait after a power loss."""
+
+import json
+import re
+
+import pytest
+
+from leaderlease.storage.proof import PROOF_MAX_S, PROOF_MIN_S, PROOF_S, heir_wait_s
+from support.helm import CHART, ROOT, Helm, pick, read
+
+pytestmark = pytest.mark.chart
+
+HELM_TIMEOUT_S = 300
+"""The default of ``helm --timeout``."""
+START_S = 60
+"""Allowance for scheduling, the volume and the start of a pod."""
+
+
+@pytest.mark.parametrize("asked_s", [None, int(PROOF_MIN_S), int(PROOF_MAX_S)])
+def test_no_probe_or_deadline_ends_the_wait_after_a_power_loss(helm: Helm, asked_s: int | None) -> None:
+    """``/livez`` answers during the wait, which ``process/test_disk_timeout.py`` checks."""
+    objects = read(helm.text({"node": {"diskTimeoutSeconds": asked_s}}))
+    [node] = pick(objects, "StatefulSet")["spec"]["template"]["spec"]["containers"]
+    [timeout_s] = [float(one["value"]) for one in node["env"] if one["name"] == "LEADERLEASE_DISK_TIMEOUT"]
+    assert timeout_s == (asked_s or PROOF_S)
+    restarting = {node[probe]["httpGet"]["path"] for probe in ("livenessProbe", "startupProbe") if probe in node}
+    assert restarting == {"/livez"}
+    rollout = pick(objects, "Deployment", "-rollout")
+    assert rollout["spec"]["progressDeadlineSeconds"] > heir_wait_s(timeout_s) + START_S
+
+
+def test_helm_waits_long_enough_by_default_and_with_the_timeout_of_the_manual_for_any_value() -> None:
+    assert heir_wait_s(PROOF_S) + START_S < HELM_TIMEOUT_S
+    minutes = re.search(r"helm upgrade .* --timeout (\d+)m", (ROOT / "docs" / "upgrade.md").read_text())
+    assert minutes is not None
+    assert heir_wait_s(PROOF_MAX_S) + START_S < 60 * int(minutes[1])
+
+
+def test_schema_has_the_bounds_of_the_node() -> None:
+    value = json.loads((CHART / "values.schema.json").read_text())["properties"]["node"]["properties"]
+    assert (value["diskTimeoutSeconds"]["minimum"], value["diskTimeoutSeconds"]["maximum"]) == (
+        PROOF_MIN_S,
+        PROOF_MAX_S,
+    )
