@@ -43,7 +43,7 @@ def test_version_in_every_format(cli: Cli) -> None:
     assert leaderlease.__version__ in cli("version").out
     assert leaderlease.__version__ in cli("--version").out
     found = json.loads(cli("version", "-o", "json").out)
-    assert (found["version"], found["protocol_max"], found["disk_format"]) == (leaderlease.__version__, 1, 2)
+    assert (found["version"], found["protocol_max"], found["disk_format"]) == (leaderlease.__version__, 1, 3)
     assert cli("version", "-o", "name").out == f"{leaderlease.__version__}\n"
 
 

@@ -88,6 +88,20 @@ def test_flags_win_over_variables_and_variables_over_the_file(
     assert config.listen_http == "127.0.0.1:7402"
 
 
+def test_disk_timeout_comes_from_flag_variable_or_file_within_its_bounds(
+    cli: Cli, configs: list[NodeConfig], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (file := tmp_path / "node.toml").write_text('disk-timeout = "1m"\n')
+    cli(*_node(tmp_path))
+    cli(*_node(tmp_path, "--config", str(file)))
+    monkeypatch.setenv("LEADERLEASE_DISK_TIMEOUT", "8")
+    cli(*_node(tmp_path))
+    cli(*_node(tmp_path, "--disk-timeout", "2.5s"))
+    assert [config.disk_timeout_s for config in configs] == [25, 60, 8, 2.5]
+    for value in ("1s", "241s", "nan", "never"):
+        refused(cli(*_node(tmp_path, "--disk-timeout", value)), 2, "--disk-timeout")
+
+
 def test_flag_turns_off_what_the_file_turns_on(cli: Cli, configs: list[NodeConfig], tmp_path: Path) -> None:
     """A switch has a word for no."""
     file = tmp_path / "node.toml"

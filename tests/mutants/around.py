@@ -223,7 +223,7 @@ AROUND: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      "((self._at, began), (began, self.clock()))", "((began, self.clock()),)",
      ("storage/test_opening.py::test_a_write_after_a_pause_renews_no_proof_that_has_ended",)),
     ("a volume that moved is used at once", "R9e", "Hold.__init__",
-     "HEIR_WAIT_S if last is not None and last.kernel != own else 0.0", "0.0",
+     "heir_wait_s(stored_s) if last is not None and last.kernel != own else 0.0", "0.0",
      ("storage/test_opening.py::test_only_a_volume_that_moved_after_a_crash_is_waited_for",)),
     ("a log that was deleted is not missed", "R9b H25", "read_image",
      "    if mark is not None and not wal_of(path).exists()", "    if False",

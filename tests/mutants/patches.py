@@ -9,6 +9,7 @@ from typing import NamedTuple
 from mutants.addresses import ADDRESSES
 from mutants.administration import ADMINISTRATION
 from mutants.around import AROUND
+from mutants.disk_timeout import DISK_TIMEOUT
 from mutants.epochs import EPOCHS
 from mutants.first_start import LIFECYCLE
 from mutants.holding import HOLDING_ON
@@ -169,12 +170,9 @@ MUTANTS = (
            "register.expires_ms = max(before_ms, expiry(msg.value, now_ms))",
            "register.expires_ms = expiry(msg.value, now_ms)",
            (f"{R4}::test_a_shorter_duration_of_the_same_holder_does_not_end_its_running_timer",)),
-    Mutant("a batch announces itself before it is written", "R4b H27", "Writer._run",
-           "                self._write(batch)\n                if batch:\n"
-           "                    self._notify(lambda batch=batch: self._deliver(batch))",
-           "                self._notify(lambda batch=batch: self._deliver(batch))\n"
-           "                self._write(batch)\n"
-           "                (lambda: None)()",
+    Mutant("a batch announces itself before it is written", "R4b H27", "Writer._serve",
+           "self._write(batch)\nif batch:\nself._notify(lambda batch=batch: self._deliver(batch))",
+           "self._notify(lambda batch=batch: self._deliver(batch)); self._write(batch)",
            (f"{R9}::test_h27_the_first_batch_that_fails_is_not_announced",)),
     Mutant("the record of a promise forgets the value", "R4d R5b", "Acceptor._prepare",
            "            record = Record(msg.key, msg.ballot, register.accepted, register.value, register.is_released)",
@@ -367,9 +365,9 @@ MUTANTS = (
            ("rules/test_regressions.py::"
             "test_h24_h33_a_disk_that_went_back_and_was_started_often_meanwhile_is_refused",)),
     # --- R9 -------------------------------------------------------------------------------------------------------
-    Mutant("a failed disk is written again", "R9a H26", "Writer._run",
+    Mutant("a failed disk is written again", "R9a H26", "Writer._serve",
            "            self._has_failed = True\n",
-           "            self._thread = threading.Thread(target=self._run, daemon=True)\n"
+           "            self._thread = threading.Thread(target=self._serve, daemon=True)\n"
            "            self._thread.start()\n",
            ("contract/test_storage.py::test_failed_batch_is_never_announced",)),
     Mutant("commits are not synced", "R9a H26", "_connect",
@@ -429,6 +427,7 @@ MUTANTS = (
            "{ANNOTATION_HINT: HINT, f\"{GROUP}/term\"", "{f\"{GROUP}/term\"",
            ("controller/test_plan.py::test_h37_the_mirror_says_that_it_is_a_hint_and_nothing_is_read_from_it",)),
     *(Mutant(*one) for one in MOVING),
+    *(Mutant(*one) for one in DISK_TIMEOUT),
     *(Mutant(*one) for one in (*ADDRESSES, *ADMINISTRATION, *AROUND, *EPOCHS, *HOLDING_ON, *LIFECYCLE)),
     *(Mutant(*one) for one in (*LOCKS, *MEMBERS, *RECOVERY, *STANDBY)),
 )  # fmt: skip

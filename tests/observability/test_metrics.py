@@ -75,6 +75,7 @@ def _disagreements(told: Mapping[str, Told], real: Mapping[str, Told], absent: s
 def _served(node: Any, files: Reloader | None = None) -> str:
     """Scrape a node of the simulated cluster as the HTTP port would."""
     parts = SimpleNamespace(sessions=node.sessions, catchup=node.catchup, changes=node.changes, certificates=files)
+    parts.storage, parts.is_disk_stalled = None, node.driver.is_disk_stalled
     return generate_latest(registry_of(cast(Node, parts))).decode()
 
 
