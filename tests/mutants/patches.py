@@ -170,7 +170,7 @@ MUTANTS = (
            "register.expires_ms = max(before_ms, expiry(msg.value, now_ms))",
            "register.expires_ms = expiry(msg.value, now_ms)",
            (f"{R4}::test_a_shorter_duration_of_the_same_holder_does_not_end_its_running_timer",)),
-    Mutant("a batch announces itself before it is written", "R4b H27", "Writer._serve",
+    Mutant("a batch announces itself before it is written", "R4b H27", "Writer._run",
            "self._write(batch)\nif batch:\nself._notify(lambda batch=batch: self._deliver(batch))",
            "self._notify(lambda batch=batch: self._deliver(batch)); self._write(batch)",
            (f"{R9}::test_h27_the_first_batch_that_fails_is_not_announced",)),
@@ -365,9 +365,9 @@ MUTANTS = (
            ("rules/test_regressions.py::"
             "test_h24_h33_a_disk_that_went_back_and_was_started_often_meanwhile_is_refused",)),
     # --- R9 -------------------------------------------------------------------------------------------------------
-    Mutant("a failed disk is written again", "R9a H26", "Writer._serve",
+    Mutant("a failed disk is written again", "R9a H26", "Writer._run",
            "            self._has_failed = True\n",
-           "            self._thread = threading.Thread(target=self._serve, daemon=True)\n"
+           "            self._thread = threading.Thread(target=self._run, daemon=True)\n"
            "            self._thread.start()\n",
            ("contract/test_storage.py::test_failed_batch_is_never_announced",)),
     Mutant("commits are not synced", "R9a H26", "_connect",

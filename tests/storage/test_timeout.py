@@ -205,7 +205,7 @@ def test_stop_does_not_wait_for_a_hanging_disk_beyond_the_timeout(
         storage.close()
         volume.detach()
     assert volume.stored() == (3, 1)
-    storage._writer._thread.join()
+    until("the directory is released", lambda: storage._lock._fd < 0)
 
 
 # --- stalls --------------------------------------------------------------------------------------------------
