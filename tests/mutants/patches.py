@@ -10,6 +10,7 @@ from mutants.addresses import ADDRESSES
 from mutants.administration import ADMINISTRATION
 from mutants.around import AROUND
 from mutants.behind import BEHIND
+from mutants.disk_timeout import DISK_TIMEOUT
 from mutants.epochs import EPOCHS
 from mutants.first_start import LIFECYCLE
 from mutants.hanging import NOT_WAITING
@@ -173,11 +174,8 @@ MUTANTS = (
            "register.expires_ms = expiry(msg.value, now_ms)",
            (f"{R4}::test_a_shorter_duration_of_the_same_holder_does_not_end_its_running_timer",)),
     Mutant("a batch announces itself before it is written", "R4b H27", "Writer._run",
-           "                self._write(batch)\n                if batch:\n"
-           "                    self._notify(lambda batch=batch: self._deliver(batch))",
-           "                self._notify(lambda batch=batch: self._deliver(batch))\n"
-           "                self._write(batch)\n"
-           "                (lambda: None)()",
+           "self._write(batch)\nif batch:\nself._notify(lambda batch=batch: self._deliver(batch))",
+           "self._notify(lambda batch=batch: self._deliver(batch)); self._write(batch)",
            (f"{R9}::test_h27_the_first_batch_that_fails_is_not_announced",)),
     Mutant("the record of a promise forgets the value", "R4d R5b", "Acceptor._prepare",
            "            record = Record(msg.key, msg.ballot, register.accepted, register.value, register.is_released)",
@@ -433,6 +431,7 @@ MUTANTS = (
            ("controller/test_plan.py::test_h37_the_mirror_says_that_it_is_a_hint_and_nothing_is_read_from_it",)),
     *(Mutant(*one) for one in MOVING),
     *(Mutant(*one) for one in BEHIND),
+    *(Mutant(*one) for one in DISK_TIMEOUT),
     *(Mutant(*one) for one in (*ADDRESSES, *ADMINISTRATION, *AROUND, *EPOCHS, *HOLDING_ON, *LIFECYCLE)),
     *(Mutant(*one) for one in NOT_WAITING),
     *(Mutant(*one) for one in (*LOCKS, *MEMBERS, *REACHING, *RECOVERY, *STANDBY)),
