@@ -18,6 +18,7 @@ from mutants.holding import HOLDING_ON
 from mutants.locks import LOCKS
 from mutants.members import MEMBERS
 from mutants.moving import MOVING
+from mutants.other_work import OTHER_WORK
 from mutants.places import occurrences, replaced
 from mutants.reaching import REACHING
 from mutants.recovery import RECOVERY
@@ -434,5 +435,5 @@ MUTANTS = (
     *(Mutant(*one) for one in DISK_TIMEOUT),
     *(Mutant(*one) for one in (*ADDRESSES, *ADMINISTRATION, *AROUND, *EPOCHS, *HOLDING_ON, *LIFECYCLE)),
     *(Mutant(*one) for one in NOT_WAITING),
-    *(Mutant(*one) for one in (*LOCKS, *MEMBERS, *REACHING, *RECOVERY, *STANDBY)),
+    *(Mutant(*one) for one in (*LOCKS, *MEMBERS, *OTHER_WORK, *REACHING, *RECOVERY, *STANDBY)),
 )  # fmt: skip
