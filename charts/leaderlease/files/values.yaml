@@ -41,6 +41,7 @@ node:
   listenAddress: 0.0.0.0
   bootstrapTimeoutSeconds: 60
   replaceAfterSeconds: 60
+  diskTimeoutSeconds: 25
   persistence:
     enabled: true
     size: 1Gi
