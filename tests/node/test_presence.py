@@ -49,7 +49,7 @@ def successors(holder: Client) -> list[str]:
 
 
 @pytest.mark.parametrize("member", [1, 2])
-def test_s12_a_frozen_candidate_deposes_nobody_until_it_answers(member: int) -> None:
+def test_s13_a_frozen_candidate_deposes_nobody_until_it_answers(member: int) -> None:
     cluster, alice = preferring()
     cluster.run(990)
     bob = Waiter(cluster[member], BOB, 9, delay_ms=None)
@@ -83,7 +83,7 @@ def test_the_candidates_of_a_member_that_cannot_ask_them_still_count() -> None:
 
 @pytest.mark.parametrize("member", [1, 2, 3])
 @pytest.mark.parametrize("delay_ms", [None, 50])
-def test_s12_a_transfer_needs_an_answer_of_the_named_successor(member: int, delay_ms: int | None) -> None:
+def test_s13_a_transfer_needs_an_answer_of_the_named_successor(member: int, delay_ms: int | None) -> None:
     cluster = Cluster()
     alice, operator = holding(cluster), cluster[2].client()
     for number in range(20):
@@ -112,7 +112,7 @@ def test_s5_a_release_does_not_hand_the_lease_to_a_frozen_successor(delay_ms: in
 
 @pytest.mark.parametrize("member", [1, 2])
 @pytest.mark.parametrize("successor", ["", CAROL.name])
-def test_s12_a_request_for_an_earlier_term_deposes_nobody(member: int, successor: str) -> None:
+def test_s13_a_request_for_an_earlier_term_deposes_nobody(member: int, successor: str) -> None:
     cluster = Cluster()
     holding(cluster).release(ALICE)
     cluster.run(100)
@@ -127,7 +127,7 @@ def test_s12_a_request_for_an_earlier_term_deposes_nobody(member: int, successor
     assert (operator.inbox[-1], successors(bob)) == (wire.Done(1, 2), [successor])
 
 
-def test_s12_a_request_that_waits_for_a_lost_holder_does_not_reach_the_next_one() -> None:
+def test_s13_a_request_that_waits_for_a_lost_holder_does_not_reach_the_next_one() -> None:
     cluster = Cluster()
     holding(cluster, duration_ms=1_000).cut()
     bob, operator = Waiter(cluster[1], BOB), cluster[2].client()

@@ -13,6 +13,7 @@ from prometheus_client import CollectorRegistry
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
 from prometheus_client.registry import Collector
 
+from leaderlease.background.backlog import DROPPED_HELP, dropped_lines
 from leaderlease.node.engine.client_session import LEASE
 from leaderlease.node.engine.driver import Driver
 from leaderlease.node.engine.histogram import Durations
@@ -49,6 +50,7 @@ class NodeCollector(Collector):
         """Yield every metric of this node."""
         info = {"version": __version__, "python": platform.python_version()}
         yield _gauge("build_info", "Version of the running software, as a label.", [(1, info)])
+        yield _counter("log_lines_dropped", DROPPED_HELP, dropped_lines())
         if self._node.certificates is not None:
             yield from _certificates(self._node.certificates)
         sessions = self._node.sessions
@@ -107,8 +109,11 @@ def _quorum(node: Node, sessions: Sessions) -> Iterator[Metric]:
     yield _gauge("ballot_highest", "Highest ballot counter used or promised.", highest)
     yield _gauge("sessions", "Clients connected.", len(sessions.open_sessions))
     yield _gauge(
-        "disk_stalled", "1 if the disk is too slow, so that this node grants no leases.", driver.is_disk_stalled()
+        "disk_stalled", "1 if the disk is too slow, so that this node grants no leases.", node.is_disk_stalled()
     )
+    if node.storage is not None:
+        text = "Time spent in disk writes that took longer than 2 s, including the present one."
+        yield _counter("disk_stall_seconds", text, node.storage.stalls.total_s())
     is_caught_up = node.catchup is not None and node.catchup.is_caught_up()
     yield _gauge(
         "caught_up",

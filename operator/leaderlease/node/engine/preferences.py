@@ -6,7 +6,7 @@ Rule 1: a preference decides who asks for the lease, and which successor a holde
 Rule 2: before a node tries to take such a lease, it asks the other nodes for their candidates, and waits once, briefly,
         for a better one. If nobody has taken the lease then, it tries.
 Rule 3: a holder that has led for long enough is asked to step down for a better candidate that has just answered
-        (S12), and decides itself when (H23). Equal candidates never replace each other.
+        (S13), and decides itself when (H23). Equal candidates never replace each other.
 """
 
 from collections.abc import Callable

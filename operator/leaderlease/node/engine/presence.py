@@ -1,4 +1,4 @@
-"""Which candidates are there: a connection can stay open for long after its process has stopped (S12).
+"""Which candidates are there: a connection can stay open for long after its process has stopped (S13).
 
 Rule 1: a candidate is present if it has sent a message since the search began. Each node asks its own candidates.
 Rule 2: clients of 0.1.0 cannot be asked, and count as present until ``GONE_MS``. Members below level 4 ask nobody, and

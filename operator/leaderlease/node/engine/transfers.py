@@ -5,7 +5,7 @@ Rule 2: a request is complete when a node that serves the holder has it. A holde
         search is repeated as long as the caller waits.
 Rule 3: members of earlier versions do not report whom they serve. If one of them answers, all members are asked once,
         as these versions expect.
-Rule 4: a successor that waits must answer first (S12). One that waits nowhere may be about to ask, and is passed on.
+Rule 4: a successor that waits must answer first (S13). One that waits nowhere may be about to ask, and is passed on.
 Rule 5: a request is for one term: the one that it names, or else the first that this node finds.
 """
 
