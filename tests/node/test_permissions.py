@@ -23,6 +23,8 @@ CASES = [
     (wire.AcquireRequest(1, 1, "bank/lock", ALICE, 0, True), OWN_NAMESPACE),
     (wire.AcquireRequest(1, 1, "shopping/lock", ALICE, 0, True), OWN_NAMESPACE),
     (wire.AcquireRequest(1, 1, "shop/lock", Holder("x", "uid-2", "a" * 32), 0, True), "'uid-2'"),
+    (wire.ResumeRequest(1, (("shop/lock", "a" * 32, 1),)), ""),
+    (wire.ResumeRequest(1, (("shop/lock", "a" * 32, 1), ("bank/lock", "a" * 32, 1))), OWN_NAMESPACE),
     (wire.ReleaseRequest(1, "shop/lock", "a" * 32), ""),
     (wire.ReleaseRequest(1, "bank/lock", "a" * 32), OWN_NAMESPACE),
     (wire.GetRequest(1, "shop/lock"), ""),
