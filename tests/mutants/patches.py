@@ -10,13 +10,17 @@ from mutants.addresses import ADDRESSES
 from mutants.administration import ADMINISTRATION
 from mutants.around import AROUND
 from mutants.behind import BEHIND
+from mutants.disk_timeout import DISK_TIMEOUT
 from mutants.epochs import EPOCHS
 from mutants.first_start import LIFECYCLE
+from mutants.hanging import NOT_WAITING
 from mutants.holding import HOLDING_ON
 from mutants.locks import LOCKS
 from mutants.members import MEMBERS
 from mutants.moving import MOVING
+from mutants.other_work import OTHER_WORK
 from mutants.places import occurrences, replaced
+from mutants.reaching import REACHING
 from mutants.recovery import RECOVERY
 from mutants.standby import STANDBY
 
@@ -171,11 +175,8 @@ MUTANTS = (
            "register.expires_ms = expiry(msg.value, now_ms)",
            (f"{R4}::test_a_shorter_duration_of_the_same_holder_does_not_end_its_running_timer",)),
     Mutant("a batch announces itself before it is written", "R4b H27", "Writer._run",
-           "                self._write(batch)\n                if batch:\n"
-           "                    self._notify(lambda batch=batch: self._deliver(batch))",
-           "                self._notify(lambda batch=batch: self._deliver(batch))\n"
-           "                self._write(batch)\n"
-           "                (lambda: None)()",
+           "self._write(batch)\nif batch:\nself._notify(lambda batch=batch: self._deliver(batch))",
+           "self._notify(lambda batch=batch: self._deliver(batch)); self._write(batch)",
            (f"{R9}::test_h27_the_first_batch_that_fails_is_not_announced",)),
     Mutant("the record of a promise forgets the value", "R4d R5b", "Acceptor._prepare",
            "            record = Record(msg.key, msg.ballot, register.accepted, register.value, register.is_released)",
@@ -431,6 +432,8 @@ MUTANTS = (
            ("controller/test_plan.py::test_h37_the_mirror_says_that_it_is_a_hint_and_nothing_is_read_from_it",)),
     *(Mutant(*one) for one in MOVING),
     *(Mutant(*one) for one in BEHIND),
+    *(Mutant(*one) for one in DISK_TIMEOUT),
     *(Mutant(*one) for one in (*ADDRESSES, *ADMINISTRATION, *AROUND, *EPOCHS, *HOLDING_ON, *LIFECYCLE)),
-    *(Mutant(*one) for one in (*LOCKS, *MEMBERS, *RECOVERY, *STANDBY)),
+    *(Mutant(*one) for one in NOT_WAITING),
+    *(Mutant(*one) for one in (*LOCKS, *MEMBERS, *OTHER_WORK, *REACHING, *RECOVERY, *STANDBY)),
 )  # fmt: skip

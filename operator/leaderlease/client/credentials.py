@@ -1,33 +1,145 @@
-"""Interprets a client's ``tls`` argument. Each new connection uses the current contents of the files."""
+"""The certificates and the token that a client presents on each connection.
 
+Rule 1: files and token functions are read in threads, because they can hang. The client keeps the last good values.
+Rule 2: each attempt to connect asks for fresh values, and waits only briefly for them. They are also read every
+        ``REFRESH_S``, so that the last ones are recent.
+Rule 3: when a token function begins to fail, that attempt fails: its file may be missing for a moment. Further attempts
+        use the last good token. So does an attempt for which it returns an empty one.
+"""
+
+import asyncio
+import contextlib
+import itertools
 import os
 import sys
+import threading
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
+from leaderlease.client import arguments
 from leaderlease.errors import ConfigError
 from leaderlease.parsing.values import refuse_secret
+from leaderlease.wire.errand import STUCK_S, Errand
 
 if TYPE_CHECKING:
     import ssl
 
+    from leaderlease.wire.reload import ClientTls
+
 TLS_FILES: Final = 3
+PATIENCE_SHARE: Final = 8
+"""An attempt waits for fresh values for this share of its connect timeout."""
+REFRESH_S: Final = 30.0
+"""The kubelet renews a token at least two minutes before it expires."""
 
 
-def credentials(tls: object) -> "Callable[[], ssl.SSLContext | None]":
-    """Return a function that returns the TLS context for each connection. ``ssl`` is imported on first use.
+class TokenFunction:
+    """A token function of the application. Calling this object returns the token for one connection.
+
+    Attributes:
+        errand: Calls the function.
+        returned: The number of its latest call that has returned; 0 before the first.
+    """
+
+    def __init__(self, function: Callable[[], str | None]) -> None:
+        self._function = function
+        self._numbers = itertools.count(1)
+        self._latest: str | Exception | None = OSError(0, "its function has not returned")
+        self._good = ""
+        self._failures = 0
+        self._thread = threading.local()
+        self.returned = 0
+        self.errand = Errand("read token", self._read)
+
+    @property
+    def is_caller(self) -> bool:
+        """Whether the current thread runs the function."""
+        return hasattr(self._thread, "is_reading")
+
+    def __call__(self) -> str | None:
+        """Return the token, or raise what the function has raised (rule 3)."""
+        latest = self._latest
+        if not isinstance(latest, Exception):
+            return self._good or latest
+        if self._good and self._failures > 1:
+            return self._good
+        if isinstance(latest, RuntimeError) and not self._good:
+            # It may need the thread of the event loop, as ``asyncio.get_running_loop`` does.
+            return self._function()
+        self._failures += 1
+        raise latest.with_traceback(None)
+
+    def _read(self) -> None:
+        number, self._thread.is_reading = next(self._numbers), True
+        latest: str | Exception | None
+        try:
+            latest = self._function()
+        except Exception as error:  # noqa: BLE001  (the connection reports whatever the function raises)
+            latest = error
+        if number < self.returned:
+            return
+        self._failures = self._failures + 1 if isinstance(latest, Exception) else 0
+        with contextlib.suppress(ConfigError):
+            self._good = arguments.token(latest) or self._good
+        self.returned, self._latest = number, latest
+
+
+class Credentials:
+    """The ``tls`` and ``token`` arguments of one client. ``ssl`` is imported on first use.
+
+    Attributes:
+        tls: The context of every connection.
+        token: The token, or a function that returns it at once.
 
     Raises:
-        ConfigError: ``tls`` is not a context, True or three paths, or a file cannot be used.
+        ConfigError: ``tls`` is not a context, True or three paths, a file cannot be used, or the token is invalid.
     """
+
+    def __init__(self, tls: object, token: str | Callable[[], str | None] | None = None) -> None:
+        self.tls, files = _interpret(tls)
+        self._errands: list[Errand[Any]] = [files.errand] if files is not None else []
+        self._timer: asyncio.TimerHandle | None = None
+        self.token: str | TokenFunction
+        if callable(token):
+            self.token = token if isinstance(token, TokenFunction) else TokenFunction(token)
+            self._errands.append(self.token.errand)
+        else:
+            self.token = arguments.token(token)
+
+    async def refresh(self, limit_s: float) -> None:
+        """Get fresh values for an attempt with this connect timeout (rule 2). The first token may take ``STUCK_S``."""
+        is_first = isinstance(self.token, TokenFunction) and not self.token.returned
+        for errand in self._errands:
+            errand.start()
+        for errand in self._errands:
+            await errand.wait(STUCK_S if is_first else limit_s / PATIENCE_SHARE)
+
+    def open(self) -> None:
+        """Read the values regularly until ``close``."""
+        if self._errands:
+            self._timer = asyncio.get_running_loop().call_later(REFRESH_S, self._read_again)
+
+    def close(self) -> None:
+        """Stop reading."""
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def _read_again(self) -> None:
+        for errand in self._errands:
+            errand.start()
+        self.open()
+
+
+def _interpret(tls: object) -> "tuple[ssl.SSLContext | None, ClientTls | None]":
+    """Return the context, and the files from which it is renewed."""
     ssl_module = sys.modules.get("ssl")
     if tls is None or (ssl_module is not None and isinstance(tls, ssl_module.SSLContext)):
-        return lambda: tls
+        return tls, None
     if tls is True:
         from ssl import create_default_context
 
-        return credentials(create_default_context())
+        return create_default_context(), None
     if not isinstance(tls, tuple | list) or len(tls) != TLS_FILES:
         refuse_secret("tls", tls, "an SSLContext, True, or the paths (certificate, key, CA)")
     from leaderlease.wire.reload import ClientTls
@@ -38,12 +150,7 @@ def credentials(tls: object) -> "Callable[[], ssl.SSLContext | None]":
     if cert is None and key is not None:
         raise ConfigError("tls: the path of the certificate is missing, but a key is given")
     files = ClientTls(cert, key, ca)
-
-    def context() -> "ssl.SSLContext":
-        files.poll()
-        return files.context
-
-    return context
+    return files.context, files
 
 
 def _path(value: object) -> Path | None:

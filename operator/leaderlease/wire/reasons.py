@@ -7,6 +7,7 @@ from leaderlease.errors import ConfigError
 
 REFUSED: Final = "connection refused"
 CLOSED: Final = "the other side closed the connection"
+UNANSWERED: Final = "no name server answers"
 NOT_DECLARED: Final = "is not declared"
 """In the refusal of a candidate, in every release. Clients wait at this one after a recovery."""
 NO_MAJORITY: Final = "it cannot reach a majority of the nodes"
@@ -23,7 +24,7 @@ def reason_of(error: BaseException) -> str:
     if isinstance(error, ConnectionResetError):
         return CLOSED
     if type(error).__name__ == "gaierror":
-        return "unknown host"
+        return f"unknown host: {UNANSWERED}" if UNANSWERED in error.args else "unknown host"
     if isinstance(error, TimeoutError) and not error.errno:
         return "no answer in time"
     # ``ssl`` is not imported for this: a client without TLS does not pay for it.
