@@ -1,6 +1,7 @@
 """Levels, markers and the lines at the end of a run that say what was not tested."""
 
 import contextlib
+import logging
 import os
 import sys
 import tempfile
@@ -137,3 +138,13 @@ def caplog(caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) ->
     """Let the SDK wait for the thread of its log, as it does on a machine that is not busy."""
     monkeypatch.setattr("leaderlease.background.worker.allowance_s", lambda *_: 60.0)
     return caplog
+
+
+@pytest.fixture(autouse=True)
+def own_log() -> Generator[None]:
+    """The log of a command that runs in this process does not outlive its test, whose streams are then closed."""
+    root = logging.getLogger()
+    before, level = root.handlers[:], root.level
+    yield
+    root.handlers[:] = before
+    root.setLevel(level)

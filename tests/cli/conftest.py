@@ -1,6 +1,5 @@
 """One quorum of real nodes for all tests of the command line, and the command line itself, run in this process."""
 
-import logging
 import os
 from collections.abc import Iterator
 from pathlib import Path
@@ -26,16 +25,11 @@ def endpoints(quorum: LocalQuorum) -> str:
 
 
 @pytest.fixture(autouse=True)
-def no_settings(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    """No variable of the machine reaches the commands, and no command's log outlives its test."""
+def no_settings(monkeypatch: pytest.MonkeyPatch) -> None:
+    """No variable of the machine reaches the commands."""
     for variable in list(os.environ):
         if variable.startswith("LEADERLEASE_"):
             monkeypatch.delenv(variable)
-    root = logging.getLogger()
-    before, level = root.handlers[:], root.level
-    yield
-    root.handlers[:] = before
-    root.setLevel(level)
 
 
 @pytest.fixture

@@ -31,19 +31,17 @@ _CLOCKS: Final = tuple(
 )[:2]
 """The first continues while the machine sleeps, the second is not slewed."""
 
-_read: Final = time.clock_gettime_ns
-
 Instant = tuple[int, ...]
 
 
 def now() -> Instant:
     """Read the clocks, in ns."""
-    return _read(_CLOCKS[0]), _read(_CLOCKS[-1])
+    return time.clock_gettime_ns(_CLOCKS[0]), time.clock_gettime_ns(_CLOCKS[-1])
 
 
 def unslewed_s() -> float:
     """Read the clock on which the next owner waits. NTP can speed up the clock of the event loop by several percent."""
-    return _read(_CLOCKS[-1]) / 1e9
+    return time.clock_gettime_ns(_CLOCKS[-1]) / 1e9
 
 
 def heir_wait_s(stored_s: float | None) -> float:
