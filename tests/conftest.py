@@ -116,6 +116,11 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: p
         for level, reasons in sorted(by_level.items())
     ]
     lines += [f"{count} skipped: {reason}" for reason, count in sorted(others.items())]
+    lines += [
+        f"{report.nodeid}: {report.wasxfail}"
+        for report in terminalreporter.getreports("xfailed")
+        if levels.NOT_PROVED in report.wasxfail
+    ]
     if config.option.markexpr == levels.FAST and not config.option.collectonly:
         lines += [
             f"{level}: not run; make {level} ({how})"

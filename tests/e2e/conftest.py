@@ -14,12 +14,15 @@ import pytest
 
 from support import e2e
 from support.e2e_findings import findings
+from support.e2e_many import LEASES, Crowd, gather
 from support.e2e_members import spread_members
+from support.e2e_promise import Watch, watching
 from support.e2e_recovery import wait_recovered
 from support.e2e_report import Report
 from support.e2e_turns import Turn, once
 from support.e2e_work import Work
 from support.levels import require
+from support.losses import Losses
 
 SCENARIO_TIMEOUT_S = 300
 
@@ -143,7 +146,29 @@ def work(space: str, tmp_path: Path) -> Iterator[Work]:
 
 
 @pytest.fixture
-def deploy(space: str, tmp_path: Path) -> Iterator[e2e.Deploy]:
+def watch(space: str) -> Iterator[Watch]:
+    """Measure what the promise depends on."""
+    with watching() as made:
+        yield made
+
+
+def _check_promise(report: Report, name: str, losses: Losses) -> None:
+    report.add(f"promise, {name}", verdict=str(losses))
+    losses.check()
+
+
+@pytest.fixture
+def crowd(request: pytest.FixtureRequest, space: str, watch: Watch, report: Report, tmp_path: Path) -> Iterator[Crowd]:
+    """Return 60 sessions that pass 300 leases around; afterwards their losses are checked."""
+    made = gather(space, tmp_path / "crowd")
+    yield made
+    _check_promise(report, f"{request.node.name}, crowd", watch.weigh(made.holdings(), LEASES))
+
+
+@pytest.fixture
+def deploy(
+    request: pytest.FixtureRequest, space: str, watch: Watch, report: Report, tmp_path: Path
+) -> Iterator[e2e.Deploy]:
     """Return a function that deploys an application; the checkers run over all that they wrote."""
     apps: list[e2e.App] = []
 
@@ -155,3 +180,5 @@ def deploy(space: str, tmp_path: Path) -> Iterator[e2e.Deploy]:
     for app in apps:
         app.journal.check()
         assert app.journal.reigns(), f"nobody ever led {app.lease}: the checkers had nothing to check"
+        leases = len(apps) + LEASES * ("crowd" in request.fixturenames)
+        _check_promise(report, f"{request.node.name}, {app.name}", watch.weigh(app.holdings(), leases))

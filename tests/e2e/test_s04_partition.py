@@ -18,7 +18,7 @@ def test_partition_of_the_leader_s_node(deploy: Deploy, report: Report) -> None:
     """The old leader stops believing before anybody else begins, and comes back as a standby of the new one."""
     app = deploy(3.0)
     leader = app.leader()
-    with e2e.broken(("node", "partition", leader.node), ("node", "heal", leader.node)) as began:
+    with e2e.partitioned(leader.node) as began:
         after = app.journal.next_reign(leader.term, app.duration_s + 10)
         e2e.sleep_until(began + CUT_S * 1000)
     healed = boottime_ms()

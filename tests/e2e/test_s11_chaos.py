@@ -8,7 +8,6 @@ import random
 import statistics
 from collections.abc import Callable
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -16,7 +15,7 @@ import pytest
 from support import e2e
 from support.e2e import App, Deploy
 from support.e2e_journal import boottime_ms
-from support.e2e_many import LEASES, Crowd, Gap, gather, until_held
+from support.e2e_many import LEASES, Crowd, Gap, until_held
 from support.e2e_report import Report
 
 pytestmark = pytest.mark.e2e
@@ -95,7 +94,7 @@ def node_loses_power(scene: Scene) -> None:
 def node_is_cut_off(scene: Scene) -> None:
     """A Kubernetes node with everything on it, a node of the quorum included."""
     name = scene.dice.choice(e2e.nodes())
-    with e2e.broken(("node", "partition", name), ("node", "heal", name)) as began:
+    with e2e.partitioned(name) as began:
         scene.last(began)
 
 
@@ -231,10 +230,10 @@ def summary(wounds: list[Wound]) -> dict[str, dict[str, float]]:
 @pytest.mark.longer
 @pytest.mark.timeout(SECONDS + 600)
 @pytest.mark.usefixtures("stops_api_server")
-def test_random_faults(space: str, deploy: Deploy, tmp_path: Path, report: Report) -> None:
-    """Nobody believes at the same time, terms only rise, and after each fault every lease is held."""
+def test_random_faults(crowd: Crowd, deploy: Deploy, report: Report) -> None:
+    """Nobody believes at the same time, terms only rise, the promise holds, and every lease is held again."""
     print(f"E2E_SEED={SEED}")
-    scene = Scene(gather(space, tmp_path / "crowd"), deploy(3.0), random.Random(SEED))
+    scene = Scene(crowd, deploy(3.0), random.Random(SEED))
     began = boottime_ms()
     wounds = [strike(scene, nothing_happens)]
     order: list[Callable[[Scene], None]] = []

@@ -1,7 +1,6 @@
 """The number of nodes changes while leases are in use: by kubectl, by Helm, and by mistake."""
 
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -11,7 +10,7 @@ from support import e2e
 from support.documented import kubernetes_command, type_in
 from support.e2e import Deploy
 from support.e2e_journal import boottime_ms
-from support.e2e_many import gather, until_held
+from support.e2e_many import Crowd, until_held
 from support.e2e_members import events, healthy_uids, lose_disks, quorum, scale_by_hand, until_members
 from support.e2e_report import Report
 
@@ -38,9 +37,8 @@ def leader_stays(deploy: Deploy) -> Iterator[None]:
 
 
 @pytest.fixture
-def crowd_keeps_leases(space: str, tmp_path: Path) -> Iterator[None]:
+def crowd_keeps_leases(crowd: Crowd) -> Iterator[None]:
     """Run 60 sessions that pass 300 leases around; none may be lost, held twice, or get a lower term."""
-    crowd = gather(space, tmp_path / "crowd")
     began = boottime_ms()
     yield
     ended = boottime_ms()

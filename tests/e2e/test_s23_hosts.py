@@ -12,6 +12,7 @@ from support import e2e
 from support.documented import type_in
 from support.e2e_journal import boottime_ms
 from support.e2e_members import events
+from support.e2e_promise import watching
 from support.e2e_report import Report
 
 pytestmark = [pytest.mark.e2e, pytest.mark.alone, pytest.mark.nightly, pytest.mark.timeout(900)]
@@ -73,7 +74,7 @@ def test_leaders_continue_after_drains_and_the_loss_of_a_host(
     e2e.helm(*INSTALL, f"--set=node.persistence.storageClassName={storage_class}")
     assert sorted(hosts()) == sorted(e2e.nodes())
     moved = events("NodeMoved")
-    with e2e.namespace(f"e2e-drains-{storage_class or 'bound'}") as space:
+    with e2e.namespace(f"e2e-drains-{storage_class or 'bound'}") as space, watching() as watch:
         app = e2e.deploy(space, tmp_path / "app")
         for host in e2e.nodes():
             drain(host)
@@ -90,8 +91,9 @@ def test_leaders_continue_after_drains_and_the_loss_of_a_host(
         with e2e.broken(("node", "kill", host), ("node", "start", host)):
             after_ms = boottime_ms() + 2 * app.duration_s * 1000
             e2e.until("a pod leads without that host", lambda: app.leader().at > after_ms)
-            assert app.leader().term >= leader.term
+            assert (app.leader().term == leader.term) == (host != leader.node)
         app.journal.check()
+        watch.weigh(app.holdings()).check()
         e2e.settle()
     e2e.forget([space])
 

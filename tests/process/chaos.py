@@ -77,6 +77,20 @@ class Planned:
 
 
 @dataclass(frozen=True)
+class Carried:
+    """A fault that has begun."""
+
+    kind: Kind
+    target: Any
+    span: Span
+
+    @property
+    def times_ms(self) -> tuple[float, float]:
+        """When it began and ended."""
+        return self.span.begin_ms, self.span.end_ms
+
+
+@dataclass(frozen=True)
 class Schedule:
     """What a seed decides."""
 
@@ -141,6 +155,7 @@ class Chaos:
         counts: How many faults of each kind began.
         effects: How often those of each kind did what they are for.
         spans: When each lasted, for the picture.
+        carried: The same with kind and target, for the promise.
     """
 
     def __init__(self, field: Field, schedule: Schedule) -> None:
@@ -149,6 +164,7 @@ class Chaos:
         self.counts: Counter[str] = Counter()
         self.effects: Counter[str] = Counter()
         self.spans: list[Span] = []
+        self.carried: list[Carried] = []
 
     def run(self) -> None:
         """Break and mend all that is planned; then each kind that has had no effect, alone."""
@@ -183,6 +199,7 @@ class Chaos:
         self.counts[fault.kind.name] += 1
         span = Span(fault.kind.name, sorted(fault.touches), boot_ms())
         self.spans.append(span)
+        self.carried.append(Carried(fault.kind, fault.target, span))
         return fault.kind.run(self._field, fault.target, fault.beats), span
 
     def _step(self, kind: Kind, steps: Steps, span: Span) -> None:

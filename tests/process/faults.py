@@ -9,6 +9,7 @@ import signal
 import time
 from collections.abc import Callable, Generator
 from dataclasses import dataclass, field
+from enum import Enum, auto
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -87,6 +88,22 @@ class Field:
         lives.append(self.quorum.hold(lease, *options, at=machine))
 
 
+class Harm(Enum):
+    """What the checker of the promise must be told about a fault. Ends of nodes, pauses and slow disks are measured.
+
+    LEAVES: the node is told to stop, or its disk fails. PAIR: two machines may not hear each other. MACHINES: one
+    machine and all others. CABLE: one machine and everybody. REPLACED: one member changes. RESIZED: two do.
+    """
+
+    MEASURED = auto()
+    LEAVES = auto()
+    PAIR = auto()
+    MACHINES = auto()
+    CABLE = auto()
+    REPLACED = auto()
+    RESIZED = auto()
+
+
 @dataclass(frozen=True)
 class Kind:
     """One row of the table.
@@ -106,6 +123,7 @@ class Kind:
     span_s: tuple[float, float] = MOMENT_S
     beats: tuple[int, int] = ONCE
     needs_calm: bool = False
+    harm: Harm = Harm.MEASURED
 
 
 # --- processes -------------------------------------------------------------------------------------------------------
@@ -348,36 +366,42 @@ def change_members(f: Field, i: int, beats: int, change: Callable[[Quorum, Node]
     return 1
 
 
-def _changing(name: str, change: Callable[[Quorum, Node], changes.Change]) -> Kind:
-    return Kind(name, "nodes", partial(change_members, change=change), LONG_S, STEADILY, needs_calm=True)
+def _changing(name: str, change: Callable[[Quorum, Node], changes.Change], harm: Harm) -> Kind:
+    return Kind(name, "nodes", partial(change_members, change=change), LONG_S, STEADILY, needs_calm=True, harm=harm)
 
 
 KINDS = (
     Kind("node killed", "node", kill_node),
-    Kind("node restarted", "node", restart_node),
+    Kind("node restarted", "node", restart_node, harm=Harm.LEAVES),
     Kind("node stopped", "node", stop_node),
     Kind("node stutters", "node", stutter, beats=OFTEN),
     Kind("restart storm", "node", storm, WHILE_S, OFTEN),
     Kind("all nodes killed", "nodes", kill_all, (0.05, 0.5)),
     Kind("holder killed", "holder", kill_holder),
     Kind("holder stopped", "holder", stop_holder),
-    Kind("machine isolated", "machine", isolate, WHILE_S),
-    Kind("machine mute", "machine", mute, WHILE_S),
-    Kind("pair cut", "pair", cut_pair, WHILE_S),
-    Kind("one-way cut", "pair", deafen, WHILE_S),
-    Kind("lossy link", "machine", lose_some, WHILE_S),
-    Kind("slow link", "machine", slow_link, WHILE_S),
-    Kind("link flaps", "machine", flap, WHILE_S, OFTEN),
+    Kind("machine isolated", "machine", isolate, WHILE_S, harm=Harm.MACHINES),
+    Kind("machine mute", "machine", mute, WHILE_S, harm=Harm.MACHINES),
+    Kind("pair cut", "pair", cut_pair, WHILE_S, harm=Harm.PAIR),
+    Kind("one-way cut", "pair", deafen, WHILE_S, harm=Harm.PAIR),
+    Kind("lossy link", "machine", lose_some, WHILE_S, harm=Harm.MACHINES),
+    Kind("slow link", "machine", slow_link, WHILE_S, harm=Harm.CABLE),
+    Kind("link flaps", "machine", flap, WHILE_S, OFTEN, harm=Harm.CABLE),
     Kind("slow disk", "node", partial(slow_disk, delay_us=SLOW_US), WHILE_S),
     Kind("stalled disk", "node", partial(slow_disk, delay_us=STALLED_US), WHILE_S),
-    Kind("fsync fails", "node", partial(fail_call, calls=FSYNC, injection="error=EIO"), WHILE_S),
-    Kind("write fails", "node", partial(fail_call, calls="pwrite64", injection="error=ENOSPC:when=2+"), WHILE_S),
-    Kind("disk full", "node", fill_disk, WHILE_S),
+    Kind("fsync fails", "node", partial(fail_call, calls=FSYNC, injection="error=EIO"), WHILE_S, harm=Harm.LEAVES),
+    Kind(
+        "write fails",
+        "node",
+        partial(fail_call, calls="pwrite64", injection="error=ENOSPC:when=2+"),
+        WHILE_S,
+        harm=Harm.LEAVES,
+    ),
+    Kind("disk full", "node", fill_disk, WHILE_S, harm=Harm.LEAVES),
     Kind("wall clock steps", "clock", step_wall_clock, LONG_S, (2, 4)),
     Kind("clock too fast", "node", partial(change_rate, ppm=RATE_PPM), LONG_S),
     Kind("clock too slow", "node", partial(change_rate, ppm=-RATE_PPM), LONG_S),
-    _changing("member replaced", changes.replace),
-    _changing("disk lost", changes.lose_disk),
-    _changing("quorum resized", changes.resize),
+    _changing("member replaced", changes.replace, Harm.REPLACED),
+    _changing("disk lost", changes.lose_disk, Harm.REPLACED),
+    _changing("quorum resized", changes.resize, Harm.RESIZED),
 )
 """All that can be drawn."""

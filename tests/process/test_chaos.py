@@ -26,7 +26,9 @@ from process.chaos import (
     wait_for_progress,
 )
 from process.faults import KINDS, Field
+from process.promised import watching
 from support.checkers.history import Event, Kind, show
+from support.losses import Losses
 from support.plot import Span
 from support.waiting import until
 
@@ -73,12 +75,13 @@ def verified(field: Field, term: int) -> str:
         return ""
 
 
-def run(field: Field, chaos: Chaos, history: list[Event]) -> tuple[float, float]:
-    """Let it all happen; return what ``wait_for_progress`` does. ``history`` is filled in."""
-    with observed(field) as observers:
+def run(field: Field, chaos: Chaos, history: list[Event]) -> tuple[tuple[float, float], Losses]:
+    """Let it all happen; return what ``wait_for_progress`` does, and the losses. ``history`` is filled in."""
+    with observed(field) as observers, watching(field) as watch:
         start_candidates(field, chaos.schedule)
         chaos.run()
         progress = wait_for_progress(field)
+        losses = watch.weigh(chaos.carried)
     field.quorum.wait_ready()
     for lives in field.holders.values():
         assert lives[-1].is_running, f"{lives[-1].log} says why a holder ended by itself:\n{lives[-1].tail()}"
@@ -88,22 +91,24 @@ def run(field: Field, chaos: Chaos, history: list[Event]) -> tuple[float, float]
     for process in (*field.quorum.holders, *field.nodes):
         process.kill()
     history += field.quorum.history() + [event for observer in observers for event in observer.events]
-    return progress
+    return progress, losses
 
 
 @pytest.mark.timeout(3 * SECONDS + 240)
 def test_chaos(tmp_path: Path) -> None:
-    """However nodes, holders, disks, links and clocks fail: no two believe, no term repeats, nothing is lost."""
+    """However processes, disks, links and clocks fail: no two believe, no term repeats, and the promise holds."""
     schedule = plan(SEED, SECONDS)
     print(f"seed {SEED}, {SECONDS:g} s, {schedule.nodes} nodes, {len(schedule.faults)} faults; logs: {tmp_path}")
     history: list[Event] = []
     with built(tmp_path, schedule) as field:
         chaos = Chaos(field, schedule)
         with recorded(field, history, chaos.spans):
-            progress = run(field, chaos, history)
+            progress, losses = run(field, chaos, history)
             counts = Counter(event.kind.value for event in history)
             print(f"faults: {dict(chaos.counts)}\neffects: {dict(chaos.effects)}\nevents: {dict(counts)}")
             check_all(history, *progress, [node.terms() for node in field.nodes])
+            print(losses)
+            losses.check()
             assert all(counts[kind] for kind in ("believe", "renewed", "unbelieve", "write", "chosen", "denied"))
             idle = [kind.name for kind in schedule.kinds if not chaos.effects[kind.name]]
             assert not idle, f"these faults were begun and did nothing: {idle}"

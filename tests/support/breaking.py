@@ -29,6 +29,34 @@ def tmpfs(point: Path, size: str) -> Iterator[None]:
         subprocess.run(["umount", str(point)], check=True)
 
 
+@contextlib.contextmanager
+def ext4(point: Path, size: str) -> Iterator[None]:
+    """Mount a new file system that can be frozen, from a file beside the mount point."""
+    require("process", os.geteuid() == 0, "not root")
+    require("process", shutil.which("mkfs.ext4"), "no mkfs.ext4 (Debian: e2fsprogs)")
+    point.mkdir()
+    image = point.with_suffix(".ext4")
+    subprocess.run(["mkfs.ext4", "-q", str(image), size], check=True, capture_output=True)
+    mounted = subprocess.run(["mount", "-o", "loop", str(image), str(point)], capture_output=True)
+    image.unlink()
+    require("process", mounted.returncode == 0, "mounting a loop device is not allowed")
+    try:
+        yield
+    finally:
+        subprocess.run(["umount", str(point)], check=True)
+
+
+@contextlib.contextmanager
+def frozen(point: Path) -> Iterator[None]:
+    """Let every write to a file system from ``ext4`` hang. It thaws even if the test is killed."""
+    assert point.is_mount(), "that would freeze the machine's own file system"
+    command = ["sh", "-c", 'fsfreeze --freeze "$0" && { echo frozen; read -r _; fsfreeze --unfreeze "$0"; }', point]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True) as shell:
+        assert shell.stdout is not None
+        assert shell.stdout.readline() == b"frozen\n"
+        yield
+
+
 def fill(folder: Path) -> Path:
     """Leave no byte free; return the file to delete."""
     chunk = CHUNK

@@ -6,20 +6,25 @@ The cluster comes from KUBECONFIG, its faults from the program that E2E_DRIVER n
 
 import contextlib
 import json
+import math
 import os
 import shutil
 import signal
 import subprocess
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import astuple, dataclass
 from pathlib import Path
 from typing import Any, TypeVar
 
 import yaml
 
 from leaderlease import __version__
+from leaderlease.parsing.times import parse_duration
 from support import waiting
 from support.e2e_journal import Journal, Line, boottime_ms
+from support.losses import lost_at_ms
+from support.promise import Holding, Timing
 
 ROOT = Path(__file__).parents[2]
 CHART = ROOT / "charts" / "leaderlease"
@@ -51,6 +56,8 @@ SETTLE_TIMEOUT_S = 180.0
 COMMAND_TIMEOUT_S = 180.0
 READY_TIMEOUT_S = 120.0
 POLL_S = 0.1
+TIMES = ("leaseDuration", "renewDeadline", "retryPeriod")
+"""The fields of a LeaderLease, in the order of ``Timing``."""
 T = TypeVar("T")
 
 
@@ -119,6 +126,32 @@ def sleep_until(at_ms: float) -> None:
 
 
 # --- faults --------------------------------------------------------------------------------------------------
+
+
+@dataclass
+class Partition:
+    """The pods of a host, by uid, were cut off from all others."""
+
+    pods: frozenset[str]
+    since_ms: float
+    until_ms: float = math.inf
+
+
+PARTITIONS: list[Partition] = []
+"""All that this process has made. A scenario that makes one is alone with the cluster."""
+
+
+@contextlib.contextmanager
+def partitioned(host: str) -> Iterator[float]:
+    """Cut a host off, record that for the checker of the promise, and yield when it began."""
+    pods = get("pods", "-A", "--field-selector", f"spec.nodeName={host}")
+    partition = Partition(frozenset(pod["metadata"]["uid"] for pod in pods), boottime_ms())
+    PARTITIONS.append(partition)
+    try:
+        with broken(("node", "partition", host), ("node", "heal", host)) as began:
+            yield began
+    finally:
+        partition.until_ms = boottime_ms()
 
 
 def fault(*arguments: str) -> None:
@@ -305,6 +338,18 @@ class App:
         self.lease = f"{namespace}/{name}"
         self.duration_s = duration_s
         self.journal = Journal(folder)
+        ms = round(duration_s * 1000)
+        self.timings = [(0.0, Timing(ms, ms * 2 // 3, ms // 6))]
+        """Each applies to the grants from its time on."""
+
+    def holdings(self) -> list[Holding]:
+        """Return the terms of its sidecars, for the checker of the promise."""
+        found = []
+        for first, last, lost in self.journal.tenures():
+            timing = next(timing for since_ms, timing in reversed(self.timings) if since_ms <= first.at)
+            until_ms = lost_at_ms(timing, last.until, lost.at) if lost else last.at
+            found.append(Holding(first.uid, self.lease, timing, first.at, until_ms, is_lost=lost is not None))
+        return found
 
     def leaderlease(self) -> Any:
         """Return the LeaderLease."""
@@ -355,6 +400,9 @@ class App:
 
     def patch(self, spec: Mapping[str, Any]) -> None:
         """Change the LeaderLease."""
+        times = zip(TIMES, astuple(self.timings[-1][1]), strict=True)
+        timing = Timing(*(parse_duration(spec[key]) or 0 if key in spec else ms for key, ms in times))
+        self.timings.append((boottime_ms(), timing))
         body = json.dumps({"spec": spec})
         kubectl("patch", "ll", self.name, "-n", self.namespace, "--type=merge", "-p", body)
 
@@ -427,8 +475,7 @@ def objects(
 ) -> Iterator[dict[str, Any]]:
     """Yield what ``deploy`` applies."""
     space, name = app.namespace, app.name
-    ms = round(app.duration_s * 1000)
-    times = {"leaseDuration": f"{ms}ms", "renewDeadline": f"{ms * 2 // 3}ms", "retryPeriod": f"{ms // 6}ms"}
+    times = {key: f"{ms}ms" for key, ms in zip(TIMES, astuple(app.timings[0][1]), strict=True)}
     script = (Path(__file__).parent / "e2e_app.py").read_text()
     metadata = {"name": name, "namespace": space}
     yield {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata}

@@ -6,10 +6,12 @@ belief without a break; for the tokens it is the pod, whose sidecar may go on in
 
 import json
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from leaderlease.client.campaign import LATE
+from leaderlease.sidecar.candidate import PAUSE_AFTER_YIELD_S
 from support.checkers.belief import belief_intervals, check_belief
 from support.checkers.history import Event, Kind
 from support.checkers.terms import check_tokens
@@ -133,6 +135,21 @@ class Journal:
             )
         return sorted(found, key=lambda reign: reign.since_ms)
 
+    def tenures(self) -> Iterator[tuple[Line, Line, Line | None]]:
+        """Yield the first and the last answer of each pod under each term, and the next one if the term was lost."""
+        self.read()
+        by_pod: dict[str, list[Line]] = {}
+        for line in self.lines:
+            by_pod.setdefault(line.uid, []).append(line)
+        for lines in by_pod.values():
+            places: dict[int, list[int]] = {}
+            for place, line in enumerate(lines):
+                if line.believes:
+                    places.setdefault(line.term, []).append(place)
+            for found in places.values():
+                last, *later = lines[found[-1] :]
+                yield lines[found[0]], last, later[0] if _is_lost(last, later) else None
+
     def check(self) -> None:
         """Run the checkers of belief and of tokens.
 
@@ -184,6 +201,23 @@ class Journal:
                 marks = by_pod.get((uid, ""), [])
                 events += _beliefs(sorted([*lines, *marks], key=lambda line: line.at), who, lease)
         return sorted(events, key=lambda event: event.at_ms), who
+
+
+def _is_lost(last: Line, later: Sequence[Line]) -> bool:
+    """Tell from the answers after a term whether it was lost.
+
+    A sidecar shows the reason for a moment only, and then campaigns again. After a step-down it pauses for longer.
+    """
+    for line in later:
+        if not line.status or line.state == "starting":
+            return False
+        if line.reason == LATE:
+            return True
+        if line.at > last.asked + PAUSE_AFTER_YIELD_S * 1000:
+            return False
+        if line.believes or line.state == "waiting":
+            return True
+    return False
 
 
 def _beliefs(lines: Iterable[Line], who: dict[str, Line], lease: str) -> list[Event]:

@@ -10,12 +10,16 @@ from support import e2e
 from support.checkers.belief import check_belief
 from support.checkers.history import Event, Kind, parse_event
 from support.checkers.terms import check_tokens
+from support.losses import lost_at_ms
+from support.promise import Holding, Timing
 
 PODS = 3
 CLIENTS = 20
 """Sessions of each pod."""
 LEASES = 300
 DURATION_S = 3.0
+TIMING = Timing(DURATION_S * 1000, DURATION_S * 1000 * 2 / 3, DURATION_S * 1000 / 6)
+"""As the operator derives it from the duration."""
 SILENT_MS = 1_500.0
 """A process with leases writes a hundred renewals in this time."""
 POLL_S = 1.0
@@ -41,6 +45,7 @@ class Belief:
     lease: str
     since_ms: float
     until_ms: float
+    valid_until_ms: float
     is_over: bool = False
     is_released: bool = False
 
@@ -110,6 +115,23 @@ class Crowd:
         check_tokens(history)
         return sum(event.kind == "believe" for event in history)
 
+    def holdings(self) -> list[Holding]:
+        """Return the terms that have ended by a release or a loss, for the checker of the promise."""
+        self.read()
+        return [
+            Holding(
+                holder=path.name.split(".")[1],
+                lease=one.lease,
+                timing=TIMING,
+                since_ms=one.since_ms,
+                until_ms=lost_at_ms(TIMING, one.valid_until_ms, one.until_ms),
+                is_lost=not one.is_released,
+            )
+            for path, beliefs in self._beliefs.items()
+            for one in beliefs.values()
+            if one.is_over
+        ]
+
     def _leases(self) -> list[str]:
         return [f"{self.namespace}/l{i}" for i in range(LEASES)]
 
@@ -118,14 +140,14 @@ def _follow(beliefs: dict[str, Belief], event: Event) -> None:
     """Take one event into the beliefs of its process; ``belief_intervals`` judges, this only measures."""
     mine = beliefs.get(event.nonce)
     if event.kind is Kind.BELIEVE:
-        beliefs[event.nonce] = Belief(event.lease, event.at_ms, event.until_ms)
+        beliefs[event.nonce] = Belief(event.lease, event.at_ms, event.until_ms, event.until_ms)
     elif mine is None or mine.is_over:
         return
     elif event.kind is Kind.UNBELIEVE:
         mine.until_ms = min(mine.until_ms, event.at_ms)
         mine.is_over, mine.is_released = True, not event.until_ms
     else:
-        mine.until_ms = max(mine.until_ms, event.until_ms)
+        mine.until_ms = mine.valid_until_ms = max(mine.until_ms, event.until_ms)
 
 
 def _between(held: list[tuple[float, float, bool]], since_ms: float, until_ms: float) -> list[Gap]:

@@ -3,7 +3,8 @@
     python holder.py --endpoints HOST:PORT,... --lease NS/NAME --log FILE [...]
 
 Each line is an ``Event`` of ``support.checkers.history``, written with one ``write``. A renewal is recorded when
-the SDK takes it, so no validity is missed; a stop is recorded before its release is sent.
+the SDK takes it, so no validity is missed; a stop is recorded before its release is sent. A stop with an end
+(``until_ms``) is a loss.
 """
 
 import argparse
@@ -97,7 +98,7 @@ async def campaign(args: argparse.Namespace, client: leaderlease.Client, log: Lo
             await work(lease, resource, hold_s)
         finally:
             # Before the SDK lets go, so that the next holder is never recorded before this end.
-            log.note("unbelieve", lease.nonce, lease.term)
+            log.note("unbelieve", lease.nonce, lease.term, boot_ms() if lease.lost.is_set() else 0.0)
             why = lease.reason or (lease.step_down_requested.is_set() and "asked to step down") or "it has held enough"
             print(f"{log.last_ms:.3f} {lease.name} term {lease.term} ends: {why}", flush=True)
             waking.lease = None

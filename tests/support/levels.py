@@ -16,6 +16,9 @@ REQUIRE_VARIABLE = "LEADERLEASE_REQUIRE"
 FAST = "fast"
 """Marks every test that is of no level."""
 
+NOT_PROVED = "NOT PROVED"
+"""In the reason of an expected failure: the machine was too busy for this test. The end of the run lists it."""
+
 HOW_TO_ENABLE: Mapping[str, str] = {
     "process": "run as root, with iproute2, iptables, util-linux, strace, faketime, systemd, prometheus, postgresql",
     "chart": "needs Helm on PATH, which make chart installs with micromamba, mamba or conda",

@@ -65,11 +65,17 @@ class Place:
 
 
 class Process(Program):
-    """A program at a place, which can be stopped and continued."""
+    """A program at a place, which can be stopped and continued.
+
+    Attributes:
+        stops: From when until when the test has kept it stopped.
+    """
 
     def __init__(self, place: Place, log: Path) -> None:
         super().__init__(log.stem, log)
         self.place = place
+        self.stops: list[tuple[float, float]] = []
+        self._stopped_ms: float | None = None
 
     def launch(
         self, command: Sequence[str], environment: Mapping[str, str] | None = None, cwd: Path | None = TESTS
@@ -78,10 +84,12 @@ class Process(Program):
         variables = {**os.environ, **self.place.environment, **(environment or {})}
         super().launch([*self.place.prefix, *command], variables, cwd)
 
-    def pause(self) -> None:
-        """Stop it, and return when it no longer runs."""
+    def pause(self, *, is_awaited: bool = True) -> None:
+        """Stop it, and return when it no longer runs, or at once."""
+        self._stopped_ms = boot_ms()
         self.signal(signal.SIGSTOP)
-        until("a stopped process", self.is_paused)
+        if is_awaited:
+            until("a stopped process", self.is_paused)
 
     def is_paused(self) -> bool:
         """Tell whether it is stopped, and may go on."""
@@ -92,6 +100,17 @@ class Process(Program):
     def go_on(self) -> None:
         """Let it go on."""
         self.signal(signal.SIGCONT)
+        self._end_stop()
+
+    def kill(self) -> None:
+        """End it as a power loss would."""
+        super().kill()
+        self._end_stop()
+
+    def _end_stop(self) -> None:
+        if self._stopped_ms is not None:
+            self.stops.append((self._stopped_ms, boot_ms()))
+        self._stopped_ms = None
 
     def starved_ms(self) -> float:
         """Return for how long its main thread had to wait for a processor in this life; 0 where nobody counts."""
@@ -108,12 +127,14 @@ class Node(Process):
     Attributes:
         wrapper: What its command is run by, from the next start on.
         environment: Its own variables, likewise.
+        host_name: What clients and other members call its machine.
     """
 
     def __init__(self, name: str, data: Path, place: Place, ports: tuple[int, int, int]) -> None:
         super().__init__(place, data.with_suffix(".log"))
         self.name = name
         self.data = data
+        self.host_name = place.host
         self.client_port, self.peer_port, self.http_port = ports
         self.wrapper: tuple[str, ...] = ()
         self.environment: dict[str, str] = {}
@@ -121,29 +142,33 @@ class Node(Process):
     @property
     def endpoint(self) -> str:
         """Where it serves clients."""
-        return f"{self.place.host}:{self.client_port}"
+        return f"{self.host_name}:{self.client_port}"
 
     @property
     def peer_address(self) -> str:
         """Where it serves the other members."""
-        return f"{self.place.host}:{self.peer_port}"
+        return f"{self.host_name}:{self.peer_port}"
 
     def get(self, path: str) -> tuple[int, Any]:
         """Ask its HTTP port, from its own place; (0, None) if nobody answers in time."""
+        return self.place.call(lambda: self._get(path))
 
-        def ask() -> tuple[int, Any]:
-            connection = http.client.HTTPConnection(self.place.host, self.http_port, timeout=HTTP_TIMEOUT_S)
-            try:
-                connection.request("GET", path)
-                answer = connection.getresponse()
-                body = answer.read()
-                return answer.status, json.loads(body) if path.startswith("/v1") and answer.status == 200 else body
-            except (OSError, http.client.HTTPException):
-                return 0, None
-            finally:
-                connection.close()
+    def get_from_this_thread(self, path: str) -> tuple[int, Any]:
+        """Ask without keeping other callers waiting. The calling thread moves to the node's place, and stays there."""
+        self.place.enter()
+        return self._get(path)
 
-        return self.place.call(ask)
+    def _get(self, path: str) -> tuple[int, Any]:
+        connection = http.client.HTTPConnection(self.place.host, self.http_port, timeout=HTTP_TIMEOUT_S)
+        try:
+            connection.request("GET", path)
+            answer = connection.getresponse()
+            body = answer.read()
+            return answer.status, json.loads(body) if path.startswith("/v1") and answer.status == 200 else body
+        except (OSError, http.client.HTTPException):
+            return 0, None
+        finally:
+            connection.close()
 
     def is_ready(self) -> bool:
         """Ask ``/readyz``."""
@@ -237,7 +262,8 @@ class Quorum:
             *node.wrapper,
             *(sys.executable, "-m", "leaderlease", "node", "--name", node.name, "--data", str(node.data)),
             *("--peers", peers, "--cluster", self.cluster, "--bootstrap", "--auto-declare"),
-            *("--listen-client", node.endpoint, "--listen-peer", node.peer_address),
+            *("--listen-client", f"{node.place.host}:{node.client_port}"),
+            *("--listen-peer", f"{node.place.host}:{node.peer_port}"),
             *("--listen-http", f"{node.place.host}:{node.http_port}", *self.options, *options),
         ]
 

@@ -1,0 +1,69 @@
+"""Processes that keep leases (``support.keeper``), and the measurements around them."""
+
+import signal
+import sys
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+
+import msgspec
+
+from support.keeper import DURATION_MS, Plan, Report
+from support.losses import lost_at_ms
+from support.processes import Place, Process, boot_ms
+from support.promise import Holding, Timing
+from support.waiting import until
+from support.witness import Watched
+
+TIMING = Timing(DURATION_MS)
+
+
+class Keeper(Process):
+    """A running keeper. Its leases are in a namespace that has its name."""
+
+    def __init__(self, place: Place, folder: Path, name: str, plan: Plan) -> None:
+        super().__init__(place, folder / f"{name}.log")
+        self.leases = len(plan.sessions) * plan.leases
+        self._report = folder / f"{name}.report"
+        path = folder / f"{name}.plan"
+        path.write_bytes(msgspec.json.encode(plan))
+        self.launch([sys.executable, "-m", "support.keeper", str(path)])
+
+    def report(self) -> Report:
+        """Ask for a new report."""
+        until(f"{self.name} has started", self._has_reported)
+        self._report.unlink()
+        self.signal(signal.SIGUSR1)
+        until(f"{self.name} reports", self._has_reported)
+        return msgspec.json.decode(self._report.read_bytes(), type=Report)
+
+    def holds_all(self, renewed_after_ms: float = 0.0) -> bool:
+        """Tell whether it holds every lease, each with a validity that began after an instant."""
+        wanted_ms = max(boot_ms(), renewed_after_ms + DURATION_MS)
+        return sum(not one.lost_ms and one.valid_until_ms > wanted_ms for one in self.report().terms) == self.leases
+
+    def holdings(self, report: Report) -> list[Holding]:
+        """Return the terms of a report for the checker. One whose validity has ended is lost, even if unnoticed."""
+        return [
+            Holding(
+                holder=self.name,
+                lease=one.lease,
+                timing=TIMING,
+                since_ms=one.since_ms,
+                until_ms=lost_at_ms(TIMING, one.valid_until_ms, one.lost_ms or report.at_ms),
+                is_lost=bool(one.lost_ms) or one.valid_until_ms < report.at_ms,
+            )
+            for one in report.terms
+        ]
+
+    def _has_reported(self) -> bool:
+        assert self.is_running, f"{self.name} ended:\n{self.tail(30)}"
+        return self._report.exists()
+
+
+def watched(processes: Iterable[Process], with_journals: Sequence[Process] = ()) -> dict[int, Watched]:
+    """Return the latest life of each process that has not ended, for a witness."""
+    return {
+        life.pid: Watched(one.name, writes_journal=one in with_journals)
+        for one in (*processes, *with_journals)
+        if (life := one.process) is not None and life.returncode is None
+    }

@@ -1,0 +1,190 @@
+"""A healthy holder keeps its lease while a majority works: five faults, each small and at full size.
+
+Each test prints its figures, and adds them to build/keeping.json.
+"""
+
+import itertools
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from process.keepers import TIMING
+from process.table import Row, row_of, sleep_until
+from support.breaking import ext4, frozen
+from support.issuer import Authority
+from support.keeper import Plan
+from support.name_servers import name_server, resolve_at
+from support.processes import boot_ms
+from support.promise import CATCH_UP_RENEWALS, LEASES_PER_RENEWAL
+from support.waiting import until
+
+pytestmark = [pytest.mark.process, pytest.mark.timeout(600)]
+
+FULL = pytest.mark.nightly
+PAUSE_MS = 1_100
+LOOKUP_MS = 5_000
+ORDERS_OF_THREE = list(itertools.permutations(range(3)))
+
+
+@pytest.fixture
+def three(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Row]:
+    with row_of(request, tmp_path, 3) as row:
+        yield row
+
+
+@pytest.fixture
+def five(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Row]:
+    with row_of(request, tmp_path, 5) as row:
+        yield row
+
+
+def at_first_node(row: Row, sessions: int) -> list[str]:
+    """Return the endpoints of sessions that begin at node 0, with the other two in both orders."""
+    return [row.quorum.endpoints(0, 1 + i % 2) for i in range(sessions)]
+
+
+@pytest.mark.parametrize(
+    ("sessions", "leases"),
+    [
+        pytest.param(1, 2_000, id="small"),
+        pytest.param(1, 10_000, id="one session", marks=FULL),
+        pytest.param(100, 100, id="100 sessions", marks=FULL),
+    ],
+)
+def test_all_nodes_pause(three: Row, sessions: int, leases: int) -> None:
+    three.start(Plan([three.quorum.endpoints(i % 3) for i in range(sessions)], leases))
+    three.begin()
+    for node in three.quorum.nodes:
+        node.pause(is_awaited=False)
+    sleep_until(three.began_ms + PAUSE_MS)
+    for node in three.quorum.nodes:
+        assert node.is_paused()
+        node.go_on()
+    three.judge()
+
+
+@pytest.mark.parametrize(
+    ("is_every_order", "are_holders_cut"),
+    [
+        pytest.param(False, False, id="small"),
+        pytest.param(True, False, id="from the other nodes", marks=FULL),
+        pytest.param(True, True, id="from the holders, too", marks=FULL),
+    ],
+)
+def test_two_of_five_nodes_are_cut_off(five: Row, is_every_order: bool, are_holders_cut: bool) -> None:
+    """The small size has each pair of positions for the two nodes once."""
+    orders = [
+        order
+        for order in itertools.permutations(range(5))
+        if is_every_order or [i for i in order if i > 1] == [2, 3, 4]
+    ]
+    five.start(Plan([five.quorum.endpoints(*order) for order in orders]))
+    five.begin()
+    five.cut([0, 1], [2, 3, 4, five.holders_machine] if are_holders_cut else [2, 3, 4])
+    sleep_until(boot_ms() + (10_000 if five.is_full else 0))
+    five.judge()
+
+
+@pytest.mark.parametrize(
+    ("stall_ms", "kill_after_ms", "leases", "is_silent"),
+    [
+        pytest.param(8_000, 2_500, 1, False, id="small"),
+        pytest.param(20_000, 0, 1, True, id="power loss at once", marks=FULL),
+        pytest.param(20_000, 3_000, 1, False, id="killed after 3 s", marks=FULL),
+        pytest.param(20_000, 12_000, 100, True, id="power loss after 12 s", marks=FULL),
+    ],
+)
+def test_the_holders_node_is_killed_while_the_other_disks_stall(
+    three: Row, stall_ms: int, kill_after_ms: int, leases: int, is_silent: bool
+) -> None:
+    """The file system of the other two nodes is frozen, so the kernel holds every write of every thread."""
+    volume = three.quorum.folder / "volume"
+    three.stack.enter_context(ext4(volume, "256M"))
+    for node in three.quorum.nodes[1:]:
+        node.data = volume / node.name
+    three.start(Plan(at_first_node(three, 10), leases))
+    # A member renews only what is on its disk, and the promise gives it this time to get there.
+    sleep_until(boot_ms() + TIMING.interval_ms * (CATCH_UP_RENEWALS + 10 * leases // LEASES_PER_RENEWAL))
+    three.begin()
+    with frozen(volume):
+        thaw_ms = boot_ms() + stall_ms
+        sleep_until(boot_ms() + kill_after_ms)
+        three.kill(0, is_silent=is_silent)
+        sleep_until(thaw_ms - 1_000)
+        answers = [node.get("/metrics")[1] or b"" for node in three.quorum.nodes[1:]]
+        sleep_until(thaw_ms)
+    three.judge()
+    assert all(b"\nleaderlease_disk_stalled 1" in answer for answer in answers if answer), "the disks did not stall"
+
+
+@pytest.mark.parametrize(
+    ("slow_before_ms", "is_silent"),
+    [
+        pytest.param(0, True, id="small"),
+        pytest.param(0, False, id="killed at once", marks=FULL),
+        pytest.param(40_000, True, id="power loss after 40 s", marks=FULL),
+    ],
+)
+def test_the_holders_node_is_killed_while_lookups_are_slow(three: Row, slow_before_ms: int, is_silent: bool) -> None:
+    """Holders and nodes know the nodes only by name. The first of two name servers stops answering."""
+    places, servers = three.network.places, (three.network.places[1], three.network.places[2])
+    for node in three.quorum.nodes:
+        node.host_name = f"{node.name}.quorum.test"
+    addresses = {node.host_name: node.place.host for node in three.quorum.nodes}
+    first, _ = (three.stack.enter_context(name_server(place, addresses)) for place in servers)
+    resolve_at(places, servers, three.quorum.folder / "resolv.conf")
+    three.start(Plan(at_first_node(three, 10), 100 if three.is_full else 1))
+    if slow_before_ms:
+        three.begin()
+        first.is_dead = True
+        sleep_until(boot_ms() + slow_before_ms)
+    three.begin()
+    first.is_dead = True
+    three.kill(0, is_silent=is_silent)
+    asked_ms = boot_ms()
+    lookup = [*places[three.holders_machine].prefix, "getent", "ahostsv4", three.quorum.nodes[1].host_name]
+    assert places[1].host in subprocess.run(lookup, capture_output=True, text=True, check=True).stdout
+    assert boot_ms() - asked_ms >= 0.99 * LOOKUP_MS
+    three.judge()
+
+
+@pytest.mark.parametrize(
+    ("processes", "sessions", "is_silent"),
+    [
+        pytest.param(1, 90, True, id="small"),
+        pytest.param(3, 300, False, id="killed", marks=FULL),
+        pytest.param(3, 300, True, id="power loss", marks=FULL),
+    ],
+)
+def test_a_node_is_killed_under_many_tls_sessions(three: Row, processes: int, sessions: int, is_silent: bool) -> None:
+    """A third of the sessions is at each node. Both sides show a certificate."""
+    cert, key, ca = tls = certificate(three)
+    three.quorum.options = ("--tls-cert", cert, "--tls-key", key, "--tls-ca", ca, "--tls-client-auth")
+    endpoints = [three.quorum.endpoints(*ORDERS_OF_THREE[i % 6]) for i in range(sessions)]
+    three.start(*[Plan(endpoints, tls=tls)] * processes)
+    status = until("node 0 answers", lambda: three.quorum.nodes[0].get("/v1/quorum")[1])
+    assert status["sessions"] > 0
+    print(f"\nnode 0 has {status['sessions']} of {processes * sessions} sessions")
+    three.begin()
+    three.kill(0, is_silent=is_silent)
+    sleep_until(boot_ms() + (10_000 if three.is_full else 0))
+    three.judge()
+
+
+def certificate(row: Row) -> tuple[str, str, str]:
+    """Return the files of one certificate for all nodes and holders: certificate, key and CA."""
+    authority = Authority("keeping CA")
+    spec = {
+        "commonName": "keeping",
+        "dnsNames": [node.name for node in row.quorum.nodes],
+        "ipAddresses": [node.place.host for node in row.quorum.nodes],
+        "usages": ["digital signature", "server auth", "client auth"],
+        "privateKey": {"algorithm": "ECDSA"},
+    }
+    cert, key, ca = paths = [row.quorum.folder / name for name in ("tls.crt", "tls.key", "ca.crt")]
+    for path, content in zip(paths, (*authority.issue(spec), authority.pem), strict=True):
+        path.write_bytes(content)
+        path.chmod(0o600)
+    return str(cert), str(key), str(ca)

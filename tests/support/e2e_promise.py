@@ -1,0 +1,139 @@
+"""What happens around the holders of a scenario, measured for the promise (docs/failures.md).
+
+Pods run on this kernel, so ``/proc`` shows their processes. Nodes are asked at the addresses of their pods.
+"""
+
+import contextlib
+import http.client
+import json
+import math
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from support import e2e
+from support.e2e_journal import boottime_ms
+from support.losses import ROUND_TRIP_MS, WRITE_MS, Losses, weigh
+from support.promise import Cut, Holding, Members, Surroundings, Trouble
+from support.witness import Readiness, Watched, Witness
+
+NODES = tuple(f"{e2e.RELEASE}-node-{ordinal}" for ordinal in range(5))
+HTTP_PORT = 7402
+ASK_TIMEOUT_S = 1.0
+WITNESS_PERIOD_S, ASK_PERIOD_S, SEARCH_PERIOD_MS = 0.1, 0.5, 500.0
+"""Three scenarios measure at the same time, on two cores."""
+CHANGE_MS = 5_000.0
+"""Nodes show a new epoch only when the change is done. It counts as running for this long before that."""
+RECORDERS = frozenset(("/app/crowd.py", "/app/app.py"))
+"""The programs that record losses. An application's pauses count, because it cannot tell when it lost during one."""
+POD = re.compile(r"pod([0-9a-f-]{36})")
+
+
+@dataclass(frozen=True)
+class Found:
+    """A node, or a process of a holder. A node is known by its name, and a holder by the uid of its pod."""
+
+    watched: Watched
+    uid: str
+    address: str = ""
+
+
+class Watch:
+    """Finds nodes and holders, and measures them during ``watching``."""
+
+    def __init__(self) -> None:
+        self.witness = Witness(self._processes, WITNESS_PERIOD_S)
+        self.readiness = [Readiness(name, partial(self._ask, name), ASK_PERIOD_S) for name in NODES]
+        self._running: dict[int, Found] = {}
+        self._found: set[Found] = set()
+        self._foreign: set[int] = set()
+        self._searched_ms = -math.inf
+        self._epochs: dict[str, Members] = {}
+        self._began_ms = boottime_ms()
+
+    def weigh(self, holdings: Sequence[Holding], leases: int = 1) -> Losses:
+        """Judge terms by what was measured until now, and by the faults of the cluster's driver."""
+        downs = [down for one in self.readiness for down in one.downs()]
+        troubles: list[Trouble] = [*self.witness.troubles, *downs, *self._cuts()]
+        return weigh(holdings, Surroundings(self._members(), troubles, ROUND_TRIP_MS, WRITE_MS, leases))
+
+    def _cuts(self) -> Iterator[Cut]:
+        found = set(self._found)
+        for partition in e2e.PARTITIONS:
+            if partition.until_ms > self._began_ms:
+                inside = {one.watched.name for one in found if one.uid in partition.pods}
+                outside = {one.watched.name for one in found} - inside
+                yield from (Cut(a, b, partition.since_ms, partition.until_ms) for a in inside for b in outside)
+
+    def _members(self) -> list[Members]:
+        """Return the members of each epoch. Each lasts until the next one has been seen."""
+        epochs = sorted(self._epochs.values(), key=lambda epoch: epoch.since_ms)
+        ends_ms = [*(epoch.since_ms for epoch in epochs[1:]), math.inf]
+        return [
+            Members(epoch.names, epoch.since_ms - CHANGE_MS, max(epoch.until_ms, end_ms))
+            for epoch, end_ms in zip(epochs, ends_ms, strict=False)
+        ]
+
+    def _processes(self) -> dict[int, Watched]:
+        if boottime_ms() > self._searched_ms + SEARCH_PERIOD_MS:
+            self._searched_ms = boottime_ms()
+            pids = {int(entry.name) for entry in Path("/proc").iterdir() if entry.name.isdigit()}
+            self._foreign &= pids
+            found = {pid: self._running.get(pid) or self._identify(pid) for pid in pids - self._foreign}
+            self._running = {pid: one for pid, one in found.items() if one is not None}
+            self._found.update(self._running.values())
+        return {pid: one.watched for pid, one in self._running.items()}
+
+    def _identify(self, pid: int) -> Found | None:
+        """Return what a process is. One that runc has not yet turned into a container is looked at again."""
+        with contextlib.suppress(OSError):
+            process = Path(f"/proc/{pid}")
+            words = (process / "cmdline").read_text(errors="replace").split("\0")
+            if pod := POD.search((process / "cgroup").read_text()):
+                if "sidecar" in words or not RECORDERS.isdisjoint(words):
+                    return Found(Watched(pod[1], writes_journal="sidecar" not in words), pod[1])
+                if "node" in words:
+                    address, *names = (process / "root/etc/hosts").read_text().splitlines()[-1].split()
+                    if f".{e2e.NAMESPACE}." in names[0]:
+                        return Found(Watched(names[-1]), pod[1], address)
+            elif "runc" not in words[0] and words[0]:
+                self._foreign.add(pid)
+        return None
+
+    def _ask(self, name: str) -> int:
+        """Return the process of a node if it is ready, and note the members that it names."""
+        pid = max((pid for pid, one in self._running.items() if one.watched.name == name), default=0)
+        node = self._running.get(pid)
+        if node is None or _get(node.address, "/readyz") is None:
+            return 0
+        if answer := _get(node.address, "/v1/members"):
+            body, now_ms = json.loads(answer), boottime_ms()
+            members = {one["uuid"]: one["name"] for one in body["nodes"] if one["role"] == "Member"}
+            key = f"{body['epoch']} {sorted(members)}"
+            since_ms = self._epochs[key].since_ms if key in self._epochs else now_ms
+            self._epochs[key] = Members(tuple(members.values()), since_ms, now_ms)
+        # The answer may be that of the pod's next process.
+        return pid if Path(f"/proc/{pid}").exists() else 0
+
+
+def _get(address: str, path: str) -> bytes | None:
+    with (
+        contextlib.suppress(OSError, http.client.HTTPException),
+        contextlib.closing(http.client.HTTPConnection(address, HTTP_PORT, timeout=ASK_TIMEOUT_S)) as connection,
+    ):
+        connection.request("GET", path)
+        answer = connection.getresponse()
+        return answer.read() if answer.status == http.client.OK else None
+    return None
+
+
+@contextlib.contextmanager
+def watching() -> Iterator[Watch]:
+    """Measure the cluster meanwhile."""
+    watch = Watch()
+    with contextlib.ExitStack() as stack:
+        for one in (watch.witness, *watch.readiness):
+            stack.enter_context(one)
+        yield watch

@@ -1,0 +1,127 @@
+"""Sessions that keep leases for as long as they can, and acquire again what they lose. Runs as a process.
+
+    python -m support.keeper PLAN
+
+``PLAN`` is a file with a ``Plan``. On SIGUSR1 the process writes a ``Report`` beside it. It touches no file otherwise.
+"""
+
+import asyncio
+import contextlib
+import math
+import signal
+import sys
+from pathlib import Path
+
+import msgspec
+
+import leaderlease
+from leaderlease.client.campaign import Campaign
+from support.holder import boot_ms
+from support.renewals import tell_renewals
+
+DURATION_MS = 3_000
+ACQUIRES_MAX = 50
+"""At the same time."""
+STAGGER_S = 1.0
+"""Sessions begin evenly within this time, so that a fault meets them in every phase of their renewals."""
+RETRY_S = 0.2
+
+
+class Plan(msgspec.Struct):
+    """What to hold.
+
+    Attributes:
+        sessions: The endpoints of each session.
+        leases: How many each session holds.
+        tls: Certificate, key and CA.
+    """
+
+    sessions: list[str]
+    leases: int = 1
+    tls: tuple[str, str, str] | None = None
+
+
+class Term(msgspec.Struct):
+    """One term of one lease. ``lost_ms`` is when the holder noticed the loss, and 0 while it holds."""
+
+    lease: str
+    since_ms: float
+    valid_until_ms: float
+    lost_ms: float = 0.0
+    reason: str = ""
+
+
+class Report(msgspec.Struct):
+    """All terms until now.
+
+    Attributes:
+        least_ms: The least validity that remained when a renewal arrived, since the report before; None without one.
+    """
+
+    at_ms: float
+    terms: list[Term]
+    least_ms: float | None
+
+
+class Keeper:
+    """Carries out a plan."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._plan = msgspec.json.decode(path.read_bytes(), type=Plan)
+        self._terms: list[Term] = []
+        self._held: dict[str, Term] = {}
+        self._least_ms = math.inf
+        self._acquires = asyncio.Semaphore(ACQUIRES_MAX)
+
+    async def run(self) -> None:
+        """Run all sessions until the process is killed."""
+        tell_renewals(self._renewed)
+        asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, self._report)
+        self._report()
+        async with asyncio.TaskGroup() as group:
+            for number, endpoints in enumerate(self._plan.sessions):
+                group.create_task(self._session(number, endpoints))
+                await asyncio.sleep(STAGGER_S / len(self._plan.sessions))
+
+    async def _session(self, number: int, endpoints: str) -> None:
+        async with (
+            leaderlease.connect(endpoints, tls=self._plan.tls, wait=math.inf) as client,
+            asyncio.TaskGroup() as group,
+        ):
+            for i in range(self._plan.leases):
+                group.create_task(self._keep(client, f"{self._path.stem}/s{number}-{i}"))
+
+    async def _keep(self, client: leaderlease.Client, name: str) -> None:
+        while True:
+            try:
+                async with self._acquires:
+                    lease = await client.acquire(name, self._path.stem, duration=f"{DURATION_MS}ms")
+            except leaderlease.LeaderLeaseError as error:
+                print(f"{name} is asked for again: {error}", flush=True)
+                await asyncio.sleep(RETRY_S)
+                continue
+            now_ms = boot_ms()
+            term = self._held[name] = Term(name, now_ms, now_ms + lease.remaining() * 1000)
+            self._terms.append(term)
+            await lease.lost.wait()
+            term.lost_ms, term.reason = boot_ms(), lease.reason
+            del self._held[name]
+            with contextlib.suppress(leaderlease.LeaderLeaseError):
+                await lease.release()
+
+    def _renewed(self, campaign: Campaign, until_ms: float, at_ms: float) -> None:
+        if (term := self._held.get(campaign.name)) is not None:
+            self._least_ms = min(self._least_ms, term.valid_until_ms - at_ms)
+            term.valid_until_ms = until_ms
+
+    def _report(self) -> None:
+        report = Report(boot_ms(), self._terms, None if math.isinf(self._least_ms) else self._least_ms)
+        self._least_ms = math.inf
+        new = self._path.with_suffix(".new")
+        new.write_bytes(msgspec.json.encode(report))
+        new.rename(self._path.with_suffix(".report"))
+
+
+if __name__ == "__main__":
+    asyncio.run(Keeper(Path(sys.argv[1])).run())

@@ -1,0 +1,83 @@
+"""Applies the promise (``support.promise``) to runs of real processes, which record many thousands of short pauses."""
+
+import random
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+
+from support.checkers.history import Violation
+from support.promise import Holding, Pause, Stall, Surroundings, Timing, Trouble, is_promised
+from support.witness import MACHINE
+
+SAMPLES = 100
+"""Instants of the held time, from which the covered share is estimated."""
+ROUND_TRIP_MS = 1.0
+"""Between namespaces of one machine. Waits for a processor are measured separately."""
+WRITE_MS = 25.0
+"""Shorter writes may fall between two samples of the witness."""
+
+
+@dataclass(frozen=True)
+class Losses:
+    """What the promise says about a run.
+
+    Attributes:
+        broken: The losses that it rules out.
+        excused: The other losses.
+        covered: The share of the held time in which it would have ruled out a loss.
+        longest_pause_ms: Of any holder or node.
+    """
+
+    broken: Sequence[Holding]
+    excused: Sequence[Holding]
+    covered: float
+    longest_pause_ms: float
+
+    def __str__(self) -> str:
+        figures = (
+            f"{len(self.broken)} losses break the promise, {len(self.excused)} are excused; it covered "
+            f"{self.covered:.0%} of the held time; the longest pause took {self.longest_pause_ms:.0f} ms"
+        )
+        return figures if self.covered else f"THE PROMISE WAS NOT TESTED: {figures}"
+
+    def check(self) -> None:
+        """Raise ``Violation`` if a holder lost a lease that the promise covered."""
+        if self.broken:
+            raise Violation("\n".join([str(self), *map(str, self.broken[:10])]))
+
+
+def weigh(holdings: Sequence[Holding], around: Surroundings) -> Losses:
+    """Judge every loss, and estimate how much of the held time the promise covered."""
+    verdicts = [(one, is_covered(one, one.until_ms, around)) for one in holdings if one.is_lost]
+    lasting = [one for one in holdings if one.until_ms > one.since_ms]
+    chance = random.Random(0)
+    drawn = chance.choices(lasting, [one.until_ms - one.since_ms for one in lasting], k=SAMPLES) if lasting else []
+    return Losses(
+        broken=[one for one, is_broken in verdicts if is_broken],
+        excused=[one for one, is_broken in verdicts if not is_broken],
+        covered=sum(is_covered(one, chance.uniform(one.since_ms, one.until_ms), around) for one in drawn) / SAMPLES,
+        longest_pause_ms=longest_pause_ms(around.troubles),
+    )
+
+
+def is_covered(holding: Holding, at_ms: float, around: Surroundings) -> bool:
+    """Tell whether the promise rules out a loss at an instant. Only the delays that can matter are passed on."""
+    names = {holding.holder, MACHINE, *(name for members in around.members for name in members.names)}
+    since_ms = min(holding.since_ms, at_ms - holding.timing.margin_ms)
+    troubles = [
+        replace(one, who=holding.holder) if isinstance(one, Pause) and one.who == MACHINE else one
+        for one in around.troubles
+        if not isinstance(one, Pause | Stall)
+        or (one.until_ms >= since_ms and one.since_ms <= at_ms and one.who in names)
+    ]
+    return is_promised(holding.holder, holding.timing, holding.since_ms, at_ms, replace(around, troubles=troubles))
+
+
+def longest_pause_ms(troubles: Iterable[Trouble]) -> float:
+    """Return the length of the longest pause."""
+    return max((one.until_ms - one.since_ms for one in troubles if isinstance(one, Pause)), default=0.0)
+
+
+def lost_at_ms(timing: Timing, valid_until_ms: float, noticed_ms: float) -> float:
+    """Return when a lease was lost: at its soft deadline, unless the holder has learned of the loss before."""
+    validity_ms = timing.duration_ms * 0.999 - max(timing.duration_ms * 0.02, 20.0)
+    return min(noticed_ms, valid_until_ms - validity_ms + timing.interval_ms + timing.margin_ms)

@@ -1,0 +1,63 @@
+"""Name servers in the network namespaces of a test, and places whose C library asks only them."""
+
+import socket
+import socketserver
+import struct
+import threading
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+from support.processes import Place
+
+HEADER_BYTES = 12
+TYPE_A = 1
+FOUND, NO_SUCH_NAME = 0x8580, 0x8583
+"""The flags of an authoritative answer."""
+
+
+class NameServer(socketserver.UDPServer):
+    """Knows the IPv4 addresses of some names. While ``is_dead``, it drops every question."""
+
+    def __init__(self, host: str, addresses: Mapping[str, str]) -> None:
+        super().__init__((host, 53), socketserver.BaseRequestHandler)
+        self.is_dead = False
+        self._addresses = addresses
+
+    def finish_request(self, request: Any, client_address: Any) -> None:
+        """Answer one question."""
+        if not self.is_dead:
+            self.socket.sendto(self._answer(request[0]), client_address)
+
+    def _answer(self, query: bytes) -> bytes:
+        labels, at = [], HEADER_BYTES
+        while length := query[at]:
+            labels.append(query[at + 1 : at + 1 + length].decode())
+            at += 1 + length
+        address = self._addresses.get(".".join(labels))
+        record = b""
+        if address and int.from_bytes(query[at + 1 : at + 3]) == TYPE_A:
+            record = struct.pack("!HHHIH", 0xC000 + HEADER_BYTES, TYPE_A, 1, 0, 4) + socket.inet_aton(address)
+        header = struct.pack("!HHHHH", FOUND if address else NO_SUCH_NAME, 1, bool(record), 0, 0)
+        return query[:2] + header + query[HEADER_BYTES : at + 5] + record
+
+
+@contextmanager
+def name_server(place: Place, addresses: Mapping[str, str]) -> Iterator[NameServer]:
+    """Run a name server at a place."""
+    with place.call(lambda: NameServer(place.host, addresses)) as server:
+        threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
+        try:
+            yield server
+        finally:
+            server.shutdown()
+
+
+def resolve_at(places: Sequence[Place], servers: Sequence[Place], file: Path) -> None:
+    """Let new processes of some places ask these name servers in order, with the default timeout of 5 s for each."""
+    file.write_text("".join(f"nameserver {server.host}\n" for server in servers))
+    for place in places:
+        # ``ip netns exec`` gives each command its own mounts, so the machine keeps its file.
+        assert place.prefix[:3] == ("ip", "netns", "exec")
+        place.prefix += ("sh", "-c", 'mount --bind "$0" /etc/resolv.conf && exec "$@"', str(file))
