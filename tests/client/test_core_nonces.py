@@ -122,9 +122,9 @@ def test_a_grant_that_came_too_late_is_not_lost_before_it_was_won(world: World) 
 
 
 def test_what_comes_after_the_end_of_a_connection_is_not_heard(world: World) -> None:
-    """R6: the rest of the batch in which a node sent its clients away."""
+    """R6: the rest of the batch in which a node refused its client."""
     campaign = world.hold()
-    world.hear(wire.GoAway("leaving"))
+    world.hear(wire.Refused("refused", "leaving"))
     world.hear(wire.Lost(NAME, ALICE.nonce, "too late"))
     assert campaign.phase is Phase.HELD
     assert world.told(Lapsed) == []
@@ -226,7 +226,7 @@ def test_what_is_declared_sets_the_pace_from_the_grant_on(world: World) -> None:
 def test_leases_and_requests_of_one_session_are_bounded(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     """One more is refused with a sentence."""
     monkeypatch.setattr(client_core, "LEASES_MAX", 1)
-    monkeypatch.setattr(client_core, "REQUESTS_MAX", 1)
+    monkeypatch.setattr("leaderlease.client.exchange.REQUESTS_MAX", 1)
     world.ask(is_waiting=False)
     with pytest.raises(ConfigError, match="at most 1 leases"):
         world.core.campaign("shop/other", BOB, 3_000, True, world.now)
