@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from leaderlease.client.campaign import LATE
 from support.checkers.history import Violation
 from support.e2e_journal import Journal
 
@@ -97,3 +98,23 @@ def test_line_that_is_not_complete_is_read_later(tmp_path: Path) -> None:
     file.write_text(text)
     assert len(journal.read()) == 1
     assert not journal.read()
+
+
+@pytest.mark.parametrize(
+    ("later", "is_lost"),
+    [
+        ([{**answer(5_000), "state": "pausing", "reason": LATE}], True),
+        ([{**answer(200), "state": "waiting"}], True),
+        ([answer(200, 2, 3_100)], True),
+        ([{**answer(120), "state": "pausing"}, {**answer(1_150), "state": "waiting"}], False),
+        ([{**answer(120), "status": 0}, {**answer(600), "state": "waiting"}], False),
+        ([], False),
+    ],
+    ids=["late", "campaigns at once", "elected again at once", "stepped down", "sidecar killed", "pod killed"],
+)
+def test_a_loss_is_told_from_other_ends_of_a_term(
+    tmp_path: Path, later: list[dict[str, object]], is_lost: bool
+) -> None:
+    write(tmp_path, "a", answer(10, 1, 2_900), answer(100, 1, 2_900), *later)
+    first, last, lost = next(Journal(tmp_path).tenures())
+    assert (first.at, last.at, lost is not None) == (10, 100, is_lost)

@@ -51,3 +51,11 @@ def test_neglected_are_those_that_nobody_held_since(tmp_path: Path) -> None:
     crowd = Crowd("shop", tmp_path)
     assert len(crowd.neglected(2_999)) == LEASES - 1
     assert len(crowd.neglected(3_000)) == LEASES
+
+
+def test_the_promise_is_told_of_releases_and_of_losses_at_their_soft_deadline(tmp_path: Path) -> None:
+    released = ((0, "believe", "n1", 2_937), (500, "unbelieve", "n1", 0))
+    lost = ((1_000, "believe", "n2", 3_937), (1_500, "renewed", "n2", 4_437), (9_000, "unbelieve", "n2", 9_000))
+    write(tmp_path, "crowd-0.uid.7", *released, *lost)
+    found = [(one.holder, round(one.until_ms), one.is_lost) for one in Crowd("shop", tmp_path).holdings()]
+    assert found == [("uid", 500, False), ("uid", 3_500, True)]

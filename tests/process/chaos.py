@@ -41,6 +41,8 @@ IN_USE = 0.8
 WEIGHTS = (1, 3, 9)
 PAUSE_S = (0.05, 1.5)
 """Between the beginnings of two faults."""
+CALM_S = 6.0
+"""After a fault, until the promise covers the next one."""
 FIVE_NODES = 0.25
 """The share of runs with five nodes; the others have three."""
 AT_ONCE = {3: (1, 2, 3), 5: (2, 3, 4)}
@@ -130,6 +132,18 @@ def plan(seed: int, seconds: float) -> Schedule:
             del first[-1:]
             schedule.faults.append(drawn)
         at_s += chance.uniform(*PAUSE_S)
+    return schedule
+
+
+def plan_one_by_one(seed: int) -> Schedule:
+    """Draw a schedule for three nodes that has every kind once, and lets the quorum recover after each."""
+    chance = random.Random(seed)
+    schedule = Schedule(seed, 3, [])
+    at_s = CALM_S
+    for kind in chance.sample(KINDS, len(KINDS)):
+        target, touches = _target(chance, kind, schedule)
+        schedule.faults.append(Planned(at_s, at_s + kind.span_s[1], kind, target, touches, kind.beats[1]))
+        at_s += kind.span_s[1] + CALM_S
     return schedule
 
 

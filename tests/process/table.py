@@ -13,7 +13,7 @@ import pytest
 from process.keepers import TIMING, Keeper, watched
 from support.keeper import DURATION_MS, Plan, Report
 from support.levels import NOT_PROVED
-from support.losses import ROUND_TRIP_MS, WRITE_MS, is_covered, longest_pause_ms, lost_at_ms, weigh
+from support.losses import ROUND_TRIP_MS, WRITE_MS, Cover, longest_pause_ms, lost_at_ms, weigh
 from support.network import Network
 from support.processes import Quorum, boot_ms
 from support.promise import Cut, Down, Holding, Members, Pause, Surroundings, Trouble
@@ -107,13 +107,13 @@ class Row:
         figures = self._record(reports, tried, lost)
         for number, node in enumerate(self.quorum.nodes):
             assert node.is_running or number in self._killed, f"{node.name} ended by itself:\n{node.tail()}"
-        around = self._around(self._witness.caused_by_others())
+        cover = Cover(self._around(self._witness.caused_by_others()))
         before = [one for one in terms if one.is_lost and one.until_ms <= self.began_ms]
         weigh(before, replace(self._around(self._witness.troubles), leases=self._leases())).check()
         # The table asks for more than the promise: neither catching up nor the product's own load excuses a loss.
         instants = {(one.holder, round(one.until_ms, -1)): replace(one, since_ms=-math.inf) for one in lost}
         for one in instants.values():
-            assert not is_covered(one, one.until_ms, around), f"a healthy holder lost {one.lease}: {figures}"
+            assert not cover.includes(one, one.until_ms), f"a healthy holder lost {one.lease}: {figures}"
         if lost or len(tried) < self._leases():
             why = f"{NOT_PROVED}, because pauses excuse every loss; repeat it on a quiet machine: {figures}"
             assert not self.is_full, why

@@ -22,6 +22,7 @@ from process.chaos import (
     observed,
     picture,
     plan,
+    plan_one_by_one,
     start_candidates,
     wait_for_progress,
 )
@@ -39,6 +40,7 @@ CI_SEED, DAILY_S = 43466, 45
 SECONDS = float(os.environ.get("CHAOS_SECONDS") or 60 * float(os.environ.get("CHAOS_MINUTES") or 0) or DAILY_S)
 SEED = int(os.environ.get("CHAOS_SEED", CI_SEED)) or secrets.randbelow(1 << 32)
 EXCERPT_S = 20.0
+COVERED_MIN = 0.3
 BUILD = Path(__file__).parents[2] / "build"
 
 
@@ -94,13 +96,11 @@ def run(field: Field, chaos: Chaos, history: list[Event]) -> tuple[tuple[float, 
     return progress, losses
 
 
-@pytest.mark.timeout(3 * SECONDS + 240)
-def test_chaos(tmp_path: Path) -> None:
-    """However processes, disks, links and clocks fail: no two believe, no term repeats, and the promise holds."""
-    schedule = plan(SEED, SECONDS)
-    print(f"seed {SEED}, {SECONDS:g} s, {schedule.nodes} nodes, {len(schedule.faults)} faults; logs: {tmp_path}")
+def check(schedule: Schedule, folder: Path) -> Losses:
+    """Run a schedule under all checkers, and return what the promise says."""
+    print(f"seed {SEED}, {schedule.nodes} nodes, {len(schedule.faults)} faults; logs: {folder}")
     history: list[Event] = []
-    with built(tmp_path, schedule) as field:
+    with built(folder, schedule) as field:
         chaos = Chaos(field, schedule)
         with recorded(field, history, chaos.spans):
             progress, losses = run(field, chaos, history)
@@ -112,6 +112,21 @@ def test_chaos(tmp_path: Path) -> None:
             assert all(counts[kind] for kind in ("believe", "renewed", "unbelieve", "write", "chosen", "denied"))
             idle = [kind.name for kind in schedule.kinds if not chaos.effects[kind.name]]
             assert not idle, f"these faults were begun and did nothing: {idle}"
+    return losses
+
+
+@pytest.mark.timeout(3 * SECONDS + 240)
+def test_chaos(tmp_path: Path) -> None:
+    """However processes, disks, links and clocks fail: no two believe, no term repeats, and the promise holds."""
+    check(plan(SEED, SECONDS), tmp_path)
+
+
+@pytest.mark.nightly
+@pytest.mark.timeout(900)
+def test_one_fault_at_a_time(tmp_path: Path) -> None:
+    """Faults that overlap mostly leave no majority. Here the promise covers most of the run."""
+    losses = check(plan_one_by_one(SEED), tmp_path)
+    assert losses.covered > COVERED_MIN, f"the machine was too busy to test the promise: {losses}"
 
 
 def test_a_seed_decides_the_whole_schedule() -> None:

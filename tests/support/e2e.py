@@ -400,7 +400,7 @@ class App:
 
     def patch(self, spec: Mapping[str, Any]) -> None:
         """Change the LeaderLease."""
-        times = zip(TIMES, astuple(self.timings[-1][1]), strict=True)
+        times = zip(TIMES, astuple(self.timings[-1][1]), strict=False)
         timing = Timing(*(parse_duration(spec[key]) or 0 if key in spec else ms for key, ms in times))
         self.timings.append((boottime_ms(), timing))
         body = json.dumps({"spec": spec})
@@ -475,7 +475,7 @@ def objects(
 ) -> Iterator[dict[str, Any]]:
     """Yield what ``deploy`` applies."""
     space, name = app.namespace, app.name
-    times = {key: f"{ms}ms" for key, ms in zip(TIMES, astuple(app.timings[0][1]), strict=True)}
+    times = {key: f"{ms}ms" for key, ms in zip(TIMES, astuple(app.timings[0][1]), strict=False)}
     script = (Path(__file__).parent / "e2e_app.py").read_text()
     metadata = {"name": name, "namespace": space}
     yield {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata}

@@ -22,7 +22,7 @@ from support.witness import Readiness, Watched, Witness
 NODES = tuple(f"{e2e.RELEASE}-node-{ordinal}" for ordinal in range(5))
 HTTP_PORT = 7402
 ASK_TIMEOUT_S = 1.0
-WITNESS_PERIOD_S, ASK_PERIOD_S, SEARCH_PERIOD_MS = 0.1, 0.5, 500.0
+ASK_PERIOD_S, SEARCH_PERIOD_MS = 0.5, 500.0
 """Three scenarios measure at the same time, on two cores."""
 CHANGE_MS = 5_000.0
 """Nodes show a new epoch only when the change is done. It counts as running for this long before that."""
@@ -44,7 +44,7 @@ class Watch:
     """Finds nodes and holders, and measures them during ``watching``."""
 
     def __init__(self) -> None:
-        self.witness = Witness(self._processes, WITNESS_PERIOD_S)
+        self.witness = Witness(self._processes)
         self.readiness = [Readiness(name, partial(self._ask, name), ASK_PERIOD_S) for name in NODES]
         self._running: dict[int, Found] = {}
         self._found: set[Found] = set()

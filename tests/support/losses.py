@@ -1,9 +1,11 @@
 """Applies the promise (``support.promise``) to runs of real processes, which record many thousands of short pauses."""
 
+import bisect
 import random
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
+from leaderlease.paxos.lease import validity_ms
 from support.checkers.history import Violation
 from support.promise import Holding, Pause, Stall, Surroundings, Timing, Trouble, is_promised
 from support.witness import MACHINE
@@ -47,29 +49,46 @@ class Losses:
 
 def weigh(holdings: Sequence[Holding], around: Surroundings) -> Losses:
     """Judge every loss, and estimate how much of the held time the promise covered."""
-    verdicts = [(one, is_covered(one, one.until_ms, around)) for one in holdings if one.is_lost]
+    cover = Cover(around)
+    verdicts = [(one, cover.includes(one, one.until_ms)) for one in holdings if one.is_lost]
     lasting = [one for one in holdings if one.until_ms > one.since_ms]
     chance = random.Random(0)
     drawn = chance.choices(lasting, [one.until_ms - one.since_ms for one in lasting], k=SAMPLES) if lasting else []
     return Losses(
         broken=[one for one, is_broken in verdicts if is_broken],
         excused=[one for one, is_broken in verdicts if not is_broken],
-        covered=sum(is_covered(one, chance.uniform(one.since_ms, one.until_ms), around) for one in drawn) / SAMPLES,
+        covered=sum(cover.includes(one, chance.uniform(one.since_ms, one.until_ms)) for one in drawn) / SAMPLES,
         longest_pause_ms=longest_pause_ms(around.troubles),
     )
 
 
-def is_covered(holding: Holding, at_ms: float, around: Surroundings) -> bool:
-    """Tell whether the promise rules out a loss at an instant. Only the delays that can matter are passed on."""
-    names = {holding.holder, MACHINE, *(name for members in around.members for name in members.names)}
-    since_ms = min(holding.since_ms, at_ms - holding.timing.margin_ms)
-    troubles = [
-        replace(one, who=holding.holder) if isinstance(one, Pause) and one.who == MACHINE else one
-        for one in around.troubles
-        if not isinstance(one, Pause | Stall)
-        or (one.until_ms >= since_ms and one.since_ms <= at_ms and one.who in names)
-    ]
-    return is_promised(holding.holder, holding.timing, holding.since_ms, at_ms, replace(around, troubles=troubles))
+class Cover:
+    """Tells whether the promise rules out a loss. It passes on only the delays that can matter to the answer."""
+
+    def __init__(self, around: Surroundings) -> None:
+        self._around = around
+        self._others = [one for one in around.troubles if not isinstance(one, Pause | Stall)]
+        self._delays: dict[str, list[Pause | Stall]] = {}
+        for one in sorted(around.troubles, key=lambda one: one.until_ms):
+            if isinstance(one, Pause | Stall):
+                self._delays.setdefault(one.who, []).append(one)
+
+    def includes(self, holding: Holding, at_ms: float) -> bool:
+        """Tell whether the holder must still have its lease at an instant."""
+        names = {holding.holder, *(name for members in self._around.members for name in members.names)}
+        since_ms = min(holding.since_ms, at_ms - holding.timing.margin_ms)
+        troubles = [
+            *self._others,
+            *(one for name in names for one in self._during(name, since_ms, at_ms)),
+            *(replace(one, who=holding.holder) for one in self._during(MACHINE, since_ms, at_ms)),
+        ]
+        around = replace(self._around, troubles=troubles)
+        return is_promised(holding.holder, holding.timing, holding.since_ms, at_ms, around)
+
+    def _during(self, name: str, since_ms: float, until_ms: float) -> list[Pause | Stall]:
+        delays = self._delays.get(name, [])
+        first = bisect.bisect_left(delays, since_ms, key=lambda one: one.until_ms)
+        return [one for one in delays[first:] if one.since_ms <= until_ms]
 
 
 def longest_pause_ms(troubles: Iterable[Trouble]) -> float:
@@ -79,5 +98,5 @@ def longest_pause_ms(troubles: Iterable[Trouble]) -> float:
 
 def lost_at_ms(timing: Timing, valid_until_ms: float, noticed_ms: float) -> float:
     """Return when a lease was lost: at its soft deadline, unless the holder has learned of the loss before."""
-    validity_ms = timing.duration_ms * 0.999 - max(timing.duration_ms * 0.02, 20.0)
-    return min(noticed_ms, valid_until_ms - validity_ms + timing.interval_ms + timing.margin_ms)
+    sent_ms = valid_until_ms - validity_ms(round(timing.duration_ms))
+    return min(noticed_ms, sent_ms + timing.interval_ms + timing.margin_ms)

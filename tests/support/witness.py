@@ -18,8 +18,8 @@ from support.promise import Down, Pause, Stall
 
 MACHINE = "the machine"
 """Its pauses are pauses of every process."""
-PERIOD_S = 0.05
-PAUSE_MIN_MS = 5.0
+PERIOD_S = 0.1
+PAUSE_MIN_MS = 10.0
 """Shorter waits are added up until they reach this."""
 READY_PERIOD_S = 0.2
 NICE = -15
@@ -94,8 +94,8 @@ class Witness(Repeating):
         foreign: From when until when all other processes of the machine have used how many milliseconds of CPU time.
     """
 
-    def __init__(self, processes: Callable[[], Mapping[int, Watched]], period_s: float = PERIOD_S) -> None:
-        super().__init__(period_s)
+    def __init__(self, processes: Callable[[], Mapping[int, Watched]]) -> None:
+        super().__init__(PERIOD_S)
         self.troubles: list[Pause | Stall] = []
         self.foreign: list[tuple[float, float, float]] = []
         self._processes = processes
@@ -152,10 +152,19 @@ class _Thread(NamedTuple):
 
 def _threads(pid: int) -> Iterator[_Thread]:
     with contextlib.suppress(FileNotFoundError, ProcessLookupError):
-        for thread in Path(f"/proc/{pid}/task").iterdir():
-            ran_ns, waited_ns, _ = (thread / "schedstat").read_bytes().split()
-            state = (thread / "stat").read_bytes().rpartition(b")")[2].split()[0]
-            yield _Thread(thread.name, int(ran_ns) / 1e6, int(waited_ns) / 1e6, state in (b"D", b"t"))
+        for thread in os.listdir(f"/proc/{pid}/task"):  # noqa: PTH208  (see _read)
+            ran_ns, waited_ns, _ = _read(f"/proc/{pid}/task/{thread}/schedstat").split()
+            state = _read(f"/proc/{pid}/task/{thread}/stat").rpartition(b")")[2][1:2]
+            yield _Thread(thread, int(ran_ns) / 1e6, int(waited_ns) / 1e6, state in (b"D", b"t"))
+
+
+def _read(path: str) -> bytes:
+    """Read a short file. This runs a thousand times a second, and pathlib would take several times as long."""
+    file = os.open(path, os.O_RDONLY)
+    try:
+        return os.read(file, 1024)
+    finally:
+        os.close(file)
 
 
 def _machine_ms() -> tuple[float, dict[str, float]]:
