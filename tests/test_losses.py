@@ -31,7 +31,7 @@ def test_a_long_pause_excuses_a_loss_even_if_it_ends_later(who: str) -> None:
 
 
 def test_a_run_that_the_promise_never_covered_says_so() -> None:
-    assert "NOT TESTED" in str(weigh([LOST], around(Down("n1", 0))))
+    assert "NOT TESTED" in str(weigh([LOST], around(Down("n1", 0), Down("n2", 0))))
     assert "NOT TESTED" not in str(weigh([LOST], around()))
 
 

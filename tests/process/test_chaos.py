@@ -17,6 +17,7 @@ import leaderlease
 from process.chaos import (
     LOCK,
     Chaos,
+    Schedule,
     built,
     check_all,
     observed,
