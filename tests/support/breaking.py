@@ -142,6 +142,8 @@ class WallClock:
             "FAKETIME_TIMESTAMP_FILE": str(file),
             **({"FAKETIME_CACHE_DURATION": str(delay_s)} if delay_s else {"FAKETIME_NO_CACHE": "1"}),
             "FAKETIME_DONT_FAKE_MONOTONIC": "1",
+            # Otherwise timed waits end at once, and a thread that waits for the interpreter's lock spins.
+            "FAKETIME_FORCE_MONOTONIC_FIX": "0",
             "NO_FAKE_STAT": "1",
         }
 
