@@ -43,7 +43,7 @@ def assert_nobody_follows(app: App, leader: Line) -> None:
 
 
 def test_edits(deploy: Deploy, report: Report) -> None:
-    """A new duration is that of the next grant; who is not admitted any more goes on holding, and nobody new leads."""
+    """A new duration applies to the next grant. A holder steps down if it is not admitted, and stays during a pause."""
     app = deploy(3.0)
     leader, began = app.leader(), boottime_ms()
     app.patch({"leaseDuration": "1s", "renewDeadline": "600ms", "retryPeriod": "150ms"})
@@ -60,7 +60,10 @@ def test_edits(deploy: Deploy, report: Report) -> None:
         leader, began = app.leader(), boottime_ms()
         app.patch(edit)
         declared(app)
-        assert_goes_on(app, leader, began)
+        if edit is nobody:
+            app.journal.wait("it steps down", lambda line, uid=leader.uid: line.uid == uid and not line.believes, 30)
+        else:
+            assert_goes_on(app, leader, began)
         assert_nobody_follows(app, leader)
         admitted = boottime_ms()
         app.patch(undo)
