@@ -25,6 +25,8 @@ RESUME_LEVEL = 4
 """The level from which a node knows ``ResumeRequest``."""
 RESUMED_MAX = 16_384
 """Maximum number of leases in one ``ResumeRequest``."""
+STEP_DOWN_TERM_LEVEL = 4
+"""The level from which a node compares ``StepDownRequest.term``."""
 CANDIDATES_SHOWN = 16
 """Maximum number of candidates in an answer about a lease."""
 UNREADY_MAX = 4_096
@@ -172,11 +174,16 @@ class ReleaseRequest(_Message, frozen=True, tag="rel"):
 
 
 class StepDownRequest(_Message, frozen=True, tag="sd"):
-    """Ask the current holder to step down; ``successor`` names the next holder."""
+    """Ask the current holder to step down; ``successor`` names the next holder.
+
+    Attributes:
+        term: Ask only the holder of this term; 0 asks the current one. Nodes below level 4 ignore it.
+    """
 
     request: int
     name: str
     successor: str = ""
+    term: int = 0
 
 
 class RevokeRequest(_Message, frozen=True, tag="rev"):
@@ -525,6 +532,8 @@ class NodeStatus(_Message, frozen=True, tag="ST"):
     """Number of declarations that come from an earlier era, and may be out of date (F9)."""
     longest_grant_ms: int = 0
     """The longest duration plus lock delay of any declaration that this node has seen since it started (F7)."""
+    is_disk_stalled: bool = False
+    """A record has been waiting for the disk, so the node grants no leases (H26)."""
 
 
 class GoAway(_Message, frozen=True, tag="GA"):
