@@ -137,6 +137,7 @@ class Row:
         pauses = [one for one in self._witness.troubles if one.until_ms > self.began_ms]
         groups = {"holder": self.keepers, "node": self.quorum.nodes}
         names = {kind: {MACHINE, *(one.name for one in group)} for kind, group in groups.items()}
+        foreign_ms = sum(ms for since_ms, _, ms in self._witness.foreign if since_ms > self.began_ms)
         least_ms = 0.0 if lost else min(report.least_ms or 0.0 for report in reports)
         figures = {
             "lost": len({one.lease for one in lost}),
@@ -146,6 +147,7 @@ class Row:
                 f"longest_{kind}_pause_ms": round(longest_pause_ms(one for one in pauses if one.who in names[kind]))
                 for kind in groups
             },
+            "processors_used_by_others": round(foreign_ms / (boot_ms() - self.began_ms), 1),
             "reasons": sorted({term.reason for report in reports for term in report.terms if term.lost_ms})[:3],
         }
         known = json.loads(FIGURES.read_text()) if FIGURES.exists() else {}

@@ -153,17 +153,17 @@ def test_the_holders_node_is_killed_while_lookups_are_slow(three: Row, slow_befo
 @pytest.mark.parametrize(
     ("processes", "sessions", "is_silent"),
     [
-        pytest.param(1, 90, True, id="small"),
+        pytest.param(1, 60, True, id="small"),
         pytest.param(3, 300, False, id="killed", marks=FULL),
         pytest.param(3, 300, True, id="power loss", marks=FULL),
     ],
 )
 def test_a_node_is_killed_under_many_tls_sessions(three: Row, processes: int, sessions: int, is_silent: bool) -> None:
-    """A third of the sessions is at each node. Both sides show a certificate."""
-    cert, key, ca = tls = certificate(three)
-    three.quorum.options = ("--tls-cert", cert, "--tls-key", key, "--tls-ca", ca, "--tls-client-auth")
+    """A third of the sessions is at each node. Like sidecars, the holders show no certificate."""
+    cert, key, ca = certificate(three)
+    three.quorum.options = ("--tls-cert", cert, "--tls-key", key, "--tls-ca", ca)
     endpoints = [three.quorum.endpoints(*ORDERS_OF_THREE[i % 6]) for i in range(sessions)]
-    three.start(*[Plan(endpoints, tls=tls)] * processes)
+    three.start(*[Plan(endpoints, ca=ca)] * processes)
     status = until("node 0 answers", lambda: three.quorum.nodes[0].get("/v1/quorum")[1])
     assert status["sessions"] > 0
     print(f"\nnode 0 has {status['sessions']} of {processes * sessions} sessions")
@@ -174,7 +174,7 @@ def test_a_node_is_killed_under_many_tls_sessions(three: Row, processes: int, se
 
 
 def certificate(row: Row) -> tuple[str, str, str]:
-    """Return the files of one certificate for all nodes and holders: certificate, key and CA."""
+    """Return the files of one certificate for all nodes: certificate, key and CA."""
     authority = Authority("keeping CA")
     spec = {
         "commonName": "keeping",

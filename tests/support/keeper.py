@@ -33,12 +33,12 @@ class Plan(msgspec.Struct):
     Attributes:
         sessions: The endpoints of each session.
         leases: How many each session holds.
-        tls: Certificate, key and CA.
+        ca: The file with the CA of the nodes; empty for no TLS.
     """
 
     sessions: list[str]
     leases: int = 1
-    tls: tuple[str, str, str] | None = None
+    ca: str = ""
 
 
 class Term(msgspec.Struct):
@@ -85,8 +85,9 @@ class Keeper:
                 await asyncio.sleep(STAGGER_S / len(self._plan.sessions))
 
     async def _session(self, number: int, endpoints: str) -> None:
+        tls = (None, None, self._plan.ca) if self._plan.ca else None
         async with (
-            leaderlease.connect(endpoints, tls=self._plan.tls, wait=math.inf) as client,
+            leaderlease.connect(endpoints, tls=tls, wait=math.inf) as client,
             asyncio.TaskGroup() as group,
         ):
             for i in range(self._plan.leases):
