@@ -41,6 +41,8 @@ IN_USE = 0.8
 WEIGHTS = (1, 3, 9)
 PAUSE_S = (0.05, 1.5)
 """Between the beginnings of two faults."""
+CALM_S = 6.0
+"""After a fault, until the promise covers the next one."""
 FIVE_NODES = 0.25
 """The share of runs with five nodes; the others have three."""
 AT_ONCE = {3: (1, 2, 3), 5: (2, 3, 4)}
@@ -74,6 +76,20 @@ class Planned:
     def moments(self) -> list[float]:
         """Return when its steps are: the first, those between, the last."""
         return [self.begin_s + (self.end_s - self.begin_s) * beat / self.beats for beat in range(self.beats + 1)]
+
+
+@dataclass(frozen=True)
+class Carried:
+    """A fault that has begun."""
+
+    kind: Kind
+    target: Any
+    span: Span
+
+    @property
+    def times_ms(self) -> tuple[float, float]:
+        """When it began and ended."""
+        return self.span.begin_ms, self.span.end_ms
 
 
 @dataclass(frozen=True)
@@ -119,6 +135,18 @@ def plan(seed: int, seconds: float) -> Schedule:
     return schedule
 
 
+def plan_one_by_one(seed: int) -> Schedule:
+    """Draw a schedule for three nodes that has every kind once, and lets the quorum recover after each."""
+    chance = random.Random(seed)
+    schedule = Schedule(seed, 3, [])
+    at_s = CALM_S
+    for kind in chance.sample(KINDS, len(KINDS)):
+        target, touches = _target(chance, kind, schedule)
+        schedule.faults.append(Planned(at_s, at_s + kind.span_s[1], kind, target, touches, kind.beats[1]))
+        at_s += kind.span_s[1] + CALM_S
+    return schedule
+
+
 def _target(chance: random.Random, kind: Kind, schedule: Schedule) -> tuple[Any, frozenset[str]]:
     """Draw what a fault hits, and name what it touches."""
     number = chance.randrange(schedule.nodes)
@@ -141,6 +169,7 @@ class Chaos:
         counts: How many faults of each kind began.
         effects: How often those of each kind did what they are for.
         spans: When each lasted, for the picture.
+        carried: The same with kind and target, for the promise.
     """
 
     def __init__(self, field: Field, schedule: Schedule) -> None:
@@ -149,6 +178,7 @@ class Chaos:
         self.counts: Counter[str] = Counter()
         self.effects: Counter[str] = Counter()
         self.spans: list[Span] = []
+        self.carried: list[Carried] = []
 
     def run(self) -> None:
         """Break and mend all that is planned; then each kind that has had no effect, alone."""
@@ -183,6 +213,7 @@ class Chaos:
         self.counts[fault.kind.name] += 1
         span = Span(fault.kind.name, sorted(fault.touches), boot_ms())
         self.spans.append(span)
+        self.carried.append(Carried(fault.kind, fault.target, span))
         return fault.kind.run(self._field, fault.target, fault.beats), span
 
     def _step(self, kind: Kind, steps: Steps, span: Span) -> None:

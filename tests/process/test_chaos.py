@@ -17,16 +17,20 @@ import leaderlease
 from process.chaos import (
     LOCK,
     Chaos,
+    Schedule,
     built,
     check_all,
     observed,
     picture,
     plan,
+    plan_one_by_one,
     start_candidates,
     wait_for_progress,
 )
 from process.faults import KINDS, Field
+from process.promised import watching
 from support.checkers.history import Event, Kind, show
+from support.losses import Losses
 from support.plot import Span
 from support.waiting import until
 
@@ -37,6 +41,7 @@ CI_SEED, DAILY_S = 43466, 45
 SECONDS = float(os.environ.get("CHAOS_SECONDS") or 60 * float(os.environ.get("CHAOS_MINUTES") or 0) or DAILY_S)
 SEED = int(os.environ.get("CHAOS_SEED", CI_SEED)) or secrets.randbelow(1 << 32)
 EXCERPT_S = 20.0
+COVERED_MIN = 0.3
 BUILD = Path(__file__).parents[2] / "build"
 
 
@@ -73,12 +78,13 @@ def verified(field: Field, term: int) -> str:
         return ""
 
 
-def run(field: Field, chaos: Chaos, history: list[Event]) -> tuple[float, float]:
-    """Let it all happen; return what ``wait_for_progress`` does. ``history`` is filled in."""
-    with observed(field) as observers:
+def run(field: Field, chaos: Chaos, history: list[Event]) -> tuple[tuple[float, float], Losses]:
+    """Let it all happen; return what ``wait_for_progress`` does, and the losses. ``history`` is filled in."""
+    with observed(field) as observers, watching(field) as watch:
         start_candidates(field, chaos.schedule)
         chaos.run()
         progress = wait_for_progress(field)
+        losses = watch.weigh(chaos.carried)
     field.quorum.wait_ready()
     for lives in field.holders.values():
         assert lives[-1].is_running, f"{lives[-1].log} says why a holder ended by itself:\n{lives[-1].tail()}"
@@ -88,25 +94,40 @@ def run(field: Field, chaos: Chaos, history: list[Event]) -> tuple[float, float]
     for process in (*field.quorum.holders, *field.nodes):
         process.kill()
     history += field.quorum.history() + [event for observer in observers for event in observer.events]
-    return progress
+    return progress, losses
+
+
+def check(schedule: Schedule, folder: Path) -> Losses:
+    """Run a schedule under all checkers, and return what the promise says."""
+    print(f"seed {SEED}, {schedule.nodes} nodes, {len(schedule.faults)} faults; logs: {folder}")
+    history: list[Event] = []
+    with built(folder, schedule) as field:
+        chaos = Chaos(field, schedule)
+        with recorded(field, history, chaos.spans):
+            progress, losses = run(field, chaos, history)
+            counts = Counter(event.kind.value for event in history)
+            print(f"faults: {dict(chaos.counts)}\neffects: {dict(chaos.effects)}\nevents: {dict(counts)}")
+            check_all(history, *progress, [node.terms() for node in field.nodes])
+            print(losses)
+            losses.check()
+            assert all(counts[kind] for kind in ("believe", "renewed", "unbelieve", "write", "chosen", "denied"))
+            idle = [kind.name for kind in schedule.kinds if not chaos.effects[kind.name]]
+            assert not idle, f"these faults were begun and did nothing: {idle}"
+    return losses
 
 
 @pytest.mark.timeout(3 * SECONDS + 240)
 def test_chaos(tmp_path: Path) -> None:
-    """However nodes, holders, disks, links and clocks fail: no two believe, no term repeats, nothing is lost."""
-    schedule = plan(SEED, SECONDS)
-    print(f"seed {SEED}, {SECONDS:g} s, {schedule.nodes} nodes, {len(schedule.faults)} faults; logs: {tmp_path}")
-    history: list[Event] = []
-    with built(tmp_path, schedule) as field:
-        chaos = Chaos(field, schedule)
-        with recorded(field, history, chaos.spans):
-            progress = run(field, chaos, history)
-            counts = Counter(event.kind.value for event in history)
-            print(f"faults: {dict(chaos.counts)}\neffects: {dict(chaos.effects)}\nevents: {dict(counts)}")
-            check_all(history, *progress, [node.terms() for node in field.nodes])
-            assert all(counts[kind] for kind in ("believe", "renewed", "unbelieve", "write", "chosen", "denied"))
-            idle = [kind.name for kind in schedule.kinds if not chaos.effects[kind.name]]
-            assert not idle, f"these faults were begun and did nothing: {idle}"
+    """However processes, disks, links and clocks fail: no two believe, no term repeats, and the promise holds."""
+    check(plan(SEED, SECONDS), tmp_path)
+
+
+@pytest.mark.nightly
+@pytest.mark.timeout(900)
+def test_one_fault_at_a_time(tmp_path: Path) -> None:
+    """Faults that overlap mostly leave no majority. Here the promise covers most of the run."""
+    losses = check(plan_one_by_one(SEED), tmp_path)
+    assert losses.covered > COVERED_MIN, f"the machine was too busy to test the promise: {losses}"
 
 
 def test_a_seed_decides_the_whole_schedule() -> None:
