@@ -13,7 +13,7 @@ Rule 6: pods that start together become ready up to a probe's period apart. So a
 Rule 7: a holder that the lease no longer admits is asked at once, even without a successor. If it is elected again, it
         stays: nodes do not apply these rules to an administrator, so asking would never end.
 Rule 8: a request names the term, so it reaches no later holder. If the nodes refuse it because the successor does not
-        answer, that pod is no successor for ``SILENT_S``.
+        answer, that pod is not a valid successor for ``SILENT_S``.
 """
 
 import datetime
