@@ -15,6 +15,7 @@ connection. The caller of a method then takes ``outgoing`` and ``events``, and c
 """
 
 from collections import deque
+from collections.abc import Iterator
 from typing import Any, Final
 
 import msgspec
@@ -304,6 +305,13 @@ class SessionCore(Exchange):
         """Return whether a keepalive has been unanswered for so long that the connected node is in doubt."""
         since = self._keepalives.waiting_since
         return since is not None and self.trust.late_ms(elapsed_ms(since, now), self.pace, now) <= 0
+
+    def patience_ms(self, now: Instant) -> Iterator[float]:
+        """Yield the milliseconds until ``is_late`` is true and until there is a ``complaint``, if no answer comes."""
+        if (since := self._keepalives.waiting_since) is not None:
+            yield self.trust.late_ms(elapsed_ms(since, now), self.pace, now)
+        if (waited_ms := self._waited_ms(now)) is not None:
+            yield self.pace.answer_ms - waited_ms
 
     def complaint(self, now: Instant) -> str:
         """Return why the client should leave the connected node, or an empty string."""

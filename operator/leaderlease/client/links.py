@@ -35,8 +35,6 @@ SPARE_KEPT_MS: Final = 5_000
 """How long spares outlast the last doubt, so that a slow node does not cause new handshakes with every keepalive."""
 GRACE_SHARE: Final = 8
 """After the hello of a spare below level 4, a silent current node gets this share of its timeout to answer."""
-LOOK_MS: Final = 20
-"""While there are doubts, the timeouts are checked this often."""
 
 
 class Stage(IntEnum):
@@ -201,7 +199,7 @@ class Links:
         if self._is_searching and self._wants_more():
             due = min(due, self._dialing.due_ms(now))
         if self.core.is_holder:
-            due = min(due, LOOK_MS if self._is_searching else self.core.doubt_ms(now))
+            due = min(due, self._next_choice_ms(now) if self._is_searching else self.core.doubt_ms(now))
         for link in self.spares:
             due = min(due, self._patience_ms(link, now))
         return max(0.0, due)
@@ -309,6 +307,16 @@ class Links:
             if link.resumes.renewed == 0 if link.can_resume else elapsed_ms(link.since, now) >= grace_ms:
                 return link
         return None
+
+    def _next_choice_ms(self, now: Instant) -> float:
+        """Return the milliseconds until time alone can make a spare better, or a spare must renew again."""
+        pace, times = self.core.pace, list(self.core.patience_ms(now))
+        for link in self.spares:
+            if link.can_resume:
+                times.append(link.resumes.due_ms(pace.period_ms, now))
+            elif link.stage is Stage.GREETED:
+                times.append(pace.answer_ms / GRACE_SHARE - elapsed_ms(link.since, now))
+        return min((time_ms for time_ms in times if time_ms > 0), default=math.inf)
 
     def _move_to(self, link: Link, now: Instant) -> None:
         assert link.hello is not None

@@ -100,6 +100,7 @@ class Session:
         self._connections: set[Connection] = set()
         self._timer: asyncio.TimerHandle | None = None
         self._timer_s = 0.0
+        self._due = (clock(), 0.0)
         self._planned: tuple[Instant, float, float] | None = None
         self.pause: Pause | None = None
         self._flush: asyncio.Handle | None = None
@@ -203,8 +204,9 @@ class Session:
         links = self._links
         try:
             while True:
+                now = self._now()
                 if not self._is_closed:
-                    links.settle(self._now())
+                    links.settle(now)
                 if not links.actions and not self.core.events:
                     break
                 actions, events, links.actions, self.core.events = links.actions, self.core.events, [], []
@@ -216,7 +218,9 @@ class Session:
             self._is_pumping = False
         if self._flush is None and not self._is_closed and links.has_writes:
             self._flush = asyncio.get_running_loop().call_soon(self._write)
-        self._arm()
+        if not self._is_closed:
+            self._due = (now, links.due_ms(now))
+            self._arm(now)
 
     # --- what the connections report -------------------------------------------------------------------------
 
@@ -326,12 +330,10 @@ class Session:
             asyncio.get_running_loop().call_soon(self.pump)
             return b""
 
-    def _arm(self) -> None:
+    def _arm(self, now: Instant) -> None:
         """Schedule the next tick, even if nothing is due: only a clock reading can detect a suspend."""
-        if self._is_closed:
-            return
-        loop, now = asyncio.get_running_loop(), self._now()
-        delay_ms = min(self._links.due_ms(now), TICK_MAX_MS)
+        loop = asyncio.get_running_loop()
+        delay_ms = min(self._left_ms(now), TICK_MAX_MS)
         loop_s = loop.time()
         self._planned = (now, loop_s, delay_ms)
         if self._timer is not None:
@@ -344,8 +346,17 @@ class Session:
 
     def _tick(self) -> None:
         self._timer = None
-        self._links.tick(self._now())
+        now = self._now()
+        if self._left_ms(now) > 0:
+            self._arm(now)
+            return
+        self._links.tick(now)
         self.pump()
+
+    def _left_ms(self, now: Instant) -> float:
+        """Return the milliseconds until ``links`` has something to do."""
+        since, due_ms = self._due
+        return due_ms - elapsed_ms(since, now)
 
     def _now(self) -> Instant:
         """Read the clock, and record if the loop did not run when it should have."""
