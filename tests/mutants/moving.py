@@ -42,7 +42,7 @@ MOVING: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      "max(waited_ms, elapsed_ms(self._basis, now) - pace.period_ms)", "waited_ms",
      _links("a_keepalive_that_was_sent_late_gets_less_time")),
     ("head starts ignore the time that is left", "S11", "Dialing.next",
-     "min(HEAD_START_MAX_MS, max(HEAD_START_MIN_MS, wait_ms))", "100",
+     "_holders(wait_ms)", "100",
      _links("the_last_of_many_endpoints_is_dialed_in_time")),
     ("a load balancer is dialed once", "S11", "Dialing._room", "SAME_ENDPOINT_MAX if", "1 if",
      _links("a_load_balancer_is_dialed_again_while_earlier_connections_hang")),

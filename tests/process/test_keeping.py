@@ -164,13 +164,19 @@ def test_a_node_is_killed_under_many_tls_sessions(three: Row, processes: int, se
     three.quorum.options = ("--tls-cert", cert, "--tls-key", key, "--tls-ca", ca)
     endpoints = [three.quorum.endpoints(*ORDERS_OF_THREE[i % 6]) for i in range(sessions)]
     three.start(*[Plan(endpoints, ca=ca)] * processes)
+    until("each holder has a connection in reserve", lambda: all_sessions(three) == 2 * processes * sessions, 120)
     status = until("node 0 answers", lambda: three.quorum.nodes[0].get("/v1/quorum")[1])
     assert status["sessions"] > 0
-    print(f"\nnode 0 has {status['sessions']} of {processes * sessions} sessions")
+    print(f"\nnode 0 has {status['sessions']} of {2 * processes * sessions} connections")
     three.begin()
     three.kill(0, is_silent=is_silent)
     sleep_until(boot_ms() + (10_000 if three.is_full else 0))
     three.judge()
+
+
+def all_sessions(row: Row) -> int:
+    """Return the number of client connections at all nodes."""
+    return sum((node.get("/v1/quorum")[1] or {}).get("sessions", 0) for node in row.quorum.nodes)
 
 
 def certificate(row: Row) -> tuple[str, str, str]:

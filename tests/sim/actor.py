@@ -12,6 +12,7 @@ from leaderlease.client.core import SessionCore
 from leaderlease.client.endpoints import Endpoint
 from leaderlease.client.events import Failure, Lapsed, Observed, Ready, Rejected, Replied, StepDown, Won
 from leaderlease.client.links import Dial, HangUp, Link, Links
+from leaderlease.client.reserve import Reserve, Turns
 from leaderlease.client.routes import Routes
 from leaderlease.errors import RemoteProtocolError
 from leaderlease.paxos.lease import Holder
@@ -109,7 +110,9 @@ class Actor:
         """Leases that it has asked about, or asked to revoke, and has no answer yet."""
         self.asked_at: dict[str, set[str]] = {}
         self.routes = _routes(nodes)
-        self.links = Links(self.core, self.routes, self.routes.own[0], self.engine.random.random)
+        # Every third client behaves as with TLS.
+        reserve = None if sum(name.encode()) % 3 else Reserve(self.routes, Turns(), self.engine.random.random)
+        self.links = Links(self.core, self.routes, self.routes.own[0], self.engine.random.random, reserve)
         self._timer: Timer | None = None
         self._flush_planned = False
         self._nonces = 0

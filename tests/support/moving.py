@@ -7,6 +7,7 @@ from leaderlease.client.clock import Instant
 from leaderlease.client.core import SessionCore
 from leaderlease.client.endpoints import Endpoint
 from leaderlease.client.links import Dial, HangUp, Link, Links, Unreachable
+from leaderlease.client.reserve import Reserve, Turns
 from leaderlease.client.routes import Routes
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire
@@ -49,14 +50,21 @@ class Cable:
         if isinstance(message, wire.Hello):
             self.session = sessions.open(self, "mover", level=message.level)
             self.push(
-                wire.Hello("peer", 1, 1, cluster=self.client.clusters.get(self.node, "c"), level=self.client.level)
+                wire.Hello(
+                    "peer",
+                    1,
+                    1,
+                    cluster=self.client.clusters.get(self.node, "c"),
+                    member=self.node,
+                    level=self.client.level,
+                )
             )
         else:
             sessions.receive(self.session, message)
 
 
 class Mover:
-    """One client.
+    """One client. With ``turns``, it keeps a connection in reserve, as with TLS.
 
     Attributes:
         hung: Nodes that accept connections, and then read and say nothing.
@@ -66,11 +74,12 @@ class Mover:
         level: What the nodes claim in their hellos.
     """
 
-    def __init__(self, cluster: Cluster, endpoints: str | list[str] = "123") -> None:
+    def __init__(self, cluster: Cluster, endpoints: str | list[str] = "123", turns: Turns | None = None) -> None:
         self.cluster = cluster
         self.core = SessionCore(rho_ppm=500)
         routes = Routes([Endpoint(name, 0) for name in endpoints], has_tls=False)
-        self.links = Links(self.core, routes, routes.own[0], lambda: 0.5)
+        reserve = None if turns is None else Reserve(routes, turns, lambda: 0.5)
+        self.links = Links(self.core, routes, routes.own[0], lambda: 0.5, reserve)
         self.hung: set[str] = set()
         self.refusing: set[str] = set()
         self.dark: set[str] = set()

@@ -61,6 +61,10 @@ class Dialing:
         if not self._is_pausing:
             self._wait = None
 
+    def give_head_start(self, within_ms: float, now: Instant) -> None:
+        """Let a holder's connection that exists already go first, as if it were an attempt."""
+        self._wait = (now, _holders(within_ms / len(self._routes.in_order(self._first))))
+
     def due_ms(self, now: Instant) -> float:
         """Return the milliseconds until ``next`` may have a route."""
         return 0.0 if self._wait is None else self._wait[1] - elapsed_ms(self._wait[0], now)
@@ -85,7 +89,7 @@ class Dialing:
         free = [one for one in untried for _ in range(busy.count(one), self._room(one, is_holder))]
         wait_ms = within_ms / max(1, len(free) if is_holder else len(order))
         if is_holder:
-            wait_ms = min(HEAD_START_MAX_MS, max(HEAD_START_MIN_MS, wait_ms))
+            wait_ms = _holders(wait_ms)
         if free:
             self._wait = (now, wait_ms)
             return min(free, key=lambda one: busy.count(one) + (one == current))
@@ -105,3 +109,7 @@ class Dialing:
         self._turn += 1
         pause_ms = min(most_ms, BACKOFF_FIRST_MS << min(self._turn, 10))
         self._wait, self._is_pausing = (now, pause_ms * (1 + self._chance()) / 2), True
+
+
+def _holders(head_start_ms: float) -> float:
+    return min(HEAD_START_MAX_MS, max(HEAD_START_MIN_MS, head_start_ms))

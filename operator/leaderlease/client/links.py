@@ -6,6 +6,7 @@ Rule 2: while a holder has doubts about the current node (``trust``), it keeps l
 Rule 3: a holder leaves the current node only for a spare that has reached a majority. Nodes below level 4 cannot say
         so; they get the holder when the current node has had a moment to answer, too.
 Rule 4: a session without a lease to lose has one connection at a time, and uses the first node that says hello.
+Rule 5: a holder with a ``Reserve`` keeps one idle spare at another member, and asks that one first.
 
 The driver reports what happens to each ``Link``. After that, and after every call of the core, it calls ``settle``,
 takes ``actions`` and ``writes``, and calls ``tick`` after ``due_ms``.
@@ -20,6 +21,8 @@ from typing import Any, Final
 from leaderlease.client.clock import Instant, elapsed_ms
 from leaderlease.client.core import SessionCore
 from leaderlease.client.dialing import Dialing
+from leaderlease.client.keepalive import IDLE_PERIOD_MS
+from leaderlease.client.reserve import Reserve
 from leaderlease.client.resumes import Resumes
 from leaderlease.client.routes import Route, Routes
 from leaderlease.wire import session as wire
@@ -53,6 +56,7 @@ class Link:
 
     Attributes:
         since: When it entered its stage.
+        is_probed: An idle spare was sent a message at ``since``, and has not answered yet.
         outgoing: What a spare has to send. The current connection sends the core's messages, too.
         owner: For data of the driver.
     """
@@ -63,6 +67,7 @@ class Link:
         self.since = now
         self.hello: wire.Hello | None = None
         self.resumes = Resumes()
+        self.is_probed = False
         self.outgoing: list[Any] = []
         self.owner: Any = None
 
@@ -102,9 +107,13 @@ class Links:
     Args:
         first: The route that is dialed first.
         chance: Returns a random number in [0, 1).
+        reserve: Plans the idle spare; None keeps none.
     """
 
-    def __init__(self, core: SessionCore, routes: Routes, first: Route, chance: Callable[[], float]) -> None:
+    def __init__(
+        self, core: SessionCore, routes: Routes, first: Route, chance: Callable[[], float], reserve: Reserve | None
+    ) -> None:
+        self._reserve = reserve
         self.core = core
         self.current: Link | None = None
         self.spares: list[Link] = []
@@ -169,12 +178,15 @@ class Links:
             self._leave(self.current, self.core.reason, now)
         if self.spares and (better := self._better(now)) is not None:
             self._move_to(better, now)
-        if not self.core.is_holder:
-            self._keep_one(now)
-        elif self.core.doubt_ms(now) <= 0:
-            self._ask_others(now)
-        elif self._is_searching or self.spares:
+        if self.core.is_holder and self.core.doubt_ms(now) > 0:
             self._rest(now)
+            return
+        if self._reserve is not None:
+            self._reserve.cancel()
+        if self.core.is_holder:
+            self._ask_others(now)
+        else:
+            self._keep_one(now)
 
     def writes(self) -> list[tuple[Link, list[Any]]]:
         """Take the messages that wait to be sent, with their connections."""
@@ -200,6 +212,8 @@ class Links:
             due = min(due, self._dialing.due_ms(now))
         if self.core.is_holder:
             due = min(due, self._next_choice_ms(now) if self._is_searching else self.core.doubt_ms(now))
+        if self._reserve is not None:
+            due = min(due, self._reserve.due_ms(now))
         for link in self.spares:
             due = min(due, self._patience_ms(link, now))
         return max(0.0, due)
@@ -208,6 +222,7 @@ class Links:
 
     def _hear_spare(self, link: Link, message: Any, now: Instant) -> str:
         """Handle a message on a spare. Return why the spare is of no use, or an empty string."""
+        link.is_probed = False
         match message:
             case wire.Hello() if link.hello is None:
                 link.stage, link.since, link.hello = Stage.GREETED, now, message
@@ -243,12 +258,34 @@ class Links:
         self._search(self.core.spare_ms(now), now)
 
     def _rest(self, now: Instant) -> None:
+        """Close the spares when the last doubt is a while ago, except the one in reserve (rule 5)."""
         self._dialing.found()
         self._is_searching = False
+        kept = self._keep_reserve(self._reserve, now) if self._reserve is not None else None
         for link in list(self.spares):
             link.resumes.stop()
-            if self._doubted is None or elapsed_ms(self._doubted, now) >= SPARE_KEPT_MS:
+            if link is not kept and (self._doubted is None or elapsed_ms(self._doubted, now) >= SPARE_KEPT_MS):
                 self._hang_up(link, "")
+
+    def _keep_reserve(self, reserve: Reserve, now: Instant) -> Link | None:
+        """Return the spare that is in reserve, or is about to be. Dial one if that is due."""
+        assert self.current is not None
+        assert self.core.hello is not None
+        member = self.core.hello.member
+        fit = (one for one in self.spares if one.hello is None or (one.can_resume and one.hello.member != member))
+        link = max(fit, key=lambda one: one.stage, default=None)
+        if link is None:
+            route = reserve.next(self.current.route, now)
+            return None if route is None else self._dial(route, now)
+        reserve.cancel()
+        if link.stage is Stage.GREETED and elapsed_ms(link.since, now) >= IDLE_PERIOD_MS:
+            if link.is_probed:
+                return None
+            # A node closes a connection that is silent for long.
+            link.outgoing.append(wire.ResumeRequest(0, ()))
+            link.since, link.is_probed = now, True
+            reserve.found()
+        return link
 
     def _keep_one(self, now: Instant) -> None:
         """Dial until one node is reached, and hang up on the others (rule 4)."""
@@ -266,6 +303,9 @@ class Links:
         current = self.current
         if not self._is_searching and current is not None and self._is_stable(current, now):
             self._dialing.begin(current.route)
+        asked = [link for link in (*self.spares, current) if link is not None and link.resumes.is_fresh(now)]
+        if asked and not self._is_searching:
+            self._dialing.give_head_start(within_ms, now)
         self._is_searching = True
         if self._wants_more():
             is_new = current is not None and not self._is_stable(current, now)
@@ -273,8 +313,13 @@ class Links:
             here = None if current is None else current.route
             route = self._dialing.next(busy, here, within_ms, now, is_holder=self.core.is_holder)
             if route is not None:
-                self.spares.append(Link(route, now))
-                self.actions.append(Dial(self.spares[-1], self._connect_ms()))
+                self._dial(route, now)
+
+    def _dial(self, route: Route, now: Instant) -> Link:
+        link = Link(route, now)
+        self.spares.append(link)
+        self.actions.append(Dial(link, self._connect_ms()))
+        return link
 
     def _wants_more(self) -> bool:
         return not any(link.resumes.has_renewed_all for link in self.spares)

@@ -58,6 +58,10 @@ class Resumes:
         """Whether the node has renewed leases since they were last sent, and has failed for none."""
         return bool(self.renewed) and not self.failed
 
+    def is_fresh(self, now: Instant) -> bool:
+        """Return whether the requests were sent at this very reading."""
+        return self._sent == now
+
     def due_ms(self, period_ms: float, now: Instant) -> float:
         """Return the milliseconds until the requests must be repeated, or infinity if there were none."""
         return math.inf if self._sent is None else period_ms - elapsed_ms(self._sent, now)

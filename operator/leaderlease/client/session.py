@@ -18,6 +18,7 @@ from leaderlease.client.core import SessionCore
 from leaderlease.client.endpoints import Endpoint
 from leaderlease.client.events import Announced, Ended, Event, Failure, Ready, Replied
 from leaderlease.client.links import Action, Dial, HangUp, Links, Unreachable
+from leaderlease.client.reserve import Reserve, Turns
 from leaderlease.client.routes import Route, Routes
 from leaderlease.errors import ConfigError, ConnectionFailed, LocalProtocolError
 from leaderlease.wire.codec import CLIENT
@@ -38,6 +39,7 @@ PAUSE_MIN_MS: Final = 100.0
 """A timer that fires later than this indicates that the loop was paused."""
 
 logger = logging.getLogger("leaderlease.session")
+_turns: Final = Turns()
 
 
 class Pause(NamedTuple):
@@ -96,7 +98,9 @@ class Session:
         self.on_learned: Callable[[], None] = lambda: None
         self.routes = Routes(self.endpoints, has_tls=tls() is not None)
         first = random.choice(self.routes.own) if spread else self.routes.own[0]
-        self._links = Links(core, self.routes, first, random.random)
+        # Without TLS, a new connection costs no more than a few renewals.
+        reserve = Reserve(self.routes, _turns, random.random) if tls() is not None else None
+        self._links = Links(core, self.routes, first, random.random, reserve)
         self._connections: set[Connection] = set()
         self._timer: asyncio.TimerHandle | None = None
         self._timer_s = 0.0
