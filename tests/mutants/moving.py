@@ -9,6 +9,10 @@ def _links(name: str) -> tuple[str, ...]:
     return (f"client/test_links.py::test_{name}",)
 
 
+def _reserve(name: str) -> tuple[str, ...]:
+    return (f"client/test_reserve.py::test_{name}",)
+
+
 def _node(name: str) -> tuple[str, ...]:
     return (f"node/test_resume.py::test_{name}",)
 
@@ -60,6 +64,13 @@ MOVING: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      " if hello.level >= wire.RESUME_LEVEL else {}", "", EARLIER),
     ("an earlier spare is asked to resume", "S11", "Link.can_resume",
      " and self.hello.level >= wire.RESUME_LEVEL", "", EARLIER),
+    ("a holder dials although it has a reserve", "S11", "Links._search",
+     "if asked and not self._is_searching:", "if False:",
+     _reserve("a_holder_moves_without_a_new_connection_and_opens_the_next_one_later")),
+    ("a silent reserve is kept", "S11", "Links._keep_reserve", "if link.is_probed:", "if False:",
+     _reserve("the_reserve_is_kept_alive_and_replaced_when_it_is_silent")),
+    ("the reserve is at the current node", "S11", "Links._keep_reserve", " and one.hello.member != member", "",
+     _reserve("a_node_that_is_of_no_use_is_not_kept_and_is_tried_less_and_less_often")),
     ("a spare of another cluster is used", "R8a", "Links._hear_spare",
      "self.core.objection(message)", '""', _links("a_node_of_another_cluster_hears_no_nonce")),
     ("a resumed lease counts from the answer", "R6c H16", "SessionCore.count",
