@@ -1,5 +1,6 @@
 """The cost of some work as a number of steps, which no load on the machine changes."""
 
+import gc
 import sys
 from collections.abc import Callable
 from typing import Any
@@ -14,9 +15,14 @@ def steps_of(work: Callable[[], object]) -> int:
         steps += 1
         return count
 
+    # A collection would add the lines of finalizers, and of the callback that Hypothesis installs.
+    was_collecting = gc.isenabled()
+    gc.disable()
     sys.settrace(count)
     try:
         work()
     finally:
         sys.settrace(before)
+        if was_collecting:
+            gc.enable()
     return steps
