@@ -142,3 +142,23 @@ def test_blocking_classes_have_every_public_name_of_the_async_ones(asynchronous:
     called_by_the_client = {"announce", "disown"}
     public = {name for name in dir(asynchronous) if not name.startswith("_")} - called_by_the_client
     assert public - set(dir(twin)) == set()
+
+
+async def test_a_call_that_another_thread_overtakes_with_close_fails_like_any_other(node: FakeNode) -> None:
+    """Such a call begins after the client has failed its open requests, and before its loop stops."""
+    client, began = blocking.connect(node.endpoint), threading.Event()
+
+    async def late() -> None:
+        began.set()
+        await asyncio.Event().wait()
+
+    def call() -> None:
+        with pytest.raises(leaderlease.ConnectionFailed, match="the client was closed"):
+            client._call(late())
+
+    def close() -> None:
+        began.wait()
+        client.close()
+
+    await asyncio.to_thread(client.__enter__)
+    await asyncio.gather(asyncio.to_thread(call), asyncio.to_thread(close))

@@ -10,6 +10,7 @@ import builtins
 import os
 import threading
 from collections.abc import Callable, Coroutine, Iterator, Sequence
+from concurrent.futures import CancelledError
 from contextlib import suppress
 from functools import partial
 from types import TracebackType
@@ -352,7 +353,9 @@ class Client:
         call = Call(loop, work)
         try:
             return call.result()
-        except BaseException:
+        except BaseException as error:
+            if isinstance(error, CancelledError) and self._loop is not loop:
+                raise ConnectionFailed("the client was closed") from None
             if not is_kept:
                 call.cancel()
             raise
