@@ -23,8 +23,8 @@ from support.levels import require
 pytestmark = pytest.mark.model
 
 TIMEOUT_S = 400
-SEEDS = (*range(30), 35, 41)
-"""The last two have handovers."""
+SEEDS = (*range(30), 35, 41, 79)
+"""35 and 41 have handovers, and 79 has a suspended client."""
 ACTIVE_MS = 2_000
 """How long the faults of a recorded run go on."""
 OUTSIDE = {"old_disk"}
