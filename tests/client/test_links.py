@@ -66,7 +66,8 @@ def test_one_request_renews_all_leases_while_the_old_connection_stays_open() -> 
     assert len(mover.sent(wire.ResumeRequest, "2")) == 1
 
 
-def test_r6_a_resumed_lease_counts_from_the_send() -> None:
+def test_r6_a_resumed_lease_counts_from_the_send(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(core, "MOVING_MAX", 0)  # No grant follows, which would replace the validity.
     cluster = Cluster()
     mover = Mover(cluster).hold()
     mover.kill("1")
@@ -239,7 +240,8 @@ def test_a_holder_that_is_sent_away_stays_until_another_node_renews(reason: str,
 def test_a_holder_asks_others_when_its_node_fails_to_renew_and_says_no_more() -> None:
     cluster = Cluster()
     mover = Mover(cluster).hold()
-    mover.cables[0].session.opened_ms = cluster.now_ms + 10_000  # A young session is not sent away.
+    # A node of an earlier release does not send a young session away.
+    mover.cables[0].session.level, mover.cables[0].session.opened_ms = 3, cluster.now_ms + 10_000
     cluster[1].driver.connected &= {"1"}
     _cut_off(cluster, "1")
     mover.run(3_000)
