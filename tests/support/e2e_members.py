@@ -6,8 +6,14 @@ from collections.abc import Iterator
 from typing import Any
 
 from support import e2e
+from support.e2e_journal import boottime_ms
+from support.promise import Down
 
 POLL_S = 0.5
+ENDING_MS = 10_000
+"""A node that was deleted by force has ended after this time."""
+DELETED: list[Down] = []
+"""The nodes that this process has deleted with their disks. They count as down, although they may still answer."""
 
 
 def quorum() -> Any:
@@ -29,7 +35,9 @@ def events(reason: str) -> set[str]:
 def lose_disks(*ordinals: int) -> None:
     """Delete the claims and pods of nodes. Do not wait: new ones take the names at once, and kubectl may miss that."""
     names = [name for i in ordinals for name in (f"pvc/data-leaderlease-node-{i}", f"pod/leaderlease-node-{i}")]
+    began_ms = boottime_ms()
     e2e.kubectl("delete", *names, "-n", e2e.NAMESPACE, "--grace-period=0", "--force", "--wait=false")
+    DELETED.extend(Down(f"leaderlease-node-{i}", began_ms, boottime_ms() + ENDING_MS) for i in ordinals)
 
 
 def scale_by_hand(replicas: int) -> None:

@@ -15,6 +15,7 @@ from pathlib import Path
 
 from support import e2e
 from support.e2e_journal import boottime_ms
+from support.e2e_members import DELETED
 from support.losses import ROUND_TRIP_MS, WRITE_MS, Losses, weigh
 from support.promise import Cut, Holding, Members, Surroundings, Trouble
 from support.witness import Readiness, Watched, Witness
@@ -56,7 +57,7 @@ class Watch:
     def weigh(self, holdings: Sequence[Holding], leases: int = 1) -> Losses:
         """Judge terms by what was measured until now, and by the faults of the cluster's driver."""
         downs = [down for one in self.readiness for down in one.downs()]
-        troubles: list[Trouble] = [*self.witness.troubles, *downs, *self._cuts()]
+        troubles: list[Trouble] = [*self.witness.troubles, *downs, *DELETED, *self._cuts()]
         return weigh(holdings, Surroundings(self._members(), troubles, ROUND_TRIP_MS, WRITE_MS, leases))
 
     def _cuts(self) -> Iterator[Cut]:
