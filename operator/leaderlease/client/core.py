@@ -35,7 +35,7 @@ from leaderlease.client.events import (
     Won,
 )
 from leaderlease.client.exchange import Exchange
-from leaderlease.client.greeting import objection, remembered
+from leaderlease.client.greeting import NO_HELLO, REFUSES, objection, remembered
 from leaderlease.client.keepalive import KeepAlives, Pace, Paces
 from leaderlease.client.requests import Request, error_of
 from leaderlease.client.resumes import Resumes
@@ -192,9 +192,9 @@ class SessionCore(Exchange):
                 # One of the sent requests caused the refusal, and every other node would refuse it too.
                 for number in [n for n, request in self._requests.items() if request.is_sent and not request.is_kept]:
                     self._replied(number, error_of(wire.Failed(number, message.code, message.text)), now)
-                self.close(f"the node refuses this client: {message.text}", now)
+                self.close(f"{REFUSES}: {message.text}", now)
             case _ if not self.is_ready:
-                self.close("the node did not start with a hello message", now)
+                self.close(NO_HELLO, now)
             case wire.KeptAlive():
                 self._kept_alive(message, now)
             case wire.Resumed():

@@ -1,10 +1,17 @@
 """Checks a node's hello before a session uses the node, and before it sends what an older node would misread."""
 
+from typing import Final
+
 from msgspec.structs import replace
 
 from leaderlease.parsing.eras import cluster_of
 from leaderlease.wire.members import MembersRequest
 from leaderlease.wire.session import LOCKS_LEVEL, PROTOCOL_MAX, PROTOCOL_MIN, ConfirmLocksRequest, Hello, ReleaseRequest
+
+REFUSES: Final = "the node refuses this client"
+NO_HELLO: Final = "the node did not start with a hello message"
+SENT_AWAY: Final = "the node asked its clients to use another node"
+"""Why a session gives up a connection, whether it is the current one or a spare."""
 
 
 def objection(hello: Hello, known: Hello | None) -> str:

@@ -21,6 +21,7 @@ from typing import Any, Final
 from leaderlease.client.clock import Instant, elapsed_ms
 from leaderlease.client.core import SessionCore
 from leaderlease.client.dialing import Dialing
+from leaderlease.client.greeting import NO_HELLO, REFUSES, SENT_AWAY
 from leaderlease.client.keepalive import IDLE_PERIOD_MS
 from leaderlease.client.reserve import Reserve
 from leaderlease.client.resumes import Resumes
@@ -228,11 +229,11 @@ class Links:
                 link.stage, link.since, link.hello = Stage.GREETED, now, message
                 return self.core.objection(message)
             case wire.Refused():
-                return f"the node refuses this client: {message.text}"
+                return f"{REFUSES}: {message.text}"
             case _ if link.hello is None:
-                return "the node did not start with a hello message"
+                return NO_HELLO
             case wire.GoAway():
-                return f"the node asked its clients to use another node: {message.reason}"
+                return f"{SENT_AWAY}: {message.reason}"
             case wire.Resumed() if message.request in link.resumes:
                 self.core.count(link.resumes, message, now)
                 return "" if message.has_majority else NO_MAJORITY

@@ -11,6 +11,7 @@ import math
 from typing import Final
 
 from leaderlease.client.clock import Instant, elapsed_ms
+from leaderlease.client.greeting import SENT_AWAY
 from leaderlease.client.keepalive import Pace
 from leaderlease.wire.reasons import DISK_STALLED, NO_MAJORITY
 
@@ -74,7 +75,7 @@ class Trust:
     def complaint(self, waited_ms: float | None, pace: Pace) -> str:
         """Return why the client should leave the node (rule 3), or an empty string."""
         if self.sent_away:
-            return f"the node asked its clients to use another node: {self.sent_away}"
+            return f"{SENT_AWAY}: {self.sent_away}"
         if waited_ms is not None and waited_ms >= pace.answer_ms:
             return f"a keepalive was not answered within {pace.answer_ms:.0f} ms"
         return ""
