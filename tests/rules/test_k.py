@@ -20,6 +20,7 @@ from leaderlease.paxos.messages import (
     Accept,
     Accepted,
     Copied,
+    CopyPage,
     CopyRequest,
     Guarded,
     Moved,
@@ -251,6 +252,38 @@ def test_k5_promises_of_an_earlier_epoch_bind_nobody() -> None:
 
 
 # --- K6 and K7 ----------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("first", ["1", "3"])
+def test_k5_of_two_copied_values_that_were_never_chosen_only_one_is_granted(first: str) -> None:
+    """A majority has copied Alice's term 1, and one member has kept Bob's term 1 under a higher ballot."""
+    cluster = Cluster()
+    clients = {"1": cluster[1].client("alice"), "3": cluster[3].client("bob")}
+    cluster.loses = lambda source, target, message: isinstance(message, Accept) or {source, target} == {"1", "3"}
+    clients["1"].acquire(ALICE, duration_ms=60_000)
+    cluster.run()
+    clients["3"].acquire(BOB, duration_ms=60_000)
+    cluster.run()
+
+    def is_lost(source: str, target: str, message: object) -> bool:
+        if isinstance(message, CopyPage):
+            # Members 1 and 3 each copy from themselves and member 2, which then copies from member 1.
+            is_wanted = source == "2" or (source + target == "12" and cluster[3].driver.epoch == 2)
+            return (message.is_sealed or message.epoch == 2) and not is_wanted
+        return isinstance(message, Prepare | Accept) and message.key == KEY and source != may_propose
+
+    may_propose, cluster.loses = "", is_lost
+    cluster.compact(2, run_ms=3_000)
+    assert [cluster[node].driver.epoch for node in "123"] == [2, 2, 2]
+    assert [cluster[node].holder() for node in "123"] == ["alice", "alice", "bob"]
+    assert not any(client.got(Granted) for client in clients.values())
+    may_propose = first
+    cluster.run(2_000)
+    cluster.loses = nowhere
+    cluster.run(2_000)
+    (grant,) = (grant for client in clients.values() for grant in client.got(Granted))
+    values = [cluster[node].register().value for node in "123"]
+    assert {(value.term, value.nonce) for value in values} == {(grant.term, grant.nonce)}
 
 
 def test_k6_ballots_of_a_later_epoch_are_higher_whatever_their_counters() -> None:

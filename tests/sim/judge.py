@@ -41,6 +41,12 @@ REMEMBERED_TERMS = 4
 """A node remembers 16 transitions: the ends of this many terms at least."""
 
 
+def _continues(earlier: Value, later: Value) -> bool:
+    """Tell whether a value keeps the term of an earlier one, ends it, or begins a later term."""
+    is_end = later.term == earlier.term and later.holder is None and not later.body
+    return later.term > earlier.term or later == earlier or is_end
+
+
 class _Key:
     """What is known of one register."""
 
@@ -408,11 +414,8 @@ class MemberJudge:
             self._count_adoption(key, ballot, value)
 
     def _follows(self, name: str, chosen: Value | None, later: Value, ballot: Ballot) -> None:
-        """A value proposed above a chosen one continues its term, ends it, or begins the next."""
-        if chosen is None or later.term > chosen.term or later == chosen:
-            return
-        is_end = later.term == chosen.term and later.holder is None and not later.body
-        if not is_end:
+        """A value proposed above a chosen one must continue it."""
+        if chosen is not None and not _continues(chosen, later):
             self.violated(
                 f"agreement: {name}: term {chosen.term} of {chosen.nonce[:8]} was chosen, and {ballot} proposes "
                 f"term {later.term} of {later.nonce[:8]}"
@@ -466,6 +469,9 @@ class MemberJudge:
             return
         value, ballot = record.value, record.accepted
         key.chosen.add((value.term, value.nonce))
+        if ballot.epoch < epoch and ballot > key.top and self._has_rival(record.key, ballot):
+            # Reads may report it, but the next ballot need not continue it. Grants are judged as always.
+            return
         if value.holder is not None:
             owner = key.owners.setdefault(value.term, value.nonce)
             if owner != value.nonce:
@@ -481,6 +487,17 @@ class MemberJudge:
             # Not the acknowledgements: an earlier ballot may get its last one after a later ballot was chosen.
             for old in [b for b in key.accepts if b < ballot]:
                 del key.accepts[old]
+
+    def _has_rival(self, name: str, copied: Ballot) -> bool:
+        """Tell whether a disk has a higher ballot whose proposer overlooked this one, which so was never chosen."""
+        key = self._key(name)
+        value = key.accepts[copied]
+        records = (disk.records.get(name) for disk in self.world.disks.values())
+        return any(
+            record.accepted > copied and not _continues(value, record.value)
+            for record in records
+            if record is not None and record.value is not None
+        )
 
     def _chosen(self, node: "Node", message: Chosen) -> None:
         value = message.value
