@@ -7,6 +7,7 @@ import os
 import re
 from collections.abc import Iterable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 
@@ -36,13 +37,13 @@ def results(
     mine = [item for item in request.session.items if item.path == request.path]
     wanted = dict.fromkeys(item.callspec.params["name"] for item in mine if hasattr(item, "callspec"))
 
-    def run(check: Check) -> Result:
+    def run(check: Check, work: Path) -> Result:
         configuration, mutant = check
-        work = tmp_path_factory.mktemp("tlc")
         return tlc.run(configuration.module, configuration.text(mutant), work, timeout_s=TIMEOUT_S, workers=1)
 
     with ThreadPoolExecutor(AT_ONCE) as pool:
-        yield {name: pool.submit(run, CHECKS[name]) for name in wanted}
+        # Only this thread makes folders: the factory is not thread-safe.
+        yield {name: pool.submit(run, CHECKS[name], tmp_path_factory.mktemp("tlc")) for name in wanted}
         pool.shutdown(cancel_futures=True)
 
 
