@@ -12,6 +12,7 @@ from mutants.around import AROUND
 from mutants.behind import BEHIND
 from mutants.disk_timeout import DISK_TIMEOUT
 from mutants.epochs import EPOCHS
+from mutants.first_renewal import FIRST_RENEWAL
 from mutants.first_start import LIFECYCLE
 from mutants.hanging import NOT_WAITING
 from mutants.holding import HOLDING_ON
@@ -432,6 +433,7 @@ MUTANTS = (
            ("controller/test_plan.py::test_h37_the_mirror_says_that_it_is_a_hint_and_nothing_is_read_from_it",)),
     *(Mutant(*one) for one in MOVING),
     *(Mutant(*one) for one in BEHIND),
+    *(Mutant(*one) for one in FIRST_RENEWAL),
     *(Mutant(*one) for one in DISK_TIMEOUT),
     *(Mutant(*one) for one in (*ADDRESSES, *ADMINISTRATION, *AROUND, *EPOCHS, *HOLDING_ON, *LIFECYCLE)),
     *(Mutant(*one) for one in NOT_WAITING),

@@ -49,7 +49,7 @@ def test_every_rule_and_every_hole_has_a_sentence_in_the_manual() -> None:
     """Code and tests name rules; ``docs/protocol.md`` says what each of them holds."""
     page = (TESTS.parent / "docs" / "protocol.md").read_text()
     named = re.findall(r"^\| \**([RSH]\d+)\** \| \S", page, re.MULTILINE)
-    assert named == [f"{letter}{n}" for letter, last in (("R", 9), ("S", 13), ("H", 37)) for n in range(1, last + 1)]
+    assert named == [f"{letter}{n}" for letter, last in (("R", 9), ("S", 14), ("H", 37)) for n in range(1, last + 1)]
 
 
 def test_the_tests_of_the_table_exist() -> None:

@@ -6,6 +6,8 @@ Rule 3: a lease ends in one of three ways. Released: the holder has finished its
         its timers run out. Cancelled: the client never held it, and whatever a node grants to its nonce is released
         (H23).
 Rule 4: a nonce that is inherited from another process is dropped instead of cancelled: work may still run under it.
+Rule 5: work does not start under a grant whose renewal is overdue. The client first asks to continue that term, which
+        needs no disk. It uses the next grant while any time remains, so that slow networks work (S14).
 
 A step is a method of ``Campaign``: it changes the state, and returns what the session has to do for it.
 """
@@ -88,6 +90,7 @@ class Campaign:
     Attributes:
         duration_ms: The requested duration, then the granted one. 0 requests the declared one; None is permanent.
         request: Number of the pending AcquireRequest on this connection, or 0.
+        unused_term: The term of a grant that waits for its confirmation (rule 5), or 0.
         may_be_granted: A node may have granted the lease, or may still do so, without this client's knowledge.
         is_inherited: Another process held the lease under this nonce.
         is_released: The holder has released the lease.
@@ -102,7 +105,7 @@ class Campaign:
     __slots__ = (
         "belief", "duration_ms", "failures", "holder", "is_inherited", "is_released", "is_unready", "is_waiting",
         "lock_delay_ms", "may_be_granted", "name", "obstacle", "owner", "phase", "reason", "renew_deadline_ms",
-        "request", "retry", "retry_period_ms", "rho_ppm", "successor", "term",
+        "request", "retry", "retry_period_ms", "rho_ppm", "successor", "term", "unused_term",
     )  # fmt: skip
 
     def __init__(self, name: str, holder: Holder, duration_ms: int | None, is_waiting: bool, rho_ppm: int) -> None:
@@ -112,7 +115,7 @@ class Campaign:
         self.is_waiting = is_waiting
         self.rho_ppm = rho_ppm
         self.phase = Phase.WANTED
-        self.term = 0
+        self.term = self.unused_term = 0
         self.request = 0
         self.belief: Belief | None = None
         self.reason = self.obstacle = ""
@@ -131,7 +134,7 @@ class Campaign:
         is_held = self.phase is Phase.HELD
         who = (self.request, seq, self.name, self.holder, self.duration_ms)
         rank = (priority, since_ms, self.is_unready)
-        return AcquireRequest(*who, self.is_waiting or is_held, self.term if is_held else 0, *rank)
+        return AcquireRequest(*who, self.is_waiting or is_held, self.term if is_held else self.unused_term, *rank)
 
     @property
     def pace(self) -> Pace:
@@ -193,12 +196,14 @@ class Campaign:
         self.renew_deadline_ms, self.retry_period_ms = grant.renew_deadline_ms, grant.retry_period_ms
         if basis is not None:
             self.believe(grant.seq, basis)
-        if self.belief is None or self.belief.remaining_ms(now) <= self.give_up_ms:
-            # The grant arrived too late to use. The client never relied on it, so a new round may confirm it (H17,
-            # H18).
-            self.belief, self.may_be_granted = None, True
+        is_first = grant.term != self.unused_term
+        if is_first:
+            self.failures = 0
+        if self._is_too_late(now) or (is_first and self._is_overdue(now)):
+            # The client never relied on this grant, so a new round may confirm it (H17, H18).
+            self.belief, self.may_be_granted, self.unused_term = None, True, grant.term
             return self._again(now)
-        self.term = grant.term
+        self.term, self.unused_term = grant.term, 0
         self.failures = 0
         self.phase = Phase.HELD
         return (Do.WON,)
@@ -221,7 +226,10 @@ class Campaign:
         """Handle a refusal. ``code`` is the node's error code, or empty if another client holds the lease."""
         is_held = self.phase is Phase.HELD
         self.may_be_granted = self.may_be_granted or code == "unknown"
-        if code == "unknown" or (code == "quorum" and (self.is_waiting or is_held)) or (not code and self._may_wait()):
+        # If an unused term has ended, the lease may be free for a new one.
+        may_ask_again = self._may_wait() or self.unused_term != 0
+        self.unused_term = 0
+        if code == "unknown" or (code == "quorum" and (self.is_waiting or is_held)) or (not code and may_ask_again):
             return self._again(now)
         return self._lose(reason) if is_held else self._end()
 
@@ -244,7 +252,7 @@ class Campaign:
     def disconnected(self) -> None:
         """Handle a lost connection. The node may still grant a pending request."""
         self.may_be_granted = self.may_be_granted or self.request != 0
-        self.request, self.retry, self.obstacle = 0, None, ""
+        self.request, self.retry, self.obstacle, self.unused_term = 0, None, "", 0
 
     def woken(self, now: Instant) -> tuple[Do, ...]:
         """Handle the deadline or retry that is due."""
@@ -263,6 +271,14 @@ class Campaign:
         return self._lose(reason) if self.phase is Phase.HELD and self.duration_ms is not None else ()
 
     # --- internals -------------------------------------------------------------------------------------------
+
+    def _is_too_late(self, now: Instant) -> bool:
+        return self.belief is None or self.belief.remaining_ms(now) <= self.give_up_ms
+
+    def _is_overdue(self, now: Instant) -> bool:
+        """Return whether a lease with a duration should have been renewed by now."""
+        is_timed = self.duration_ms is not None
+        return is_timed and self.belief is not None and elapsed_ms(self.belief.basis, now) > self.pace.period_ms
 
     def _may_wait(self) -> bool:
         return self.is_waiting and self.phase is Phase.WANTED

@@ -462,6 +462,9 @@ class SessionCore(Exchange):
         if campaign is not None:
             campaign.request = 0
             self._carry_out(campaign, campaign.granted(message, self._keepalives.basis(message.seq), now), now)
+            if message.nonce in self._held and campaign.belief is not None:
+                # Keepalives that the node read during the ballot have not renewed this lease (S14).
+                self._keepalives.renew_from(campaign.belief.basis)
         elif self._is_vouching and message.nonce not in self._cancelled and message.duration_ms is not None:
             # The client gave up this lease before the grant arrived.
             self._keepalives.drop(message.nonce)

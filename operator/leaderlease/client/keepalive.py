@@ -122,6 +122,11 @@ class KeepAlives:
         self._dropped[nonce] = None
         self._sent = None
 
+    def renew_from(self, basis: Instant) -> None:
+        """Make the next keepalive due one period after ``basis`` at the latest."""
+        if self._sent is not None:
+            self._sent = min(self._sent, basis)
+
     def number(self, now: Instant) -> int:
         """Return the next message's number; ``now`` was read before its send."""
         self._seq += 1

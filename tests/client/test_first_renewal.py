@@ -1,0 +1,96 @@
+"""S14: a new holder has the whole margin for its first renewal."""
+
+import pytest
+
+from leaderlease.client.campaign import Campaign, Phase
+from leaderlease.client.events import Rejected, Won
+from leaderlease.paxos.lease import validity_ms
+from leaderlease.wire import session as wire
+from support.session import ALICE, BOB, NAME, World, granted, of
+
+TERM = 7
+
+
+def _declared(asked: wire.AcquireRequest) -> wire.Granted:
+    """Return the grant of a LeaderLease of 1 s: renewed every 167 ms, and given up after 667 ms."""
+    return wire.Granted(asked.request, NAME, ALICE.nonce, TERM, 1_000, asked.seq, 1, 667, 167)
+
+
+def _granted_after(world: World, age_ms: float, *, is_waiting: bool = True) -> Campaign:
+    campaign, asked = world.ask(0, is_waiting)
+    world.pause(age_ms)
+    world.hear(_declared(asked))
+    return campaign
+
+
+def _next_request(world: World, after_ms: float = 0) -> wire.AcquireRequest:
+    (request,) = of(world.after(after_ms), wire.AcquireRequest)
+    return request
+
+
+def test_a_grant_is_used_at_once_before_its_renewal_is_due() -> None:
+    assert _granted_after(World(), 160).phase is Phase.HELD
+
+
+@pytest.mark.parametrize("age_ms", [170, 660, 900])
+def test_an_older_grant_is_confirmed_under_its_term_before_the_work_starts(age_ms: float) -> None:
+    """A candidate that does not know the declared duration sends a keepalive only once a second."""
+    world = World()
+    campaign = _granted_after(world, age_ms)
+    assert not world.told(Won)
+    again = _next_request(world)
+    assert again.term == TERM
+    world.hear(_declared(again))
+    assert (campaign.term, campaign.remaining_ms(world.now)) == (TERM, validity_ms(1_000))
+
+
+def test_a_slow_network_does_not_keep_a_candidate_from_its_lease() -> None:
+    world = World()
+    campaign = _granted_after(world, 200)
+    again = _next_request(world)
+    world.pause(200)
+    world.hear(_declared(again))
+    assert campaign.phase is Phase.HELD
+
+
+def test_earlier_failures_do_not_delay_the_confirmation() -> None:
+    world = World()
+    _, asked = world.ask(0)
+    for _ in range(3):
+        world.hear(wire.Failed(asked.request, "quorum", "1 of 3 nodes answers"))
+        asked = _next_request(world, 100)
+    world.pause(200)
+    world.hear(_declared(asked))
+    assert _next_request(world).term == TERM
+
+
+@pytest.mark.parametrize("is_waiting", [True, False])
+def test_a_candidate_whose_unused_term_has_ended_asks_for_a_new_one(is_waiting: bool) -> None:
+    world = World()
+    _granted_after(world, 200, is_waiting=is_waiting)
+    world.hear(wire.Denied(_next_request(world).request, NAME, None, TERM + 1, None))
+    assert not world.told(Rejected)
+    assert _next_request(world, 100).term == 0
+
+
+def test_a_keepalive_that_passed_during_the_ballot_does_not_postpone_the_first_renewal() -> None:
+    world = World()
+    world.ask(holder=BOB)
+    world.after(400)
+    _, asked = world.ask()
+    (keepalive,) = of(world.after(600), wire.KeepAlive)
+    world.hear(wire.KeptAlive(keepalive.seq, 0))
+    world.hear(granted(asked))
+    assert world.core.due_ms(world.now) == pytest.approx(400)
+    assert of(world.after(400), wire.KeepAlive)
+
+
+def test_nor_does_it_postpone_the_first_renewal_at_another_node() -> None:
+    world = World()
+    world.hold()
+    world.cut()
+    (again,) = of(world.connect(), wire.AcquireRequest)
+    (keepalive,) = of(world.after(1_000), wire.KeepAlive)
+    world.hear(wire.KeptAlive(keepalive.seq, 0))
+    world.hear(granted(again))
+    assert of(world.after(0), wire.KeepAlive)

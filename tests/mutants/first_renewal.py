@@ -1,0 +1,17 @@
+"""Mutants of a new holder's first renewal (S14). The fields are those of ``Mutant``."""
+
+from typing import Final
+
+TESTS = ("client/test_first_renewal.py",)
+
+FIRST_RENEWAL: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
+    ("work starts under an overdue grant", "S14", "Campaign.granted", "is_first and self._is_overdue(now)", "False",
+     TESTS),
+    ("every overdue grant is confirmed again", "S14", "Campaign.granted", "is_first and self._is_overdue(now)",
+     "self._is_overdue(now)", TESTS),
+    ("an unused grant is confirmed by a new ballot", "S14", "Campaign.message", "else self.unused_term", "else 0",
+     TESTS),
+    ("the end of an unused term ends the campaign", "S14", "Campaign.refused", " or self.unused_term != 0", "", TESTS),
+    ("the first renewal waits for the next period", "S14", "KeepAlives.renew_from", "min(self._sent, basis)",
+     "self._sent", TESTS),
+)  # fmt: skip
