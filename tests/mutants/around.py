@@ -99,7 +99,7 @@ AROUND: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      "Phase.ENDING if self.duration_ms is not None else Phase.ENDED", "Phase.ENDED",
      (f"{T_NONCES}::test_h18_a_nonce_is_used_once_at_a_time",)),
     ("the next node is not told the term", "R6e H18", "Campaign.message",
-     "self.term if is_held else 0", "0",
+     "self.term if is_held", "0 if is_held",
      (f"{T_NONCES}::test_h18_a_holder_tells_the_next_node_the_term_that_it_wants_to_keep",)),
     ("a lease is released while its work is ending", "R6g H23", "Campaign.granted",
      "return (Do.DROP,)", "return (Do.RELEASE,)",

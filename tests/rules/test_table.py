@@ -73,7 +73,7 @@ def test_every_clause_and_every_hole_is_left_out_by_a_mutant() -> None:
     left_out = {word for mutant in MUTANTS for word in mutant.rule.split()} - {BESIDES}
     holes = {name for name in ROWS if name.startswith("H")} - set(WITHOUT_A_LINE)
     rules = {f"{letter}{n}" for letter in "RSK" for n in range(1, 10)}
-    assert {clause.rstrip("abcdefgh") for clause in CLAUSES} == rules | {"S11", "S12"}
+    assert {clause.rstrip("abcdefgh") for clause in CLAUSES} == rules | {"S11", "S12", "S14"}
     assert left_out == set(CLAUSES) | holes | {f"F{n}" for n in range(1, 10)}
 
 
