@@ -81,8 +81,9 @@ def node_uids() -> set[str]:
 
 
 def in_node(*arguments: str) -> str:
-    """Run the command line as an administrator."""
-    return e2e.kubectl("exec", "leaderlease-node-0", *WHERE, "-c", "node", "--", "leaderlease", *arguments)
+    """Run the command line as an administrator. DNS may still have the addresses of earlier pods."""
+    command = ("leaderlease", *arguments, "--endpoints", "localhost:7400")
+    return e2e.kubectl("exec", "leaderlease-node-0", *WHERE, "-c", "node", "--", *command)
 
 
 @pytest.fixture
