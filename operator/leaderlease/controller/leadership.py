@@ -4,6 +4,8 @@ Rule 1: a replica writes while its lease is valid, computed at each write.
 Rule 2: without a majority nobody can hold the lease, but one replica must report that. ``reporter`` chooses it.
 Rule 3: a valid lease proves that a majority works. While the holder's view of the quorum says otherwise, that view is
         outdated or comes from an isolated node, and the holder reports nothing.
+Rule 4: in a new era, a running candidate waits for a lost declaration instead of being refused. Nobody else declares
+        the operator's lease, so every standby checks for it.
 """
 
 import asyncio
@@ -26,6 +28,8 @@ RETRY_S: Final = 0.5
 """Pause before asking again after a refusal."""
 PERIOD_S: Final = 0.1
 """How often a replica checks whether it may begin to write."""
+DECLARED_EVERY_S: Final = 1.0
+"""How often a standby checks that its lease is declared (rule 4)."""
 RELEASE_TIMEOUT_S: Final = 2.0
 
 logger = logging.getLogger("leaderlease.operator.leadership")
@@ -95,6 +99,7 @@ class Leadership:
             group.create_task(self._reporter.run(self._is_blind))
             group.create_task(self._announce())
             group.create_task(self._campaign())
+            group.create_task(self._keep_declared())
 
     async def _announce(self) -> None:
         while True:
@@ -132,6 +137,20 @@ class Leadership:
                         await lease.release()
                 except (LeaderLeaseError, TimeoutError) as error:
                     logger.info("%s: could not be released and will expire: %s", self.name, error)
+
+    async def _keep_declared(self) -> None:
+        while True:
+            await asyncio.sleep(DECLARED_EVERY_S)
+            link = self._link()
+            if self.is_held or link is None or link.client is None or not (link.view.is_available and link.view.era):
+                continue
+            try:
+                found = await link.client.declaration(self.name)
+            except LeaderLeaseError as error:
+                logger.debug("%s: its declaration cannot be read: %s", self.name, error)
+                continue
+            if found.spec is None:
+                await self._declare(link)
 
     async def _declare(self, link: QuorumLink) -> None:
         try:

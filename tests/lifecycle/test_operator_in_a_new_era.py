@@ -1,0 +1,41 @@
+"""An operator that keeps running while all disks are lost becomes active again."""
+
+import asyncio
+import shutil
+
+from leaderlease.controller.leadership import Leadership
+from leaderlease.controller.quorum_link import QuorumLink
+from support.three import Three, running, until
+
+LEASE = "leaderlease-system/operator"
+
+
+class NoReporter:
+    """There is no API server to report an outage to."""
+
+    is_chosen = False
+
+    async def run(self, is_blind) -> None:
+        pass
+
+
+@running
+async def test_the_operator_declares_its_own_lease_again_after_all_disks_were_lost(three: Three) -> None:
+    """Other candidates wait for the operator to declare their leases, and it must not wait for itself."""
+    link = QuorumLink("default", three.endpoints, {}, lambda name: None, lambda name: None)
+    leadership = Leadership(lambda: link, LEASE, "operator-0", lambda: None, NoReporter())
+    link.start()
+    leading = asyncio.create_task(leadership.run())
+    try:
+        await until(lambda: leadership.is_held)
+        await three.stop(0, 1)
+        for data in three.data:
+            shutil.rmtree(data)
+        await until(lambda: not leadership.is_held)
+        await three.start(0, 1, 2, era=1)
+        await until(lambda: leadership.is_held)
+        assert leadership.term == (1 << 40) + 1
+    finally:
+        leading.cancel()
+        await asyncio.gather(leading, return_exceptions=True)
+        await link.stop()
