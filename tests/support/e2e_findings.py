@@ -3,15 +3,15 @@
 from support import e2e
 
 EVENTS_MAX = 12
-"""Of each pod that is not ready, the latest ones."""
+"""Of each pod, the latest ones."""
 LOG_LINES = 15
 
 
 def findings() -> str:
-    """Return all machines, all pods, and of each pod that is not ready its Events and the end of its logs."""
+    """Return all machines and pods, and the Events and logs of our own pods and of those that are not ready."""
     parts = [e2e.kubectl("get", "nodes,pods", "-A", "-o", "wide", is_checked=False)]
     for pod in e2e.get("pods", "-A") or ():
-        if not e2e.says_ready(pod["status"]):
+        if pod["metadata"]["namespace"] == e2e.NAMESPACE or not e2e.says_ready(pod["status"]):
             parts += of_pod(pod["metadata"]["namespace"], pod["metadata"]["name"])
     return "\n".join(parts)
 
