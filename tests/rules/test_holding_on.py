@@ -17,6 +17,7 @@ from leaderlease.wire.session import (
     CancelRequest,
     Denied,
     Done,
+    Failed,
     Granted,
     KeepAlive,
     KeptAlive,
@@ -370,3 +371,25 @@ def test_s4_a_holder_that_moves_is_not_judged_by_a_ballot_prepared_before_its_te
     cluster.run(1_000)
     assert not again.got(Denied)
     assert [granted.term for granted in again.got(Granted)] == [2]
+
+
+@pytest.mark.parametrize("duration_ms", [60_000, None])
+@pytest.mark.parametrize("is_old_first", [True, False])
+def test_s4_a_request_of_an_abandoned_connection_takes_no_lease_from_its_own_client(
+    duration_ms: int | None, is_old_first: bool
+) -> None:
+    """Bob has connected again, and the node has not noticed that his first connection has ended."""
+    cluster = Cluster()
+    alice = holding(cluster, 1, duration_ms)
+    old, new = cluster[1].client("bob"), cluster[1].client("bob")
+    for client in (old, new) if is_old_first else (new, old):
+        client.acquire(BOB, duration_ms=duration_ms)
+        cluster.run()
+    alice.release(ALICE)
+    cluster.run(100)
+    for failure in new.got(Failed):
+        assert failure.code == "unknown"
+        new.acquire(BOB, duration_ms=duration_ms)
+    cluster.run(100)
+    assert [grant.term for grant in new.got(Granted)] == [2]
+    assert not new.got(Lost)

@@ -320,6 +320,10 @@ class Queue(Holding):
         if before is not None and (before.session, before.value) != (who.session, value):
             self._drop("another candidate holds it" if before.nonce != who.nonce else "another connection holds it")
         self._leave(who)
+        # Another request of this nonce may be from a connection that its client has left. It would take the tenure
+        # away from that same client. A client that is still there asks again (S4).
+        for other in list(lease.queue.with_nonce(who.nonce)):
+            self._answer(other, Fail(other, "unknown", "another request of this candidate was granted"))
         lease.pinned, lease.pause, lease.failures = "", "", 0
         lease.consecutive_grants += 1
         item = renew_item(lease.key, ballot, value)
