@@ -25,7 +25,7 @@ from leaderlease.wire.session import (
     Transition,
 )
 from support.memory import MemoryDisk, MemoryStorage
-from support.nodes import KEY, NAME, Cluster
+from support.nodes import KEY, NAME, Cluster, holding
 
 ALICE, BOB, CAROL = Holder("alice", "", "a" * 32), Holder("bob", "", "b" * 32), Holder("carol", "", "c" * 32)
 
@@ -335,6 +335,26 @@ def test_h18_who_has_held_and_released_is_not_elected_where_it_asked_before(dura
     carol.acquire(CAROL, duration_ms=duration_ms)
     cluster.run(20)
     assert [granted.term for granted in carol.got(Granted)] == [3]
+
+
+def test_h18_a_node_that_writes_a_release_refuses_earlier_requests_of_that_nonce() -> None:
+    """Alice held through node 2, and releases through node 3, where her first request still waits."""
+    cluster = Cluster()
+    bob = holding(cluster, 1, None, BOB)
+    left, alice = cluster[3].client("alice"), cluster[2].client("alice")
+    left.acquire(ALICE, duration_ms=None)
+    alice.acquire(ALICE, duration_ms=None)
+    cluster.run(20)
+    cluster.loses = lambda source, target, message: "3" in (source, target)
+    bob.release(BOB)
+    cluster.run(200)
+    assert [granted.term for granted in alice.got(Granted)] == [2]
+    alice.cut()
+    cluster.loses = lambda source, target, message: False
+    cluster[3].client("alice").release(ALICE)
+    cluster.run(5_000)
+    assert not left.got(Granted)
+    assert not cluster[1].is_live()
 
 
 def test_h18_a_request_that_comes_after_its_holder_has_released_elects_nobody() -> None:
