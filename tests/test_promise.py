@@ -105,6 +105,13 @@ def test_a_change_of_members_needs_both_majorities_and_their_disks() -> None:
     assert not judge([LOSS], Surroundings(members, everywhere(Stall, 58_000, 61_000))).broken
 
 
+def test_a_removed_member_counts_as_one_that_is_down() -> None:
+    """The holder may have to try its endpoint before it finds a member."""
+    pauses = everywhere(Pause, 59_000, 59_900)
+    assert judge([LOSS], Surroundings([Members(THREE)], pauses)).broken
+    assert not judge([LOSS], Surroundings([Members(FIVE, until_ms=10_000), Members(THREE, 9_000)], pauses)).broken
+
+
 def test_new_ballots_for_thousands_of_leases_take_too_long() -> None:
     troubles = RULED_OUT["one node restarts after the other"]
     assert judge([LOSS], Surroundings([Members(THREE)], troubles, leases=300)).broken

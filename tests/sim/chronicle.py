@@ -70,6 +70,8 @@ class Chronicle:
         self._held: dict[str, Holding] = {}
         self._over: list[Holding] = []
         self._revoked: dict[str, float] = {}
+        self._revoked_terms: set[tuple[str, int]] = set()
+        """A request for one term may be sent before that term is granted, and arrive after it."""
 
     # --- troubles ------------------------------------------------------------------------------------------------
 
@@ -120,8 +122,9 @@ class Chronicle:
             else:
                 self._begin(("unknown", client, node), Cut(client, node, self._engine.now))
 
-    def revoked(self, lease: str) -> None:
+    def revoked(self, lease: str, term: int = 0) -> None:
         """Somebody asks for the end of another's lease, or gives up the quorum."""
+        self._revoked_terms.add((lease, term))
         self._revoked[lease] = self._engine.now
         self.add(Revoked(lease, self._engine.now, self._engine.now))
 
@@ -188,7 +191,8 @@ class Chronicle:
         now_ms, is_lost = self._engine.now, how.startswith("lost")
         if campaign.duration_ms is not None:
             self._over.append(replace(held, until_ms=now_ms))
-        if not is_lost or self._revoked.get(held.lease, -math.inf) >= held.since_ms:
+        is_revoked = self._revoked.get(held.lease, -math.inf) >= held.since_ms
+        if not is_lost or is_revoked or (held.lease, campaign.term) in self._revoked_terms:
             return
         if campaign.duration_ms is None or is_promised(held.holder, held.timing, held.since_ms, now_ms, self._around()):
             self._world.referee.violated(

@@ -220,7 +220,7 @@ class Referee(MemberJudge):
                 guards = self._guards(LEASE + name)
                 return lambda answer, error: self._verified(actor, name, term, asked_ms, guards, answer)
             case wire.RevokeRequest(_, name, _):
-                self.world.chronicle.revoked(name)
+                self.world.chronicle.revoked(name, message.term)
                 op = Op("revoke", "", self.world.engine.now, term=message.term)
                 self.operations.setdefault(name, []).append(op)
 

@@ -50,6 +50,8 @@ FOUND = {
     "(node/test_locks.py::test_new_members_that_have_not_copied_yet_do_not_take_each_others_word_that_locks_are_free)",
     278: "a value that was never chosen was copied to a majority, beside a higher ballot: a limit in docs/protocol.md "
     "(rules/test_k.py::test_k5_of_two_copied_values_that_were_never_chosen_only_one_is_granted)",
+    340352091428: "nothing wrong; a revocation was sent before its term was granted, and arrived after it",
+    340352091758: "nothing wrong; a holder tried the endpoints of removed members, and the checker allowed no time",
     1595: "a holder stayed with a node that had resumed only some of its leases "
     "(client/test_members_behind.py::test_a_holder_asks_further_nodes_while_its_new_node_lacks_one_of_its_leases)",
     2465: "a holder that needed a new ballot had moved to a node whose disk stalled "

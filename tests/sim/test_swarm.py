@@ -40,7 +40,8 @@ def fixed() -> Tally:
 
 
 def _explained(tally: Tally) -> str:
-    return "\n".join(explain(result) for result in tally.failed[:3])
+    others = (f"seed {result.seed}: {result.violation}" for result in tally.failed[3:])
+    return "\n".join([*map(explain, tally.failed[:3]), *others])
 
 
 def test_no_rule_is_broken_in_a_few_runs() -> None:

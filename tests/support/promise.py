@@ -205,6 +205,8 @@ def is_promised(holder: str, timing: Timing, granted_ms: float, at_ms: float, ar
         return False
     sets = [each.names for each in around.members if _meets(each, since_ms, at_ms)]
     nodes = sorted({name for names in sets for name in names})
+    # A holder may still have the endpoints of removed members, and tries them, too.
+    endpoints = len({name for each in around.members if each.since_ms <= at_ms for name in each.names})
     recent = [each for each in around.troubles if _meets(each, since_ms - _lingers_ms(each), at_ms)]
     down = {each.who for each in recent if isinstance(each, Down)}
     cut = {frozenset((each.source, each.target)) for each in recent if isinstance(each, Cut)}
@@ -216,8 +218,8 @@ def is_promised(holder: str, timing: Timing, granted_ms: float, at_ms: float, ar
         is_changing = len(sets) > 1
         is_behind = is_changing or not _has_caught_up(group, timing, granted_ms, since_ms, around)
         needed_ms = writing_ms * (is_behind + len(sets) - 1) + is_behind * timing.duration_ms * DIVIDED_SHARE
-        if is_changing or len(reached) < len(nodes):
-            needed_ms += _move_ms(timing, len(nodes) - len(reached), len(nodes))
+        if is_changing or len(reached) < endpoints:
+            needed_ms += _move_ms(timing, endpoints - len(reached), endpoints)
         delays = [each for each in recent if _delays(each, {holder, *group}, needs_disks=is_behind)]
         if needed_ms + _length_ms(delays, since_ms, at_ms) <= usable_ms:
             return True
