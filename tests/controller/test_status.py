@@ -219,6 +219,13 @@ def test_no_holder_is_named_without_a_majority(view: QuorumView) -> None:
     assert found["quorum"]["summary"] == f"{view.healthy}/3"
 
 
+@pytest.mark.parametrize("world", ["quorum unreachable", "no majority"])
+def test_lost_disks_are_reported_whether_or_not_a_surviving_node_answers(world: str) -> None:
+    seen = WORLDS[world]
+    lost = msgspec.structs.replace(seen, quorum=msgspec.structs.replace(seen.quorum, is_lost=True))
+    assert condition(lost, "QuorumAvailable") == ("False", "DisksLost")
+
+
 def test_term_does_not_fall_when_an_era_begins() -> None:
     """The new era knows no lease until one is granted."""
     seen = done(observed(held(term=5)))

@@ -111,10 +111,10 @@ def _quorum_condition(seen: Observed) -> Condition:
     if view is None:
         message = f"there is no LeaderQuorum {name!r}, and the operator has no --quorum of this name"
         return Condition(QUORUM_AVAILABLE, FALSE, "QuorumNotFound", message)
+    if view.is_lost:
+        message = f"the nodes of quorum {name!r} have lost their data: see LeaderQuorum {name!r}"
+        return Condition(QUORUM_AVAILABLE, FALSE, "DisksLost", message)
     if not view.is_known:
-        if view.is_lost:
-            message = f"the nodes of quorum {name!r} have lost their data: see LeaderQuorum {name!r}"
-            return Condition(QUORUM_AVAILABLE, FALSE, "DisksLost", message)
         return Condition(QUORUM_AVAILABLE, FALSE, "Unreachable", f"no node of quorum {name!r} answers")
     if not view.is_available:
         message = f"too few nodes of quorum {name!r} answer: no lease is granted or renewed until more do"
