@@ -8,6 +8,7 @@ import pytest
 import leaderlease
 from leaderlease.blocking import connect
 from leaderlease.controller.quorum_link import QuorumLink
+from leaderlease.controller.quorum_view import QuorumView
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.wire.session import Transition
 from support.waiting import until, until_async
@@ -64,3 +65,17 @@ async def test_nodes_are_told_which_pods_are_not_ready(quorum: LocalQuorum) -> N
             await asyncio.to_thread(look)
     finally:
         await link.stop()
+
+
+async def test_nodes_get_the_addresses_of_the_pods_while_a_majority_works(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Two drained nodes may reach the third and not each other. The next drain would then stop the quorum."""
+    told = []
+
+    async def ask_standing(endpoint: str, *, hosts: dict[str, str], **options: object) -> None:
+        told.append(hosts)
+
+    monkeypatch.setattr("leaderlease.controller.quorum_link.ask_standing", ask_standing)
+    link = QuorumLink("default", ["node-0.node:7400"], {}, lambda name: None, lambda name: None, "node")
+    link.view = QuorumView(is_known=True, is_available=True)
+    await link.standings({"node-0": "10.0.0.1", "node-1": "10.0.0.2", "node-2": ""})
+    assert told == [{"node-0": "10.0.0.1", "node-1": "10.0.0.2"}] * 3

@@ -140,8 +140,8 @@ class QuorumLink:
         Args:
             pods: The IP address of each pod. A DNS cache may have that of its predecessor for half a minute.
         """
-        # The nodes have the same trouble with each other, when all pods are new.
-        hosts = {} if self.view.is_available else {name: ip for name, ip in pods.items() if ip}
+        # Any two new pods have the same trouble with each other, also while a majority works.
+        hosts = {name: ip for name, ip in pods.items() if ip}
 
         async def ask(endpoint: str) -> Standing | None:
             ip, tls = pods.get(endpoint.partition(".")[0], ""), self._options.get("tls")
