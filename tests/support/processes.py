@@ -308,15 +308,15 @@ class Quorum:
         return bool(self.ask(lambda client: client.verify(lease, term)))
 
     def serving(self, holder: Holder) -> Node:
-        """Return the node whose session the holder's process has, by its connection."""
+        """Return the node that serves a holder. After a move, wait until it has closed its spare connections."""
+        return until("the holder has one connection", lambda: len(nodes := self._connected(holder)) == 1 and nodes[0])
+
+    def _connected(self, holder: Holder) -> list[Node]:
         assert holder.process is not None
         command = [*holder.place.prefix, "ss", "-tnpH", "state", "established"]
-        for line in subprocess.run(command, capture_output=True, text=True, check=True).stdout.splitlines():
-            if f"pid={holder.process.pid}," in line:
-                for node in self.nodes:
-                    if node.endpoint in line.split()[3]:
-                        return node
-        raise AssertionError("the holder has no connection")
+        lines = subprocess.run(command, capture_output=True, text=True, check=True).stdout.splitlines()
+        peers = [line.split()[3] for line in lines if f"pid={holder.process.pid}," in line]
+        return [node for peer in peers for node in self.nodes if node.endpoint in peer]
 
     def history(self) -> list[Event]:
         """Return what all holders recorded until now, and the resources that they wrote to."""
