@@ -18,6 +18,7 @@ CRON_JOB = "cronjob/leaderlease-certificates"
 LEFT_S = 150
 """Longer than it takes to see the warning and to renew."""
 HERE = ("-n", e2e.NAMESPACE)
+CAS = ("secret/leaderlease-node-ca", "secret/leaderlease-webhook-ca")
 
 pytestmark = [pytest.mark.e2e, pytest.mark.alone, pytest.mark.nightly, pytest.mark.timeout(900)]
 
@@ -55,6 +56,25 @@ def run_job() -> None:
     e2e.kubectl("create", "job", name, f"--from={CRON_JOB}", *HERE)
     e2e.kubectl("wait", f"job/{name}", "--for=condition=Complete", "--timeout=120s", *HERE)
     e2e.kubectl("delete", "job", name, "--ignore-not-found", *HERE)
+
+
+def finish_replacement() -> None:
+    """Let both overlaps pass, and take the second and third step for each CA that is being replaced."""
+    for _ in range(2):
+        for one in CAS:
+            patch(one, aging.overlap_over())
+        run_job()
+
+
+def wait_until_pods_trust(app: App, *, cas: int) -> None:
+    """Check how many CAs the nodes trust, and wait until the application's pods have them."""
+    trusted = aging.entry(secret("node-tls"), "ca.crt").decode()
+    assert trusted.count("BEGIN CERTIFICATE") == cas
+    e2e.until(
+        "the pods trust the same CAs as the nodes",
+        lambda: remount() or all(trusted in pod["metadata"]["annotations"].values() for pod in app.pods()),
+        poll_s=3,
+    )
 
 
 def upgrade(*arguments: str) -> int:
@@ -119,30 +139,18 @@ def test_certificates_are_renewed_without_helm_and_survive_a_rollback(deploy: De
 
 @pytest.mark.usefixtures("restored")
 def test_replaced_cas_survive_a_rollback(deploy: Deploy, report: Report) -> None:
+    finish_replacement()  # another scenario may have begun one, and a new request would wait for its end
+    remount()
     app = deploy(10.0)
     leader, began = app.leader(), boottime_ms()
     first, old = upgrade(), in_secrets()
-    cas = ("secret/leaderlease-node-ca", "secret/leaderlease-webhook-ca")
-    e2e.kubectl("annotate", *cas, *HERE, "--overwrite", f"leaderlease.dev/rotate={time.time()}")
+    e2e.kubectl("annotate", *CAS, *HERE, "--overwrite", f"leaderlease.dev/rotate={time.time()}")
     run_job()
-    trusted = aging.entry(secret("node-tls"), "ca.crt").decode()
-    e2e.until(
-        "the pods trust both CAs",
-        lambda: remount() or all(trusted in pod["metadata"]["annotations"].values() for pod in app.pods()),
-        poll_s=3,
-    )
-    for _ in range(2):
-        for one in cas:
-            patch(one, aging.overlap_over())
-        run_job()
+    wait_until_pods_trust(app, cas=2)
+    finish_replacement()
     replaced = in_secrets()
     assert all(replaced[name]["tls.crt"] != old[name]["tls.crt"] for name in aging.SECRETS)
-    trusted = aging.entry(secret("node-tls"), "ca.crt").decode()
-    e2e.until(
-        "the pods trust only the new CA",
-        lambda: remount() or all(trusted in pod["metadata"]["annotations"].values() for pod in app.pods()),
-        poll_s=3,
-    )
+    wait_until_pods_trust(app, cas=1)
     assert_new_pod_joins(app, leader, began)
 
     upgrade()
