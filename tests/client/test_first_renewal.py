@@ -3,7 +3,7 @@
 import pytest
 
 from leaderlease.client.campaign import Campaign, Phase
-from leaderlease.client.events import Rejected, Won
+from leaderlease.client.events import Rejected, StepDown, Won
 from leaderlease.paxos.lease import validity_ms
 from leaderlease.wire import session as wire
 from support.session import ALICE, BOB, NAME, World, granted, of
@@ -11,9 +11,9 @@ from support.session import ALICE, BOB, NAME, World, granted, of
 TERM = 7
 
 
-def _declared(asked: wire.AcquireRequest) -> wire.Granted:
+def _declared(asked: wire.AcquireRequest, term: int = TERM) -> wire.Granted:
     """Return the grant of a LeaderLease of 1 s: renewed every 167 ms, and given up after 667 ms."""
-    return wire.Granted(asked.request, NAME, ALICE.nonce, TERM, 1_000, asked.seq, 1, 667, 167)
+    return wire.Granted(asked.request, NAME, ALICE.nonce, term, 1_000, asked.seq, 1, 667, 167)
 
 
 def _granted_after(world: World, age_ms: float, *, is_waiting: bool = True) -> Campaign:
@@ -71,6 +71,34 @@ def test_a_candidate_whose_unused_term_has_ended_asks_for_a_new_one(is_waiting: 
     world.hear(wire.Denied(_next_request(world).request, NAME, None, TERM + 1, None))
     assert not world.told(Rejected)
     assert _next_request(world, 100).term == 0
+
+
+@pytest.mark.parametrize("successor", ["bob", ""])
+@pytest.mark.parametrize("moves", [False, True])
+def test_a_request_to_step_down_waits_for_the_confirmation(successor: str, moves: bool) -> None:
+    """The node has told the caller that the holder was asked, so nobody asks again."""
+    world = World()
+    campaign = _granted_after(world, 200)
+    again = _next_request(world)
+    world.hear(wire.StepDownRequested(NAME, ALICE.nonce, successor))
+    if moves:
+        world.cut()
+        (again,) = of(world.connect(), wire.AcquireRequest)
+    assert not world.told(StepDown)
+    world.hear(_declared(again))
+    assert world.told(Won)
+    assert [asked.successor for asked in world.told(StepDown)] == [successor]
+    assert campaign.successor == successor
+
+
+def test_a_request_to_step_down_ends_with_its_unused_term() -> None:
+    world = World()
+    campaign = _granted_after(world, 200)
+    again = _next_request(world)
+    world.hear(wire.StepDownRequested(NAME, ALICE.nonce, "bob"))
+    world.hear(wire.Denied(again.request, NAME, None, TERM + 1, None))
+    world.hear(_declared(_next_request(world, 100), TERM + 2))
+    assert (campaign.term, campaign.successor, world.told(StepDown)) == (TERM + 2, "", [])
 
 
 def test_a_keepalive_that_passed_during_the_ballot_does_not_postpone_the_first_renewal() -> None:

@@ -8,6 +8,7 @@ Rule 3: a lease ends in one of three ways. Released: the holder has finished its
 Rule 4: a nonce that is inherited from another process is dropped instead of cancelled: work may still run under it.
 Rule 5: work does not start under a grant whose renewal is overdue. The client first asks to continue that term, which
         needs no disk. It uses the next grant while any time remains, so that slow networks work (S14).
+        A request to step down from that term is reported when the work may start.
 
 A step is a method of ``Campaign``: it changes the state, and returns what the session has to do for it.
 """
@@ -57,6 +58,7 @@ class Do(Enum):
     OVER = "report that the work has ended, to a node that would renew the lease indefinitely"
     WON = "report that the lease is held"
     LAPSED = "report that the lease is lost"
+    STEP_DOWN = "report that the holder is asked to step down"
 
 
 class Belief(msgspec.Struct, frozen=True, gc=False):
@@ -91,6 +93,7 @@ class Campaign:
         duration_ms: The requested duration, then the granted one. 0 requests the declared one; None is permanent.
         request: Number of the pending AcquireRequest on this connection, or 0.
         unused_term: The term of a grant that waits for its confirmation (rule 5), or 0.
+        early_step_down: Term and successor of a request to step down that arrived before that confirmation.
         may_be_granted: A node may have granted the lease, or may still do so, without this client's knowledge.
         is_inherited: Another process held the lease under this nonce.
         is_released: The holder has released the lease.
@@ -103,9 +106,9 @@ class Campaign:
     """
 
     __slots__ = (
-        "belief", "duration_ms", "failures", "holder", "is_inherited", "is_released", "is_unready", "is_waiting",
-        "lock_delay_ms", "may_be_granted", "name", "obstacle", "owner", "phase", "reason", "renew_deadline_ms",
-        "request", "retry", "retry_period_ms", "rho_ppm", "successor", "term", "unused_term",
+        "belief", "duration_ms", "early_step_down", "failures", "holder", "is_inherited", "is_released", "is_unready",
+        "is_waiting", "lock_delay_ms", "may_be_granted", "name", "obstacle", "owner", "phase", "reason",
+        "renew_deadline_ms", "request", "retry", "retry_period_ms", "rho_ppm", "successor", "term", "unused_term",
     )  # fmt: skip
 
     def __init__(self, name: str, holder: Holder, duration_ms: int | None, is_waiting: bool, rho_ppm: int) -> None:
@@ -120,6 +123,7 @@ class Campaign:
         self.belief: Belief | None = None
         self.reason = self.obstacle = ""
         self.successor = ""
+        self.early_step_down: tuple[int, str] | None = None
         self.failures = 0
         self.may_be_granted = self.is_released = self.is_inherited = self.is_unready = False
         self.lock_delay_ms: int | None = None
@@ -206,7 +210,17 @@ class Campaign:
         self.term, self.unused_term = grant.term, 0
         self.failures = 0
         self.phase = Phase.HELD
+        if self.early_step_down is not None and self.early_step_down[0] == self.term:
+            return (Do.WON, *self.asked_to_step_down(self.early_step_down[1]))
         return (Do.WON,)
+
+    def asked_to_step_down(self, successor: str) -> tuple[Do, ...]:
+        """Handle a node's request that the holder step down. ``successor`` may name the next one."""
+        if self.phase is not Phase.HELD:
+            self.early_step_down = (self.unused_term, successor)
+            return ()
+        self.successor = successor
+        return (Do.STEP_DOWN,)
 
     def renewed(self, seq: int, basis: Instant, now: Instant) -> tuple[Do, ...]:
         """Handle a renewal that a majority acknowledged after message ``seq``."""
@@ -257,7 +271,7 @@ class Campaign:
     def woken(self, now: Instant) -> tuple[Do, ...]:
         """Handle the deadline or retry that is due."""
         belief = self.belief
-        if self.phase is Phase.HELD and belief is not None and belief.remaining_ms(now) <= self.give_up_ms:
+        if self.phase is Phase.HELD and self._is_too_late(now):
             return self._lose(LATE)
         if self.phase is Phase.ENDING and belief is not None and belief.remaining_ms(now) <= 0:
             return self._over()

@@ -217,7 +217,7 @@ class SessionCore(Exchange):
                 if (campaign := self._campaigns.get(message.nonce)) is not None:
                     self._carry_out(campaign, campaign.taken(message.reason), now)
             case wire.StepDownRequested():
-                self._asked_to_step_down(message)
+                self._asked_to_step_down(message, now)
             case wire.Transition():
                 watch = self._watches.get(message.request)
                 if watch is not None and watch.take(message):
@@ -484,11 +484,10 @@ class SessionCore(Exchange):
         if campaign.phase is Phase.ENDED and Do.LAPSED not in steps:
             self.events.append(Rejected(campaign, denied, error))
 
-    def _asked_to_step_down(self, message: wire.StepDownRequested) -> None:
+    def _asked_to_step_down(self, message: wire.StepDownRequested, now: Instant) -> None:
         campaign = self._campaigns.get(message.nonce)
-        if campaign is not None and campaign.phase is Phase.HELD:
-            campaign.successor = message.successor
-            self.events.append(StepDown(campaign, message.successor))
+        if campaign is not None:
+            self._carry_out(campaign, campaign.asked_to_step_down(message.successor), now)
 
     def _is_era_new(self, now: Instant) -> bool:
         return self._era_changed is not None and elapsed_ms(self._era_changed, now) < REDECLARE_WAIT_MS
@@ -588,6 +587,8 @@ class SessionCore(Exchange):
                     self.events.append(Won(campaign))
                 case Do.LAPSED:
                     self.events.append(Lapsed(campaign, campaign.reason))
+                case Do.STEP_DOWN:
+                    self.events.append(StepDown(campaign, campaign.successor))
         if campaign.phase is not Phase.HELD:
             self._held.pop(nonce, None)
         if campaign.phase is Phase.ENDED:
