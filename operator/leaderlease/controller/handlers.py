@@ -6,7 +6,6 @@ There are no handlers for changes, and no daemons or timers: for those, kopf wri
 import asyncio
 import contextlib
 import logging
-import signal
 from collections.abc import Iterator
 from typing import Any, Final
 
@@ -98,8 +97,8 @@ async def run(manager: Manager, servers: contextlib.AsyncExitStack, stop: asynci
 
 def _log_error(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
     """Log an error of a callback, unless it is that of kopf about a second signal."""
-    # From Python 3.13 on, the message does not show the arguments of the callback.
-    is_signal = any(isinstance(one, signal.Signals) for one in getattr(context.get("handle"), "_args", None) or ())
+    # kopf sets the result of one future for each signal. From Python 3.13 on, the message does not name the signal.
+    is_signal = context["message"].startswith("Exception in callback Future.set_result(")
     if not (is_signal and isinstance(context.get("exception"), asyncio.InvalidStateError)):
         loop.default_exception_handler(context)
 
