@@ -71,10 +71,11 @@ def test_billing_releases(start: Start, how: str) -> None:
 def test_the_server_releases_after_its_requests_and_passes_on_later_ones(
     start: Start, tmp_path: Path, how: str
 ) -> None:
-    """The work of a request lasts until the test writes to a pipe. The second server stands for the Service."""
+    """The work of the first request lasts until the test writes to a pipe. The second server stands for the Service."""
     pipe = tmp_path / "pipe"
     os.mkfifo(pipe)
-    slow = SERVER.replace('return b"done\\n"', f"return Path({str(pipe)!r}).read_bytes()")
+    path = f"Path({str(pipe)!r})"
+    slow = SERVER.replace('return b"done\\n"', f"return {path}.read_bytes() if {path}.exists() else b'early'")
     port, next_port = free_ports(2)
     sidecar, program = start("first", slow.replace("= 3.0", "= 60.0"), str(port), f"127.0.0.1:{next_port}")
     sidecar.until_leader()
@@ -83,6 +84,7 @@ def test_the_server_releases_after_its_requests_and_passes_on_later_ones(
     with ThreadPoolExecutor() as pool:
         in_flight = pool.submit(ask, port, "GET", "/")
         with pipe.open("w") as work:
+            pipe.unlink()  # The next request may arrive before the server learns that its term ends.
             end_term(how, sidecar, program)
             until("it begins no more work", lambda: ask(port, "GET", "/", Passed_On="true").status == 503)
             later = pool.submit(ask, port, "GET", "/")
