@@ -210,8 +210,13 @@ def test_h23_a_permanent_lock_is_released_only_when_its_status_file_is_gone(
         file = hang(tmp_path / f".status.{process.pid}")
     assert "CMD starts without" in process.stderr.readline()
     assert "release has to wait" in process.stderr.readline()
-    assert runs.holder()
-    file.close()
+    with leaderlease.blocking.connect(runs.quorum.endpoints) as client, ThreadPoolExecutor() as pool:
+        successor = pool.submit(client.acquire, runs.lease, "next", duration="never", timeout=PATIENCE_S)
+        with pytest.raises(TimeoutError):
+            successor.result(timeout=1)
+        file.close()
+        with successor.result():
+            assert not status.exists()
     assert (end(process)[0], status.exists(), runs.holder()) == (0, False, "")
 
 
