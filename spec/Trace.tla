@@ -43,6 +43,7 @@ TraceNext ==
     \/ Is("open") /\ Open(Step.a, Step.e) /\ Leaves /\ Guards /\ Done
     \/ Is("interrupt") /\ (\E e \in 2..Len(T.members) : Interrupt(Step.a, e)) /\ Leaves /\ Done
     \/ Is("drop") /\ Drop(Step.a) /\ Done
+    \/ Is("undrop") /\ Undrop(Step.a) /\ ab'[Step.a] = Step.ab /\ av'[Step.a] = Step.v /\ Done
     \/ /\ Is("repeat") /\ MayAnswer(Step.a)
        /\ \/ Repeat(Step.a)
           \/ UNCHANGED vars /\ prom[Step.a] = ab[Step.a] /\ rem[Step.a] = GuardOf(av[Step.a])
@@ -53,7 +54,7 @@ TraceNext ==
        /\ rem' = [rem EXCEPT ![Step.a] = GuardOf(av[Step.a])]
        /\ since' = [since EXCEPT ![Step.a] = IF Step.prom = ab[Step.a] /\ av[Step.a].h # 0 THEN ab[Step.a] ELSE 0]
        /\ unused' = unused \ {Step.a}
-       /\ UNCHANGED <<ab, av, ep, sealed, pages, messageVars, clientVars>>
+       /\ UNCHANGED <<ab, av, ep, sealed, dropped, pages, messageVars, clientVars>>
        /\ Leaves /\ Guards /\ Done
     \/ /\ Is("release")
        /\ \/ OnRelease(Step.a)

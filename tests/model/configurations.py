@@ -34,6 +34,8 @@ RULES = {
     "compaction, one member": Configuration("B12", 2, steps="tick renew restart", old="a1", new="a1", floor=1),
     "compaction, three to one": Configuration("B12", 2, steps="tick renew", new="a1", floor=2),
     "compaction, interrupted": Configuration("B12", 2, steps="tick interrupt", new="a1 a2 a3", floor=2),
+    "a drop is lost": Configuration("B12", 2, steps="tick renew restart undrop", old="a1", new="a1", floor=1),
+    "drops are lost, one to three": Configuration("B12", 2, steps="tick undrop", old="a1", new="a1 a2 a3", floor=2),
 }
 """Every one is exhaustive: all states that these constants allow, however long it goes on."""
 
@@ -106,6 +108,7 @@ MUTANTS = {
                   Configuration("B123", 3, steps="tick", clients="1 2 3", old="a1", new="a1", floor=1), "Agreement"),
     "droptouched": ("K9", "it has no promise of the new epoch", COMPACTED, "Belief"),
     "droprestarted": ("K9", "a restart ends the compaction", RULES["compaction, one member"], "Belief"),
+    "undropforgets": ("K9, R5", "a promise outlasts a drop that is lost", RULES["a drop is lost"], "Belief"),
     "nofloor": ("K9", "new terms are above the floor", COMPACTED, "Agreement"),
     "noseen": ("R1", "evidence lifts a guard that guards nothing",
                Configuration("B123", 3, never="1 2", clients="1 2 3", is_liveness=True), "temporal"),
@@ -161,14 +164,15 @@ LARGE = {
     "three to five": Configuration("B12", 2, new="a1 a2 a3 a4 a5"),
     "two replacements": Configuration("B12", 2, mid="a1 a2 a4", new="a1 a4 a5"),
     "compaction, renewed": Configuration("B12", 2, steps="tick renew interrupt", new="a1 a2 a3", floor=2),
+    "drops are lost, renewed": Configuration("B12", 2, steps="tick renew undrop", old="a1", new="a1 a2 a3", floor=2),
     "compaction, released": Configuration("B123", 3, steps="release", clients="1 2 3", new="a1", floor=2),
     "compaction of a permanent lock": Configuration("B112", 3, steps="vacate", never="1 2", new="a1 a2 a3", floor=2),
 }
 """For a quiet machine: minutes to hours."""
 
 QUICK = frozenset(
-    {"three to one", "one to three", "compaction, one member"}
-    | {"sealvotes", "copyone", "unopened", "notimercopy", "wholetimer", "dropany", "nofloor"}
+    {"three to one", "one to three", "compaction, one member", "a drop is lost"}
+    | {"sealvotes", "copyone", "unopened", "notimercopy", "wholetimer", "dropany", "nofloor", "undropforgets"}
 )
 """Checks of a second or two, which ``make model`` runs; ``make nightly`` runs the others."""
 

@@ -266,6 +266,18 @@ def dropped_after_its_use(trace: Trace) -> Trace | None:
     return None
 
 
+def undropped_after_the_seal(trace: Trace) -> Trace | None:
+    """A dropped register comes back although a later write of that member is durable."""
+    dropped: dict[str, Event] = {}
+    for seen in _steps(trace):
+        name = seen.event.get("a", "")
+        if seen.event["kind"] == "drop" and seen.av is not None:
+            dropped[name] = {"kind": "undrop", "a": name, "ab": seen.ab, "v": seen.av}
+        elif seen.event["kind"] == "seal" and name in dropped and seen.ab == dropped[name]["ab"]:
+            return _forge(trace, seen.at + 1, dropped[name])
+    return None
+
+
 Forgery = Callable[[Trace], Trace | None]
 
 FORGERIES: dict[str, tuple[str, Forgery]] = {
@@ -291,6 +303,7 @@ FORGERIES: dict[str, tuple[str, Forgery]] = {
         ("open", opened_without_a_timer),
         ("renewed", renewed_after_the_seal),
         ("drop", dropped_after_its_use),
+        ("undrop", undropped_after_the_seal),
     )
 }
 """Name -> the kind of step that must be refused, and who forges it."""

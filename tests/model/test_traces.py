@@ -9,12 +9,14 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
 from model import recorders
 from model.forgeries import FORGERIES
 from model.traces import RULES, Trace, Verdict, check
+from sim.interruptions import STEPS
 from sim.plan import CHANGES, Cut, Plan, make_plan, plan_of_changes
 from sim.world import World
 from support import tlc
@@ -31,8 +33,17 @@ OUTSIDE = {"old_disk"}
 """Faults that the model knows nothing of: a disk that goes back in time is refused by the peers."""
 MODELLED = tuple(kind for kind in CHANGES if kind != "recover")
 """A new era is another quorum, which the model does not have."""
-SOUGHT = {"drop": ("compact",), "interrupt": ("move",), "open": ("resize",), "seal": ("sleep",), "page": ("replace",)}
+SOUGHT = {
+    "drop": ("compact",),
+    "undrop": ("compact",),
+    "interrupt": ("move",),
+    "open": ("resize",),
+    "seal": ("sleep",),
+    "page": ("replace",),
+}
 """A kind of step, and the changes among whose runs the first with such a step is checked."""
+WEIGHTS = {"undrop": {**dict.fromkeys(STEPS, 0), "dropped registers": 10}}
+"""Where the interruptions aim while a rare kind is sought."""
 SEARCHED_MAX = 200
 STORIES = ("test_walkthrough", "test_r1", "test_r2", "test_r5", "test_r7", "test_release")
 
@@ -83,8 +94,8 @@ def _play(case: Case) -> list[Trace]:
     file, name, duration_ms = case
     module = importlib.import_module(f"rules.{file}")
     recorders.RecordingWorld.made = []
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(module, "World", recorders.RecordingWorld, raising=False)
+    with pytest.MonkeyPatch.context() as monkeypatch:
+        monkeypatch.setattr(module, "World", recorders.RecordingWorld, raising=False)
         story: Callable[..., None] = getattr(module, name)
         story(**({} if duration_ms == -1 else {"duration_ms": duration_ms}))
     traces = [world.trace for world in recorders.RecordingWorld.made if world.trace.events]
@@ -111,7 +122,8 @@ def runs() -> dict[int | str, tuple[Counter[str], list[Trace]]]:
         found[seed] = (result.counts, traces)
     for kind, changes in SOUGHT.items():
         tried = (_changed(seed, changes) for seed in range(SEARCHED_MAX))
-        found[kind] = next(run for run in tried if any(e["kind"] == kind for trace in run[1] for e in trace.events))
+        with patch.dict(STEPS, WEIGHTS.get(kind, {})):
+            found[kind] = next(run for run in tried if any(e["kind"] == kind for trace in run[1] for e in trace.events))
     return found
 
 

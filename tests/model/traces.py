@@ -45,6 +45,7 @@ RULES: Final = {
     "open": "K3 (the highest value of enough sources), K4 (the timers of the sources), K5 (the promise)",
     "interrupt": "K3 (only a copy replaces a register)",
     "drop": "K9 (vacant at every source, not above the floor, unused since)",
+    "undrop": "K9 (a crash brings back only what was dropped last)",
 }
 """What a step of each kind has to keep to."""
 
@@ -231,7 +232,7 @@ def _configuration(writers: Sequence[_Writer]) -> str:
         "Block": 1,
         "Holders": clients,
         "Steps": '{"tick", "restart", "repeat", "renew", "release", "vacate", "handover", '
-        '"page", "interrupt", "learn"}',
+        '"page", "interrupt", "learn", "undrop"}',
         "Mut": "{}",
     }
     replaced = ("Owner", "IsNever", "GuardOf", "BeliefOf", "MembersOf", "FloorOf", "Compacts")

@@ -57,8 +57,10 @@ class Watcher:
                 trace.add(self._now_ms(), "open", e=acceptor.epoch, **step)
             elif accepted != was[1] and key in learning:
                 self._learned(name, key, (promised, accepted, value, expires), FOREVER)
+            elif accepted != was[1] and (was_sealed or not epoch):
+                trace.add(self._now_ms(), "interrupt", **step)
             elif accepted != was[1]:
-                kind = "interrupt" if was_sealed or not epoch else "accept" if value is not None else "drop"
+                kind = "drop" if value is None else "accept" if accepted.epoch == epoch else "undrop"
                 trace.add(self._now_ms(), kind, **step)
             if promised != ZERO:
                 is_released = _is_released(value, expires)
