@@ -255,7 +255,10 @@ APPLY = "application/apply-patch+yaml"
 
 
 def test_throttling_is_obeyed(world: World, proxied: Replica, proxy: ApiProxy, client: Client) -> None:
-    """429 with Retry-After: in each pause one request of each worker at most, however much there is to write."""
+    """429 with Retry-After: in each pause one plan of each worker at most, however much there is to write.
+
+    Each write fails alone, so a worker finishes its plan. A plan has one write of the mirror.
+    """
     names = [f"lease-{i}" for i in range(THROTTLED)]
     for name in names:
         world.apply(name)
@@ -263,14 +266,18 @@ def test_throttling_is_obeyed(world: World, proxied: Replica, proxy: ApiProxy, c
     began, since = time.monotonic(), len(proxy.seen)
     refusal = proxy.refuse(FOR_LONG, 429, is_write, {"Retry-After": str(PAUSE_S)})
     leases = [client.acquire(f"{world.namespace}/{name}", "billing-0") for name in names]
-    until("three rounds are refused", lambda: FOR_LONG - refusal.left > 2 * WORKERS)
-    refused, took_s = FOR_LONG - refusal.left, time.monotonic() - began
+
+    def plans() -> int:
+        return sum(one.status == 429 and "/leases/" in one.path for one in written(proxy, world, since))
+
+    until("three rounds are refused", lambda: plans() > 2 * WORKERS)
+    refused, took_s = plans(), time.monotonic() - began
     refusal.left = 0
-    assert refused <= WORKERS * (took_s / PAUSE_S + 2), f"{refused} in {took_s:.1f} s"
+    assert refused <= WORKERS * (took_s / PAUSE_S + 1), f"{refused} in {took_s:.1f} s"
     until("all is told", lambda: all(holder(world, name) == "billing-0" for name in names))
     assert counted(proxied, "429") >= refused
     writes = [one for one in written(proxy, world, since) if one.status != 429]
-    assert len(writes) < 5 * THROTTLED, "one status, one mirror and one Event of each, and little more"
+    assert len(writes) <= 6 * THROTTLED, "mirror, Event and status of each; for its refusals, 2 Events and a status"
     for lease in leases:
         lease.release()
 
