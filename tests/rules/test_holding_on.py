@@ -14,6 +14,7 @@ from leaderlease.node.engine.driver import ATTEMPT_MAX_MS
 from leaderlease.paxos.lease import Holder
 from leaderlease.paxos.messages import Accept, Chosen, Prepare, Renew
 from leaderlease.wire.session import (
+    AcquireRequest,
     CancelRequest,
     Denied,
     Done,
@@ -27,7 +28,7 @@ from leaderlease.wire.session import (
     lease_mark,
 )
 from support.core import ALICE, BOB, CHARLIE
-from support.nodes import KEY, NAME, Cluster, declare, holding, lease_at, nowhere, of_kind, renew_for
+from support.nodes import KEY, NAME, Client, Cluster, declare, holding, lease_at, nowhere, of_kind, renew_for
 
 DURATIONS = pytest.mark.parametrize("duration_ms", [3_000, None], ids=["ends", "never"])
 
@@ -393,3 +394,31 @@ def test_s4_a_request_of_an_abandoned_connection_takes_no_lease_from_its_own_cli
     cluster.run(100)
     assert [grant.term for grant in new.got(Granted)] == [2]
     assert not new.got(Lost)
+
+
+def _asks(client: Client, request: int, duration_ms: int | None, held_term: int = 0) -> None:
+    client.tell(AcquireRequest(request, 1, NAME, BOB, duration_ms, is_waiting=True, term=held_term))
+    client.node.cluster.run(100)
+
+
+@pytest.mark.parametrize("duration_ms", [60_000, None])
+@pytest.mark.parametrize("held_term", [0, 1])
+def test_s4_a_late_request_of_an_abandoned_connection_takes_no_lease(duration_ms: int | None, held_term: int) -> None:
+    """The first request waited in the network or for a read, and reaches the queue after the second was granted."""
+    cluster = Cluster()
+    old, new = cluster[1].client("bob"), cluster[1].client("bob")
+    _asks(new, 2, duration_ms)
+    _asks(old, 1, duration_ms, held_term)
+    assert [grant.term for grant in new.got(Granted)] == [1]
+    assert not new.got(Lost)
+    assert [failure.code for failure in old.got(Failed)] == ["unknown"]
+
+
+@pytest.mark.parametrize(("connection", "number"), [(0, 3), (2, 1)], ids=["an older connection", "a new process"])
+def test_s4_a_later_request_of_the_holder_moves_its_lease(connection: int, number: int) -> None:
+    """A client can return to a connection that it has kept open, and a new process numbers its requests from 1."""
+    cluster = Cluster()
+    clients = [cluster[1].client("bob") for _ in range(3)]
+    _asks(clients[1], 2, 60_000)
+    _asks(clients[connection], number, 60_000, held_term=1)
+    assert [grant.term for grant in clients[connection].got(Granted)] == [1]

@@ -60,6 +60,7 @@ DEFER_MS: Final = 500
 """How long a node leaves a vacancy to a better candidate of another node."""
 SLOW_SHARE: Final = 4
 """A grant that took longer than this share of its duration is renewed once before the client learns of it."""
+ANOTHER_WAS_GRANTED: Final = "another request of this candidate was granted"
 
 
 class Queue(Holding):
@@ -121,6 +122,9 @@ class Queue(Holding):
             return
         if event.has_released:
             self.effects.append(Fail(who, "refused", HAS_RELEASED))
+            return
+        if lease.tenure is not None and lease.tenure.supersedes(who):
+            self.effects.append(Fail(who, "unknown", ANOTHER_WAS_GRANTED))
             return
         is_its = around.value is not None and around.value.nonce == who.nonce
         if is_its or event.is_known or who.held_term:
@@ -323,7 +327,7 @@ class Queue(Holding):
         # Another request of this nonce may be from a connection that its client has left. It would take the tenure
         # away from that same client. A client that is still there asks again (S4).
         for other in list(lease.queue.with_nonce(who.nonce)):
-            self._answer(other, Fail(other, "unknown", "another request of this candidate was granted"))
+            self._answer(other, Fail(other, "unknown", ANOTHER_WAS_GRANTED))
         lease.pinned, lease.pause, lease.failures = "", "", 0
         lease.consecutive_grants += 1
         item = renew_item(lease.key, ballot, value)
