@@ -99,6 +99,8 @@ class MemberJudge:
         self._released: set[tuple[str, Ballot, bytes]] = set()
         self._runs: dict[tuple[str, str], Ballot] = {}
         """By member and register: since which ballot all that was promised and accepted there was for its holder."""
+        self._handed: dict[str, dict[str, Ballot]] = {}
+        """By member and register: the last ballot that its latest life accepted, durably or not."""
 
     def violated(self, text: str) -> None:
         """Stop the run: something happened that must not.
@@ -318,6 +320,8 @@ class MemberJudge:
 
     def handed(self, node: "Node", message: Prepare | Accept) -> None:
         """A member promises, or hands a value to its disk: if that is for another, it renews no more from now on."""
+        if isinstance(message, Accept):
+            self._handed.setdefault(node.member, {})[message.key] = message.ballot
         record = node.disk.records.get(message.key)
         value = record.value if record is not None else None
         is_its = (
@@ -447,11 +451,22 @@ class MemberJudge:
         if not node.driver.quorum.is_met(acks):
             self.violated(f"agreement: {node.name} stores {learned.ballot} of {learned.key}, which is not chosen (F8)")
 
-    def installed(self, node: "Node", record: Record, *, is_whole: bool = True) -> None:
+    def restarted(self, node: "Node") -> None:
+        """Count the records that a member starts with: a crash may have hidden that they became durable.
+
+        A sealed member may have stored a copy for the next epoch. That is no vote in the epoch that it is still in.
+        """
+        handed = self._handed.pop(node.member, {})
+        for record in node.disk.records.values():
+            is_vote = not node.driver.acceptor.is_sealed or handed.get(record.key) == record.accepted
+            self.installed(node, record, is_vote=is_vote)
+
+    def installed(self, node: "Node", record: Record, *, is_whole: bool = True, is_vote: bool = True) -> None:
         """A record is durable and installed: perhaps this makes its value chosen.
 
         Args:
             is_whole: Its timer runs for the whole duration, which is not so after a copy or a read.
+            is_vote: It counts toward a majority of the member's epoch.
         """
         if record.value is None:
             return
@@ -461,7 +476,8 @@ class MemberJudge:
         key.accepts.setdefault(record.accepted, record.value)
         epoch = node.driver.epoch
         acks = key.acks.setdefault((record.accepted, epoch), set())
-        acks.add(node.member)
+        if is_vote:
+            acks.add(node.member)
         self._timed_ms[record.key] = self.world.engine.now
         if is_whole:
             self._arm(record.key, record.value.nonce, node.member)

@@ -217,9 +217,7 @@ class Node:
         self._judge_promises(self.driver.acceptor)
         self._judge_when_alone()
         self.driver.on_accepted.append(self._on_accepted)
-        for record in self.disk.records.values():
-            # Durable before the crash, and perhaps nobody was told: it counts from now on at the latest.
-            self.referee.installed(self, record)
+        self.referee.restarted(self)
         engine = connect_parts(self.driver, name=self.name, auto_declare=self.world.plan.auto_declare)
         self.engine_parts = engine
         self._judge_copies()

@@ -58,4 +58,5 @@ FOUND = {
     "(client/test_members_behind.py::test_a_node_whose_disk_stalls_gets_a_holder_a_new_ballot_from_the_others)",
     788685174326: "a request of an abandoned connection reached the queue late, and took the lease from its holder "
     "(rules/test_holding_on.py::test_s4_a_late_request_of_an_abandoned_connection_takes_no_lease)",
+    567999918983: "nothing wrong; the checker counted a copy that a crash had interrupted as a vote of the old epoch",
 }
