@@ -9,7 +9,6 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
-from unittest.mock import patch
 
 import pytest
 
@@ -122,7 +121,9 @@ def runs() -> dict[int | str, tuple[Counter[str], list[Trace]]]:
         found[seed] = (result.counts, traces)
     for kind, changes in SOUGHT.items():
         tried = (_changed(seed, changes) for seed in range(SEARCHED_MAX))
-        with patch.dict(STEPS, WEIGHTS.get(kind, {})):
+        with pytest.MonkeyPatch.context() as monkeypatch:
+            for step, weight in WEIGHTS.get(kind, {}).items():
+                monkeypatch.setitem(STEPS, step, weight)
             found[kind] = next(run for run in tried if any(e["kind"] == kind for trace in run[1] for e in trace.events))
     return found
 
