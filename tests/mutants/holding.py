@@ -62,6 +62,8 @@ HOLDING_ON: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] =
      (f"{T_ON}::test_s4_a_later_request_of_the_holder_moves_its_lease",)),
     ("a new process cannot continue its term", "S4", "Tenure.supersedes", " and who.session < self.session", "",
      (f"{T_ON}::test_s4_a_later_request_of_the_holder_moves_its_lease",)),
+    ("another candidate is taken for a late request", "S4", "Tenure.supersedes", "who.nonce == self.nonce and ", "",
+     (f"{T_ON}::test_s4_a_candidate_on_an_older_connection_than_the_holder_waits_for_its_turn",)),
     ("a new declaration refuses a holder that moves", "S4", "Sessions.admit_again",
      " or who.held_term or ", " or ",
      ("node/test_leases.py::test_a_new_declaration_does_not_refuse_a_holder_that_is_moving",)),

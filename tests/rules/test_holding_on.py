@@ -401,7 +401,7 @@ def _asks(client: Client, request: int, duration_ms: int | None, held_term: int 
     client.node.cluster.run(100)
 
 
-@pytest.mark.parametrize("duration_ms", [60_000, None])
+@DURATIONS
 @pytest.mark.parametrize("held_term", [0, 1])
 def test_s4_a_late_request_of_an_abandoned_connection_takes_no_lease(duration_ms: int | None, held_term: int) -> None:
     """The first request waited in the network or for a read, and reaches the queue after the second was granted."""
@@ -422,3 +422,13 @@ def test_s4_a_later_request_of_the_holder_moves_its_lease(connection: int, numbe
     _asks(clients[1], 2, 60_000)
     _asks(clients[connection], number, 60_000, held_term=1)
     assert [grant.term for grant in clients[connection].got(Granted)] == [1]
+
+
+def test_s4_a_candidate_on_an_older_connection_than_the_holder_waits_for_its_turn() -> None:
+    cluster = Cluster()
+    alice, bob = cluster[1].client("alice"), cluster[1].client("bob")
+    _asks(bob, 2, 3_000)
+    alice.tell(AcquireRequest(1, 1, NAME, ALICE, 3_000, is_waiting=True))
+    cluster.run(4_000)
+    assert not alice.got(Failed)
+    assert [grant.term for grant in alice.got(Granted)] == [2]
