@@ -55,6 +55,8 @@ KUBE_VERSION = "1.37.0"
 SETTLE_TIMEOUT_S = 180.0
 COMMAND_TIMEOUT_S = 180.0
 READY_TIMEOUT_S = 120.0
+DNS_CACHE_S = 30
+"""The default of CoreDNS in Kubernetes, and of the test cluster."""
 POLL_S = 0.1
 TIMES = ("leaseDuration", "renewDeadline", "retryPeriod")
 """The fields of a LeaderLease, in the order of ``Timing``."""
@@ -225,6 +227,8 @@ def values(chart: Path = CHART) -> dict[str, Any]:
     tag = TAG if chart == CHART else PREVIOUS_TAG
     if chart == CHART:
         node["replaceAfterSeconds"] = 10  # 0.1.0 has no such value
+    else:
+        node["minReadySeconds"] = DNS_CACHE_S  # as docs/upgrade.md says for a rollback to a release before 0.3.0
     return {
         "images": {
             **{target: {"repository": name, "tag": tag} for target, name in IMAGES.items()},
