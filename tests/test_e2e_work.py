@@ -1,8 +1,18 @@
-"""The judge of the cluster scenarios notices two pods at work."""
+"""The application of the cluster scenarios, and the check that notices two pods at work."""
+
+import contextlib
+import http.client
+import json
+import os
+import signal
+import sys
+from pathlib import Path
 
 import pytest
 
-from support.e2e_work import Job, overlap_ms
+from support.e2e_work import SUPPORT, Job, Work, overlap_ms
+from support.program import Program, free_ports
+from support.waiting import PATIENCE_S, until
 
 
 @pytest.mark.parametrize(
@@ -19,3 +29,30 @@ from support.e2e_work import Job, overlap_ms
 def test_overlap(times: list[tuple[int, int]], found: int) -> None:
     """A job without an end counts from its beginning."""
     assert overlap_ms([Job("pod", "uid", 1, began, ended) for began, ended in times]) == found
+
+
+def health(port: int) -> int:
+    """Return the status of the application's health check."""
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=PATIENCE_S)) as connection:
+        connection.request("GET", "/healthz")
+        return connection.getresponse().status
+
+
+def test_the_application_is_unhealthy_from_sigterm_on(tmp_path: Path) -> None:
+    """Also during a job, and if the kernel offers the signal to the server's thread first."""
+    work, (port,) = Work("shop", tmp_path), free_ports(1)
+    file = tmp_path / "leader.json"
+    file.write_text(json.dumps({"is_leader": True, "term": 1, "valid_until_boottime_ms": 1e15}))
+    variables = {"JOB_S": "600", "PORT": str(port), "POD_NAME": "pod", "POD_UID": "uid", "JOURNAL": str(tmp_path)}
+    application = Program("the application", tmp_path / "log")
+    application.launch([sys.executable, str(SUPPORT / "e2e_worker.py")], {**variables, "LEADERLEASE_FILE": str(file)})
+    try:
+        until("a job begins", work.jobs)
+        assert application.process is not None
+        pid = application.process.pid
+        (server,) = {int(thread.name) for thread in Path(f"/proc/{pid}/task").iterdir()} - {pid}
+        assert health(port) == 200
+        os.kill(server, signal.SIGTERM)
+        until("the health check fails", lambda: health(port) == 503)
+    finally:
+        application.kill()

@@ -64,6 +64,13 @@ class Server(http.server.ThreadingHTTPServer):
     request_queue_size = 128
 
 
+def serve() -> None:
+    """Start the server, in threads that block SIGTERM. If one of them took it, the handler would wait for the job."""
+    before = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+    threading.Thread(target=Server(("", PORT), Answer).serve_forever, daemon=True).start()
+    signal.pthread_sigmask(signal.SIG_SETMASK, before)
+
+
 def end(*_: object) -> None:
     """Begin no more jobs."""
     global is_ending
@@ -76,7 +83,7 @@ def main() -> None:
     time.sleep(RESTART_S if LOG.exists() else START_S)
     signal.signal(signal.SIGTERM, end)
     with LOG.open("a", buffering=1) as log:
-        threading.Thread(target=Server(("", PORT), Answer).serve_forever, daemon=True).start()
+        serve()
         done = 0
         while not is_ending and done < JOBS:
             if not (mine := term(NEED_S)):
