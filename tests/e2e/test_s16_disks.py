@@ -1,7 +1,5 @@
 """Disks of the quorum are lost for good: one, and then the majority."""
 
-import json
-
 import pytest
 
 from support import e2e
@@ -14,6 +12,7 @@ pytestmark = [pytest.mark.e2e, pytest.mark.alone]
 
 ERA_1 = 1 << 40
 REPLACED_S = 90.0
+SHOWN_S = 30.0
 
 
 def test_lost_disks(deploy: Deploy, report: Report) -> None:
@@ -33,7 +32,7 @@ def test_lost_disks(deploy: Deploy, report: Report) -> None:
     e2e.kubectl("annotate", "--overwrite", "leaderquorum", "default", f"leaderlease.dev/give-up={cluster}")
     after = app.journal.next_reign(leader.term, 180)
     assert after.term > ERA_1
+    e2e.until("the status shows the new era", lambda: app.status()["term"] >= after.term, SHOWN_S)
+    shown_s = (boottime_ms() - after.at) / 1000
     e2e.settle()
-    found = json.loads(e2e.kubectl("get", "leaderlease", "app", "-n", app.namespace, "-o", "json"))
-    assert found["status"]["term"] > ERA_1
-    report.add("16 lost disks", replaced_s=replaced_s, recovered_s=(after.at - began) / 1000)
+    report.add("16 lost disks", replaced_s=replaced_s, recovered_s=(after.at - began) / 1000, shown_s=shown_s)
