@@ -2,22 +2,42 @@
 
 import asyncio
 import itertools
+import signal
 import sys
 from collections.abc import Callable
 from contextlib import suppress
+from pathlib import Path
 from types import FrameType
 from typing import Any
 
 import pytest
 
 from leaderlease.client import blocking
-from support.fakenode import FakeNode
+from leaderlease.paxos.lease import Holder
+from leaderlease.wire import session as wire
+from support.fakenode import FakeNode, FakeQuorum
+from support.program import Program
 
 NAME = "jobs/nightly"
 CODE = "/leaderlease/client/"
 LOCKS = ("/threading.py", "/concurrent/futures/", "/asyncio/")
 """What a blocking call may wait with. An exception there must leave no lock behind that the client's thread needs."""
 QUESTIONS_MAX = 100
+STANDBY = f"""
+import signal, sys, threading
+from leaderlease import blocking
+
+def take_sigterm():
+    signal.sigwait([signal.SIGUSR1])
+    signal.raise_signal(signal.SIGTERM)
+
+signal.signal(signal.SIGTERM, lambda *_: sys.exit(5))
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1])
+threading.Thread(target=take_sigterm, daemon=True).start()
+with blocking.connect(sys.argv[1]) as client:
+    client.acquire("{NAME}", "standby")
+"""
+"""Waits for the lease. After SIGUSR1, a thread other than the main one receives SIGTERM."""
 
 
 class SoftTimeLimit(Exception):
@@ -95,3 +115,19 @@ async def test_an_interrupt_at_any_line_leaves_no_lease(
         raise AssertionError
 
     assert await asyncio.to_thread(program) > 10
+
+
+async def test_a_standby_handles_a_signal_that_another_thread_received(
+    quorum: FakeQuorum, node: FakeNode, tmp_path: Path
+) -> None:
+    """The kernel may choose any thread, but Python runs the handler only in the main one."""
+    quorum.take(NAME, Holder("bob", "", "b" * 32))
+    standby = Program("the standby", tmp_path / "log")
+    standby.launch([sys.executable, "-c", STANDBY, node.endpoint])
+    try:
+        await quorum.received(wire.AcquireRequest)
+        standby.signal(signal.SIGUSR1)
+        assert await asyncio.to_thread(standby.exit_code) == 5
+    finally:
+        standby.kill()
+    await quorum.received(wire.CancelRequest)

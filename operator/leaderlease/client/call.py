@@ -10,9 +10,12 @@ import threading
 from collections.abc import Coroutine
 from concurrent.futures import CancelledError
 from contextlib import suppress
-from typing import Any, Generic, TypeVar
+from typing import Any, Final, Generic, TypeVar
 
 T = TypeVar("T")
+SIGNAL_CHECK_S: Final = 0.2
+"""How often the caller wakes up. Python runs signal handlers in the main thread, and does not wake it if the kernel has
+delivered the signal to another thread."""
 
 
 class Call(Generic[T]):
@@ -30,7 +33,8 @@ class Call(Generic[T]):
 
     def result(self) -> T:
         """Wait for the coroutine, and return its result or raise its exception."""
-        self._end.acquire()
+        while not self._end.acquire(timeout=SIGNAL_CHECK_S):
+            pass
         task, self._task = self._task, None
         if task is None or task.cancelled():
             raise CancelledError
