@@ -107,7 +107,7 @@ MUTANTS = {
     "dropabove": ("K9", "its term is not above the floor",
                   Configuration("B123", 3, steps="tick", clients="1 2 3", old="a1", new="a1", floor=1), "Agreement"),
     "droptouched": ("K9", "it has no promise of the new epoch", COMPACTED, "Belief"),
-    "droprestarted": ("K9", "a restart ends the compaction", RULES["compaction, one member"], "Belief"),
+    "droplive": ("K9", "no renewal has started its timer again", RULES["compaction, one member"], "Belief"),
     "undropforgets": ("K9, R5", "a promise outlasts a drop that is lost", RULES["a drop is lost"], "Belief"),
     "nofloor": ("K9", "new terms are above the floor", COMPACTED, "Agreement"),
     "noseen": ("R1", "evidence lifts a guard that guards nothing",
@@ -120,6 +120,7 @@ SPARE = {
     "learnany": ("F8", "only a chosen value is stored below a promise",
                  Configuration("B123", 3, steps="learn", clients="1 2 3")),
     "keepprom": ("K5", "promises of earlier epochs are forgotten", SHRINKS),
+    "droprestarted": ("K9", "a restart ends the compaction", RULES["compaction, one member"]),
     "replacenever": ("section 4", "a half-finished lease without an end is completed for whom it names",
                      Configuration("B112", 3, steps="restart vacate", never="1 2")),
 }  # fmt: skip
@@ -128,6 +129,7 @@ SPARE = {
 seenabove: a node that shows a higher ballot has lost already, so the promise would be of no use.
 learnany: a read would count such a value as chosen, and the model has no reads.
 keepprom: holders would need a new ballot after each change.
+droprestarted: a member knows only in memory which registers were vacant at every source.
 replacenever: whoever asked for a permanent lock may be waiting, so it is not lost with a message.
 
 These clauses have no switch:
