@@ -11,6 +11,7 @@ from leaderlease.paxos.messages import Accept, Copied, FollowRequest, Prepare, R
 from leaderlease.paxos.reconfiguration import Copy, merged, plan
 from leaderlease.wire.members import MembersRequest
 from leaderlease.wire.session import Granted, Spec, Transition, WatchRequest
+from support import acceptors
 from support.core import ALICE, BOB, ballot_of
 from support.nodes import KEY, NAME, Cluster, declare, holding, nowhere, of_kind, renew_for
 
@@ -118,6 +119,19 @@ def test_k9_a_timer_that_starts_again_after_it_was_copied_as_expired_counts(by: 
     cluster.loses = nowhere
     assert cluster.compact(2).step == ""
     assert (cluster[2].is_live(), cluster[3].is_live()) == (True, True)
+
+
+@pytest.mark.parametrize(("promised_for", "is_renewed"), [(ALICE, True), (BOB, False)])
+def test_k9_a_late_renewal_prevents_a_drop_unless_another_candidate_has_a_promise(
+    promised_for: Holder, is_renewed: bool
+) -> None:
+    acceptor = acceptors.holding(KEY)
+    acceptor.ceiling = acceptors.HIGHER.counter
+    acceptor.expire(KEY, 5_000)
+    acceptor.handle("2", Prepare(1, KEY, acceptors.HIGHER, promised_for.nonce), 5_000)
+    acceptor.open(2, {}, 5_000, is_compacting=True)
+    assert acceptors.renews(acceptor, KEY, 5_000) == is_renewed
+    assert acceptor.drop([KEY], floor=1) == ([] if is_renewed else [KEY])
 
 
 def test_k9_the_end_of_a_lock_stays_while_a_source_still_has_the_lock() -> None:

@@ -334,15 +334,18 @@ class MemberJudge:
 
     def began(self, node: "Node", *, is_opening: bool = False) -> None:
         """A life or an epoch begins: it stands by earlier promises, and waits for whoever may still believe (R5)."""
+        acceptor, now_ms = node.driver.acceptor, node.ports.now_ms()
+        # K9: a compaction may leave vacant leases as they are, also with a promise that was made for their holder.
+        vacant = acceptor.registers.keys() - acceptor.spared if acceptor.spared is not None else set()
         for member, key in list(self._runs):
-            if member == node.member:
+            if member == node.member and key not in vacant:
                 del self._runs[member, key]
-        for key, register in node.driver.acceptor.registers.items():
+        for key, register in acceptor.registers.items():
             if register.promised == register.accepted and not register.is_released:
-                self._runs[node.member, key] = register.accepted
+                since = self._runs.get((node.member, key), register.accepted)
+                self._runs[node.member, key] = min(since, register.accepted)
         if node.name in self.world.images:
             return
-        acceptor, now_ms = node.driver.acceptor, node.ports.now_ms()
         for (member, key), before in self._promised.items():
             # K5: what was promised in an earlier epoch binds nobody.
             if member == node.member and before.epoch == acceptor.epoch:
