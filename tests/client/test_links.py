@@ -6,9 +6,10 @@ import pytest
 
 from leaderlease.client import core, resumes
 from leaderlease.client.campaign import Phase
-from leaderlease.client.links import SPARE_KEPT_MS
+from leaderlease.client.links import SPARE_KEPT_MS, STABLE_MS
 from leaderlease.paxos.lease import Holder, validity_ms
 from leaderlease.paxos.messages import Prepare, Renew
+from leaderlease.storage.proof import PROOF_MIN_S, heir_wait_s
 from leaderlease.wire import session as wire
 from leaderlease.wire.codec import CLIENT
 from leaderlease.wire.reasons import NO_MAJORITY
@@ -135,6 +136,11 @@ def test_a_load_balancer_is_dialed_again_while_earlier_connections_hang() -> Non
     mover.hold().hung = {"1"}
     mover.run(3_000)
     assert (mover.lost, mover.node) == (0, "2")
+
+
+def test_a_holder_may_dial_its_own_node_again_before_that_can_return_from_a_power_loss() -> None:
+    """The simulator relies on this when it excuses the loss of a new connection."""
+    assert heir_wait_s(PROOF_MIN_S) * 1_000 > STABLE_MS
 
 
 def test_a_node_that_refused_is_dialed_again_while_another_attempt_hangs() -> None:

@@ -8,6 +8,8 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from leaderlease.client.campaign import Campaign
+from leaderlease.client.clock import elapsed_ms
+from leaderlease.client.links import STABLE_MS
 from leaderlease.paxos.membership import Configuration
 from sim.disk import Platter
 from sim.engine import Engine, Process
@@ -133,6 +135,17 @@ class Chronicle:
     def went(self, name: str) -> None:
         """A node dies, begins to leave, or has not started yet."""
         self._begin((Down, name), Down(name, self._engine.now))
+
+    def lost_power(self, name: str) -> None:
+        """Count the clients' new connections to a node as broken.
+
+        A holder does not dial its own node again while the connection is new. Only a simulated node can be back by
+        then: a real one waits for twice its disk timeout.
+        """
+        for actor in self._world.actors.values():
+            link = actor.links.current
+            if link is not None and actor.node == name and elapsed_ms(link.since, actor.clock()) <= STABLE_MS:
+                self.broken(actor.process.host, name)
 
     def is_down(self, name: str) -> bool:
         """Tell whether a node has gone, and is not ready again."""

@@ -382,6 +382,8 @@ class Node:
         self.driver.stop()
         self.storage.crash(batches=batches, entries=under_way)
         self.network.process_died(process, is_silent=is_silent)
+        if is_silent:
+            self.world.chronicle.lost_power(self.name)
         self.referee.check_disks()
         self.world.node_died(self)
 

@@ -59,4 +59,7 @@ FOUND = {
     788685174326: "a request of an abandoned connection reached the queue late, and took the lease from its holder "
     "(rules/test_holding_on.py::test_s4_a_late_request_of_an_abandoned_connection_takes_no_lease)",
     567999918983: "nothing wrong; the checker counted a copy that a crash had interrupted as a vote of the old epoch",
+    439326465808: "nothing wrong; a late renewal reached an expired lease during a compaction (rules/test_k9.py::"
+    "test_k9_a_late_renewal_prevents_a_drop_unless_another_candidate_has_a_promise)",
+    439326465876: "nothing wrong; a node was back 5 ms after a power loss, and did not reset a holder's new connection",
 }
