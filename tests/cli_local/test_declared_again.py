@@ -74,6 +74,12 @@ async def test_candidate_that_waits_is_granted_the_new_duration(quorum: LocalQuo
         bob = asyncio.create_task(second.acquire(LEASE, "bob"))
         await waiting(second, "bob")
         await admin.declare(LEASE, duration="1s")
+        # Only a majority has it by now. Bob's node applies its own copy, which it also lists.
+        async with asyncio.timeout(WAIT_S):
+            while True:
+                if (await second.declared(LEASE))[LEASE].duration_ms == 1_000:
+                    break
+                await asyncio.sleep(0.02)
         await lease.release()
         granted = await asyncio.wait_for(bob, WAIT_S)
         assert granted.duration == 1.0
