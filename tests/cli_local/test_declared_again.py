@@ -9,6 +9,7 @@ import leaderlease
 from leaderlease.errors import LeaderLeaseError
 from leaderlease.local.quorum import LocalQuorum
 from support import messages as said
+from support.waiting import until_answer
 
 LEASE = "shop/billing"
 WAIT_S = 10.0
@@ -23,12 +24,7 @@ def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
 
 async def waiting(client: leaderlease.Client, name: str) -> None:
     """Wait until the client's node says that this candidate waits."""
-    async with asyncio.timeout(WAIT_S):
-        while True:
-            info = await client.get(LEASE)
-            if info is not None and name in info.candidates:
-                return
-            await asyncio.sleep(0.02)
+    await until_answer(lambda: client.get(LEASE), lambda info: info is not None and name in info.candidates)
 
 
 @pytest.mark.parametrize(
@@ -75,11 +71,7 @@ async def test_candidate_that_waits_is_granted_the_new_duration(quorum: LocalQuo
         await waiting(second, "bob")
         await admin.declare(LEASE, duration="1s")
         # Only a majority has it by now. Bob's node applies its own copy, which it also lists.
-        async with asyncio.timeout(WAIT_S):
-            while True:
-                if (await second.declared(LEASE))[LEASE].duration_ms == 1_000:
-                    break
-                await asyncio.sleep(0.02)
+        await until_answer(lambda: second.declared(LEASE), lambda found: found[LEASE].duration_ms == 1_000)
         await lease.release()
         granted = await asyncio.wait_for(bob, WAIT_S)
         assert granted.duration == 1.0

@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
 T = TypeVar("T")
@@ -31,3 +31,11 @@ async def until_async(look: Callable[[], T], timeout_s: float = PATIENCE_S) -> T
         assert time.monotonic() < deadline, f"not within {timeout_s:g} s; last seen: {found!r}"
         await asyncio.sleep(POLL_S)
     return found
+
+
+async def until_answer(ask: Callable[[], Awaitable[T]], is_wanted: Callable[[T], bool]) -> None:
+    """Repeat a request until its answer is the wanted one."""
+    deadline = time.monotonic() + PATIENCE_S
+    while not is_wanted(answer := await ask()):
+        assert time.monotonic() < deadline, f"not within {PATIENCE_S:g} s; last answer: {answer!r}"
+        await asyncio.sleep(POLL_S)
