@@ -22,6 +22,9 @@ SCALARS = (
 """As they stand in a manifest."""
 ESCAPES = ('"\\u0085x"', '"\\u2028x"', '"\\x07"', ">-\n      one\n      line")
 """Those that other writers would spell differently."""
+INTEGER_MIN, INTEGER_MAX = -(2**63), 2**64 - 1
+"""kubectl reads an integer outside these bounds as a float."""
+INTEGERS = st.integers(INTEGER_MIN, INTEGER_MAX)
 POD = """# who reads this
 kind: Pod # a pod
 metadata:
@@ -65,12 +68,20 @@ def test_a_change_elsewhere_leaves_every_scalar_as_it_was_written(scalar: str) -
     assert not missing, written
 
 
-@given(st.dictionaries(st.text(max_size=8), st.one_of(st.text(), st.integers(), st.booleans(), st.none()), max_size=4))
+@given(st.dictionaries(st.text(max_size=8), st.one_of(st.text(), INTEGERS, st.booleans(), st.none()), max_size=4))
 def test_whatever_is_written_is_read_again(values: dict[str, Any]) -> None:
     """Texts that look like numbers, switches or comments stay texts."""
     before = load("a: 1\n", "the input")
     after = {**before, "b": values, "c": list(values.values())}
     assert load(rewritten("a: 1\n", before, after), "the output") == after
+
+
+@pytest.mark.parametrize(("exact", "rounded"), [(INTEGER_MIN, INTEGER_MIN - 1), (INTEGER_MAX, INTEGER_MAX + 2)])
+def test_an_integer_that_kubectl_would_round_is_not_written(exact: int, rounded: int) -> None:
+    """Rule 4. ``INTEGER_MAX + 1`` is a power of two, which a float holds exactly."""
+    assert rewritten("a: 1\n", {"a": 1}, {"a": exact}) == f"a: {exact}\n"
+    with raises(ConfigError, "JSON"):
+        rewrite("a: 1\n", {"a": 1}, {"a": rounded})
 
 
 @pytest.mark.parametrize("lists", ["- x\n", "  - x\n", "    - x\n"])
