@@ -2,16 +2,19 @@
 
 import asyncio
 import contextlib
+import math
 import socket
 import ssl
+import time
 from collections import Counter
 from collections.abc import AsyncIterator
+from itertools import pairwise
 
 import pytest
 import trustme
 
 from leaderlease.node import handshakes
-from leaderlease.node.handshakes import PER_TURN, Handshakes
+from leaderlease.node.handshakes import KEY_EXCHANGE_TURNS, PER_TURN, STARVED_S, Handshakes
 from support.waiting import until_async
 
 
@@ -43,10 +46,12 @@ class Port:
             client.sendall(out.read())
         return client
 
-    async def until_begun(self, count: int) -> None:
+    async def until_begun(self, count: int, *, is_starved: bool = False) -> None:
         async with asyncio.timeout(20):
             while len(self.begun) < count:
                 self.turn += 1
+                if is_starved:
+                    time.sleep(STARVED_S)  # noqa: ASYNC251  as if another process had the processor
                 await asyncio.sleep(0)
 
 
@@ -64,6 +69,50 @@ async def test_the_loop_turns_between_a_few_handshakes(port: Port) -> None:
         port.connect()
     await port.until_begun(10 * PER_TURN)
     assert max(Counter(port.begun).values()) == PER_TURN
+    assert min(later - turn for turn, later in pairwise(Counter(port.begun))) == KEY_EXCHANGE_TURNS
+
+
+async def test_a_node_begins_one_handshake_at_a_time_while_it_is_short_of_cpu_time(
+    port: Port, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for _ in range(10 * PER_TURN):
+        port.connect()
+    await port.until_begun(PER_TURN + 3, is_starved=True)
+    assert list(Counter(port.begun).values()) == [PER_TURN, 1, 1, 1]
+    monkeypatch.setattr(handshakes, "STARVED_S", math.inf)  # The machine may really be busy.
+    await port.until_begun(10 * PER_TURN)
+    assert max(Counter(port.begun[PER_TURN:]).values()) == PER_TURN
+
+
+@pytest.mark.parametrize("is_behind", [False, True])
+async def test_the_newest_client_goes_first_only_when_the_node_is_behind(
+    port: Port, monkeypatch: pytest.MonkeyPatch, is_behind: bool
+) -> None:
+    monkeypatch.setattr(handshakes, "BEHIND_S", -1 if is_behind else math.inf)
+    arrivals = [port.connect().getsockname() for _ in range(3 * PER_TURN)]
+    served = []
+    shake_hands = port.handshakes._shake_hands
+
+    async def record(client: socket.socket) -> None:
+        served.append(client.getpeername())
+        await shake_hands(client)
+
+    monkeypatch.setattr(port.handshakes, "_shake_hands", record)
+    await port.until_begun(len(arrivals))
+    assert served == (arrivals[::-1] if is_behind else arrivals)
+
+
+async def test_old_clients_that_have_given_up_leave_the_queue_of_a_node_that_is_behind(
+    port: Port, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Otherwise they would fill it for as long as new clients arrive."""
+    monkeypatch.setattr(handshakes, "BEHIND_S", -1)
+    for _ in range(PER_TURN):
+        port.connect().close()
+    for _ in range(PER_TURN):
+        port.connect()
+    await port.until_begun(PER_TURN)
+    assert not port.handshakes._queue
 
 
 async def test_clients_that_are_silent_or_gone_cost_no_handshake(port: Port) -> None:

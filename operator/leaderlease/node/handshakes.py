@@ -1,8 +1,13 @@
 """Accepts TLS clients a few at a time. When a node fails, hundreds arrive at once, and each costs milliseconds.
 
-Rule 1: at most ``PER_TURN`` handshakes begin in one turn of the event loop. Renewals are served between the turns.
+Rule 1: at most ``PER_TURN`` handshakes begin together, and the next ones ``KEY_EXCHANGE_TURNS`` turns of the event loop
+        later. Renewals are served in those turns.
 Rule 2: clients queue in the order in which their first bytes arrive. One that sends nothing delays nobody.
 Rule 3: a client that has given up gets no handshake. Otherwise a node that is behind would never catch up.
+Rule 4: a node that is short of CPU time begins one at a time. Otherwise they delay its renewals, and late renewals
+        make more holders connect.
+Rule 5: when the oldest client has waited for ``BEHIND_S``, the newest goes first. The oldest would give up during its
+        handshake, and so would each one after it.
 """
 
 import asyncio
@@ -10,6 +15,7 @@ import contextlib
 import select
 import socket
 import ssl
+import time
 from collections import deque
 from collections.abc import Callable, Iterable
 from typing import Final
@@ -17,7 +23,15 @@ from typing import Final
 from leaderlease.node.descriptors import CONNECTIONS_MAX
 
 PER_TURN: Final = 4
+KEY_EXCHANGE_TURNS: Final = 4
+"""Turns of the event loop from the beginning of a handshake until its costly part is done."""
+STARVED_S: Final = 0.02
+"""A node that has waited this long for a processor during those turns is short of CPU time."""
+BEHIND_S: Final = 0.25
+"""The bound of rule 5. A client without a lease gives up after 1 s."""
 ACCEPTS_PER_TURN: Final = 64
+CLOSES_MAX: Final = 64
+"""Clients that are closed in one search for a client that still waits."""
 WAITING_MAX: Final = CONNECTIONS_MAX
 """Connections before their handshake. Further ones are closed."""
 ACCEPT_PAUSE_S: Final = 0.1
@@ -46,8 +60,10 @@ class Handshakes:
         self._accept = accept
         self._limit_s = limit_s
         self._silent: dict[socket.socket, asyncio.TimerHandle] = {}
-        self._queue: deque[socket.socket] = deque()
-        self._is_planned = False
+        self._queue: deque[tuple[socket.socket, float]] = deque()
+        """Each client with the time at which it was queued."""
+        self._serving: asyncio.Task[None] | None = None
+        self._at_once = PER_TURN
         self._under_way: set[asyncio.Task[None]] = set()
         for listener in self._listening:
             listener.setblocking(False)
@@ -55,11 +71,13 @@ class Handshakes:
 
     def close(self) -> None:
         """Accept no more connections, and close those whose handshake has not begun."""
+        if self._serving is not None:
+            self._serving.cancel()
         for timer in self._silent.values():
             timer.cancel()
         for one in (*self._listening, *self._silent):
             self._loop.remove_reader(one.fileno())
-        for one in (*self._listening, *self._silent, *self._queue):
+        for one in (*self._listening, *self._silent, *(client for client, _ in self._queue)):
             one.close()
         self._listening, self._silent, self._queue = [], {}, deque()
 
@@ -87,25 +105,38 @@ class Handshakes:
         """Queue a client that has sent something, or whose time is over (rule 2)."""
         self._silent.pop(client).cancel()
         self._loop.remove_reader(client.fileno())
-        self._queue.append(client)
-        self._plan()
+        self._queue.append((client, self._loop.time()))
+        if self._serving is None or self._serving.done():
+            self._serving = self._loop.create_task(self._serve_queue())
 
-    def _plan(self) -> None:
-        if self._queue and not self._is_planned:
-            self._is_planned = True
-            self._loop.call_soon(self._begin_some)
+    async def _serve_queue(self) -> None:
+        while self._queue:
+            before_s = _off_processor_s()
+            self._begin_some()
+            # The loop does not sleep during these turns, so its time off the processor is time that it was denied.
+            for _ in range(KEY_EXCHANGE_TURNS):
+                await asyncio.sleep(0)
+            is_starved = _off_processor_s() - before_s >= STARVED_S
+            self._at_once = 1 if is_starved else min(PER_TURN, self._at_once + 1)
 
     def _begin_some(self) -> None:
-        self._is_planned = False
-        for _ in range(min(PER_TURN, len(self._queue))):
-            client = self._queue.popleft()
-            if not _waits_for_answer(client):
-                client.close()
-                continue
+        for _ in range(self._at_once):
+            if (client := self._next()) is None:
+                return
             task = self._loop.create_task(self._shake_hands(client))
             self._under_way.add(task)
             task.add_done_callback(self._under_way.discard)
-        self._plan()
+
+    def _next(self) -> socket.socket | None:
+        """Take the client whose turn it is (rule 5), and close some that have given up (rule 3)."""
+        for _ in range(min(CLOSES_MAX, len(self._queue))):
+            oldest, since_s = self._queue[0]
+            is_behind = self._loop.time() - since_s > BEHIND_S and _waits_for_answer(oldest)
+            client, _ = self._queue.pop() if is_behind else self._queue.popleft()
+            if _waits_for_answer(client):
+                return client
+            client.close()
+        return None
 
     async def _shake_hands(self, client: socket.socket) -> None:
         with contextlib.suppress(OSError):  # The client learns the reason from TLS.
@@ -114,6 +145,11 @@ class Handshakes:
                 self._accept, client,
                 ssl=self._tls, ssl_handshake_timeout=self._limit_s, ssl_shutdown_timeout=self._limit_s,
             )  # fmt: skip
+
+
+def _off_processor_s() -> float:
+    """Read a clock that advances only while this thread does not run."""
+    return time.monotonic() - time.thread_time()
 
 
 def _waits_for_answer(client: socket.socket) -> bool:
