@@ -16,7 +16,8 @@ WAIT_S = 40.0
 
 def test_piped_demo_tells_the_whole_story_in_plain_text(command: Start) -> None:
     """It ends by itself with 0, tells every step, prints no escape codes, and leaves nothing."""
-    demo = command("demo")
+    # Other tests run meanwhile, and may pause it for longer than a lease of 1 s allows. CI runs the default alone.
+    demo = command("demo", "--duration", "3s")
     assert demo.process.wait(WAIT_S) == 0, demo.output
     assert "\x1b" not in demo.output
     rows = re.findall(r"^ +[\d.]+ +(acquired|transferred) +(\d+) +(\w+)", demo.output, re.MULTILINE)
