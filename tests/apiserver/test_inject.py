@@ -4,7 +4,6 @@ import base64
 import copy
 import http.client
 import json
-import socket
 import ssl
 import subprocess
 import sys
@@ -24,6 +23,7 @@ from support.apiserver import ApiError, ApiServer
 from support.mirror import announce
 from support.operators import Replica
 from support.pods import INJECTION, variables
+from support.program import free_ports
 from support.refusals import refused
 from support.waiting import until
 
@@ -46,7 +46,7 @@ class Injector:
         self.api = api
         self.home = home
         self.authority = trustme.CA()
-        self.port = _free_port()
+        (self.port,) = free_ports(1)
         self.replica: Replica | None = None
         self._starts = 0
 
@@ -199,11 +199,6 @@ def reasons(api: ApiServer, namespace: str) -> dict[str, str]:
     """Return reason -> note of the Events about pods."""
     found = api.request("GET", f"/apis/events.k8s.io/v1/namespaces/{namespace}/events")["items"]
     return {event["reason"]: event["note"] for event in found if event["regarding"]["kind"] == "Pod"}
-
-
-def _free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as one:
-        return int(one.getsockname()[1])
 
 
 # --- what the API server makes of it -------------------------------------------------------------------------

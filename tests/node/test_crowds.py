@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 import logging
 import resource
-import socket
 from pathlib import Path
 
 import pytest
@@ -19,6 +18,7 @@ from leaderlease.wire.codec import CLIENT
 from leaderlease.wire.session import PROTOCOL_MAX, PROTOCOL_MIN, Hello, Refused
 from support.caller import Caller, call
 from support.nodes import CLUSTER, Cluster
+from support.program import free_ports
 from support.waiting import until_async
 
 SELF = Hello("node", PROTOCOL_MIN, PROTOCOL_MAX)
@@ -94,8 +94,7 @@ async def test_a_silent_handshake_ends_as_soon_as_a_silent_hello(
     files = {"tls_cert": leaf.cert_chain_pems[0], "tls_key": leaf.private_key_pem, "tls_ca": authority.cert_pem}
     for name, blob in files.items():
         blob.write_to_path(str(tmp_path / name))
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        client = f"127.0.0.1:{free.getsockname()[1]}"
+    client = f"127.0.0.1:{free_ports(1)[0]}"
     node = Node(
         NodeConfig(name="a", data=tmp_path / "data", peers=(("a", "127.0.0.1:0"),), cluster=CLUSTER, bootstrap=True,
                    listen_client=client, listen_peer="127.0.0.1:0", **{name: tmp_path / name for name in files})

@@ -3,7 +3,6 @@
 import asyncio
 import http.client
 import json
-import socket
 import urllib.error
 import urllib.request
 import uuid
@@ -20,6 +19,7 @@ from leaderlease.node.config import NodeConfig
 from leaderlease.node.node import Node
 from leaderlease.node.web import Web
 from leaderlease.wire.http import Request
+from support.program import free_ports
 from support.refusals import names
 
 
@@ -37,12 +37,6 @@ def fetch(quorum: LocalQuorum, path: str) -> tuple[int, str]:
     except urllib.error.HTTPError as error:
         with error:
             return error.code, error.read().decode()
-
-
-def free_port() -> int:
-    """Return a port of the loopback address that nobody listens on."""
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        return int(server.getsockname()[1])
 
 
 def readiness(port: int) -> str:
@@ -72,7 +66,7 @@ def test_health_says_ok_and_in_detail_why(quorum: LocalQuorum) -> None:
 
 async def test_not_ready_before_clients_are_served(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A node alone has its majority at once; what opens a connection after "ready" must find the port open."""
-    port = free_port()
+    (port,) = free_ports(1)
     address = f"127.0.0.1:{port}"
     alone = NodeConfig(
         name="a", data=tmp_path, peers=(("a", "127.0.0.1:0"),), cluster=str(uuid.uuid4()), bootstrap=True,

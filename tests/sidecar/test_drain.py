@@ -10,6 +10,7 @@ import pytest
 from leaderlease.sidecar.config import GateConfig, parse_gate
 from leaderlease.sidecar.health import has_ended
 from support import messages as said
+from support.program import free_ports
 from support.sidecars import Sidecars
 
 
@@ -29,8 +30,7 @@ def busy() -> Iterator[int]:
 @pytest.fixture
 def closed() -> int:
     """A port that refuses connections."""
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        return int(server.getsockname()[1])
+    return free_ports(1)[0]
 
 
 async def test_only_a_refused_connection_is_an_end(busy: int, closed: int) -> None:

@@ -1,7 +1,6 @@
 """Operator replicas as real processes, and what their writes look like in the audit log."""
 
 import os
-import socket
 import sys
 import urllib.error
 import urllib.request
@@ -11,7 +10,7 @@ from typing import Any
 
 from support import messages as said
 from support.apiserver import ApiServer
-from support.program import Program
+from support.program import Program, free_ports
 
 READS = ("get", "list", "watch")
 
@@ -24,7 +23,7 @@ class Replica(Program):
     ) -> None:
         super().__init__(name, home / f"{name}.log")
         self.user = f"operator-{name}"
-        self._port = _free_port()
+        (self._port,) = free_ports(1)
         kubeconfig = kubeconfig or api.write_kubeconfig(home / f"{name}.kubeconfig", self.user, "system:masters")
         command = [
             *(sys.executable, "-m", "leaderlease", "operator", "--identity", name, "--kubeconfig", str(kubeconfig)),
@@ -65,8 +64,3 @@ def condition(body: dict[str, Any] | None, kind: str) -> tuple[str, str]:
     """Return (status, reason) of a condition; empty without one."""
     conditions = ((body or {}).get("status") or {}).get("conditions") or ()
     return next(((c["status"], c["reason"]) for c in conditions if c["type"] == kind), ("", ""))
-
-
-def _free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as one:
-        return int(one.getsockname()[1])

@@ -1,11 +1,11 @@
 """A program that a test starts: its log, its lives one after the other, and the end of each."""
 
 import signal
-import socket
 import subprocess
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+from leaderlease.local import ports
 from leaderlease.local.quorum import die_with_parent
 
 STOP_S = 20.0
@@ -13,12 +13,8 @@ STOP_S = 20.0
 
 
 def free_ports(count: int) -> list[int]:
-    """Return different ports of 127.0.0.1 on which nobody listens."""
-    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
-    ports: list[int] = [one.getsockname()[1] for one in sockets]
-    for one in sockets:
-        one.close()
-    return ports
+    """Return different ports of 127.0.0.1 on which nobody listens, and which no other test run will choose."""
+    return [ports.free_ports() for _ in range(count)]
 
 
 class Program:

@@ -3,7 +3,6 @@
 import contextlib
 import json
 import shutil
-import socket
 import time
 import urllib.error
 import urllib.parse
@@ -15,7 +14,7 @@ from typing import Any, TypeVar, cast
 import yaml
 
 from support.levels import require
-from support.program import Program
+from support.program import Program, free_ports
 from support.waiting import PATIENCE_S, until
 
 SCRAPE = "500ms"
@@ -40,8 +39,7 @@ class Prometheus(Program):
         jobs: Sequence[Mapping[str, Any]] = (),
     ) -> None:
         require("process", shutil.which("prometheus"), "no prometheus (Debian: prometheus)")
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            self.port = int(free.getsockname()[1])
+        (self.port,) = free_ports(1)
         config = folder / "prometheus.yaml"
         static = [
             {"targets": [at if isinstance(at, str) else f"127.0.0.1:{at}"], "labels": dict(labels)}
