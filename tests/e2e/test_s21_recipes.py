@@ -105,4 +105,5 @@ def test_init_container(work: Work) -> None:
     work.apply(template, **spec("maxUnavailable"))
     work.next_job()
     roll_out(work, 2)
+    e2e.until("the kubelet reports the start", lambda: any(pod["status"]["phase"] == "Running" for pod in work.pods()))
     assert sorted(pod["status"]["phase"] for pod in work.pods()) == ["Pending", "Running"]
