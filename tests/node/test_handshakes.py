@@ -14,7 +14,7 @@ import pytest
 import trustme
 
 from leaderlease.node import handshakes
-from leaderlease.node.handshakes import KEY_EXCHANGE_TURNS, PER_TURN, STARVED_S, Handshakes
+from leaderlease.node.handshakes import GROUP_MAX, KEY_EXCHANGE_TURNS, STARVED_S, Handshakes
 from support.waiting import until_async
 
 
@@ -65,23 +65,23 @@ async def port() -> AsyncIterator[Port]:
 
 
 async def test_the_loop_turns_between_a_few_handshakes(port: Port) -> None:
-    for _ in range(10 * PER_TURN):
+    for _ in range(10 * GROUP_MAX):
         port.connect()
-    await port.until_begun(10 * PER_TURN)
-    assert max(Counter(port.begun).values()) == PER_TURN
+    await port.until_begun(10 * GROUP_MAX)
+    assert max(Counter(port.begun).values()) == GROUP_MAX
     assert min(later - turn for turn, later in pairwise(Counter(port.begun))) == KEY_EXCHANGE_TURNS
 
 
 async def test_a_node_begins_one_handshake_at_a_time_while_it_is_short_of_cpu_time(
     port: Port, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for _ in range(10 * PER_TURN):
+    for _ in range(10 * GROUP_MAX):
         port.connect()
-    await port.until_begun(PER_TURN + 3, is_starved=True)
-    assert list(Counter(port.begun).values()) == [PER_TURN, 1, 1, 1]
+    await port.until_begun(GROUP_MAX + 3, is_starved=True)
+    assert list(Counter(port.begun).values()) == [GROUP_MAX, 1, 1, 1]
     monkeypatch.setattr(handshakes, "STARVED_S", math.inf)  # The machine may really be busy.
-    await port.until_begun(10 * PER_TURN)
-    assert max(Counter(port.begun[PER_TURN:]).values()) == PER_TURN
+    await port.until_begun(10 * GROUP_MAX)
+    assert max(Counter(port.begun[GROUP_MAX:]).values()) == GROUP_MAX
 
 
 @pytest.mark.parametrize("is_behind", [False, True])
@@ -89,7 +89,7 @@ async def test_the_newest_client_goes_first_only_when_the_node_is_behind(
     port: Port, monkeypatch: pytest.MonkeyPatch, is_behind: bool
 ) -> None:
     monkeypatch.setattr(handshakes, "BEHIND_S", -1 if is_behind else math.inf)
-    arrivals = [port.connect().getsockname() for _ in range(3 * PER_TURN)]
+    arrivals = [port.connect().getsockname() for _ in range(3 * GROUP_MAX)]
     served = []
     shake_hands = port.handshakes._shake_hands
 
@@ -107,16 +107,16 @@ async def test_old_clients_that_have_given_up_leave_the_queue_of_a_node_that_is_
 ) -> None:
     """Otherwise they would fill it for as long as new clients arrive."""
     monkeypatch.setattr(handshakes, "BEHIND_S", -1)
-    for _ in range(PER_TURN):
+    for _ in range(GROUP_MAX):
         port.connect().close()
-    for _ in range(PER_TURN):
+    for _ in range(GROUP_MAX):
         port.connect()
-    await port.until_begun(PER_TURN)
+    await port.until_begun(GROUP_MAX)
     assert not port.handshakes._queue
 
 
 async def test_clients_that_are_silent_or_gone_cost_no_handshake(port: Port) -> None:
-    for _ in range(2 * PER_TURN):
+    for _ in range(2 * GROUP_MAX):
         port.connect(is_silent=True)
         port.connect().close()
     last = port.connect()

@@ -1,7 +1,7 @@
 """Accepts TLS clients a few at a time. When a node fails, hundreds arrive at once, and each costs milliseconds.
 
-Rule 1: at most ``PER_TURN`` handshakes begin together, and the next ones ``KEY_EXCHANGE_TURNS`` turns of the event loop
-        later. Renewals are served in those turns.
+Rule 1: at most ``GROUP_MAX`` handshakes begin together, and the next ones ``KEY_EXCHANGE_TURNS`` turns of the event
+        loop later. Renewals are served in those turns.
 Rule 2: clients queue in the order in which their first bytes arrive. One that sends nothing delays nobody.
 Rule 3: a client that has given up gets no handshake. Otherwise a node that is behind would never catch up.
 Rule 4: a node that is short of CPU time begins one at a time. Otherwise they delay its renewals, and late renewals
@@ -22,7 +22,7 @@ from typing import Final
 
 from leaderlease.node.descriptors import CONNECTIONS_MAX
 
-PER_TURN: Final = 4
+GROUP_MAX: Final = 4
 KEY_EXCHANGE_TURNS: Final = 4
 """Turns of the event loop from the beginning of a handshake until its costly part is done."""
 STARVED_S: Final = 0.02
@@ -63,7 +63,7 @@ class Handshakes:
         self._queue: deque[tuple[socket.socket, float]] = deque()
         """Each client with the time at which it was queued."""
         self._serving: asyncio.Task[None] | None = None
-        self._at_once = PER_TURN
+        self._at_once = GROUP_MAX
         self._under_way: set[asyncio.Task[None]] = set()
         for listener in self._listening:
             listener.setblocking(False)
@@ -117,7 +117,7 @@ class Handshakes:
             for _ in range(KEY_EXCHANGE_TURNS):
                 await asyncio.sleep(0)
             is_starved = _off_processor_s() - before_s >= STARVED_S
-            self._at_once = 1 if is_starved else min(PER_TURN, self._at_once + 1)
+            self._at_once = 1 if is_starved else min(GROUP_MAX, self._at_once + 1)
 
     def _begin_some(self) -> None:
         for _ in range(self._at_once):
