@@ -9,17 +9,12 @@ import leaderlease
 from leaderlease import ConfigError, blocking
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.wire.session import LeaseInfo
-from support.waiting import PATIENCE_S, POLL_S
+from support.waiting import PATIENCE_S, until_answer
 
 
 async def until_waiting(client: leaderlease.Client, name: str, identity: str) -> LeaseInfo:
     """Return the state of a lease as soon as a candidate waits at the client's node."""
-    async with asyncio.timeout(PATIENCE_S):
-        while True:
-            info = await client.get(name)
-            if identity in info.candidates:
-                return info
-            await asyncio.sleep(POLL_S)
+    return await until_answer(lambda: client.get(name), lambda info: identity in info.candidates)
 
 
 async def test_an_unready_candidate_goes_last_and_wins_when_nobody_else_waits(quorum: LocalQuorum) -> None:

@@ -24,7 +24,7 @@ def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
 
 async def waiting(client: leaderlease.Client, name: str) -> None:
     """Wait until the client's node says that this candidate waits."""
-    await until_answer(lambda: client.get(LEASE), lambda info: info is not None and name in info.candidates)
+    await until_answer(lambda: client.get(LEASE), lambda info: info is not None and name in info.candidates, WAIT_S)
 
 
 @pytest.mark.parametrize(
@@ -71,7 +71,7 @@ async def test_candidate_that_waits_is_granted_the_new_duration(quorum: LocalQuo
         await waiting(second, "bob")
         await admin.declare(LEASE, duration="1s")
         # Only a majority has it by now. Bob's node applies its own copy, which it also lists.
-        await until_answer(lambda: second.declared(LEASE), lambda found: found[LEASE].duration_ms == 1_000)
+        await until_answer(lambda: second.declared(LEASE), lambda found: found[LEASE].duration_ms == 1_000, WAIT_S)
         await lease.release()
         granted = await asyncio.wait_for(bob, WAIT_S)
         assert granted.duration == 1.0

@@ -33,9 +33,17 @@ async def until_async(look: Callable[[], T], timeout_s: float = PATIENCE_S) -> T
     return found
 
 
-async def until_answer(ask: Callable[[], Awaitable[T]], is_wanted: Callable[[T], bool]) -> None:
-    """Repeat a request until its answer is the wanted one."""
-    deadline = time.monotonic() + PATIENCE_S
-    while not is_wanted(answer := await ask()):
-        assert time.monotonic() < deadline, f"not within {PATIENCE_S:g} s; last answer: {answer!r}"
-        await asyncio.sleep(POLL_S)
+async def until_answer(
+    ask: Callable[[], Awaitable[T]], is_wanted: Callable[[T], bool], timeout_s: float = PATIENCE_S
+) -> T:
+    """Repeat a request until its answer is the wanted one, and return that. The timeout also ends one that hangs."""
+    answer = None
+    try:
+        async with asyncio.timeout(timeout_s):
+            while True:
+                if is_wanted(answer := await ask()):
+                    return answer
+                await asyncio.sleep(POLL_S)
+    except TimeoutError as error:
+        error.add_note(f"last answer: {answer!r}")
+        raise
