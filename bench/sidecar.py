@@ -17,16 +17,11 @@ import tempfile
 import time
 from pathlib import Path
 
+from leaderlease.local.ports import free_ports
 from leaderlease.local.quorum import LocalQuorum
 
 STARTS = 10
 REQUEST = b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n"
-
-
-def free_port() -> int:
-    """Return a port that nobody uses."""
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        return int(server.getsockname()[1])
 
 
 def start(endpoints: str, port: int, directory: Path, leases: int) -> tuple[subprocess.Popen[bytes], float]:
@@ -103,7 +98,7 @@ def main() -> None:
                 if process is not None:
                     process.terminate()
                     process.wait()
-                port = free_port()
+                port = free_ports()
                 process, first_ms = start(endpoints, port, Path(name) / f"state-{number}", arguments.leases)
                 firsts.append(first_ms)
                 time.sleep(0.2)
