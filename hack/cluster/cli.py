@@ -45,6 +45,8 @@ def _parser() -> argparse.ArgumentParser:
     node.add_argument("fault", choices=("kill", "start", "partition", "heal"))
     node.add_argument("name")
     actions.add_parser("api", help="kill or start the API server").add_argument("fault", choices=("stop", "start"))
+    cpu = actions.add_parser("cpu", help="choose who gets CPU time on a busy machine")
+    cpu.add_argument("policy", choices=tuple(nodes.CPU_SHARES))
     actions.add_parser("provision", help="provision volumes; `up` starts this")
     return parser
 
@@ -106,6 +108,8 @@ def _act(options: argparse.Namespace) -> None:
             with tempfile.TemporaryDirectory(dir=cluster.folder) as folder:
                 images.save(options.tag, Path(folder, "image.tar"))
                 nodes.load(cluster, Path(folder, "image.tar"))
+        case "cpu":
+            nodes.share_cpu(Cluster.load(options.folder), options.policy)
         case "node":
             _break_node(Cluster.load(options.folder), options.fault, options.name)
         case "api" if options.fault == "stop":

@@ -15,6 +15,8 @@ READY_TIMEOUT_S: Final = 120.0
 MOUNT_NODE: Final = Path(__file__).with_name("mount-node")
 MOUNT_POINTS: Final = ("/var/lib/kubelet", "/var/lib/cni")
 """``MOUNT_NODE`` needs these folders. It writes nothing into them."""
+CPU_SHARES: Final = {"equal": 1_024, "nodes-first": 8_192}
+"""The weight of a node with all its pods. Each program of the control plane has 1,024, and so have the tests."""
 
 
 def create(cluster: Cluster) -> None:
@@ -76,6 +78,12 @@ def start(cluster: Cluster, node: Node) -> None:
 def kill(node: Node) -> None:
     """Cut the power of a node: its daemons and its containers get SIGKILL."""
     cgroups.kill(node.unit)
+
+
+def share_cpu(cluster: Cluster, policy: str) -> None:
+    """Give every node the weight that ``CPU_SHARES`` has for a policy."""
+    for node in cluster.nodes:
+        (cgroups.ROOT / "cpu" / node.unit / "cpu.shares").write_text(str(CPU_SHARES[policy]))
 
 
 def load(cluster: Cluster, archive: Path) -> None:

@@ -17,6 +17,8 @@ from support.e2e_report import Report
 pytestmark = [pytest.mark.e2e, pytest.mark.alone, pytest.mark.timeout(600)]
 
 WHERE = ("-n", e2e.NAMESPACE)
+CROWD_CPU = "400m"
+"""What docs/sizing.md tells a node to request for the load of the crowd."""
 
 
 @pytest.fixture(autouse=True)
@@ -37,11 +39,27 @@ def leader_stays(deploy: Deploy) -> Iterator[None]:
 
 
 @pytest.fixture
-def crowd_keeps_leases(crowd: Crowd) -> Iterator[None]:
-    """Run 60 sessions that pass 300 leases around; none may be lost, held twice, or get a lower term."""
-    began = boottime_ms()
-    yield
-    ended = boottime_ms()
+def sized_for_crowd(installed: None) -> Iterator[None]:
+    """Restart the nodes with the CPU request that the crowd needs, and afterwards with the default."""
+    request = f"node.resources.requests.cpu={CROWD_CPU}"
+    try:
+        e2e.helm("upgrade", e2e.RELEASE, str(e2e.CHART), "--reuse-values", "--set", request)
+        e2e.wait_restarted()
+        yield
+    finally:
+        e2e.install()
+        e2e.wait_restarted()
+
+
+@pytest.fixture
+def crowd_keeps_leases(sized_for_crowd: None, crowd: Crowd) -> Iterator[None]:
+    """Run 60 sessions that pass 300 leases around; none may be lost, held twice, or get a lower term.
+
+    The status of these leases keeps the control plane busy. It must not take the CPU time that the pods request.
+    """
+    with e2e.broken(("cpu", "nodes-first"), ("cpu", "equal")) as began:
+        yield
+        ended = boottime_ms()
     until_held(crowd, 60.0)
     crowd.check()
     assert [(lease, gap) for lease, gaps in crowd.gaps(began, ended).items() for gap in gaps if gap.is_lost] == []

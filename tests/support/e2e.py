@@ -1,7 +1,7 @@
 """A real Kubernetes cluster that may be broken: kubectl, helm, the faults, and one scenario at a time.
 
 The cluster comes from KUBECONFIG, its faults from the program that E2E_DRIVER names: ``build CONTEXT TAG --target T``,
-``node kill|start|partition|heal NAME``, ``api stop|start``. hack/cluster sets both.
+``node kill|start|partition|heal NAME``, ``api stop|start``, ``cpu nodes-first|equal``. hack/cluster sets both.
 """
 
 import contextlib
