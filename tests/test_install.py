@@ -37,7 +37,7 @@ class Installation:
         return self.run("leaderlease", "version", "-o", "name").strip()
 
     def assert_demo_runs(self) -> None:
-        assert "token 3 is current" in self.run("leaderlease", "demo")
+        assert "as a watch reported them" in self.run("leaderlease", "demo")
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=str)

@@ -6,7 +6,11 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
+from click.testing import CliRunner
 
+import leaderlease
+from leaderlease.cli.demo import command as demo_command
+from leaderlease.local.quorum import LocalQuorum
 from support import messages as said
 from support.waiting import until
 
@@ -20,7 +24,7 @@ def test_piped_demo_tells_the_whole_story_in_plain_text(command: Start) -> None:
     demo = command("demo", "--duration", "3s")
     assert demo.process.wait(WAIT_S) == 0, demo.output
     assert "\x1b" not in demo.output
-    rows = re.findall(r"^ +[\d.]+ +(acquired|transferred) +(\d+) +(\w+)", demo.output, re.MULTILINE)
+    rows = re.findall(r"^ +[\d.]+ +(acquired|transferred|resync) +(\d+) +(\w+)", demo.output, re.MULTILINE)
     assert sorted(row[2] for row in rows) == ["alice", "bob", "charlie"]
     assert "SIGKILL to node-" in demo.output
     assert f"{rows[1][2]} {said.STILL_LEADS}" in demo.output
@@ -28,6 +32,23 @@ def test_piped_demo_tells_the_whole_story_in_plain_text(command: Start) -> None:
     assert terms == sorted(set(terms))
     assert "leaderlease dev" in demo.output
     demo.leaves_nothing()
+
+
+def test_demo_accepts_a_first_term_above_one(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Candidates that ask at the same moment can use up a term that none of them gets."""
+
+    class UsedQuorum(LocalQuorum):
+        async def until_ready(self, timeout_s: float) -> None:
+            await super().until_ready(timeout_s)
+            async with leaderlease.connect(self.endpoints[-1]) as client:
+                lease = await client.acquire(demo_command.LEASE, "earlier", duration="3s")
+                await lease.release()
+
+    monkeypatch.setattr(demo_command, "LocalQuorum", UsedQuorum)
+    result = CliRunner().invoke(demo_command.demo, ["--duration", "3s"], catch_exceptions=False)
+    assert result.exit_code == 0
+    assert "leads, term 1" not in result.output
+    assert said.STILL_LEADS in result.output
 
 
 @pytest.mark.parametrize(

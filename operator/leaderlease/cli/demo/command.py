@@ -176,12 +176,11 @@ class Story:
             f"SIGKILL to {node.name} (process {node.process.pid}), the node that {leader.identity} is connected to"
         )
         moved_to, waited_s = await self._keep_leading(node)
-        _check(len(self._told) == term, "somebody else was elected")
+        await self._check_token(0)
         self._say.done(
             f"[b]nobody noticed: {waited_s:.1f} s later {leader.identity} still leads, still term {term}[/b]; "
             f"{moved_to.name} serves it now"
         )
-        await self._check_token(0)
         await self._pace()
 
     async def _hand_over(self) -> None:
