@@ -4,6 +4,7 @@ An installation from git takes the last commit, not the working tree.
 """
 
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -37,7 +38,9 @@ class Installation:
         return self.run("leaderlease", "version", "-o", "name").strip()
 
     def assert_demo_runs(self) -> None:
-        assert "as a watch reported them" in self.run("leaderlease", "demo")
+        output = self.run("leaderlease", "demo")
+        assert re.search(r"token \d+ is current, token \d+ is refused", output), output
+        assert "as a watch reported them" in output
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=str)

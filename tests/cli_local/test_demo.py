@@ -3,6 +3,7 @@
 import re
 import signal
 from collections.abc import Callable
+from itertools import pairwise
 from typing import Any
 
 import pytest
@@ -30,6 +31,8 @@ def test_piped_demo_tells_the_whole_story_in_plain_text(command: Start) -> None:
     assert f"{rows[1][2]} {said.STILL_LEADS}" in demo.output
     terms = [int(row[1]) for row in rows]
     assert terms == sorted(set(terms))
+    for (kind, _, _), (before, term) in zip(rows, pairwise([0, *terms]), strict=True):
+        assert kind != "resync" or term > before + 1, demo.output
     assert "leaderlease dev" in demo.output
     demo.leaves_nothing()
 
