@@ -16,7 +16,10 @@ MOUNT_NODE: Final = Path(__file__).with_name("mount-node")
 MOUNT_POINTS: Final = ("/var/lib/kubelet", "/var/lib/cni")
 """``MOUNT_NODE`` needs these folders. It writes nothing into them."""
 CPU_SHARES: Final = {"equal": 1_024, "nodes-first": 8_192}
-"""The weight of a node with all its pods. Each program of the control plane has 1,024, and so have the tests."""
+"""The weight of a node with all its pods.
+
+With the kernel's autogroups on, each program of the control plane has 1,024, and so have the tests.
+"""
 
 
 def create(cluster: Cluster) -> None:
