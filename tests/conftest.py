@@ -26,7 +26,7 @@ os.environ["TMPDIR"] = tempfile.tempdir = str(SCRATCH)
 # importlib mode adds nothing to sys.path; the helpers are imported as `support.…`.
 if str(TESTS) not in sys.path:
     sys.path.insert(0, str(TESTS))
-pytest.register_assert_rewrite("support")
+pytest.register_assert_rewrite("support", "e2e.harness")
 
 from support import levels, signals  # noqa: E402  (after the path is set)
 

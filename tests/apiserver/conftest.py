@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from leaderlease.client.blocking import Client, connect
+from leaderlease.client.blocking.client import Client, connect
 from leaderlease.local.quorum import LocalQuorum
 from support.apiserver import ApiServer, binary
 from support.levels import require

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from leaderlease.client.blocking import connect
+from leaderlease.client.blocking.client import connect
 from leaderlease.local.quorum import LocalQuorum
 from support.apiproxy import ApiProxy
 from support.apiserver import ApiServer

@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from leaderlease.client.blocking import Client
-from leaderlease.controller.cache import WATCHED
+from leaderlease.client.blocking.client import Client
+from leaderlease.controller.kube.cache import WATCHED
 from support import messages as said
 from support.apiproxy import ApiProxy, Seen
 from support.apiserver import ApiServer

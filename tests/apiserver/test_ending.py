@@ -2,7 +2,7 @@
 
 import pytest
 
-from leaderlease.client.blocking import connect
+from leaderlease.client.blocking.client import connect
 from leaderlease.controller.manager import WORKERS
 from leaderlease.local.quorum import LocalQuorum
 from support.apiserver import ApiServer

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from leaderlease.client.blocking import connect
+from leaderlease.client.blocking.client import connect
 from leaderlease.local.quorum import LocalQuorum
 from support.apiserver import ApiServer
 from support.mirror import SERVICE, SLICES, World, declared, holder, start

@@ -8,9 +8,9 @@ import pytest
 import yaml
 
 from leaderlease.controller.actions import Apply, Merge
-from leaderlease.controller.conditions import find
-from leaderlease.controller.record import Record
-from leaderlease.controller.record_object import plan_store, read_record
+from leaderlease.controller.kube.conditions import find
+from leaderlease.controller.quorums.record import Record
+from leaderlease.controller.quorums.record_object import plan_store, read_record
 from leaderlease.local.quorum import LocalQuorum
 from support.apiserver import ApiError, ApiServer
 from support.mirror import GROUP

@@ -6,11 +6,11 @@ import msgspec
 import pytest
 
 from apiserver.conftest import install_crds
-from leaderlease.controller.apiserver import Api, load_configuration
 from leaderlease.controller.apply import Applier
-from leaderlease.controller.cache import Cache
-from leaderlease.controller.observed import Observed
-from leaderlease.controller.resource import ENDPOINT_SLICE, SERVICE, lease_spec
+from leaderlease.controller.kube.apiserver import Api, load_configuration
+from leaderlease.controller.kube.cache import Cache
+from leaderlease.controller.kube.resource import ENDPOINT_SLICE, SERVICE, lease_spec
+from leaderlease.controller.leases.observed import Observed
 from support.apiserver import ApiServer
 from support.mirror import World
 from support.observations import SERVICE_SPEC, ended, held, observed, plan, pod

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from leaderlease.client.blocking import Client
-from leaderlease.controller.lists import UNREADABLE
+from leaderlease.client.blocking.client import Client
+from leaderlease.controller.kube.lists import UNREADABLE
 from support.apiproxy import ApiProxy
 from support.apiserver import ApiServer
 from support.mirror import GROUP, QUORUM, SERVICE, World, declared, holder, series, start

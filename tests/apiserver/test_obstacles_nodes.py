@@ -10,8 +10,8 @@ import pytest
 import trustme
 import yaml
 
-from leaderlease.controller.record_object import ANNOTATION_RECORD, record_name
-from leaderlease.controller.resource import ANNOTATION_CA, ANNOTATION_STATUS, INJECTED
+from leaderlease.controller.kube.resource import ANNOTATION_CA, ANNOTATION_STATUS, INJECTED
+from leaderlease.controller.quorums.record_object import ANNOTATION_RECORD, record_name
 from leaderlease.local.quorum import LocalQuorum
 from support.admission import REFUSAL, Admission, Request, change, refuse, resource_of
 from support.apiserver import ApiServer

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from leaderlease.client.blocking import Client, connect
+from leaderlease.client.blocking.client import Client, connect
 from leaderlease.local.quorum import LocalQuorum
 from support import messages as said
 from support.apiserver import ApiServer

@@ -13,15 +13,10 @@ import pytest_asyncio
 import trustme
 
 from leaderlease.controller.actions import Action, Declare
-from leaderlease.controller.apiserver import Api, load_configuration
 from leaderlease.controller.apply import Applier
-from leaderlease.controller.cache import Cache
-from leaderlease.controller.observed import Foreign, Observed, slice_name
-from leaderlease.controller.own_quorum import CLUSTER_ROLE, LABEL_OPERATOR, find_owner_uid, plan_own_quorum
-from leaderlease.controller.pki.ca_bundle import plan_ca_bundle
-from leaderlease.controller.quorum_plan import plan_quorum
-from leaderlease.controller.quorum_view import LeaseHistory, Member, QuorumView
-from leaderlease.controller.resource import (
+from leaderlease.controller.kube.apiserver import Api, load_configuration
+from leaderlease.controller.kube.cache import Cache
+from leaderlease.controller.kube.resource import (
     ANNOTATION_CA,
     ANNOTATION_STATUS,
     ENDPOINT_SLICE,
@@ -38,6 +33,11 @@ from leaderlease.controller.resource import (
     pod_of,
     quorum_spec,
 )
+from leaderlease.controller.leases.observed import Foreign, Observed, slice_name
+from leaderlease.controller.link.quorum_view import LeaseHistory, Member, QuorumView
+from leaderlease.controller.pki.ca_bundle import plan_ca_bundle
+from leaderlease.controller.quorums.own_quorum import CLUSTER_ROLE, LABEL_OPERATOR, find_owner_uid, plan_own_quorum
+from leaderlease.controller.quorums.quorum_plan import plan_quorum
 from support.apiserver import ApiServer
 from support.mirror import World
 from support.observations import HEALTHY, LATER, NOW, SERVICE_SPEC, WORLDS, ended, held, observed, plan, pod

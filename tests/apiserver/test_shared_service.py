@@ -2,7 +2,7 @@
 
 import pytest
 
-from leaderlease.client.blocking import Client
+from leaderlease.client.blocking.client import Client
 from support.apiserver import ApiServer
 from support.mirror import SERVICE, SLICES, World, declared
 from support.operators import Replica, condition

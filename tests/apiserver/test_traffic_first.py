@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from leaderlease.client.blocking import Client, connect
+from leaderlease.client.blocking.client import Client, connect
 from leaderlease.local.quorum import LocalQuorum
 from support.apiserver import ApiServer
 from support.mirror import SERVICE, World, declared

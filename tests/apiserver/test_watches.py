@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from leaderlease.client.blocking import Client
-from leaderlease.controller.cache import WATCHED
+from leaderlease.client.blocking.client import Client
+from leaderlease.controller.kube.cache import WATCHED
 from support.apiproxy import ApiProxy
 from support.apiserver import ApiServer
 from support.mirror import GROUP, QUORUM, World, declared, start

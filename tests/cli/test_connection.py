@@ -12,7 +12,7 @@ import yaml
 
 from leaderlease.cli.status import join
 from leaderlease.local.quorum import LocalQuorum
-from leaderlease.wire import session as wire
+from leaderlease.wire.session import handshake
 from support import messages as said
 from support.commands import Cli
 from support.refusals import names, refused
@@ -160,8 +160,8 @@ def test_endpoint_of_another_service(cli: Cli, quorum: LocalQuorum) -> None:
 
 def test_newer_client_is_told_to_upgrade_the_nodes(ask: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
     """Versions of both sides are in the sentence."""
-    monkeypatch.setattr(wire, "PROTOCOL_MIN", 98)
-    monkeypatch.setattr(wire, "PROTOCOL_MAX", 99)
+    monkeypatch.setattr(handshake, "PROTOCOL_MIN", 98)
+    monkeypatch.setattr(handshake, "PROTOCOL_MAX", 99)
     refused(ask("get"), 69, ("98 to 99", "1 to 1"))
 
 

@@ -12,7 +12,7 @@ import pytest
 import leaderlease
 from leaderlease import blocking
 from leaderlease.client.sdk import NodeClient
-from leaderlease.controller.quorum_link import QuorumLink
+from leaderlease.controller.link.quorum_link import QuorumLink
 from leaderlease.paxos.membership import ERA_BITS
 from support import holder
 from support.checkers.belief import check_belief

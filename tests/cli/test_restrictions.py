@@ -8,7 +8,7 @@ import pytest
 from leaderlease import blocking
 from leaderlease.cli import node as node_module
 from leaderlease.cli import operator as operator_module
-from leaderlease.controller.settings import Settings
+from leaderlease.controller.kube.settings import Settings
 from leaderlease.node.config import NodeConfig
 from support.commands import Cli
 from support.refusals import raises, refused

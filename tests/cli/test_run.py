@@ -9,7 +9,7 @@ import pytest
 from leaderlease.cli import main
 from leaderlease.cli.leases import get
 from leaderlease.cli.run import run
-from leaderlease.run import guard
+from leaderlease.run import watchdog
 from support.commands import Ran
 from support.refusals import refused
 
@@ -46,7 +46,7 @@ def test_bad_option_is_one_sentence(
     """Exit code 2, and the guard was never forked."""
     empty = tmp_path / "empty"
     empty.touch()
-    monkeypatch.setattr(guard, "fork_guard", lambda *_: pytest.fail("the guard was forked"))
+    monkeypatch.setattr(watchdog, "fork_guard", lambda *_: pytest.fail("the guard was forked"))
     asked = [option.format(empty=empty) for option in options]
     code = main(["run", "--lease", "a/b", *asked, "--", "true"])
     refused(Ran(code, *capsys.readouterr()), 2, what)
@@ -54,7 +54,7 @@ def test_bad_option_is_one_sentence(
 
 def test_the_guard_is_a_fork_of_a_small_process() -> None:
     """What is large is imported after the fork: the guard would be as large for as long as CMD runs."""
-    program = "import sys, leaderlease.cli.run, leaderlease.run.guard; print(*sys.modules)"
+    program = "import sys, leaderlease.cli.run, leaderlease.run.watchdog; print(*sys.modules)"
     loaded = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout.split()
-    assert "leaderlease.run.guard" in loaded
+    assert "leaderlease.run.watchdog" in loaded
     assert not {"asyncio", "msgspec", "ssl", "leaderlease.paxos"} & set(loaded)

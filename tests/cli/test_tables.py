@@ -10,8 +10,8 @@ from rich.cells import cell_len
 from leaderlease.cli import inspect, leases, quorum, status
 from leaderlease.cli.output import Table, show_table
 from leaderlease.paxos.lease import Holder
-from leaderlease.wire.members import MemberInfo, Members
 from leaderlease.wire.session import LeaseInfo
+from leaderlease.wire.session.members import MemberInfo, Members
 
 PODS = tuple(f"billing-worker-7d9f8c6b5d-x2k4{number}" for number in range(3))
 NODE = "leaderlease-node-0"

@@ -13,7 +13,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 import leaderlease
-from leaderlease.client import blocking
+from leaderlease import blocking
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire
 from support.fakenode import FakeQuorum

@@ -2,9 +2,9 @@
 
 from typing import Any
 
-from leaderlease.client.clock import Instant
-from leaderlease.client.core import SessionCore
-from leaderlease.client.events import Failure, Replied
+from leaderlease.client.core.clock import Instant
+from leaderlease.client.core.events import Failure, Replied
+from leaderlease.client.core.session import SessionCore
 from leaderlease.paxos.messages import Accept, Accepted, Prepare
 from leaderlease.wire import session as wire
 from support.nodes import CLUSTER, NAME, Client, Cluster, Filter, nowhere, of_kind

@@ -13,8 +13,8 @@ import pytest
 
 import leaderlease
 from leaderlease import blocking
-from leaderlease.client.credentials import Credentials
-from leaderlease.client.endpoints import parse_endpoints
+from leaderlease.client.transport.credentials import Credentials
+from leaderlease.client.transport.endpoints import parse_endpoints
 from leaderlease.wire import session as wire
 from support.fakenode import FakeNode, FakeQuorum
 from support.refusals import raises

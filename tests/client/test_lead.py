@@ -7,7 +7,7 @@ import pytest
 
 import leaderlease
 import leaderlease.errors
-from leaderlease.client.events import Event, Won
+from leaderlease.client.core.events import Event, Won
 from leaderlease.wire import session as wire
 from support.fakenode import FakeConnection, FakeQuorum
 

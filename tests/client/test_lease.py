@@ -6,8 +6,8 @@ import os
 
 import pytest
 
-from leaderlease.client.campaign import Campaign, Phase
-from leaderlease.client.clock import Instant
+from leaderlease.client.core.campaign import Campaign, Phase
+from leaderlease.client.core.clock import Instant
 from leaderlease.client.lease import Denied, Lease, Verification
 from leaderlease.errors import LeaseLost
 from leaderlease.paxos.lease import Holder, validity_ms

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 import leaderlease
-from leaderlease.client import blocking
+from leaderlease import blocking
 from support.fakenode import FakeNode, FakeQuorum
 
 NAME = "shop/billing"

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 import leaderlease
-from leaderlease.client.endpoints import parse_endpoints
+from leaderlease.client.transport.endpoints import parse_endpoints
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire
 from support import messages as said

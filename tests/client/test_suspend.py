@@ -8,8 +8,9 @@ from typing import Any
 import pytest
 
 import leaderlease
-from leaderlease.client import clock, sdk
-from leaderlease.client.clock import Clock, Instant, elapsed_ms, system_clock
+from leaderlease.client import sdk
+from leaderlease.client.core import clock
+from leaderlease.client.core.clock import Clock, Instant, elapsed_ms, system_clock
 from support import messages as said
 from support.fakenode import FakeQuorum
 from support.refusals import names

@@ -2,8 +2,8 @@
 
 import pytest
 
-from leaderlease.client.events import Blocked, Won
-from leaderlease.client.greeting import unsendable
+from leaderlease.client.core.events import Blocked, Won
+from leaderlease.client.core.greeting import unsendable
 from leaderlease.wire import session as wire
 from support.session import World, granted
 

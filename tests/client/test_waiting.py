@@ -8,7 +8,8 @@ from typing import Any
 import pytest
 
 import leaderlease
-from leaderlease.client import session, waiting
+from leaderlease.client import waiting
+from leaderlease.client.transport import session
 from leaderlease.client.waiting import silence
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire

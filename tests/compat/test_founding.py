@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from compat.quorums import MixedQuorum
-from leaderlease.client.blocking import connect
+from leaderlease.client.blocking.client import connect
 from leaderlease.storage.inspect import inspect
 from support.releases import CURRENT, V0_1_1, unpack
 

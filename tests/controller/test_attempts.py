@@ -3,7 +3,7 @@
 from leaderlease.controller import attempts
 from leaderlease.controller.actions import Apply, Evict, Label, PatchStatus, Post
 from leaderlease.controller.attempts import after_conflict, after_failure, after_success, is_due
-from leaderlease.controller.resource import LEADER_LEASE, LEASE
+from leaderlease.controller.kube.resource import LEADER_LEASE, LEASE
 from support.observations import pod
 
 

@@ -9,7 +9,7 @@ import pytest
 import trustme
 from kubernetes.aio.config import incluster_config
 
-from leaderlease.controller import apiserver
+from leaderlease.controller.kube import apiserver
 
 
 async def test_requests_use_the_last_token_while_its_file_hangs(

@@ -14,10 +14,10 @@ import aiohttp
 import pytest
 import yaml
 
-from leaderlease.controller.apiserver import Api, ApiError, load_configuration
 from leaderlease.controller.injection.webhook import Webhook, WebhookSettings
-from leaderlease.controller.resource import LEADER_LEASE
-from leaderlease.controller.watches import session
+from leaderlease.controller.kube.apiserver import Api, ApiError, load_configuration
+from leaderlease.controller.kube.resource import LEADER_LEASE
+from leaderlease.controller.kube.watches import session
 from leaderlease.errors import ConfigError, conceal
 
 SECRET = "hunter2hunter2"

@@ -6,9 +6,9 @@ import pytest
 
 from leaderlease.controller import writer as module
 from leaderlease.controller.actions import Action, Delete, Post
-from leaderlease.controller.apiserver import ApiError
 from leaderlease.controller.attempts import target_of
-from leaderlease.controller.resource import LEASE, SERVICE
+from leaderlease.controller.kube.apiserver import ApiError
+from leaderlease.controller.kube.resource import LEASE, SERVICE
 from leaderlease.controller.writer import EVENTS_MAX, SLOW_MAX, WriteFailed, Writer
 from support.waiting import until_async
 

@@ -18,7 +18,7 @@ import yaml
 from leaderlease.cli import root
 from leaderlease.local.quorum import LocalQuorum
 
-ROOT = Path(__file__).parents[1]
+ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
 PAGES = sorted([ROOT / "README.md", *DOCS.rglob("*.md")])
 INDEX = ROOT / "README.md"

@@ -12,15 +12,15 @@ from typing import Any
 
 import pytest
 
-from support import e2e
-from support.e2e_findings import findings
-from support.e2e_many import LEASES, Crowd, gather
-from support.e2e_members import spread_members
-from support.e2e_promise import Watch, watching
-from support.e2e_recovery import wait_recovered
-from support.e2e_report import Report
-from support.e2e_turns import Turn, once
-from support.e2e_work import Work
+from e2e.harness import kube
+from e2e.harness.findings import findings
+from e2e.harness.many import LEASES, Crowd, gather
+from e2e.harness.members import spread_members
+from e2e.harness.promise import Watch, watching
+from e2e.harness.recovery import wait_recovered
+from e2e.harness.report import Report
+from e2e.harness.turns import Turn, once
+from e2e.harness.work import Work
 from support.levels import require
 from support.losses import Losses
 
@@ -69,7 +69,7 @@ def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> 
 def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     """Show what Kubernetes says at the moment of a failure, of a fixture, too."""
     report = yield
-    if report.failed and not e2e.missing():
+    if report.failed and not kube.missing():
         try:
             found = findings()
         except (AssertionError, subprocess.TimeoutExpired) as error:
@@ -87,7 +87,7 @@ def report() -> Report:
 @pytest.fixture(scope="session")
 def cluster() -> None:
     """Require a cluster that may be broken."""
-    lacking = e2e.missing() or e2e.refusal()
+    lacking = kube.missing() or kube.refusal()
     require("e2e", not lacking, lacking)
 
 
@@ -96,7 +96,7 @@ def images(cluster: None) -> None:
     """Build what is tested, unless that was just done."""
     with once("images") as is_first:
         if is_first and os.environ.get("E2E_IMAGES") != "built":
-            e2e.build_images()
+            kube.build_images()
 
 
 @pytest.fixture(scope="session")
@@ -104,8 +104,8 @@ def installed(images: None) -> None:
     """Install the chart for all scenarios."""
     with once("installation") as is_first:
         if is_first:
-            e2e.install()
-            e2e.settle()
+            kube.install()
+            kube.settle()
 
 
 @pytest.fixture(scope="session")
@@ -114,7 +114,7 @@ def spaces(images: None) -> Iterator[list[str]]:
     names: list[str] = []
     yield names
     _turn.give_back()  # only Kubernetes has something to do now
-    e2e.forget(names)
+    kube.forget(names)
 
 
 @pytest.fixture
@@ -125,9 +125,9 @@ def space(request: pytest.FixtureRequest, installed: None, spaces: list[str]) ->
     name = request.node.name.removeprefix("test_").replace("_", "-").split("[")[0][:40].strip("-")
     # Two cases of one scenario may begin in the same second.
     spaces.append(f"e2e-{name}-{time.time_ns() // 1_000 % 1_000_000}")
-    with e2e.namespace(spaces[-1]) as made:
+    with kube.namespace(spaces[-1]) as made:
         yield made
-    e2e.settle()
+    kube.settle()
 
 
 @pytest.fixture
@@ -168,12 +168,12 @@ def crowd(request: pytest.FixtureRequest, space: str, watch: Watch, report: Repo
 @pytest.fixture
 def deploy(
     request: pytest.FixtureRequest, space: str, watch: Watch, report: Report, tmp_path: Path
-) -> Iterator[e2e.Deploy]:
+) -> Iterator[kube.Deploy]:
     """Return a function that deploys an application; the checkers run over all that they wrote."""
-    apps: list[e2e.App] = []
+    apps: list[kube.App] = []
 
-    def deploy_one(duration_s: float = 3.0, *, name: str = "app", **options: Any) -> e2e.App:
-        apps.append(e2e.deploy(space, tmp_path / name, duration_s, name=name, **options))
+    def deploy_one(duration_s: float = 3.0, *, name: str = "app", **options: Any) -> kube.App:
+        apps.append(kube.deploy(space, tmp_path / name, duration_s, name=name, **options))
         return apps[-1]
 
     yield deploy_one

@@ -12,26 +12,27 @@ import msgspec
 import pytest
 import yaml
 
+from e2e.harness import audit as audit_log
+from e2e.harness import kube
+from e2e.harness.audit import Call, Right
+from e2e.harness.kube import App
+from e2e.harness.members import scale_by_hand
+from e2e.harness.report import Report
 from leaderlease.controller.actions import Apply
-from leaderlease.controller.record import Member, Record
-from leaderlease.controller.record_object import ANNOTATION_RECORD, LABEL_RECORD_OF, plan_store
-from support import e2e, e2e_audit
-from support.e2e import App
-from support.e2e_audit import Call, Right
-from support.e2e_members import scale_by_hand
-from support.e2e_report import Report
+from leaderlease.controller.quorums.record import Member, Record
+from leaderlease.controller.quorums.record_object import ANNOTATION_RECORD, LABEL_RECORD_OF, plan_store
 from support.levels import require
 
 pytestmark = [pytest.mark.e2e, pytest.mark.alone, pytest.mark.xdist_group("audit"), pytest.mark.timeout(600)]
 
-OPERATOR = f"{e2e.NAMESPACE}:leaderlease-operator"
+OPERATOR = f"{kube.NAMESPACE}:leaderlease-operator"
 PORTS = [{"name": "http", "port": 80, "targetPort": 8080}]
 SECOND = "audited"
 """A release of its own, for what only a first installation asks: with all nodes on one host, certificates from a Job,
 and one operator that has its rights in its own namespace alone."""
 SECOND_VALUES: dict[str, Any] = {
     "fullnameOverride": SECOND,
-    "images": e2e.values()["images"],
+    "images": kube.values()["images"],
     "crds": {"enabled": False},
     "quorum": {"name": SECOND},
     "operator": {"replicas": 1},
@@ -52,7 +53,7 @@ class Audit:
 @pytest.fixture(scope="module")
 def log(images: None) -> None:
     """Need the audit log."""
-    lacking = e2e_audit.missing()
+    lacking = audit_log.missing()
     require("e2e", not lacking, lacking)
 
 
@@ -60,85 +61,85 @@ def log(images: None) -> None:
 def audit(log: None, installed: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Audit]:
     """Have the operator do all that it ever does, install a second release, and return the calls."""
     stamp = int(time.time()) % 100_000
-    began = e2e_audit.now()
-    with e2e.namespace(f"e2e-audit-{stamp}") as space:
-        app = e2e.deploy(
+    began = audit_log.now()
+    with kube.namespace(f"e2e-audit-{stamp}") as space:
+        app = kube.deploy(
             space, tmp_path_factory.mktemp("audit"), 3.0, spec={"leaderService": {"name": "first", "ports": PORTS}}
         )
         exercise(app)
         app.journal.check()
-        bodies = e2e_audit.objects(e2e.RELEASE, e2e.NAMESPACE)
-        accounts, rights = e2e_audit.accounts(bodies, e2e.NAMESPACE), e2e_audit.rights(bodies)
-    with e2e.namespace(f"e2e-{SECOND}-{stamp}") as space:
+        bodies = audit_log.objects(kube.RELEASE, kube.NAMESPACE)
+        accounts, rights = audit_log.accounts(bodies, kube.NAMESPACE), audit_log.rights(bodies)
+    with kube.namespace(f"e2e-{SECOND}-{stamp}") as space:
         try:
             install_second(space)
-            bodies = e2e_audit.objects(SECOND, space)
-            accounts |= e2e_audit.accounts(bodies, space)
-            rights |= e2e_audit.rights(bodies)
-            calls = [call for call in e2e_audit.calls(began) if call.account in accounts]
+            bodies = audit_log.objects(SECOND, space)
+            accounts |= audit_log.accounts(bodies, space)
+            rights |= audit_log.rights(bodies)
+            calls = [call for call in audit_log.calls(began) if call.account in accounts]
         finally:
-            e2e.run("helm", "uninstall", SECOND, "-n", space, "--ignore-not-found", "--wait")
-            e2e.kubectl("delete", "leaderquorums", "-l", f"{LABEL_RECORD_OF}={SECOND}")
+            kube.run("helm", "uninstall", SECOND, "-n", space, "--ignore-not-found", "--wait")
+            kube.kubectl("delete", "leaderquorums", "-l", f"{LABEL_RECORD_OF}={SECOND}")
     yield Audit(accounts, rights, calls)
-    e2e.settle()
+    kube.settle()
 
 
 def exercise(app: App) -> None:
     """Elect, hand over, change, repair, restart the operator, delete."""
     leader = app.leader()
-    e2e.until("the Service leads to the leader", lambda: traffic(app, "first") == [leader.uid])
-    e2e.until("the leader is labelled", lambda: roles(app).get(leader.pod) == "leader")
+    kube.until("the Service leads to the leader", lambda: traffic(app, "first") == [leader.uid])
+    kube.until("the leader is labelled", lambda: roles(app).get(leader.pod) == "leader")
 
     successor = next(pod["metadata"]["name"] for pod in app.pods() if pod["metadata"]["name"] != leader.pod)
     hand_over(app, leader.pod, successor)
     after = app.journal.next_reign(leader.term, 30)
     assert after.pod == successor
-    e2e.until("the Service follows", lambda: traffic(app, "first") == [after.uid])
+    kube.until("the Service follows", lambda: traffic(app, "first") == [after.uid])
 
     app.patch({"leaderService": {"name": "first", "ports": [{**PORTS[0], "port": 81}]}, "leaseDuration": "4s"})
-    e2e.until("the Service is changed", lambda: ports(app, "first") == [81])
+    kube.until("the Service is changed", lambda: ports(app, "first") == [81])
     app.patch({"leaderService": {"name": "second", "ports": PORTS}})
-    e2e.until("the other Service is there", lambda: traffic(app, "second") == [after.uid])
-    e2e.until("the first one is gone", lambda: ports(app, "first") is None and not traffic(app, "first"))
+    kube.until("the other Service is there", lambda: traffic(app, "second") == [after.uid])
+    kube.until("the first one is gone", lambda: ports(app, "first") is None and not traffic(app, "first"))
 
     leave_stray(app)
-    e2e.until("the stray is gone", lambda: e2e.get("lease", "stray", "-n", app.namespace) is None)
+    kube.until("the stray is gone", lambda: kube.get("lease", "stray", "-n", app.namespace) is None)
 
     old = writer()
-    e2e.kubectl("delete", "pod", old, "-n", e2e.NAMESPACE)
-    e2e.until("another replica writes", lambda: writer() not in ("", old))
-    e2e.settle()
+    kube.kubectl("delete", "pod", old, "-n", kube.NAMESPACE)
+    kube.until("another replica writes", lambda: writer() not in ("", old))
+    kube.settle()
     replace_nodes()
     scale_by_hand(4)
 
-    e2e.kubectl("delete", "leaderlease", app.name, "-n", app.namespace, "--timeout=30s")
-    e2e.until("no pod has a role", lambda: not any(roles(app).values()))
-    e2e.until("its objects are gone", lambda: e2e.get("lease", app.name, "-n", app.namespace) is None)
+    kube.kubectl("delete", "leaderlease", app.name, "-n", app.namespace, "--timeout=30s")
+    kube.until("no pod has a role", lambda: not any(roles(app).values()))
+    kube.until("its objects are gone", lambda: kube.get("lease", app.name, "-n", app.namespace) is None)
 
 
 def replace_nodes() -> None:
     """Update the nodes to an image that there is not, and back: one stops, and the others are left alone."""
-    where = ("-n", e2e.NAMESPACE)
+    where = ("-n", kube.NAMESPACE)
     [image] = [
-        one["image"] for one in e2e.get(*e2e.QUORUM.split("/"), *where)["spec"]["template"]["spec"]["containers"]
+        one["image"] for one in kube.get(*kube.QUORUM.split("/"), *where)["spec"]["template"]["spec"]["containers"]
     ]
-    e2e.kubectl("set", "image", e2e.QUORUM, "node=localhost/there-is-none:1", *where)
-    e2e.until("one node does not run", lambda: e2e.quorum_healthy() == 2)
+    kube.kubectl("set", "image", kube.QUORUM, "node=localhost/there-is-none:1", *where)
+    kube.until("one node does not run", lambda: kube.quorum_healthy() == 2)
     images = ("get", "pods", *where, "-o", "jsonpath={.items[*].spec.containers[*].image}")
-    e2e.until("its new pod has that image", lambda: "there-is-none" in e2e.kubectl(*images))
-    e2e.kubectl("set", "image", e2e.QUORUM, f"node={image}", *where)
-    e2e.settle()
+    kube.until("its new pod has that image", lambda: "there-is-none" in kube.kubectl(*images))
+    kube.kubectl("set", "image", kube.QUORUM, f"node={image}", *where)
+    kube.settle()
 
 
 def traffic(app: App, service: str) -> list[str]:
     """Return the pods to which a Service leads."""
-    slices = e2e.get("endpointslices", "-n", app.namespace, "-l", f"kubernetes.io/service-name={service}") or []
+    slices = kube.get("endpointslices", "-n", app.namespace, "-l", f"kubernetes.io/service-name={service}") or []
     return [endpoint["targetRef"]["uid"] for one in slices for endpoint in one.get("endpoints") or []]
 
 
 def ports(app: App, service: str) -> list[int] | None:
     """Return the ports of a Service; None without one."""
-    found = e2e.get("service", service, "-n", app.namespace)
+    found = kube.get("service", service, "-n", app.namespace)
     return [port["port"] for port in found["spec"]["ports"]] if found else None
 
 
@@ -155,7 +156,7 @@ def hand_over(app: App, pod: str, successor: str) -> None:
         "{'Content-Type': 'application/json'}); print(r.urlopen(q, timeout=20).read())"
     )
     body = json.dumps({"successor": successor})
-    e2e.kubectl("exec", pod, "-n", app.namespace, "-c", "app", "--", "python3", "-c", script, app.name, body)
+    kube.kubectl("exec", pod, "-n", app.namespace, "-c", "app", "--", "python3", "-c", script, app.name, body)
 
 
 def leave_stray(app: App) -> None:
@@ -164,12 +165,12 @@ def leave_stray(app: App) -> None:
     owner = {"apiVersion": body["apiVersion"], "kind": body["kind"], "name": app.name, "uid": body["metadata"]["uid"]}
     labels = {"leaderlease.dev/lease": app.name}
     metadata = {"name": "stray", "namespace": app.namespace, "labels": labels, "ownerReferences": [owner]}
-    e2e.apply({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": metadata})
+    kube.apply({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": metadata})
 
 
 def writer() -> str:
     """Return the replica of the operator that writes; empty while none does."""
-    for pod in e2e.get("pods", "-n", e2e.NAMESPACE, "-l", e2e.OPERATOR_LABELS):
+    for pod in kube.get("pods", "-n", kube.NAMESPACE, "-l", kube.OPERATOR_LABELS):
         address = (pod.get("status") or {}).get("podIP")
         try:
             url = f"http://{address}:7403/readyz?verbose"
@@ -184,28 +185,28 @@ def writer() -> str:
 def leave_record() -> None:
     """Store the record of an earlier release of the second quorum, so that the operator checks its host."""
     names = {"origin": str(uuid.uuid4()), "quorum": SECOND, "nodes": "earlier/node"}
-    record = Record(founded=0, members=(Member("node-0", "disk", e2e.nodes()[0]),))
+    record = Record(founded=0, members=(Member("node-0", "disk", kube.nodes()[0]),))
     empty = plan_store(None, record, **names)
     assert isinstance(empty, Apply)
-    e2e.apply(empty.body)
+    kube.apply(empty.body)
     text = msgspec.json.encode(record).decode()
-    e2e.kubectl("annotate", "leaderquorum", empty.body["metadata"]["name"], f"{ANNOTATION_RECORD}={text}")
+    kube.kubectl("annotate", "leaderquorum", empty.body["metadata"]["name"], f"{ANNOTATION_RECORD}={text}")
 
 
 def install_second(space: str) -> None:
     """Install the second release, elect in it, and have its certificates and hosts checked."""
     leave_record()
-    node = {"nodeSelector": {"kubernetes.io/hostname": e2e.nodes()[0]}, "minReadySeconds": 1}
+    node = {"nodeSelector": {"kubernetes.io/hostname": kube.nodes()[0]}, "minReadySeconds": 1}
     values = {**SECOND_VALUES, "node": node, "operator": {"replicas": 1, "watchNamespaces": [space]}}
-    e2e.run(
-        *("helm", "install", SECOND, str(e2e.CHART), "-n", space, "--wait", "--timeout", "180s", "-f", "-"),
+    kube.run(
+        *("helm", "install", SECOND, str(kube.CHART), "-n", space, "--wait", "--timeout", "180s", "-f", "-"),
         stdin=yaml.safe_dump(values),
     )
-    e2e.until("the second LeaderQuorum is whole", lambda: (e2e.get("leaderquorum", SECOND) or {}).get("status"))
-    e2e.run("helm", "test", SECOND, "-n", space, "--timeout", "120s")
-    e2e.kubectl("create", "job", "again", "--from", f"cronjob/{SECOND}-certificates", "-n", space)
-    e2e.kubectl("wait", "--for=condition=Complete", "job/again", "-n", space, "--timeout=120s")
-    e2e.until("it has looked for a free host", lambda: "no free host" in str(e2e.get("leaderquorum", SECOND)))
+    kube.until("the second LeaderQuorum is whole", lambda: (kube.get("leaderquorum", SECOND) or {}).get("status"))
+    kube.run("helm", "test", SECOND, "-n", space, "--timeout", "120s")
+    kube.kubectl("create", "job", "again", "--from", f"cronjob/{SECOND}-certificates", "-n", space)
+    kube.kubectl("wait", "--for=condition=Complete", "job/again", "-n", space, "--timeout=120s")
+    kube.until("it has looked for a free host", lambda: "no free host" in str(kube.get("leaderquorum", SECOND)))
 
 
 def test_no_call_lacks_a_right(audit: Audit) -> None:

@@ -2,7 +2,7 @@
 
 Told elsewhere: values that cannot work (tests/chart/test_render.py), bad labels and annotations and a webhook
 certificate that ran out (tests/apiserver/test_inject.py), LeaderLeases that the schema refuses
-(tests/apiserver/test_crd.py), an expired token, which no cluster signs on request (tests/node/test_auth.py).
+(tests/apiserver/test_crd.py), an expired token, which no cluster signs on request (tests/node/engine/requests/test_auth.py).
 """
 
 import base64
@@ -19,16 +19,16 @@ import yaml
 from cryptography.hazmat.primitives.asymmetric import rsa
 
 import leaderlease
+from e2e.harness import kube
+from e2e.harness.kube import App, Deploy
 from leaderlease.errors import LeaderLeaseError
-from support import e2e
 from support import messages as said
-from support.e2e import App, Deploy
 from support.refusals import names
 
 pytestmark = pytest.mark.e2e
 
 AUDIENCE = "leaderlease"
-CLIENTS = f"leaderlease.{e2e.NAMESPACE}.svc:7400"
+CLIENTS = f"leaderlease.{kube.NAMESPACE}.svc:7400"
 WRONG_DIRECTORY = 78
 OTHER = rsa.generate_private_key(public_exponent=65537, key_size=2048)
 
@@ -40,7 +40,7 @@ def pod(space: str, name: str, lease: str) -> dict[str, Any]:
     """Return a pod that only waits."""
     app = {
         "name": "app",
-        "image": f"{e2e.IMAGES['agent']}:{e2e.TAG}",
+        "image": f"{kube.IMAGES['agent']}:{kube.TAG}",
         "imagePullPolicy": "Never",
         "command": ["python3", "-c", "import time; time.sleep(3600)"],
     }
@@ -55,7 +55,7 @@ def pod(space: str, name: str, lease: str) -> dict[str, Any]:
 def authority(tmp_path: Path) -> Path:
     """Return a file with the authority of the nodes."""
     file = tmp_path / "ca.crt"
-    secret = e2e.get("secret", "leaderlease-node-ca", "-n", e2e.NAMESPACE)
+    secret = kube.get("secret", "leaderlease-node-ca", "-n", kube.NAMESPACE)
     file.write_bytes(base64.b64decode(secret["data"]["tls.crt"]))
     return file
 
@@ -67,19 +67,19 @@ def answer(space: str, name: str) -> dict[str, Any]:
         "try: print(r.urlopen('http://127.0.0.1:4040/', timeout=5).read().decode())\n"
         "except e.HTTPError as error: print(error.read().decode())"
     )
-    text = e2e.kubectl("exec", name, "-n", space, "-c", "app", "--", "python3", "-c", script, is_checked=False)
+    text = kube.kubectl("exec", name, "-n", space, "-c", "app", "--", "python3", "-c", script, is_checked=False)
     return dict(json.loads(text)) if text.startswith("{") else {}
 
 
 def test_label_that_names_no_lease(space: str) -> None:
     """`kubectl describe pod` shows which LeaderLease is missing, and its creation is all it takes."""
-    e2e.apply(pod(space, "typo", "biling"))
-    text = e2e.until("an Event tells", lambda: described(space, "typo", "LeaseNotFound"), 60)
+    kube.apply(pod(space, "typo", "biling"))
+    text = kube.until("an Event tells", lambda: described(space, "typo", "LeaseNotFound"), 60)
     assert f"{space}/biling" in text
-    found = e2e.until("the sidecar tells the application", lambda: answer(space, "typo").get("reason"), 30)
+    found = kube.until("the sidecar tells the application", lambda: answer(space, "typo").get("reason"), 30)
     assert f"{space}/biling" in found
 
-    e2e.apply(
+    kube.apply(
         {
             "apiVersion": "leaderlease.dev/v1alpha1",
             "kind": "LeaderLease",
@@ -87,12 +87,12 @@ def test_label_that_names_no_lease(space: str) -> None:
             "spec": {},
         }
     )
-    e2e.until("the pod leads", lambda: answer(space, "typo").get("is_leader"), 60)
+    kube.until("the pod leads", lambda: answer(space, "typo").get("is_leader"), 60)
 
 
 def described(space: str, name: str, reason: str) -> str:
     """Return the line of `kubectl describe pod` with this reason."""
-    lines = e2e.kubectl("describe", "pod", name, "-n", space).splitlines()
+    lines = kube.kubectl("describe", "pod", name, "-n", space).splitlines()
     return next((line for line in lines if reason in line), "")
 
 
@@ -103,23 +103,23 @@ def test_lease_of_another_namespace(space: str, deploy: Deploy, tmp_path: Path) 
     """
     app = deploy(3.0)
     leader = app.leader()
-    with e2e.namespace(f"{space}-other") as other:
-        by_hand = e2e.run(
+    with kube.namespace(f"{space}-other") as other:
+        by_hand = kube.run(
             *(sys.executable, "-m", "leaderlease", "inject", "--endpoints", CLIENTS),
-            *("--tls-ca", str(authority(tmp_path)), "--image", f"{e2e.IMAGES['agent']}:{e2e.TAG}"),
+            *("--tls-ca", str(authority(tmp_path)), "--image", f"{kube.IMAGES['agent']}:{kube.TAG}"),
             *("--pull-policy", "Never"),
             stdin=yaml.safe_dump(pod(other, "intruder", app.name)),
         )
         body = yaml.safe_load(by_hand)
         body["spec"]["initContainers"][0]["args"] += ["--namespace", space]
-        e2e.apply(body)
+        kube.apply(body)
         refused = f"{app.lease}: {other}/intruder "
 
         def log() -> str:
-            return e2e.kubectl("logs", "intruder", "-n", other, "-c", "leaderlease", is_checked=False)
+            return kube.kubectl("logs", "intruder", "-n", other, "-c", "leaderlease", is_checked=False)
 
-        e2e.until("the log tells", lambda: refused in log(), 60)
-        e2e.until("the application is told", lambda: refused in answer(other, "intruder").get("reason", ""), 30)
+        kube.until("the log tells", lambda: refused in log(), 60)
+        kube.until("the application is told", lambda: refused in answer(other, "intruder").get("reason", ""), 30)
         assert answer(other, "intruder")["is_leader"] is False
     assert app.journal.terms() == [leader.term]
 
@@ -135,7 +135,7 @@ def issued(app: App, audience: str = AUDIENCE, *, is_bound: bool = True) -> str:
         f"--bound-object-name={metadata['name']}",
         f"--bound-object-uid={metadata['uid']}",
     )
-    return e2e.kubectl(
+    return kube.kubectl(
         *("create", "token", app.name, "-n", app.namespace, f"--audience={audience}"), *(bound if is_bound else ())
     ).strip()
 
@@ -148,7 +148,7 @@ def forged(genuine: str, kid: str) -> str:
 
 def nodes() -> list[str]:
     """Return the addresses of the quorum's pods, which the host reaches."""
-    pods = e2e.get("pods", "-n", e2e.NAMESPACE, "-l", e2e.QUORUM_LABELS)
+    pods = kube.get("pods", "-n", kube.NAMESPACE, "-l", kube.QUORUM_LABELS)
     return [f"{one['status']['podIP']}:7400" for one in pods]
 
 
@@ -183,7 +183,7 @@ async def test_tokens_that_are_not_for_us(deploy: Deploy, tmp_path: Path) -> Non
         for node, text in (await refusal(ca, token, app.lease)).items():
             assert sentence in text, f"{title}, {node}: {text}"
             assert "\n" not in text
-    for text in (await refusal(ca, genuine, f"{e2e.NAMESPACE}/anything")).values():
+    for text in (await refusal(ca, genuine, f"{kube.NAMESPACE}/anything")).values():
         assert said.OWN_NAMESPACE in text
 
 
@@ -193,42 +193,42 @@ async def test_tokens_that_are_not_for_us(deploy: Deploy, tmp_path: Path) -> Non
 @pytest.mark.usefixtures("installed")
 def test_disk_of_another_cluster() -> None:
     """A node on a claim that another cluster wrote ends with its own code, and `kubectl describe pod` shows why."""
-    with e2e.namespace(f"e2e-moved-{int(time.time()) % 100_000}") as space:
+    with kube.namespace(f"e2e-moved-{int(time.time()) % 100_000}") as space:
         first, second = str(uuid.uuid4()), str(uuid.uuid4())
         release(space, first, "--wait")
-        e2e.run("helm", "uninstall", "moved", "-n", space, "--wait")
+        kube.run("helm", "uninstall", "moved", "-n", space, "--wait")
         # Helm does not wait for the pods of a StatefulSet, and the one that goes has the name of the next.
-        e2e.kubectl("wait", "pod", "--all", "-n", space, "--for=delete", "--timeout=60s", is_checked=False)
-        e2e.until("the pod is gone", lambda: not e2e.get("pods", "-n", space), 60)
+        kube.kubectl("wait", "pod", "--all", "-n", space, "--for=delete", "--timeout=60s", is_checked=False)
+        kube.until("the pod is gone", lambda: not kube.get("pods", "-n", space), 60)
         try:
             release(space, second)
-            ended = e2e.until("the node gives up", lambda: termination(space), 60)
+            ended = kube.until("the node gives up", lambda: termination(space), 60)
             assert ended["exitCode"] == WRONG_DIRECTORY
             names(ended["message"], first, second)
-            names(e2e.kubectl("describe", "pod", "moved-node-0", "-n", space), first, second)
+            names(kube.kubectl("describe", "pod", "moved-node-0", "-n", space), first, second)
         finally:
-            e2e.run("helm", "uninstall", "moved", "-n", space, "--wait")
+            kube.run("helm", "uninstall", "moved", "-n", space, "--wait")
 
 
 def release(space: str, cluster: str, *extra: str) -> None:
     """Install a quorum of one node without an operator."""
     values = {
-        **e2e.values(),
+        **kube.values(),
         "fullnameOverride": "moved",
         "crds": {"enabled": False},
         "quorum": {"name": "moved", "clusterUID": cluster},
-        "node": {**e2e.values()["node"], "replicas": 1},
+        "node": {**kube.values()["node"], "replicas": 1},
         "operator": {"replicas": 0},
     }
-    e2e.run(
-        *("helm", "install", "moved", str(e2e.CHART), "-n", space, "--timeout", "120s", "-f", "-", *extra),
+    kube.run(
+        *("helm", "install", "moved", str(kube.CHART), "-n", space, "--timeout", "120s", "-f", "-", *extra),
         stdin=yaml.safe_dump(values),
     )
 
 
 def termination(space: str) -> dict[str, Any]:
     """Return how the node's container ended."""
-    found = e2e.get("pod", "moved-node-0", "-n", space) or {}
+    found = kube.get("pod", "moved-node-0", "-n", space) or {}
     for status in (found.get("status") or {}).get("containerStatuses") or ():
         for state in (status.get("state") or {}, status.get("lastState") or {}):
             if "terminated" in state:

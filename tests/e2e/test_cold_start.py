@@ -4,9 +4,9 @@ import time
 
 import pytest
 
-from support import e2e
-from support.e2e_report import Report
-from support.e2e_work import Work, load
+from e2e.harness import kube
+from e2e.harness.report import Report
+from e2e.harness.work import Work, load
 
 pytestmark = [pytest.mark.e2e, pytest.mark.alone, pytest.mark.nightly]
 
@@ -25,17 +25,17 @@ def test_a_pod_leads_again_after_all_pods_were_recreated_without_the_webhook(
 ) -> None:
     work.declare()
     work.start(work.template(), kind=kind)
-    e2e.kubectl("cordon", *HOSTS)
+    kube.kubectl("cordon", *HOSTS)
     try:
-        e2e.kubectl("delete", "pods", "--all", "-n", e2e.NAMESPACE)
+        kube.kubectl("delete", "pods", "--all", "-n", kube.NAMESPACE)
         work.kubectl("delete", "pods", "--all")
-        assert not any(e2e.until("the controller has recreated a pod", lambda: has_sidecars(work)))
+        assert not any(kube.until("the controller has recreated a pod", lambda: has_sidecars(work)))
         last = work.jobs()[-1]
     finally:
-        e2e.kubectl("uncordon", *HOSTS)
+        kube.kubectl("uncordon", *HOSTS)
     began = time.monotonic()
     job = work.next_job(after=last)
     report.add(f"cold start, {kind}", seconds=round(time.monotonic() - began, 1), bound=BOUND_S, load=load())
-    e2e.until("the status names the leader", lambda: (work.status().get("holder") or {}).get("podUID") == job.uid)
-    e2e.until("every pod has a sidecar", lambda: has_sidecars(work) == [True, True])
+    kube.until("the status names the leader", lambda: (work.status().get("holder") or {}).get("podUID") == job.uid)
+    kube.until("every pod has a sidecar", lambda: has_sidecars(work) == [True, True])
     assert "EvictedForInjection" in work.kubectl("get", "events")

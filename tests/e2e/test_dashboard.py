@@ -10,9 +10,10 @@ from typing import Any
 
 import pytest
 
-from support import dashboard, e2e_monitors
-from support.e2e import Deploy
-from support.e2e_report import Report
+from e2e.harness import monitors
+from e2e.harness.kube import Deploy
+from e2e.harness.report import Report
+from support import dashboard
 from support.prometheus import Prometheus
 
 WINDOW_S = 30
@@ -31,7 +32,7 @@ pytestmark = [pytest.mark.e2e, pytest.mark.timeout(600)]
 @pytest.fixture
 def watched(deploy: Deploy, tmp_path: Path) -> Iterator[Prometheus]:
     """All that there is: elections, a failover, a change of a LeaderLease, health checks, a leader Service."""
-    with e2e_monitors.prometheus(tmp_path) as prometheus:
+    with monitors.prometheus(tmp_path) as prometheus:
         app = deploy(1.0, annotations=HEALTHY, spec={"leaderService": {"name": "app-leader", "ports": PORTS}})
         for metric, count in PARTS.items():
             prometheus.until(f"{count} pods with {metric}", lambda m=metric, c=count: seen(prometheus, m, c), 60)

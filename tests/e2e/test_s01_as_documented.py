@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from support import e2e
+from e2e.harness import kube
+from e2e.harness.report import Report
 from support.documented import commands, kubernetes_command, shown, type_in
-from support.e2e_report import Report
 from support.manual import DOCS
 
 pytestmark = [pytest.mark.e2e, pytest.mark.alone, pytest.mark.xdist_group("s01_as_documented")]
@@ -38,10 +38,10 @@ OR_NO_MATCH = ' || [ "${PIPESTATUS[*]}" = "0 1" ]'
 def blank(installed: None) -> Iterator[None]:
     """Delete everything; in the end there is the installation of all scenarios again."""
     type_in(shown("install.md", "helm uninstall"))
-    assert e2e.all_objects(e2e.MINE) == set()
+    assert kube.all_objects(kube.MINE) == set()
     yield
-    e2e.install()
-    e2e.settle()
+    kube.install()
+    kube.settle()
 
 
 @pytest.fixture(scope="module")
@@ -50,10 +50,10 @@ def first_steps(blank: None, spaces: list[str]) -> Iterator[int]:
     spaces.append(SPACE)
     install, kill, rest = shown("install.md", "helm install").partition("kubectl delete pod")
     type_in(install)
-    killed = e2e.until("a ready pod leads", settled)
+    killed = kube.until("a ready pod leads", settled)
     type_in(kill + rest)
     yield killed["term"]
-    e2e.dismiss(SPACE)
+    kube.dismiss(SPACE)
 
 
 def test_without_helm(blank: None) -> None:
@@ -62,19 +62,19 @@ def test_without_helm(blank: None) -> None:
     apply, delete = "kubectl apply -k manifests/", "kubectl delete -k manifests/"
     assert apply in page
     assert delete in page
-    is_oldest = json.loads(e2e.kubectl("get", "--raw", "/version"))["minor"] == "29"
+    is_oldest = json.loads(kube.kubectl("get", "--raw", "/version"))["minor"] == "29"
     assert "`--validate=warn`" in page
     type_in(f"{apply} --validate=warn" if is_oldest else apply)
-    e2e.settle()
+    kube.settle()
     type_in(delete)
-    assert e2e.all_objects(e2e.MINE) == set()
+    assert kube.all_objects(kube.MINE) == set()
 
 
 def test_the_next_pod_leads(first_steps: int) -> None:
     """All say the same about who it is."""
-    e2e.until("the next pod leads", lambda: lease()["term"] > first_steps)
-    after = e2e.until("a ready pod leads", settled)
-    table = e2e.kubectl("get", "ll", "-A")
+    kube.until("the next pod leads", lambda: lease()["term"] > first_steps)
+    after = kube.until("a ready pod leads", settled)
+    table = kube.kubectl("get", "ll", "-A")
     print(table)
     heading, row = table.splitlines()[0], next(row for row in table.splitlines() if row.startswith(SPACE))
     assert heading.split() == ["NAMESPACE", "NAME", "HOLDER", "TERM", "READY", "SINCE", "AGE"]
@@ -85,9 +85,9 @@ def test_the_next_pod_leads(first_steps: int) -> None:
 
 def test_runbooks(first_steps: int) -> None:
     """Whoever is woken has no time for a command that does not work."""
-    e2e.kill_processes(e2e.get("pod", "leaderlease-node-2", "-n", e2e.NAMESPACE)["metadata"]["uid"])
-    e2e.until("it was started again, so it has a log of before", lambda: restarts("leaderlease-node-2") > 0)
-    e2e.settle()
+    kube.kill_processes(kube.get("pod", "leaderlease-node-2", "-n", kube.NAMESPACE)["metadata"]["uid"])
+    kube.until("it was started again, so it has a log of before", lambda: restarts("leaderlease-node-2") > 0)
+    kube.settle()
     failed = []
     for command in commands(sorted((DOCS / "runbooks").glob("*.md"))):
         code = next((code for words, code in OTHER_CODES.items() if words in command), 0)
@@ -101,7 +101,7 @@ def test_runbooks(first_steps: int) -> None:
 
 def test_upgrade(first_steps: int) -> None:
     """The commands work, and end; so does the one for what tools have to know that render the chart."""
-    assert e2e.get("leaderquorum", "default")["spec"]["clusterUID"] in type_in(
+    assert kube.get("leaderquorum", "default")["spec"]["clusterUID"] in type_in(
         shown("install.md", "{.spec.clusterUID}")
     )
     type_in(shown("upgrade.md", "helm upgrade"))
@@ -120,45 +120,45 @@ def test_new_authority_and_rollback(first_steps: int) -> None:
     """The first step of replacing the CA adds a trusted one, and a rollback keeps it. The leader stays."""
 
     def trusted() -> int:
-        secret = e2e.get("secret", "leaderlease-node-tls", "-n", e2e.NAMESPACE)
+        secret = kube.get("secret", "leaderlease-node-tls", "-n", kube.NAMESPACE)
         return base64.b64decode(secret["data"]["ca.crt"]).count(b"BEGIN CERTIFICATE")
 
-    e2e.until("the next pod leads", lambda: lease()["term"] > first_steps)
-    before = e2e.until("a ready pod leads", settled)
+    kube.until("the next pod leads", lambda: lease()["term"] > first_steps)
+    before = kube.until("a ready pod leads", settled)
     type_in(kubernetes_command("certificates.md", "annotate secret"))
     type_in(kubernetes_command("upgrade.md", "helm upgrade"))
     assert trusted() == 2
-    e2e.kubectl("annotate", "secret", "leaderlease-node-ca", "-n", e2e.NAMESPACE, "leaderlease.dev/rotate-")
+    kube.kubectl("annotate", "secret", "leaderlease-node-ca", "-n", kube.NAMESPACE, "leaderlease.dev/rotate-")
     type_in(kubernetes_command("upgrade.md", "helm rollback"))
-    e2e.settle()
+    kube.settle()
     assert (trusted(), lease()["term"]) == (2, before["term"])
 
 
 def test_uninstall_and_install_again(first_steps: int, report: Report) -> None:
     """Nothing is left but what has a reason, and terms go on rising on the same disks."""
     before = lease()["term"]
-    e2e.uninstall()
-    left = e2e.all_objects(e2e.MINE)
+    kube.uninstall()
+    left = kube.all_objects(kube.MINE)
     print("left over:", sorted(left))
     assert {kind for kind, _ in left} <= KEPT.keys()
 
-    took = e2e.install()
-    e2e.settle()
-    e2e.until("the example goes on", lambda: lease()["term"] > before, 60)
-    e2e.kubectl("wait", "ll/billing", "-n", SPACE, "--for=condition=Ready", "--timeout=60s")
+    took = kube.install()
+    kube.settle()
+    kube.until("the example goes on", lambda: lease()["term"] > before, 60)
+    kube.kubectl("wait", "ll/billing", "-n", SPACE, "--for=condition=Ready", "--timeout=60s")
     report.add("1 install", seconds=round(took, 1), bound=READY_S, kept=sorted(map(list, left)))
 
 
 def lease() -> dict[str, Any]:
     """Return the status of the example's lease."""
-    return dict(e2e.get("ll", "billing", "-n", SPACE)["status"])
+    return dict(kube.get("ll", "billing", "-n", SPACE)["status"])
 
 
 def settled() -> dict[str, Any] | None:
     """Return that status if three pods are ready, and the holder among them has its label and knows that it leads."""
-    pods = e2e.get("pods", "-n", SPACE)
-    status = e2e.get("ll", "billing", "-n", SPACE).get("status") or {}
-    if len(pods) != 3 or not all(map(e2e.says_ready, [status, *(pod["status"] for pod in pods)])):
+    pods = kube.get("pods", "-n", SPACE)
+    status = kube.get("ll", "billing", "-n", SPACE).get("status") or {}
+    if len(pods) != 3 or not all(map(kube.says_ready, [status, *(pod["status"] for pod in pods)])):
         return None
     holder = status["holder"]["podName"]
     labelled = [pod["metadata"]["name"] for pod in pods if pod["metadata"]["labels"].get(ROLE) == "leader"]
@@ -177,5 +177,5 @@ def ask_sidecar(target: str = "deploy/billing") -> dict[str, Any]:
 
 def restarts(pod: str) -> int:
     """Return how often the container of a node was started again."""
-    (status,) = e2e.get("pod", pod, "-n", e2e.NAMESPACE)["status"]["containerStatuses"]
+    (status,) = kube.get("pod", pod, "-n", kube.NAMESPACE)["status"]["containerStatuses"]
     return int(status["restartCount"])

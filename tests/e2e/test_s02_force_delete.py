@@ -8,9 +8,9 @@ import os
 
 import pytest
 
-from support.e2e import Deploy
-from support.e2e_journal import boottime_ms
-from support.e2e_report import Report
+from e2e.harness.journal import boottime_ms
+from e2e.harness.kube import Deploy
+from e2e.harness.report import Report
 
 TRIALS = int(os.environ.get("E2E_TRIALS", "3"))
 SLACK_S = 0.3

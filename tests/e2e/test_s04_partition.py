@@ -2,10 +2,10 @@
 
 import pytest
 
-from support import e2e
-from support.e2e import Deploy
-from support.e2e_journal import boottime_ms
-from support.e2e_report import Report
+from e2e.harness import kube
+from e2e.harness.journal import boottime_ms
+from e2e.harness.kube import Deploy
+from e2e.harness.report import Report
 
 pytestmark = [pytest.mark.e2e, pytest.mark.alone]
 
@@ -18,9 +18,9 @@ def test_partition_of_the_leader_s_node(deploy: Deploy, report: Report) -> None:
     """The old leader stops believing before anybody else begins, and comes back as a standby of the new one."""
     app = deploy(3.0)
     leader = app.leader()
-    with e2e.partitioned(leader.node) as began:
+    with kube.partitioned(leader.node) as began:
         after = app.journal.next_reign(leader.term, app.duration_s + 10)
-        e2e.sleep_until(began + CUT_S * 1000)
+        kube.sleep_until(began + CUT_S * 1000)
     healed = boottime_ms()
     old = next(reign for reign in app.journal.reigns() if reign.term == leader.term)
     assert old.until_ms < after.at

@@ -5,10 +5,10 @@ from typing import Any
 
 import pytest
 
-from support import e2e
-from support.e2e import App, Deploy
-from support.e2e_journal import boottime_ms
-from support.e2e_report import Report
+from e2e.harness import kube
+from e2e.harness.journal import boottime_ms
+from e2e.harness.kube import App, Deploy
+from e2e.harness.report import Report
 
 pytestmark = [pytest.mark.e2e, pytest.mark.alone, pytest.mark.longer]
 
@@ -24,18 +24,18 @@ def test_api_server_away(deploy: Deploy, report: Report) -> None:
     """Renewals go on; a standby takes over; status, Service and Events show it after the return."""
     app = deploy(3.0, spec={"leaderService": SERVICE})
     leader = app.leader()
-    e2e.until("the Service leads to the leader", lambda: traffic(app) == [leader.uid])
-    with e2e.broken(("api", "stop"), ("api", "start")) as began:
-        e2e.sleep_until(began + AWAY_S / 3 * 1000)
+    kube.until("the Service leads to the leader", lambda: traffic(app) == [leader.uid])
+    with kube.broken(("api", "stop"), ("api", "start")) as began:
+        kube.sleep_until(began + AWAY_S / 3 * 1000)
         app.journal.read()
         assert app.journal.leaderless_ms(began, boottime_ms() - 500) == []
         after, taken = app.crash(leader)
-        e2e.sleep_until(began + AWAY_S * 1000)
+        kube.sleep_until(began + AWAY_S * 1000)
         assert app.journal.leaderless_ms(after.at, boottime_ms() - 500) == []
     back = boottime_ms()
-    e2e.until("the status shows it", lambda: app.status().get("term") == after.term)
-    e2e.until("the Service leads to the new leader", lambda: traffic(app) == [after.uid])
-    e2e.until("an Event tells", lambda: after.term in elected_terms(app))
+    kube.until("the status shows it", lambda: app.status().get("term") == after.term)
+    kube.until("the Service leads to the new leader", lambda: traffic(app) == [after.uid])
+    kube.until("an Event tells", lambda: after.term in elected_terms(app))
     converged = (boottime_ms() - back) / 1000
     report.add(
         "5 API server away",
@@ -50,12 +50,12 @@ def test_api_server_away(deploy: Deploy, report: Report) -> None:
 
 def traffic(app: App) -> list[str]:
     """Return the pods to which the leader Service leads."""
-    slices = e2e.get("endpointslices", "-n", app.namespace, "-l", "kubernetes.io/service-name=app-leader") or []
+    slices = kube.get("endpointslices", "-n", app.namespace, "-l", "kubernetes.io/service-name=app-leader") or []
     return [endpoint["targetRef"]["uid"] for one in slices for endpoint in one.get("endpoints") or []]
 
 
 def elected_terms(app: App) -> list[int]:
     """Return the terms whose election an Event tells of."""
-    events: list[dict[str, Any]] = e2e.get("events.events.k8s.io", "-n", app.namespace) or []
+    events: list[dict[str, Any]] = kube.get("events.events.k8s.io", "-n", app.namespace) or []
     words = [event.get("note", "").replace(",", " ").split() for event in events if event["reason"] == "LeaderElected"]
     return [int(word.strip(".")) for note in words for word in note if word.strip(".").isdigit()]

@@ -4,10 +4,10 @@ import statistics
 
 import pytest
 
-from support import e2e
-from support.e2e import App, Deploy
-from support.e2e_journal import boottime_ms
-from support.e2e_report import Report
+from e2e.harness import kube
+from e2e.harness.journal import boottime_ms
+from e2e.harness.kube import App, Deploy
+from e2e.harness.report import Report
 
 pytestmark = pytest.mark.e2e
 
@@ -21,9 +21,9 @@ def test_rolling_restart_of_the_quorum(deploy: Deploy, report: Report) -> None:
     app = deploy(3.0)
     leader = app.leader()
     began = boottime_ms()
-    e2e.kubectl("rollout", "restart", e2e.QUORUM, "-n", e2e.NAMESPACE)
-    e2e.wait_restarted()
-    e2e.settle()
+    kube.kubectl("rollout", "restart", kube.QUORUM, "-n", kube.NAMESPACE)
+    kube.wait_restarted()
+    kube.settle()
     ended = boottime_ms()
     now = app.leader()
     report.add("6 rolling restart of the quorum", seconds=round((ended - began) / 1000, 1), leases_lost=0)
@@ -46,10 +46,10 @@ def roll_out(app: App) -> float:
     leader = app.leader()
     old = {pod["metadata"]["uid"] for pod in app.pods()}
     began = boottime_ms()
-    e2e.kubectl("rollout", "restart", f"deployment/{app.name}", "-n", app.namespace)
-    e2e.kubectl("rollout", "status", f"deployment/{app.name}", "-n", app.namespace, "--timeout=120s")
+    kube.kubectl("rollout", "restart", f"deployment/{app.name}", "-n", app.namespace)
+    kube.kubectl("rollout", "status", f"deployment/{app.name}", "-n", app.namespace, "--timeout=120s")
     after = app.journal.next_reign(leader.term, 30)
-    e2e.until("the old pods are gone", lambda: not old & {pod["metadata"]["uid"] for pod in all_pods(app)})
+    kube.until("the old pods are gone", lambda: not old & {pod["metadata"]["uid"] for pod in all_pods(app)})
     app.wait_ready()
     assert after.uid not in old
     assert app.journal.terms(began) == [leader.term, leader.term + 1]
@@ -58,5 +58,5 @@ def roll_out(app: App) -> float:
 
 def all_pods(app: App) -> list[dict[str, dict[str, str]]]:
     """Return the pods of an application, those that end included."""
-    found: list[dict[str, dict[str, str]]] = e2e.get("pods", "-n", app.namespace, "-l", f"app={app.name}")
+    found: list[dict[str, dict[str, str]]] = kube.get("pods", "-n", app.namespace, "-l", f"app={app.name}")
     return found

@@ -2,9 +2,9 @@
 
 import pytest
 
-from support.e2e import Deploy
-from support.e2e_journal import boottime_ms
-from support.e2e_report import Report
+from e2e.harness.journal import boottime_ms
+from e2e.harness.kube import Deploy
+from e2e.harness.report import Report
 
 pytestmark = pytest.mark.e2e
 

@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from support import e2e
-from support.e2e import App, Deploy
-from support.e2e_journal import Line, boottime_ms
-from support.e2e_report import Report
+from e2e.harness import kube
+from e2e.harness.journal import Line, boottime_ms
+from e2e.harness.kube import App, Deploy
+from e2e.harness.report import Report
 
 pytestmark = pytest.mark.e2e
 
@@ -23,7 +23,7 @@ def declared(app: App) -> None:
         body = app.leaderlease()
         return body["status"].get("observedGeneration") == body["metadata"]["generation"]
 
-    e2e.until("declared", is_declared, 30)
+    kube.until("declared", is_declared, 30)
 
 
 def assert_goes_on(app: App, leader: Line, since_ms: float) -> None:
@@ -38,7 +38,7 @@ def assert_nobody_follows(app: App, leader: Line) -> None:
     app.force_delete(leader.pod)
     app.journal.wait("the leader ends", lambda line: line.uid == leader.uid and not line.believes, 10)
     gone = boottime_ms()
-    e2e.sleep_until(gone + QUIET_S * 1000)
+    kube.sleep_until(gone + QUIET_S * 1000)
     assert app.journal.terms(gone) == []
 
 
@@ -77,12 +77,12 @@ def test_deletion_and_creation(deploy: Deploy, report: Report) -> None:
     """Deletion does not hang, nobody new leads under a deleted lease, and the term goes on rising afterwards."""
     app = deploy(1.0)
     leader, body, began = app.leader(), app.leaderlease(), boottime_ms()
-    e2e.kubectl("delete", "ll", app.name, "-n", app.namespace, f"--timeout={DELETION_S:g}s")
+    kube.kubectl("delete", "ll", app.name, "-n", app.namespace, f"--timeout={DELETION_S:g}s")
     deleted = (boottime_ms() - began) / 1000
     assert_nobody_follows(app, leader)
     metadata = {"name": app.name, "namespace": app.namespace}
-    e2e.kubectl("create", "-f", "-", stdin=json.dumps({**body, "metadata": metadata}))
+    kube.kubectl("create", "-f", "-", stdin=json.dumps({**body, "metadata": metadata}))
     after = app.journal.next_reign(leader.term, 30)
     report.add("9 deletion", seconds=round(deleted, 3), bound=DELETION_S, terms=[leader.term, after.term])
     assert after.term > leader.term
-    e2e.until("the status shows it", lambda: app.status().get("term") == after.term, 30)
+    kube.until("the status shows it", lambda: app.status().get("term") == after.term, 30)

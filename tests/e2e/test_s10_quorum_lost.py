@@ -4,11 +4,12 @@ from pathlib import Path
 
 import pytest
 
-from support import dashboard, e2e, e2e_monitors
-from support.e2e import Deploy
-from support.e2e_journal import boottime_ms
-from support.e2e_members import cordoned
-from support.e2e_report import Report
+from e2e.harness import kube, monitors
+from e2e.harness.journal import boottime_ms
+from e2e.harness.kube import Deploy
+from e2e.harness.members import cordoned
+from e2e.harness.report import Report
+from support import dashboard
 
 pytestmark = [pytest.mark.e2e, pytest.mark.alone]
 
@@ -25,17 +26,19 @@ def test_two_of_three_nodes_gone(deploy: Deploy, report: Report, tmp_path: Path)
     """Holders stop at their own deadlines and nobody new leads; it is told, the alert fires, and it heals by itself."""
     app = deploy(3.0)
     leader = app.leader()
-    members = sorted(e2e.get("pods", "-n", e2e.NAMESPACE, "-l", e2e.QUORUM_LABELS), key=lambda p: p["metadata"]["name"])
+    members = sorted(
+        kube.get("pods", "-n", kube.NAMESPACE, "-l", kube.QUORUM_LABELS), key=lambda p: p["metadata"]["name"]
+    )
     lost = members[1:]
-    with e2e_monitors.prometheus(tmp_path, ALERT_AFTER) as prometheus, cordoned(e2e.nodes()):
+    with monitors.prometheus(tmp_path, ALERT_AFTER) as prometheus, cordoned(kube.nodes()):
         prometheus.until("all nodes are scraped", lambda: prometheus.query(AVAILABLE), patience_s=60)
         began = boottime_ms()
         names = [pod["metadata"]["name"] for pod in lost]
-        e2e.kubectl("delete", "pod", *names, "-n", e2e.NAMESPACE, "--force", "--grace-period=0", "--wait=false")
+        kube.kubectl("delete", "pod", *names, "-n", kube.NAMESPACE, "--force", "--grace-period=0", "--wait=false")
         for pod in lost:
-            e2e.kill_processes(pod["metadata"]["uid"])
+            kube.kill_processes(pod["metadata"]["uid"])
         gone = boottime_ms()
-        e2e.until("the LeaderQuorum says it", lambda: e2e.quorum_condition("Available") == "False", 30)
+        kube.until("the LeaderQuorum says it", lambda: kube.quorum_condition("Available") == "False", 30)
         told = (boottime_ms() - gone) / 1000
         prometheus.until("the alert fires", lambda: prometheus.query(ALERT), patience_s=120)
         fired = (boottime_ms() - gone) / 1000
@@ -55,5 +58,5 @@ def test_two_of_three_nodes_gone(deploy: Deploy, report: Report, tmp_path: Path)
         alert_after_s=round(fired, 1),
         recovered_after_s=round((after.at - back) / 1000, 3),
     )
-    e2e.settle()
+    kube.settle()
     app.wait_ready()

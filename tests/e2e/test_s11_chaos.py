@@ -12,11 +12,11 @@ from typing import Any
 
 import pytest
 
-from support import e2e
-from support.e2e import App, Deploy
-from support.e2e_journal import boottime_ms
-from support.e2e_many import LEASES, Crowd, Gap, until_held
-from support.e2e_report import Report
+from e2e.harness import kube
+from e2e.harness.journal import boottime_ms
+from e2e.harness.kube import App, Deploy
+from e2e.harness.many import LEASES, Crowd, Gap, until_held
+from e2e.harness.report import Report
 
 pytestmark = pytest.mark.e2e
 
@@ -44,11 +44,11 @@ class Scene:
 
     def last(self, began_ms: float) -> None:
         """Let a fault last for a while."""
-        e2e.sleep_until(began_ms + self.dice.uniform(*FAULT_S) * 1000)
+        kube.sleep_until(began_ms + self.dice.uniform(*FAULT_S) * 1000)
 
     def some_pod(self, labels: str, namespace: str) -> Any:
         """Return any pod that lives."""
-        pods = [pod for pod in e2e.get("pods", "-n", namespace, "-l", labels) if is_alive(pod)]
+        pods = [pod for pod in kube.get("pods", "-n", namespace, "-l", labels) if is_alive(pod)]
         return self.dice.choice(sorted(pods, key=lambda pod: str(pod["metadata"]["name"])))
 
     def clients(self) -> Any:
@@ -74,60 +74,62 @@ def leaders_are_deleted_by_force(scene: Scene) -> None:
     clients = scene.clients()["metadata"]["name"]
     leader = scene.app.leader().pod
     scene.app.force_delete(leader)
-    e2e.kubectl(*("delete", "pod", clients, "-n", scene.crowd.namespace, "--force", "--grace-period=0", "--wait=false"))
+    kube.kubectl(
+        *("delete", "pod", clients, "-n", scene.crowd.namespace, "--force", "--grace-period=0", "--wait=false")
+    )
 
 
 def leaders_are_killed(scene: Scene) -> None:
     """All processes of the application's leader, and of a pod of clients; the kubelet starts them again."""
     clients = scene.clients()["metadata"]["uid"]
     for uid in (scene.app.leader().uid, clients):
-        e2e.kill_processes(uid)
+        kube.kill_processes(uid)
 
 
 def node_loses_power(scene: Scene) -> None:
     """A Kubernetes node with everything on it, a node of the quorum included."""
-    name = scene.dice.choice(e2e.nodes())
-    with e2e.broken(("node", "kill", name), ("node", "start", name)) as began:
+    name = scene.dice.choice(kube.nodes())
+    with kube.broken(("node", "kill", name), ("node", "start", name)) as began:
         scene.last(began)
 
 
 def node_is_cut_off(scene: Scene) -> None:
     """A Kubernetes node with everything on it, a node of the quorum included."""
-    name = scene.dice.choice(e2e.nodes())
-    with e2e.partitioned(name) as began:
+    name = scene.dice.choice(kube.nodes())
+    with kube.partitioned(name) as began:
         scene.last(began)
 
 
 def api_server_is_away_and_leaders_are_killed(scene: Scene) -> None:
     """Nobody is there to ask while those who hold die."""
     clients = scene.clients()["metadata"]["uid"]
-    with e2e.broken(("api", "stop"), ("api", "start")) as began:
+    with kube.broken(("api", "stop"), ("api", "start")) as began:
         for uid in (scene.leader_uid(), clients):
-            e2e.kill_processes(uid)
+            kube.kill_processes(uid)
         scene.last(began)
 
 
 def quorum_node_is_killed(scene: Scene) -> None:
     """One of three; the kubelet starts it again."""
-    e2e.kill_processes(scene.some_pod(e2e.QUORUM_LABELS, e2e.NAMESPACE)["metadata"]["uid"])
+    kube.kill_processes(scene.some_pod(kube.QUORUM_LABELS, kube.NAMESPACE)["metadata"]["uid"])
 
 
 def quorum_is_restarted(scene: Scene) -> None:
     """One node after the other."""
-    e2e.kubectl("rollout", "restart", e2e.QUORUM, "-n", e2e.NAMESPACE)
-    e2e.wait_restarted()
+    kube.kubectl("rollout", "restart", kube.QUORUM, "-n", kube.NAMESPACE)
+    kube.wait_restarted()
 
 
 def application_is_rolled_out(scene: Scene) -> None:
     """One pod after the other; the leader hands over."""
     deployment = f"deployment/{scene.app.name}"
-    e2e.kubectl("rollout", "restart", deployment, "-n", scene.app.namespace)
-    e2e.kubectl("rollout", "status", deployment, "-n", scene.app.namespace, "--timeout=120s")
+    kube.kubectl("rollout", "restart", deployment, "-n", scene.app.namespace)
+    kube.kubectl("rollout", "status", deployment, "-n", scene.app.namespace, "--timeout=120s")
 
 
 def operators_are_away(scene: Scene) -> None:
     """Both replicas are killed, and none comes back for a while."""
-    with e2e.operators_away() as began:
+    with kube.operators_away() as began:
         scene.last(began)
 
 
@@ -174,7 +176,7 @@ def strike(scene: Scene, fault: Callable[[Scene], None]) -> Wound:
     began = boottime_ms()
     fault(scene)
     end = boottime_ms() + RECOVERY_S * 1000
-    e2e.sleep_until(end)
+    kube.sleep_until(end)
     settle(scene)
     gaps = scene.crowd.gaps(began, end)
     return Wound(
@@ -190,13 +192,13 @@ def settle(scene: Scene) -> None:
 
     A container that died several times is started late, which tests the kubelet alone: its pod is replaced.
     """
-    for namespace in (e2e.NAMESPACE, scene.crowd.namespace):
-        for pod in e2e.get("pods", "-n", namespace):
+    for namespace in (kube.NAMESPACE, scene.crowd.namespace):
+        for pod in kube.get("pods", "-n", namespace):
             if is_alive(pod) and waits_for_its_next_start(pod):
                 name = pod["metadata"]["name"]
-                e2e.kubectl("delete", "pod", name, "-n", namespace, "--force", "--grace-period=0", "--wait=false")
-    e2e.settle()
-    e2e.kubectl("rollout", "status", "statefulset/crowd", "-n", scene.crowd.namespace, "--timeout=120s")
+                kube.kubectl("delete", "pod", name, "-n", namespace, "--force", "--grace-period=0", "--wait=false")
+    kube.settle()
+    kube.kubectl("rollout", "status", "statefulset/crowd", "-n", scene.crowd.namespace, "--timeout=120s")
     scene.app.wait_ready()
     until_held(scene.crowd, HELD_AGAIN_S)
 

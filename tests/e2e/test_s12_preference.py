@@ -4,10 +4,10 @@ import copy
 
 import pytest
 
-from support import e2e
-from support.e2e import Deploy
-from support.e2e_journal import boottime_ms
-from support.e2e_report import Report
+from e2e.harness import kube
+from e2e.harness.journal import boottime_ms
+from e2e.harness.kube import Deploy
+from e2e.harness.report import Report
 
 pytestmark = pytest.mark.e2e
 
@@ -20,7 +20,7 @@ def test_priority_takes_the_lease_and_gives_it_back(deploy: Deploy, report: Repo
     """A pod with a higher priority leads after one handover, and is followed by another when it goes."""
     app = deploy(3.0, annotations={PRIORITY: "1"}, spec={"preference": {"policy": "Priority"}})
     leader, began = app.leader(), boottime_ms()
-    template = copy.deepcopy(e2e.get("deployment", app.name, "-n", app.namespace)["spec"]["template"])
+    template = copy.deepcopy(kube.get("deployment", app.name, "-n", app.namespace)["spec"]["template"])
     name = f"{app.name}-preferred"
     metadata = {
         "name": name,
@@ -28,7 +28,7 @@ def test_priority_takes_the_lease_and_gives_it_back(deploy: Deploy, report: Repo
         "labels": template["metadata"]["labels"],
         "annotations": {PRIORITY: "5"},
     }
-    e2e.apply({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": template["spec"]})
+    kube.apply({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": template["spec"]})
     preferred = app.journal.next_reign(leader.term, 60)
     assert (preferred.pod, preferred.term) == (name, leader.term + 1)
     waits = app.journal.wait("the one before waits", lambda line: line.uid == leader.uid and line.leader == name, 30)

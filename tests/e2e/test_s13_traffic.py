@@ -6,14 +6,13 @@ from typing import Any
 
 import pytest
 
-from support import e2e, e2e_many
-from support.e2e_journal import boottime_ms
-from support.e2e_report import Report
-from support.e2e_work import SERVICE, Caller, Work
+from e2e.harness import kube, many
+from e2e.harness.journal import boottime_ms
+from e2e.harness.report import Report
+from e2e.harness.work import SERVICE, Caller, Work
 
 pytestmark = pytest.mark.e2e
 
-SUPPORT = Path(e2e.__file__).parent
 START_S = 12.0
 """How long the application takes to start."""
 LEASES = 200
@@ -39,13 +38,13 @@ def test_requests_during_a_roll_out_of_a_slow_application(work: Work, report: Re
 @pytest.mark.alone
 def test_endpoints_after_the_host_of_many_leaders_is_lost(space: str, report: Report) -> None:
     """Every Service leads to the next holder, whatever else there is to write."""
-    e2e.apply(*_leases(space))
-    e2e.apply(*_holders(space))
-    e2e.kubectl("rollout", "status", "statefulset/crowd", "-n", space, "--timeout=120s")
-    e2e.until("every Service has an endpoint", lambda: len(_endpoints(space)) == LEASES)
+    kube.apply(*_leases(space))
+    kube.apply(*_holders(space))
+    kube.kubectl("rollout", "status", "statefulset/crowd", "-n", space, "--timeout=120s")
+    kube.until("every Service has an endpoint", lambda: len(_endpoints(space)) == LEASES)
     before = _endpoints(space)
     victim = max(set(before.values()), key=list(before.values()).count)
-    pod = next(pod for pod in e2e.get("pods", "-n", space) if pod["metadata"]["name"] == victim)
+    pod = next(pod for pod in kube.get("pods", "-n", space) if pod["metadata"]["name"] == victim)
     waiting = {name for name, leader in before.items() if leader == victim}
     moved: list[float] = []
 
@@ -57,16 +56,16 @@ def test_endpoints_after_the_host_of_many_leaders_is_lost(space: str, report: Re
         return not waiting
 
     node = pod["spec"]["nodeName"]
-    with e2e.broken(("node", "kill", node), ("node", "start", node)) as began:
-        e2e.until("every endpoint has moved", all_moved)
-    e2e.settle()
+    with kube.broken(("node", "kill", node), ("node", "start", node)) as began:
+        kube.until("every endpoint has moved", all_moved)
+    kube.settle()
     report.add_trials(f"13 host lost with {len(moved)} of {LEASES} leaders, endpoints follow after", "s", moved)
 
 
 def _endpoints(space: str) -> dict[str, str]:
     """Return the pod that each leader's Service leads to."""
     found = {}
-    for one in e2e.get("endpointslices", "-n", space):
+    for one in kube.get("endpointslices", "-n", space):
         ready = [end for end in one.get("endpoints") or () if (end.get("conditions") or {}).get("ready") is not False]
         if ready and "targetRef" in ready[0]:
             found[one["metadata"]["labels"]["kubernetes.io/service-name"]] = ready[0]["targetRef"]["name"]
@@ -74,16 +73,16 @@ def _endpoints(space: str) -> dict[str, str]:
 
 
 def _leases(space: str) -> Iterator[dict[str, Any]]:
-    for body in e2e_many.leases(space, LEASES):
+    for body in many.leases(space, LEASES):
         body["spec"]["leaderService"] = {"name": f"{body['metadata']['name']}-leader", "ports": PORTS}
         yield body
 
 
 def _holders(space: str) -> Iterator[dict[str, Any]]:
     """Yield pods that start one after the other, so that the first one leads everything."""
-    for body in e2e_many.pods(space, Path("/tmp"), LEASES):
+    for body in many.pods(space, Path("/tmp"), LEASES):
         if body["kind"] == "ConfigMap":
-            body["data"]["crowd.py"] = (SUPPORT / "e2e_holder.py").read_text()
+            body["data"]["crowd.py"] = (kube.PROGRAMS / "holder.py").read_text()
         elif body["kind"] == "StatefulSet":
             body["spec"]["podManagementPolicy"] = "OrderedReady"
         yield body

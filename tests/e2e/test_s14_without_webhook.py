@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 import yaml
 
-from support import e2e
+from e2e.harness import kube
 from support.documented import ROOT, shown, type_in
 
 pytestmark = pytest.mark.e2e
@@ -18,13 +18,13 @@ COMMENTED = re.compile(r"^#   (kubectl (?:-n|create) .*)$", re.MULTILINE)
 
 def holder(space: str, lease: str) -> str:
     """Return the pod that a LeaderLease names; empty if nobody leads."""
-    status = (e2e.get("ll", lease, "-n", space) or {}).get("status") or {}
+    status = (kube.get("ll", lease, "-n", space) or {}).get("status") or {}
     return str((status.get("holder") or {}).get("podName", ""))
 
 
 def role(space: str, pod: str) -> str:
     """Return what a pod is marked as."""
-    return str(e2e.get("pod", pod, "-n", space)["metadata"]["labels"].get("leaderlease.dev/role", ""))
+    return str(kube.get("pod", pod, "-n", space)["metadata"]["labels"].get("leaderlease.dev/role", ""))
 
 
 @pytest.mark.parametrize(("file", "lease"), [("run", "reports"), ("sdk", "invoices")])
@@ -34,11 +34,11 @@ def test_pods_elect_without_a_sidecar(space: str, file: str, lease: str, tmp_pat
     commands = COMMENTED.findall(example.read_text())
     assert len(commands) == 2
     type_in("\n".join(commands).replace("kubectl create", f"kubectl -n {space} create"), tmp_path)
-    e2e.kubectl("apply", "-n", space, "-f", str(example))
-    first = e2e.until("a pod leads", lambda: holder(space, lease))
-    e2e.until("it is marked", lambda: role(space, first) == "leader")
-    e2e.kubectl("delete", "pod", first, "-n", space, "--wait=false")
-    e2e.until("the next one leads", lambda: holder(space, lease) not in ("", first))
+    kube.kubectl("apply", "-n", space, "-f", str(example))
+    first = kube.until("a pod leads", lambda: holder(space, lease))
+    kube.until("it is marked", lambda: role(space, first) == "leader")
+    kube.kubectl("delete", "pod", first, "-n", space, "--wait=false")
+    kube.until("the next one leads", lambda: holder(space, lease) not in ("", first))
 
 
 def test_manifests_that_bring_the_sidecar(space: str, tmp_path: Path) -> None:
@@ -49,8 +49,8 @@ def test_manifests_that_bring_the_sidecar(space: str, tmp_path: Path) -> None:
     injected = (tmp_path / "injected.yaml").read_text()
     template = _deployment(list(yaml.safe_load_all(injected)))["spec"]["template"]
     assert [one["name"] for one in template["spec"]["initContainers"]] == ["leaderlease"]
-    e2e.kubectl("apply", "-n", space, "-f", "-", stdin=injected)
-    e2e.until("a pod leads", lambda: holder(space, "billing"))
+    kube.kubectl("apply", "-n", space, "-f", "-", stdin=injected)
+    kube.until("a pod leads", lambda: holder(space, "billing"))
 
 
 def test_a_pod_on_its_hosts_network_leads(space: str) -> None:
@@ -60,8 +60,8 @@ def test_a_pod_on_its_hosts_network_leads(space: str) -> None:
     spec["replicas"] = 1
     spec["template"]["metadata"]["annotations"] = {"leaderlease.dev/host-network": "true"}
     spec["template"]["spec"] |= {"hostNetwork": True, "dnsPolicy": "ClusterFirstWithHostNet"}
-    e2e.apply(*({**body, "metadata": {**body["metadata"], "namespace": space}} for body in bodies))
-    e2e.until("it leads", lambda: holder(space, "billing"))
+    kube.apply(*({**body, "metadata": {**body["metadata"], "namespace": space}} for body in bodies))
+    kube.until("it leads", lambda: holder(space, "billing"))
 
 
 def _deployment(bodies: list[Any]) -> Any:

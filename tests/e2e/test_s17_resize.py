@@ -6,17 +6,17 @@ from typing import Any
 import pytest
 import yaml
 
-from support import e2e
+from e2e.harness import kube
+from e2e.harness.journal import boottime_ms
+from e2e.harness.kube import Deploy
+from e2e.harness.many import Crowd, until_held
+from e2e.harness.members import events, healthy_uids, lose_disks, quorum, scale_by_hand, until_members
+from e2e.harness.report import Report
 from support.documented import kubernetes_command, type_in
-from support.e2e import Deploy
-from support.e2e_journal import boottime_ms
-from support.e2e_many import Crowd, until_held
-from support.e2e_members import events, healthy_uids, lose_disks, quorum, scale_by_hand, until_members
-from support.e2e_report import Report
 
 pytestmark = [pytest.mark.e2e, pytest.mark.alone, pytest.mark.timeout(600)]
 
-WHERE = ("-n", e2e.NAMESPACE)
+WHERE = ("-n", kube.NAMESPACE)
 CROWD_CPU = "400m"
 """What docs/sizing.md tells a node to request for the load of the crowd."""
 
@@ -43,12 +43,12 @@ def sized_for_crowd(installed: None) -> Iterator[None]:
     """Restart the nodes with the CPU request that the crowd needs, and afterwards with the default."""
     request = f"node.resources.requests.cpu={CROWD_CPU}"
     try:
-        e2e.helm("upgrade", e2e.RELEASE, str(e2e.CHART), "--reuse-values", "--set", request)
-        e2e.wait_restarted()
+        kube.helm("upgrade", kube.RELEASE, str(kube.CHART), "--reuse-values", "--set", request)
+        kube.wait_restarted()
         yield
     finally:
-        e2e.install()
-        e2e.wait_restarted()
+        kube.install()
+        kube.wait_restarted()
 
 
 @pytest.fixture
@@ -57,7 +57,7 @@ def crowd_keeps_leases(sized_for_crowd: None, crowd: Crowd) -> Iterator[None]:
 
     The status of these leases keeps the control plane busy. It must not take the CPU time that the pods request.
     """
-    with e2e.broken(("cpu", "nodes-first"), ("cpu", "equal")) as began:
+    with kube.broken(("cpu", "nodes-first"), ("cpu", "equal")) as began:
         yield
         ended = boottime_ms()
     until_held(crowd, 60.0)
@@ -78,7 +78,7 @@ def resize(replicas: int) -> float:
 
 def pods() -> dict[str, tuple[str, int]]:
     """Return the uid and the restarts of each node's pod."""
-    found = e2e.get("pods", *WHERE, "-l", e2e.QUORUM_LABELS)
+    found = kube.get("pods", *WHERE, "-l", kube.QUORUM_LABELS)
     return {
         pod["metadata"]["name"]: (pod["metadata"]["uid"], pod["status"]["containerStatuses"][0]["restartCount"])
         for pod in found
@@ -87,7 +87,7 @@ def pods() -> dict[str, tuple[str, int]]:
 
 def stateful_set() -> Any:
     """Return the StatefulSet of the nodes."""
-    return e2e.get(e2e.QUORUM, *WHERE)
+    return kube.get(kube.QUORUM, *WHERE)
 
 
 @pytest.mark.usefixtures("leader_stays")
@@ -96,7 +96,7 @@ def test_kubectl_scale(report: Report) -> None:
     before, resized = pods(), events("QuorumResized")
     grow_s = resize(5)
     assert len(quorum()["spec"]["endpoints"]) == 5 + 1, "the nodes and their Service"
-    assert e2e.get("pdb", "leaderlease-node", *WHERE)["status"]["desiredHealthy"] == 3
+    assert kube.get("pdb", "leaderlease-node", *WHERE)["status"]["desiredHealthy"] == 3
     first = healthy_uids()
     shrink_s = resize(3)
     assert len(quorum()["spec"]["endpoints"]) == 3 + 1
@@ -114,16 +114,16 @@ def test_unchanged_values_keep_the_size() -> None:
     """Neither Helm nor a manifest that was rendered without the cluster undoes ``kubectl scale``."""
     resize(5)
     before, epoch = pods(), quorum()["status"]["epoch"]
-    given = {**e2e.values(), "quorum": {"clusterUID": quorum()["spec"]["clusterUID"]}}
-    [manifest] = e2e.template(e2e.CHART, "-s", "templates/node-statefulset.yaml", given=given)
+    given = {**kube.values(), "quorum": {"clusterUID": quorum()["spec"]["clusterUID"]}}
+    [manifest] = kube.template(kube.CHART, "-s", "templates/node-statefulset.yaml", given=given)
     assert manifest["spec"]["replicas"] == 3
     for _ in range(2):
-        e2e.install()
+        kube.install()
         # As Helm: Helm 4 refuses to change fields that another manager has taken.
         options = ("--server-side", "--force-conflicts", "--field-manager=helm")
-        e2e.kubectl("apply", *options, "-f", "-", stdin=yaml.safe_dump(manifest))
+        kube.kubectl("apply", *options, "-f", "-", stdin=yaml.safe_dump(manifest))
         assert stateful_set()["spec"]["replicas"] == 5
-    e2e.kubectl("delete", "pods", *WHERE, "-l", e2e.OPERATOR_LABELS)
+    kube.kubectl("delete", "pods", *WHERE, "-l", kube.OPERATOR_LABELS)
     until_members(5)
     assert (pods(), quorum()["status"]["epoch"]) == (before, epoch)
 
@@ -145,13 +145,13 @@ def test_helm_upgrade_under_load() -> None:
 def test_operator_killed_under_load() -> None:
     """All replicas of the operator die after the first step of a resize; new ones finish it."""
     scale(5)
-    e2e.until("the StatefulSet has grown", lambda: stateful_set()["spec"]["replicas"] == 5)
-    with e2e.operators_away():
+    kube.until("the StatefulSet has grown", lambda: stateful_set()["spec"]["replicas"] == 5)
+    with kube.operators_away():
         assert quorum()["status"]["total"] == 3
     until_members(5)
     scale(3)
-    e2e.until("the removal has begun", lambda: quorum()["status"].get("progress") or quorum()["status"]["total"] == 3)
-    with e2e.operators_away():
+    kube.until("the removal has begun", lambda: quorum()["status"].get("progress") or quorum()["status"]["total"] == 3)
+    with kube.operators_away():
         pass
     until_members(3)
 
@@ -163,7 +163,7 @@ def test_lost_disk_under_load(report: Report) -> None:
     before, lost, replaced = healthy_uids(), events("MemberLost"), events("MemberReplaced")
     began = boottime_ms()
     type_in(kubernetes_command("disks.md", "delete pvc"))
-    e2e.until("another member has its name", lambda: healthy_uids() - before)
+    kube.until("another member has its name", lambda: healthy_uids() - before)
     until_members(3)
     report.add("17 lost disk under load", replaced_s=(boottime_ms() - began) / 1000)
     assert (len(events("MemberLost") - lost), len(events("MemberReplaced") - replaced)) == (1, 1)
@@ -197,7 +197,7 @@ def test_a_resized_quorum_can_be_given_up(deploy: Deploy) -> None:
     resize(5)
     leader = app.leader()
     lose_disks(0, 2, 4)
-    e2e.until("the majority is lost", lambda: e2e.quorum_condition("Available") == "False")
+    kube.until("the majority is lost", lambda: kube.quorum_condition("Available") == "False")
     type_in(kubernetes_command("disks.md", "give-up"))
     assert app.journal.next_reign(leader.term, 180).term >> 40 == (leader.term >> 40) + 1
     until_members(5)

@@ -4,10 +4,10 @@ import signal
 
 import pytest
 
-from support import e2e
-from support.e2e_journal import boottime_ms
-from support.e2e_report import Report
-from support.e2e_work import COMMAND, SERVICE, Caller, Job, Work, load, overlap_ms
+from e2e.harness import kube
+from e2e.harness.journal import boottime_ms
+from e2e.harness.report import Report
+from e2e.harness.work import COMMAND, SERVICE, Caller, Job, Work, load, overlap_ms
 
 pytestmark = pytest.mark.e2e
 
@@ -44,7 +44,7 @@ def test_deleted_during_a_job(
     job = work.start(work.template({"JOB_S": JOB_S, "NEED_S": need_s}, annotations))
     work.kubectl("delete", "pod", job.pod, "--wait=false")
     after = work.next_job(after=job)
-    last = e2e.until("the job ends", lambda: [one for one in work.jobs() if one.uid == job.uid and one.ended_ms])[-1]
+    last = kube.until("the job ends", lambda: [one for one in work.jobs() if one.uid == job.uid and one.ended_ms])[-1]
     report.add(
         f"18 leader deleted during a job, lease of {duration}, annotations: {', '.join(annotations) or 'none'}",
         two_work_s=round(overlap_ms(work.jobs()) / 1000, 3),
@@ -86,7 +86,7 @@ def test_killed_without_api_server(work: Work, report: Report, trials: int) -> N
     work.declare()
     work.start(work.template(), replicas=trials + 1)
     taken = []
-    with e2e.broken(("api", "stop"), ("api", "start")):
+    with kube.broken(("api", "stop"), ("api", "start")):
         for trial in range(trials):
             job = at_work(work, trial)
             killed_ms = work.kill(job)
@@ -142,13 +142,13 @@ def test_killed_after_a_restart_of_its_sidecar(work: Work) -> None:
 def test_lease_leaves_a_dead_standby(work: Work) -> None:
     """The standby is elected because no other pod waits. The lease is longer than the scenario waits."""
     work.declare("10m")
-    e2e.apply(work.pod("first", work.template()))
+    kube.apply(work.pod("first", work.template()))
     job = work.next_job()
-    e2e.apply(work.pod("dead", work.template()))
+    kube.apply(work.pod("dead", work.template()))
     work.wait_ready(2)
-    work.send(e2e.get("pod", "dead", "-n", work.space)["metadata"]["uid"], COMMAND[-1], signal.SIGKILL)
+    work.send(kube.get("pod", "dead", "-n", work.space)["metadata"]["uid"], COMMAND[-1], signal.SIGKILL)
     work.kubectl("wait", "pod/dead", "--for=condition=Ready=false", "--timeout=60s")
     work.kubectl("delete", "pod", "first", "--wait=false")
-    e2e.until("the dead pod holds the lease", lambda: work.status().get("holder", {}).get("podName") == "dead")
-    e2e.apply(work.pod("third", work.template()))
+    kube.until("the dead pod holds the lease", lambda: work.status().get("holder", {}).get("podName") == "dead")
+    kube.apply(work.pod("third", work.template()))
     assert work.next_job(after=job).pod == "third"

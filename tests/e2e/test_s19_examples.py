@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from support import e2e
-from support.e2e_journal import boottime_ms
-from support.e2e_report import Report
-from support.e2e_work import Caller, example, load
+from e2e.harness import kube
+from e2e.harness.journal import boottime_ms
+from e2e.harness.report import Report
+from e2e.harness.work import Caller, example, load
 
 pytestmark = pytest.mark.e2e
 
@@ -32,33 +32,33 @@ def test_the_first_leader_stays(space: str, changes: dict[str, Any]) -> None:
     """Its pod may become ready later than the others."""
     bodies = example("billing.yaml", space)
     bodies[-1]["spec"]["template"]["spec"]["containers"][0] |= changes
-    e2e.apply(*bodies)
-    e2e.kubectl("rollout", "status", "deployment/billing", "-n", space, "--timeout=120s")
-    e2e.sleep_until(boottime_ms() + QUIET_MS)
-    logs = [e2e.kubectl("logs", pod["metadata"]["name"], "-c", "app", "-n", space) for pod in pods(space, "billing")]
+    kube.apply(*bodies)
+    kube.kubectl("rollout", "status", "deployment/billing", "-n", space, "--timeout=120s")
+    kube.sleep_until(boottime_ms() + QUIET_MS)
+    logs = [kube.kubectl("logs", pod["metadata"]["name"], "-c", "app", "-n", space) for pod in pods(space, "billing")]
     assert re.findall(r"I lead, under term (\d+)", "".join(logs)) == ["1"], logs
     assert any(log.endswith("I lead, under term 1\n") for log in logs), logs
 
 
 def pods(space: str, app: str = "web") -> list[Any]:
     """Return the pods of an example, also those that terminate."""
-    return list(e2e.get("pods", "-n", space, "-l", f"app={app}"))
+    return list(kube.get("pods", "-n", space, "-l", f"app={app}"))
 
 
 def holder(space: str) -> dict[str, str]:
     """Return ``status.holder``; empty while nobody leads."""
-    return dict(e2e.get("ll", "web", "-n", space)["status"].get("holder") or {})
+    return dict(kube.get("ll", "web", "-n", space)["status"].get("holder") or {})
 
 
 def wait_rolled_out(space: str) -> None:
     """Wait until three pods are ready, and no other is left."""
-    e2e.kubectl("rollout", "status", "deployment/web", "-n", space, "--timeout=120s")
-    e2e.until("the old pods are gone", lambda: len(pods(space)) == 3, poll_s=0.5)
+    kube.kubectl("rollout", "status", "deployment/web", "-n", space, "--timeout=120s")
+    kube.until("the old pods are gone", lambda: len(pods(space)) == 3, poll_s=0.5)
 
 
 def rollout(space: str) -> None:
     """Replace all pods."""
-    e2e.kubectl("rollout", "restart", "deployment/web", "-n", space)
+    kube.kubectl("rollout", "restart", "deployment/web", "-n", space)
     wait_rolled_out(space)
 
 
@@ -66,18 +66,18 @@ def transfer(space: str) -> None:
     """Move the lease with the command line."""
     successor = min({pod["metadata"]["name"] for pod in pods(space)} - {holder(space)["podName"]})
     command = ("leaderlease", "transfer", f"{space}/web", "--to", successor)
-    e2e.kubectl("exec", e2e.QUORUM, "-n", e2e.NAMESPACE, "-c", "node", "--", *command)
+    kube.kubectl("exec", kube.QUORUM, "-n", kube.NAMESPACE, "-c", "node", "--", *command)
 
 
 def drain(space: str) -> None:
     """Evict everything but the caller from the leader's host, also a node of the quorum and any operator."""
     host = holder(space)["nodeName"]
     try:
-        e2e.kubectl("drain", host, "--ignore-daemonsets", "--delete-emptydir-data", "--pod-selector=app!=caller")
+        kube.kubectl("drain", host, "--ignore-daemonsets", "--delete-emptydir-data", "--pod-selector=app!=caller")
     finally:
-        e2e.kubectl("uncordon", host)
+        kube.kubectl("uncordon", host)
     wait_rolled_out(space)
-    e2e.settle()
+    kube.settle()
 
 
 @pytest.mark.parametrize(
@@ -94,9 +94,9 @@ def test_requests_to_the_leader(
     space: str, tmp_path: Path, report: Report, event: Callable[[str], None], trials: int
 ) -> None:
     """Another pod leads and the Service answers again. The failed requests are reported."""
-    server = e2e.ROOT / "examples" / "python" / "leader_only_server.py"
-    e2e.kubectl("create", "configmap", "web", f"--from-file={server}", "-n", space)
-    e2e.apply(*example("web.yaml", space))
+    server = kube.ROOT / "examples" / "python" / "leader_only_server.py"
+    kube.kubectl("create", "configmap", "web", f"--from-file={server}", "-n", space)
+    kube.apply(*example("web.yaml", space))
     wait_rolled_out(space)
     caller = Caller(space, tmp_path / "requests", "web-leader:80")
     failed = []

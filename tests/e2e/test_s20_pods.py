@@ -3,8 +3,8 @@
 import pytest
 import yaml
 
-from support import e2e
-from support.e2e_work import SERVICE, Caller, Work
+from e2e.harness import kube
+from e2e.harness.work import SERVICE, Caller, Work
 
 pytestmark = pytest.mark.e2e
 
@@ -13,16 +13,16 @@ ROLE = "leaderlease.dev/role"
 
 def roles(work: Work) -> dict[str, str]:
     """Return the role labels of the namespace, by pod."""
-    pods = e2e.get("pods", "-n", work.space, "-l", ROLE) or ()
+    pods = kube.get("pods", "-n", work.space, "-l", ROLE) or ()
     return {pod["metadata"]["name"]: pod["metadata"]["labels"][ROLE] for pod in pods}
 
 
 def test_slow_starter_gives_way(work: Work) -> None:
     """It was elected when no pod was ready."""
     work.declare()
-    e2e.apply(work.pod("slow", work.template({"START_S": 600})))
-    e2e.until("the slow pod holds the lease", lambda: work.status().get("holder"))
-    e2e.apply(work.pod("quick", work.template()))
+    kube.apply(work.pod("slow", work.template({"START_S": 600})))
+    kube.until("the slow pod holds the lease", lambda: work.status().get("holder"))
+    kube.apply(work.pod("quick", work.template()))
     job = work.next_job()
     assert (job.pod, job.term) == ("quick", 2)
 
@@ -35,12 +35,12 @@ def test_relabelled_leader(work: Work) -> None:
     work.kubectl("label", "pod", job.pod, "app=quarantine", "--overwrite")
     after = work.next_job(after=job)
     assert caller.wait_steady() == after.pod != job.pod
-    e2e.until("it is a standby", lambda: roles(work)[job.pod] == "standby")
+    kube.until("it is a standby", lambda: roles(work)[job.pod] == "standby")
     work.kubectl("label", "pod", after.pod, "leaderlease.dev/inject-")
     third = work.next_job(after=after)
     assert caller.wait_steady() == third.pod
     assert third.pod not in (job.pod, after.pod)
-    e2e.until(
+    kube.until(
         "only the leader has that role", lambda: [p for p, r in roles(work).items() if r == "leader"] == [third.pod]
     )
     assert after.pod not in roles(work)
@@ -51,7 +51,7 @@ def test_debug_copies(work: Work) -> None:
     work.declare(candidates={})
     job = work.start(work.template(), replicas=1)
     # kubectl 1.29 lacks this option, and always keeps the annotations.
-    keep = [option for option in ("--keep-annotations",) if option in e2e.kubectl("debug", "--help")]
+    keep = [option for option in ("--keep-annotations",) if option in kube.kubectl("debug", "--help")]
     for name, options in {"plain": [], "annotated": keep}.items():
         work.kubectl("debug", job.pod, f"--copy-to={name}", *options, "--container=app", "--", "sleep", "600")
     work.kubectl("wait", "pod/plain", "pod/annotated", "--for=jsonpath={.status.phase}=Running", "--timeout=60s")
@@ -68,7 +68,7 @@ def test_application_on_our_port(work: Work, port: int) -> None:
         "readinessProbe": {"tcpSocket": {"port": port}, "periodSeconds": 1},
     }
     pod = work.pod("refused", work.template({"PORT": port}, **container))
-    refusal = e2e.kubectl("create", "-f", "-", stdin=yaml.safe_dump(pod), is_checked=False)
+    refusal = kube.kubectl("create", "-f", "-", stdin=yaml.safe_dump(pod), is_checked=False)
     assert str(port) in refusal
     assert "leaderlease.dev/port" in refusal or "leaderlease.dev/pod-port" in refusal
     job = work.start(work.template({"PORT": port}, {"port": "5050"}, **container), replicas=1)

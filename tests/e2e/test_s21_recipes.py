@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 import yaml
 
-from support import e2e
-from support.e2e_work import COMMAND, IMAGE, PROBE, SERVICE, Caller, Job, Work
+from e2e.harness import kube
+from e2e.harness.work import COMMAND, IMAGE, PROBE, SERVICE, Caller, Job, Work
 from support.manual import block
 from support.program import Program
 
@@ -29,10 +29,10 @@ def spec(word: str) -> dict[str, Any]:
 
 def roll_out(work: Work, replicas: int) -> Job:
     """Restart the Deployment, wait until no old pod is left, and return a job of a new one."""
-    e2e.until("all pods exist", lambda: len(work.pods()) == replicas)
+    kube.until("all pods exist", lambda: len(work.pods()) == replicas)
     old = {pod["metadata"]["uid"] for pod in work.pods()}
     work.kubectl("rollout", "restart", "deployment/app")
-    e2e.until("the old pods are gone", lambda: not old & {pod["metadata"]["uid"] for pod in work.pods()}, poll_s=0.5)
+    kube.until("the old pods are gone", lambda: not old & {pod["metadata"]["uid"] for pod in work.pods()}, poll_s=0.5)
     job = work.next_job()
     assert job.uid not in old
     return job
@@ -51,12 +51,12 @@ def test_port_forward(work: Work, tmp_path: Path) -> None:
     """The request reaches the leader: a standby would answer 503."""
     work.declare(leaderService=SERVICE)
     job = work.start(work.template())
-    e2e.until("the status names the leader", lambda: work.status().get("holder"))
+    kube.until("the status names the leader", lambda: work.status().get("holder"))
     command = block(PAGE, "sh", "port-forward").replace("kubectl ", f"kubectl -n {work.space} ")
     forward = Program("port-forward", tmp_path / "forward.log")
     forward.launch(["bash", "-c", f"exec {command}"], os.environ)
     try:
-        address = e2e.until("it listens", lambda: re.findall(r"from (127\.0\.0\.1:\d+)", forward.output))[0]
+        address = kube.until("it listens", lambda: re.findall(r"from (127\.0\.0\.1:\d+)", forward.output))[0]
         with urllib.request.urlopen(f"http://{address}/", timeout=10) as answer:
             assert answer.read().decode() == job.pod
     finally:
@@ -69,10 +69,10 @@ def test_jobs(work: Work) -> None:
     code = f"{WAIT}\nos.execvp('python3', {COMMAND})"
     template = work.template({"JOBS": 1, "JOB_S": 2}, command=["python3", "-c", code], readinessProbe=None)
     template["spec"]["restartPolicy"] = "Never"
-    e2e.apply(work.body("batch/v1", "Job", spec={"completions": 2, "parallelism": 2, "template": template}))
+    kube.apply(work.body("batch/v1", "Job", spec={"completions": 2, "parallelism": 2, "template": template}))
     work.kubectl("wait", "job/app", "--for=condition=Complete", "--timeout=120s")
     assert [(job.term, job.led_to_the_end) for job in work.jobs()] == [(1, True), (2, True)]
-    e2e.until("no pod has a role", lambda: not e2e.get("pods", "-n", work.space, "-l", "leaderlease.dev/role"))
+    kube.until("no pod has a role", lambda: not kube.get("pods", "-n", work.space, "-l", "leaderlease.dev/role"))
 
 
 def test_ordered_stateful_set(work: Work) -> None:
@@ -82,7 +82,7 @@ def test_ordered_stateful_set(work: Work) -> None:
     assert (first.pod, first.term) == ("app-0", 1)
     work.kubectl("rollout", "restart", "statefulset/app")
     work.kubectl("rollout", "status", "statefulset/app", "--timeout=120s")
-    e2e.until("the new pod 0 works", lambda: (job := work.jobs()[-1]).pod == "app-0" and job.uid != first.uid)
+    kube.until("the new pod 0 works", lambda: (job := work.jobs()[-1]).pod == "app-0" and job.uid != first.uid)
 
 
 @pytest.mark.nightly
@@ -92,7 +92,7 @@ def test_stateful_set_ready_only_as_leader(work: Work) -> None:
     options = {"podManagementPolicy": "Parallel", "updateStrategy": {"type": "OnDelete"}}
     work.apply(work.template(readinessProbe=AS_LEADER), 3, "StatefulSet", serviceName="app", **options)
     job = work.next_job()
-    e2e.until("three pods run", lambda: [pod["status"]["phase"] for pod in work.pods()] == ["Running"] * 3)
+    kube.until("three pods run", lambda: [pod["status"]["phase"] for pod in work.pods()] == ["Running"] * 3)
     work.kubectl("delete", "pod", job.pod, "--wait=false")
     assert work.next_job(after=job).uid != job.uid
 
@@ -105,5 +105,5 @@ def test_init_container(work: Work) -> None:
     work.apply(template, **spec("maxUnavailable"))
     work.next_job()
     roll_out(work, 2)
-    e2e.until("the kubelet reports the start", lambda: any(pod["status"]["phase"] == "Running" for pod in work.pods()))
+    kube.until("the kubelet reports the start", lambda: any(pod["status"]["phase"] == "Running" for pod in work.pods()))
     assert sorted(pod["status"]["phase"] for pod in work.pods()) == ["Pending", "Running"]

@@ -8,16 +8,17 @@ from typing import Any
 import pytest
 import yaml
 
-from support import aging, e2e
-from support.e2e import App, Deploy
-from support.e2e_journal import Line, boottime_ms
-from support.e2e_report import Report
+from e2e.harness import kube
+from e2e.harness.journal import Line, boottime_ms
+from e2e.harness.kube import App, Deploy
+from e2e.harness.report import Report
+from support import aging
 
 CONDITION = "CertificateExpiresSoon"
 CRON_JOB = "cronjob/leaderlease-certificates"
 LEFT_S = 150
 """Longer than it takes to see the warning and to renew."""
-HERE = ("-n", e2e.NAMESPACE)
+HERE = ("-n", kube.NAMESPACE)
 CAS = ("secret/leaderlease-node-ca", "secret/leaderlease-webhook-ca")
 
 pytestmark = [pytest.mark.e2e, pytest.mark.alone, pytest.mark.nightly, pytest.mark.timeout(900)]
@@ -25,7 +26,7 @@ pytestmark = [pytest.mark.e2e, pytest.mark.alone, pytest.mark.nightly, pytest.ma
 
 def secret(name: str) -> Any:
     """Return a Secret of the installation."""
-    return e2e.get("secret", f"leaderlease-{name}", *HERE)
+    return kube.get("secret", f"leaderlease-{name}", *HERE)
 
 
 def in_secrets() -> dict[str, Any]:
@@ -35,27 +36,27 @@ def in_secrets() -> dict[str, Any]:
 
 def bundles() -> set[str]:
     """Return the caBundles of the webhooks."""
-    found = e2e.get("mutatingwebhookconfiguration", f"leaderlease-{e2e.NAMESPACE}")
+    found = kube.get("mutatingwebhookconfiguration", f"leaderlease-{kube.NAMESPACE}")
     return {one["clientConfig"]["caBundle"] for one in found["webhooks"]}
 
 
 def patch(target: str, body: dict[str, Any]) -> None:
     """Change an object under the name of the CronJob, whose next run gives the fields up."""
     arguments = ("--type=merge", "--field-manager=leaderlease", "--patch-file=/dev/stdin")
-    e2e.kubectl("patch", target, *HERE, *arguments, stdin=json.dumps(body))
+    kube.kubectl("patch", target, *HERE, *arguments, stdin=json.dumps(body))
 
 
 def remount() -> None:
     """Save a minute: a kubelet updates the mounted Secrets at once when their pod changes."""
-    e2e.kubectl("annotate", "pods", *HERE, "-l", e2e.MINE, "--overwrite", f"remount={time.time()}", is_checked=False)
+    kube.kubectl("annotate", "pods", *HERE, "-l", kube.MINE, "--overwrite", f"remount={time.time()}", is_checked=False)
 
 
 def run_job() -> None:
     """Run the CronJob now."""
     name = f"renew-{time.time_ns()}"
-    e2e.kubectl("create", "job", name, f"--from={CRON_JOB}", *HERE)
-    e2e.kubectl("wait", f"job/{name}", "--for=condition=Complete", "--timeout=120s", *HERE)
-    e2e.kubectl("delete", "job", name, "--ignore-not-found", *HERE)
+    kube.kubectl("create", "job", name, f"--from={CRON_JOB}", *HERE)
+    kube.kubectl("wait", f"job/{name}", "--for=condition=Complete", "--timeout=120s", *HERE)
+    kube.kubectl("delete", "job", name, "--ignore-not-found", *HERE)
 
 
 def finish_replacement() -> None:
@@ -70,7 +71,7 @@ def wait_until_pods_trust(app: App, *, cas: int) -> None:
     """Check how many CAs the nodes trust, and wait until the application's pods have them."""
     trusted = aging.entry(secret("node-tls"), "ca.crt").decode()
     assert trusted.count("BEGIN CERTIFICATE") == cas
-    e2e.until(
+    kube.until(
         "the pods trust the same CAs as the nodes",
         lambda: remount() or all(trusted in pod["metadata"]["annotations"].values() for pod in app.pods()),
         poll_s=3,
@@ -79,14 +80,14 @@ def wait_until_pods_trust(app: App, *, cas: int) -> None:
 
 def upgrade(*arguments: str) -> int:
     """Upgrade the installation, and return the revision."""
-    e2e.helm("upgrade", e2e.RELEASE, str(e2e.CHART), "--reuse-values", *arguments)
-    return int(yaml.safe_load(e2e.run("helm", "status", e2e.RELEASE, *HERE, "-o", "json"))["version"])
+    kube.helm("upgrade", kube.RELEASE, str(kube.CHART), "--reuse-values", *arguments)
+    return int(yaml.safe_load(kube.run("helm", "status", kube.RELEASE, *HERE, "-o", "json"))["version"])
 
 
 def assert_new_pod_joins(app: App, leader: Line, since_ms: float) -> None:
     """A new pod gets a sidecar that reaches the nodes, and the leader has kept its term without a break."""
     app.force_delete(next(pod["metadata"]["name"] for pod in app.pods() if pod["metadata"]["uid"] != leader.uid))
-    e2e.until("the pod is replaced", lambda: len(app.pods()) == 3)
+    kube.until("the pod is replaced", lambda: len(app.pods()) == 3)
     assert [len(pod["spec"].get("initContainers", ())) for pod in app.pods()] == [1, 1, 1]
     app.wait_ready()
     assert app.journal.leaderless_ms(since_ms, boottime_ms() - 500) == []
@@ -99,7 +100,7 @@ def restored(space: str) -> Iterator[None]:
     yield
     patch(CRON_JOB, {"spec": {"suspend": False}})
     run_job()
-    e2e.install()
+    kube.install()
 
 
 @pytest.mark.usefixtures("restored")
@@ -108,30 +109,30 @@ def test_certificates_are_renewed_without_helm_and_survive_a_rollback(deploy: De
     leader, began = app.leader(), boottime_ms()
     patch(CRON_JOB, {"spec": {"suspend": True}})
     first = upgrade("--set", "tls.selfSigned.schedule=* * * * *")
-    assert e2e.quorum_condition(CONDITION) == ""
+    assert kube.quorum_condition(CONDITION) == ""
 
     expires = boottime_ms() + 1000 * LEFT_S
     for kind, ca in aging.LEAVES.items():
         patch(
             f"secret/leaderlease-{kind}-tls", aging.aged(kind, secret(f"{kind}-tls"), secret(f"{ca}-ca"), left_s=LEFT_S)
         )
-    e2e.until("the LeaderQuorum warns", lambda: remount() or e2e.quorum_condition(CONDITION) == "True", poll_s=3)
-    events = e2e.get("events", "-n", "default", "--field-selector", f"reason={CONDITION}")
+    kube.until("the LeaderQuorum warns", lambda: remount() or kube.quorum_condition(CONDITION) == "True", poll_s=3)
+    events = kube.get("events", "-n", "default", "--field-selector", f"reason={CONDITION}")
     assert {one["type"] for one in events} == {"Warning"}
 
     resumed = time.monotonic()
     patch(CRON_JOB, {"spec": {"suspend": False}})
     ends = lambda: [aging.certificate(secret(f"{kind}-tls")).not_valid_after_utc for kind in aging.LEAVES]  # noqa: E731
-    e2e.until("the CronJob renews", lambda: min(ends()).timestamp() > time.time() + 364 * 86_400, poll_s=1)
+    kube.until("the CronJob renews", lambda: min(ends()).timestamp() > time.time() + 364 * 86_400, poll_s=1)
     renewed_s = time.monotonic() - resumed
-    e2e.until("the warning ends", lambda: remount() or e2e.quorum_condition(CONDITION) == "", 180, poll_s=3)
-    e2e.sleep_until(expires)
+    kube.until("the warning ends", lambda: remount() or kube.quorum_condition(CONDITION) == "", 180, poll_s=3)
+    kube.sleep_until(expires)
     assert_new_pod_joins(app, leader, began)
 
     renewed = in_secrets()
     upgrade()
     assert in_secrets() == renewed
-    e2e.roll_back(first)
+    kube.roll_back(first)
     assert in_secrets() == renewed
     assert_new_pod_joins(app, leader, began)
     report.add("22 certificates", renewed_s=round(renewed_s, 1), leases_lost=0)
@@ -144,7 +145,7 @@ def test_replaced_cas_survive_a_rollback(deploy: Deploy, report: Report) -> None
     app = deploy(10.0)
     leader, began = app.leader(), boottime_ms()
     first, old = upgrade(), in_secrets()
-    e2e.kubectl("annotate", *CAS, *HERE, "--overwrite", f"leaderlease.dev/rotate={time.time()}")
+    kube.kubectl("annotate", *CAS, *HERE, "--overwrite", f"leaderlease.dev/rotate={time.time()}")
     run_job()
     wait_until_pods_trust(app, cas=2)
     finish_replacement()
@@ -154,7 +155,7 @@ def test_replaced_cas_survive_a_rollback(deploy: Deploy, report: Report) -> None
     assert_new_pod_joins(app, leader, began)
 
     upgrade()
-    rollback_s = e2e.roll_back(first)
+    rollback_s = kube.roll_back(first)
     assert in_secrets() == replaced
     assert bundles() == {replaced["webhook-tls"]["ca.crt"]}
     assert_new_pod_joins(app, leader, began)

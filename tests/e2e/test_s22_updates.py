@@ -5,17 +5,17 @@ from collections.abc import Iterator
 
 import pytest
 
-from support import e2e
+from e2e.harness import kube
+from e2e.harness.journal import boottime_ms
+from e2e.harness.kube import Deploy
+from e2e.harness.members import quorum, until_members
+from e2e.harness.report import Report
 from support.documented import kubernetes_command, type_in
-from support.e2e import Deploy
-from support.e2e_journal import boottime_ms
-from support.e2e_members import quorum, until_members
-from support.e2e_report import Report
 
 pytestmark = [pytest.mark.e2e, pytest.mark.alone, pytest.mark.nightly, pytest.mark.timeout(900)]
 
-WHERE = ("-n", e2e.NAMESPACE)
-UPGRADE = ("upgrade", e2e.RELEASE, str(e2e.CHART), "--reuse-values")
+WHERE = ("-n", kube.NAMESPACE)
+UPGRADE = ("upgrade", kube.RELEASE, str(kube.CHART), "--reuse-values")
 
 
 @pytest.fixture(autouse=True)
@@ -30,36 +30,36 @@ def leader_stays(deploy: Deploy) -> Iterator[None]:
 
 def uids() -> list[str]:
     """Return the uids of the nodes' pods, by ordinal."""
-    return [pod["metadata"]["uid"] for pod in e2e.get("pods", *WHERE, "-l", e2e.QUORUM_LABELS)]
+    return [pod["metadata"]["uid"] for pod in kube.get("pods", *WHERE, "-l", kube.QUORUM_LABELS)]
 
 
 def counts() -> tuple[int, int]:
     """Return the updated and the ready replicas."""
-    status = e2e.get(e2e.QUORUM, *WHERE)["status"]
+    status = kube.get(kube.QUORUM, *WHERE)["status"]
     return status.get("updatedReplicas", 0), status.get("readyReplicas", 0)
 
 
 def revision() -> int:
     """Return the revision of the release."""
-    return int(json.loads(e2e.run("helm", "status", e2e.RELEASE, *WHERE, "-o", "json"))["version"])
+    return int(json.loads(kube.run("helm", "status", kube.RELEASE, *WHERE, "-o", "json"))["version"])
 
 
 def test_atomic_upgrade_to_a_missing_image_fails_and_rolls_back() -> None:
     before = uids()
     options = ("--atomic", "--timeout=60s", "--set=images.agent.tag=missing")
-    printed = e2e.run("helm", *UPGRADE, *WHERE, *options, is_checked=False)
+    printed = kube.run("helm", *UPGRADE, *WHERE, *options, is_checked=False)
     assert "has been rolled back" in printed, printed
     assert counts() == (3, 3)
     assert uids()[:2] == before[:2]
-    found = e2e.get("events", "-n", "default", "--field-selector=reason=NodeFailing")
+    found = kube.get("events", "-n", "default", "--field-selector=reason=NodeFailing")
     assert any("leaderlease-node-2 cannot start (ErrImageNeverPull)" in one["message"] for one in found)
 
 
 def test_canary_and_documented_wait_end_when_their_nodes_are_ready(report: Report) -> None:
     before = uids()
-    canary_s = e2e.helm(*UPGRADE, "--set=node.logLevel=warning,node.updateStrategy.partition=2")
+    canary_s = kube.helm(*UPGRADE, "--set=node.logLevel=warning,node.updateStrategy.partition=2")
     assert (counts(), uids()[:2]) == ((1, 3), before[:2])
-    e2e.run("helm", *UPGRADE, *WHERE, "--set=node.updateStrategy.partition=0")
+    kube.run("helm", *UPGRADE, *WHERE, "--set=node.updateStrategy.partition=0")
     assert counts()[0] < 3, "without --wait, Helm does not wait"
     type_in(kubernetes_command("upgrade.md", "rollout status"))
     assert counts() == (3, 3)
@@ -68,8 +68,8 @@ def test_canary_and_documented_wait_end_when_their_nodes_are_ready(report: Repor
 
 def test_rollback_across_a_resize() -> None:
     before = revision()
-    e2e.helm(*UPGRADE, "--set=node.replicas=5")
+    kube.helm(*UPGRADE, "--set=node.replicas=5")
     until_members(5)
-    e2e.roll_back(before)
+    kube.roll_back(before)
     until_members(3)
     assert quorum()["spec"]["replicas"] == 3

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from support import e2e
-from support.e2e_work import SERVICE, Caller, Work
+from e2e.harness import kube
+from e2e.harness.work import SERVICE, Caller, Work
 from support.tenant import write_failure
 
 pytestmark = pytest.mark.e2e
@@ -15,16 +15,16 @@ BACKED_UP = "configmaps,serviceaccounts,services,deployments,endpointslices,lead
 
 def test_quota_of_services_is_used_up(work: Work) -> None:
     """The status names the leader and the quota. When the quota is raised, requests reach the leader."""
-    e2e.apply(work.body("v1", "ResourceQuota", spec={"hard": {"services": "0"}}))
+    kube.apply(work.body("v1", "ResourceQuota", spec={"hard": {"services": "0"}}))
     work.declare(leaderService=SERVICE)
     job = work.start(work.template(), replicas=1)
-    e2e.until("the status names the leader", lambda: work.status().get("holder", {}).get("podName") == job.pod)
-    e2e.until("and quotes the refusal", lambda: "exceeded quota" in write_failure({"status": work.status()}))
-    assert not e2e.says_ready(work.status())
-    assert e2e.get("pod", job.pod, "-n", work.space)["metadata"]["labels"]["leaderlease.dev/role"] == "leader"
+    kube.until("the status names the leader", lambda: work.status().get("holder", {}).get("podName") == job.pod)
+    kube.until("and quotes the refusal", lambda: "exceeded quota" in write_failure({"status": work.status()}))
+    assert not kube.says_ready(work.status())
+    assert kube.get("pod", job.pod, "-n", work.space)["metadata"]["labels"]["leaderlease.dev/role"] == "leader"
     work.kubectl("delete", "resourcequota", "app")
     assert Caller(work.space, work.folder).wait_steady() == job.pod
-    e2e.until("it is ready", lambda: e2e.says_ready(work.status()))
+    kube.until("it is ready", lambda: kube.says_ready(work.status()))
 
 
 @pytest.mark.nightly
@@ -32,22 +32,22 @@ def test_namespace_is_restored(work: Work) -> None:
     """The backup has no owners and no status, and its EndpointSlice has the address of a deleted pod."""
     work.declare(leaderService=SERVICE)
     job = work.start(work.template(), replicas=1)
-    e2e.until("it is ready", lambda: e2e.says_ready(work.status()))
+    kube.until("it is ready", lambda: kube.says_ready(work.status()))
     backup = []
-    for one in e2e.get(BACKED_UP, "-n", work.space):
+    for one in kube.get(BACKED_UP, "-n", work.space):
         one["metadata"] = {k: v for k, v in one["metadata"].items() if k in ("name", "labels", "annotations")}
         one.pop("status", None)
         for key in ("clusterIP", "clusterIPs"):
             one.get("spec", {}).pop(key, None)
         if one["metadata"]["name"] not in ("kube-root-ca.crt", "default"):
             backup.append(one)
-    namespace = {"name": work.space, "labels": e2e.get("namespace", work.space)["metadata"]["labels"]}
-    e2e.kubectl("delete", "namespace", work.space)
-    e2e.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": namespace})
+    namespace = {"name": work.space, "labels": kube.get("namespace", work.space)["metadata"]["labels"]}
+    kube.kubectl("delete", "namespace", work.space)
+    kube.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": namespace})
     backup.sort(key=lambda one: one["kind"] == "LeaderLease")  # as Velero does: custom resources come last
     restored = json.dumps({"apiVersion": "v1", "kind": "List", "items": backup})
-    e2e.kubectl("create", "-n", work.space, "-f", "-", stdin=restored)
+    kube.kubectl("create", "-n", work.space, "-f", "-", stdin=restored)
     after = work.next_job(after=job)
     assert Caller(work.space, work.folder).wait_steady() == after.pod
-    e2e.until("it is ready", lambda: e2e.says_ready(work.status()))
-    assert e2e.get("lease", "app", "-n", work.space)["spec"]["holderIdentity"] == after.pod
+    kube.until("it is ready", lambda: kube.says_ready(work.status()))
+    assert kube.get("lease", "app", "-n", work.space)["spec"]["holderIdentity"] == after.pod

@@ -9,37 +9,37 @@ from typing import Any
 
 import pytest
 
-from support import e2e
+from e2e.harness import kube
+from e2e.harness.journal import boottime_ms
+from e2e.harness.kube import App, Deploy
+from e2e.harness.members import events, lose_disks, quorum, until_members
+from e2e.harness.report import Report
 from support.documented import type_in
-from support.e2e import App, Deploy
-from support.e2e_journal import boottime_ms
-from support.e2e_members import events, lose_disks, quorum, until_members
-from support.e2e_report import Report
 
 pytestmark = [pytest.mark.e2e, pytest.mark.alone, pytest.mark.timeout(600)]
 
 ERA_BITS = 40
-WHERE = ("-n", e2e.NAMESPACE)
+WHERE = ("-n", kube.NAMESPACE)
 PATIENCE_S = 180.0
 FALSE_REPORTS = ("MemberLost", "MemberReplaced", "QuorumResized")
 
 
 def delete_claims() -> None:
     """Uninstall, and delete the disks."""
-    e2e.uninstall()
-    e2e.kubectl("delete", "pvc", "--all", *WHERE)
+    kube.uninstall()
+    kube.kubectl("delete", "pvc", "--all", *WHERE)
 
 
 def delete_namespace() -> None:
     """Delete the namespace without an uninstall: the CA goes, and the LeaderQuorum stays."""
-    e2e.kubectl("delete", "namespace", e2e.NAMESPACE)
+    kube.kubectl("delete", "namespace", kube.NAMESPACE)
 
 
-def install(release: str = e2e.RELEASE, **node: Any) -> float:
+def install(release: str = kube.RELEASE, **node: Any) -> float:
     """Install a release; return the seconds until Helm has ended."""
-    given = e2e.values()
+    given = kube.values()
     given["node"] |= node
-    return e2e.helm("install", release, str(e2e.CHART), "--create-namespace", "-f", "-", given=given)
+    return kube.helm("install", release, str(kube.CHART), "--create-namespace", "-f", "-", given=given)
 
 
 def reinstall(app: App, remove: Callable[[], None], report: Report, title: str, **node: Any) -> int:
@@ -51,7 +51,7 @@ def reinstall(app: App, remove: Callable[[], None], report: Report, title: str, 
     after = app.journal.next_reign(before.term, PATIENCE_S)
     era = before.term >> ERA_BITS
     report.add(f"26 {title}, era {era}", helm_s=round(helm_s, 1), leader_s=round((after.at - began) / 1000, 1))
-    e2e.settle()
+    kube.settle()
     return (after.term >> ERA_BITS) - era
 
 
@@ -69,7 +69,7 @@ def command_in(message: str) -> str:
 
 def until_disks_lost() -> str:
     """Wait until the LeaderQuorum reports lost disks, and return its command."""
-    found = e2e.until(
+    found = kube.until(
         "the disks are lost", lambda: (one := condition("Available")).get("reason") == "DisksLost" and one
     )
     return command_in(found["message"])
@@ -77,24 +77,24 @@ def until_disks_lost() -> str:
 
 def node_uids() -> set[str]:
     """Return the uids of the nodes' pods."""
-    return {pod["metadata"]["uid"] for pod in e2e.get("pods", *WHERE, "-l", e2e.QUORUM_LABELS)}
+    return {pod["metadata"]["uid"] for pod in kube.get("pods", *WHERE, "-l", kube.QUORUM_LABELS)}
 
 
 def in_node(*arguments: str) -> str:
     """Run the command line as an administrator. DNS may still have the addresses of earlier pods."""
     command = ("leaderlease", *arguments, "--endpoints", "localhost:7400")
-    return e2e.kubectl("exec", "leaderlease-node-0", *WHERE, "-c", "node", "--", *command)
+    return kube.kubectl("exec", "leaderlease-node-0", *WHERE, "-c", "node", "--", *command)
 
 
 @pytest.fixture
 def forgets(space: str) -> Iterator[None]:
     """Afterwards, install with a new record: this scenario leaves a long grant or other values."""
     yield
-    for release in e2e.run("helm", "list", *WHERE, "--short").split():
-        e2e.run("helm", "uninstall", release, *WHERE, "--wait")
+    for release in kube.run("helm", "list", *WHERE, "--short").split():
+        kube.run("helm", "uninstall", release, *WHERE, "--wait")
     delete_namespace()
-    e2e.kubectl("delete", "leaderquorums", "-l", "leaderlease.dev/record-of=default")
-    e2e.install()
+    kube.kubectl("delete", "leaderquorums", "-l", "leaderlease.dev/record-of=default")
+    kube.install()
 
 
 def test_reinstall_without_the_claims(deploy: Deploy, report: Report) -> None:
@@ -109,7 +109,7 @@ def test_every_kind_of_reinstall_in_two_eras(deploy: Deploy, report: Report) -> 
     """Disks resume in their era, and running sidecars get the new CA. No Event speaks of single members."""
     app, before = deploy(3.0), [events(reason) for reason in FALSE_REPORTS]
     for _ in range(2):
-        assert reinstall(app, e2e.uninstall, report, "with claims") == 0
+        assert reinstall(app, kube.uninstall, report, "with claims") == 0
         assert reinstall(app, delete_namespace, report, "namespace deleted") == 1
     assert reinstall(app, delete_claims, report, "without claims") == 1
     assert [events(reason) for reason in FALSE_REPORTS] == before
@@ -119,7 +119,7 @@ def test_every_kind_of_reinstall_in_two_eras(deploy: Deploy, report: Report) -> 
 def test_reinstall_with_another_number_of_nodes(deploy: Deploy, report: Report) -> None:
     """Members that have no pod get one first, because their disks may be a majority."""
     app = deploy(3.0)
-    for remove, replicas, eras in ((delete_claims, 5, 1), (e2e.uninstall, 1, 0), (delete_claims, 5, 1)):
+    for remove, replicas, eras in ((delete_claims, 5, 1), (kube.uninstall, 1, 0), (delete_claims, 5, 1)):
         assert reinstall(app, remove, report, f"{replicas} nodes", replicas=replicas) == eras
         until_members(replicas)
     assert reinstall(app, delete_claims, report, "3 nodes after 5") == 1
@@ -131,7 +131,7 @@ def test_reinstall_with_another_number_of_nodes(deploy: Deploy, report: Report) 
 def test_reinstall_waits_for_a_grant_that_no_leader_lease_shows(deploy: Deploy, report: Report) -> None:
     app, longest_s = deploy(3.0), 50
     in_node("declare", "jobs/long", "--duration", f"{longest_s}s")
-    e2e.until("it is recorded", lambda: f'"longestGrantMs":{longest_s}000' in str(e2e.get("leaderquorums")))
+    kube.until("it is recorded", lambda: f'"longestGrantMs":{longest_s}000' in str(kube.get("leaderquorums")))
     before = app.leader()
     delete_claims()
     began = boottime_ms()
@@ -145,13 +145,13 @@ def test_release_with_another_name_has_higher_terms(deploy: Deploy) -> None:
     """Sidecars know only the addresses of the first release, so their pods are recreated."""
     app = deploy(3.0)
     before = app.leader()
-    e2e.uninstall()
+    kube.uninstall()
     try:
-        e2e.helm("install", "other", str(e2e.CHART), "--take-ownership", "-f", "-", given=e2e.values())
-        e2e.kubectl("delete", "pods", "--all", "-n", app.namespace)
+        kube.helm("install", "other", str(kube.CHART), "--take-ownership", "-f", "-", given=kube.values())
+        kube.kubectl("delete", "pods", "--all", "-n", app.namespace)
         assert app.journal.next_reign(before.term, PATIENCE_S).term >> ERA_BITS == (before.term >> ERA_BITS) + 1
     finally:
-        e2e.kubectl("annotate", "--overwrite", "crd", *e2e.DEFINITIONS, f"meta.helm.sh/release-name={e2e.RELEASE}")
+        kube.kubectl("annotate", "--overwrite", "crd", *kube.DEFINITIONS, f"meta.helm.sh/release-name={kube.RELEASE}")
 
 
 @pytest.mark.nightly
@@ -160,11 +160,11 @@ def test_refused_give_up_then_two_lost_disks_then_locks(deploy: Deploy, report: 
     app, refusals = deploy(3.0), events("GiveUpRefused")
     in_node("declare", "jobs/migration", "--duration", "never")
     cluster = quorum()["status"]["clusterUID"]
-    e2e.kubectl("annotate", "--overwrite", "lq", "default", f"leaderlease.dev/give-up={cluster}")
-    e2e.until("it is refused", lambda: condition("GiveUpRefused") and events("GiveUpRefused") - refusals)
+    kube.kubectl("annotate", "--overwrite", "lq", "default", f"leaderlease.dev/give-up={cluster}")
+    kube.until("it is refused", lambda: condition("GiveUpRefused") and events("GiveUpRefused") - refusals)
 
-    e2e.kubectl("delete", "pod", "leaderlease-node-1", "leaderlease-node-2", *WHERE)
-    e2e.settle()
+    kube.kubectl("delete", "pod", "leaderlease-node-1", "leaderlease-node-2", *WHERE)
+    kube.settle()
     assert quorum()["status"]["clusterUID"] == cluster
 
     began = boottime_ms()
@@ -172,27 +172,27 @@ def test_refused_give_up_then_two_lost_disks_then_locks(deploy: Deploy, report: 
     command = until_disks_lost()
     told_s = (boottime_ms() - began) / 1000
     assert command.endswith(f"={cluster}/2")
-    assert "replacing" not in e2e.kubectl("get", "lq")
-    e2e.until("the lease says so", lambda: "DisksLost" in str(app.status()))
+    assert "replacing" not in kube.kubectl("get", "lq")
+    kube.until("the lease says so", lambda: "DisksLost" in str(app.status()))
     before, began = max(app.journal.terms()), boottime_ms()
     type_in(command)
     after = app.journal.next_reign(before, PATIENCE_S)
     assert after.term >> ERA_BITS == (before >> ERA_BITS) + 1
-    e2e.settle()
+    kube.settle()
     assert not condition("GiveUpRefused")
     assert "jobs/migration" in in_node("get")
 
     pods, confirmations = node_uids(), events("LocksEnded")
-    type_in(command_in(e2e.until("locks wait", lambda: condition("LocksWaiting"))["message"]))
-    e2e.until("they are confirmed", lambda: events("LocksEnded") - confirmations and not condition("LocksWaiting"))
+    type_in(command_in(kube.until("locks wait", lambda: condition("LocksWaiting"))["message"]))
+    kube.until("they are confirmed", lambda: events("LocksEnded") - confirmations and not condition("LocksWaiting"))
     assert node_uids() == pods
     report.add("26 two lost disks", told_s=round(told_s, 1), leader_s=round((after.at - began) / 1000, 1))
 
     restored = f"leaderlease.dev/give-up={quorum()['status']['clusterUID']}/restored"
-    e2e.kubectl("annotate", "--overwrite", "lq", "default", restored)
+    kube.kubectl("annotate", "--overwrite", "lq", "default", restored)
     era = (after.term >> ERA_BITS) + 1
     app.journal.next_reign(era << ERA_BITS, PATIENCE_S)
-    e2e.until("the leftover confirms nothing", lambda: f"era {era} " in condition("LocksWaiting").get("message", ""))
+    kube.until("the leftover confirms nothing", lambda: f"era {era} " in condition("LocksWaiting").get("message", ""))
 
 
 @pytest.mark.nightly

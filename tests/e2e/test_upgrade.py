@@ -11,10 +11,10 @@ from typing import Any
 import pytest
 import yaml
 
-from support import e2e
-from support.e2e import App, Deploy
-from support.e2e_journal import Line, boottime_ms
-from support.e2e_report import Report
+from e2e.harness import kube
+from e2e.harness.journal import Line, boottime_ms
+from e2e.harness.kube import App, Deploy
+from e2e.harness.report import Report
 from support.releases import RELEASES, Release, unpack
 
 PARTS_MIN = 5
@@ -34,8 +34,8 @@ class Chart:
 
 def chart(path: Path) -> Chart:
     """Read a chart."""
-    version = yaml.safe_load(e2e.run("helm", "show", "chart", str(path)))["version"]
-    bodies = e2e.template(path, "-s", "templates/crds.yaml")
+    version = yaml.safe_load(kube.run("helm", "show", "chart", str(path)))["version"]
+    bodies = kube.template(path, "-s", "templates/crds.yaml")
     return Chart(path, version, {body["metadata"]["name"]: schemas(body) for body in bodies})
 
 
@@ -55,44 +55,44 @@ def previous(installed: None, release: Release) -> Iterator[Chart]:
     """Install a release on new disks, because other scenarios leave a newer format. Afterwards, the present one."""
     source = unpack(release).root
     package = source / "charts" / "leaderlease"
-    e2e.build_images(source, e2e.PREVIOUS_TAG)
-    e2e.uninstall()
-    e2e.kubectl("delete", "namespace", e2e.NAMESPACE)
-    e2e.kubectl("delete", "crd", *e2e.DEFINITIONS)
+    kube.build_images(source, kube.PREVIOUS_TAG)
+    kube.uninstall()
+    kube.kubectl("delete", "namespace", kube.NAMESPACE)
+    kube.kubectl("delete", "crd", *kube.DEFINITIONS)
     try:
-        e2e.install(package)
-        e2e.settle()
+        kube.install(package)
+        kube.settle()
         yield chart(package)
     finally:
-        e2e.uninstall()
-        e2e.install()
-        e2e.settle()
+        kube.uninstall()
+        kube.install()
+        kube.settle()
 
 
 def test_an_upgrade_and_the_way_back_keep_leases(
     release: Release, previous: Chart, deploy: Deploy, report: Report
 ) -> None:
     """Every pod is replaced twice, and the leader goes on in its term without a break."""
-    present, before = chart(e2e.CHART), revision()
+    present, before = chart(kube.CHART), revision()
     assert present.version != previous.version
     assert_runs(previous)
     app = deploy(3.0)
     lease = app.leaderlease()
 
     leader, began = app.leader(), boottime_ms()
-    upgrade_s = e2e.install()
-    e2e.settle()
+    upgrade_s = kube.install()
+    kube.settle()
     assert_runs(present)
     assert_goes_on(app, leader, began)
 
     app.force_delete(leader.pod)
     after = app.journal.next_reign(leader.term, app.duration_s + 10)
-    e2e.until("the status shows it", lambda: app.status().get("term") == after.term)
+    kube.until("the status shows it", lambda: app.status().get("term") == after.term)
     app.wait_ready()
 
     leader, began = app.leader(), boottime_ms()
-    rollback_s = e2e.roll_back(before)
-    e2e.settle()
+    rollback_s = kube.roll_back(before)
+    kube.settle()
     assert_runs(previous)
     assert_goes_on(app, leader, began)
     kept = app.leaderlease()
@@ -108,18 +108,18 @@ def test_an_upgrade_and_the_way_back_keep_leases(
 
 def revision() -> int:
     """Return the revision of the release."""
-    return int(yaml.safe_load(e2e.run("helm", "status", e2e.RELEASE, "-n", e2e.NAMESPACE, "-o", "json"))["version"])
+    return int(yaml.safe_load(kube.run("helm", "status", kube.RELEASE, "-n", kube.NAMESPACE, "-o", "json"))["version"])
 
 
 def assert_runs(expected: Chart) -> None:
     """Pods are of a chart, and definitions have its schemas."""
     mark = f"leaderlease-{expected.version}"
-    found = e2e.get("pods", "-n", e2e.NAMESPACE, "-l", f"app.kubernetes.io/instance={e2e.RELEASE}")
+    found = kube.get("pods", "-n", kube.NAMESPACE, "-l", f"app.kubernetes.io/instance={kube.RELEASE}")
     pods = [pod for pod in found if "deletionTimestamp" not in pod["metadata"]]
     assert len(pods) >= PARTS_MIN
     assert {pod["metadata"]["labels"]["helm.sh/chart"] for pod in pods} == {mark}
-    for name in e2e.DEFINITIONS:
-        definition = e2e.get("crd", name)
+    for name in kube.DEFINITIONS:
+        definition = kube.get("crd", name)
         assert definition["metadata"]["labels"]["helm.sh/chart"] == mark
         assert schemas(definition) == expected.definitions[name]
 

@@ -1,6 +1,6 @@
 """A node as a value, as far as one lease needs it: the product's own ``step``, and what carries its effects out.
 
-This is ``node/engine/leases.py``, ``renewals.py``, ``releases.py`` and ``driver.py`` without clock and callbacks.
+This is ``node/engine/grants/leases.py``, ``renewals.py``, ``releases.py`` and ``driver.py`` without clock and callbacks.
 Whatever would take longer than nothing is an event of its own: an answer, a look at a due time, or "no answer".
 """
 
@@ -22,12 +22,12 @@ from explore.state import (
     with_times,
 )
 from explore.values import EPOCH, KEY, MEMBERS, QUORUM, STEP_MS, Said, remembered, rule
-from leaderlease.node.engine.learner import released_term
+from leaderlease.node.engine.core.chosen import released_term
+from leaderlease.node.engine.core.reads import ReadState, evaluate
+from leaderlease.node.engine.grants.leases import _free_in_ms, is_known_here
 from leaderlease.node.engine.lease import effects, events
 from leaderlease.node.engine.lease.machine import step
 from leaderlease.node.engine.lease.state import Around, Candidate, Duty, Order, Tenure, places
-from leaderlease.node.engine.leases import _free_in_ms, is_known_here
-from leaderlease.node.engine.reads import ReadState, evaluate
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Holder, Value, digest
 from leaderlease.paxos.messages import Accept, Chosen, Peek, Peeked, Release, Renew, Renewed, RenewItem, StepDown

@@ -22,10 +22,8 @@ from fuzz.exchange import (
     statuses,
 )
 from fuzz.source import Source
-from leaderlease.client.endpoints import Endpoint
-from leaderlease.sidecar.agent import Sidecar
-from leaderlease.sidecar.config import SidecarConfig
-from leaderlease.wire.http import (
+from leaderlease.client.transport.endpoints import Endpoint
+from leaderlease.http.server import (
     BODY_BYTES_MAX,
     HEADER_BYTES_MAX,
     QUERY_FIELDS_MAX,
@@ -34,6 +32,8 @@ from leaderlease.wire.http import (
     Server,
     _Connection,
 )
+from leaderlease.sidecar.agent import Sidecar
+from leaderlease.sidecar.config import SidecarConfig
 
 ALLOWED = frozenset({100, 200, 202, 400, 403, 404, 405, 408, 409, 413, 414, 417, 431, 501, 503, 505})
 PATHS = (

@@ -20,15 +20,15 @@ from fuzz.source import Source
 from leaderlease.cli import inject as injecting
 from leaderlease.cli import node as node_command
 from leaderlease.cli.sidecar import configure, sidecar
-from leaderlease.client.endpoints import parse_endpoints
+from leaderlease.client.transport.endpoints import parse_endpoints
 from leaderlease.controller.injection.inject import Injection
 from leaderlease.controller.injection.parameters import read_parameters
-from leaderlease.controller.own_quorum import read_own_quorum
-from leaderlease.controller.resource import declaration, lease_spec
+from leaderlease.controller.kube.resource import declaration, lease_spec
+from leaderlease.controller.quorums.own_quorum import read_own_quorum
 from leaderlease.errors import ConfigError
 from leaderlease.node.config import check_config, parse_peers
-from leaderlease.node.engine.auth import encode_keys
-from leaderlease.node.engine.declarations import check_spec
+from leaderlease.node.engine.grants.declarations import check_spec
+from leaderlease.node.engine.requests.auth import encode_keys
 from leaderlease.parsing.hosts import parse_address
 from leaderlease.parsing.manifests import read_documents, split_documents
 from leaderlease.parsing.names import parse_identities, parse_leases, parse_name, parse_term

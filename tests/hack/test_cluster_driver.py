@@ -12,12 +12,12 @@ import pytest
 from cluster import cgroups, control_plane, ledger, lifecycle, network, programs, volumes
 from cluster.layout import Cluster
 from cluster.shell import ClusterError
-from support import e2e
+from e2e.harness import kube
 
 
 def _drive(folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
     command = [sys.executable, str(control_plane.DRIVER), "--folder", str(folder), *arguments]
-    return subprocess.run(command, capture_output=True, text=True, timeout=e2e.COMMAND_TIMEOUT_S)
+    return subprocess.run(command, capture_output=True, text=True, timeout=kube.COMMAND_TIMEOUT_S)
 
 
 def _claim(storage_class: str, host: str = "", **spec: str) -> dict[str, Any]:
@@ -141,4 +141,4 @@ def test_a_bound_claim_or_one_of_another_class_gets_no_volume(tmp_path: Path, cl
 
 
 def test_the_tests_ask_for_the_mark_that_the_driver_sets() -> None:
-    assert e2e.CONSENT == lifecycle.CONSENT
+    assert kube.CONSENT == lifecycle.CONSENT

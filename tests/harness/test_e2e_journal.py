@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from leaderlease.client.campaign import LATE
+from e2e.harness.journal import Journal
+from leaderlease.client.core.campaign import LATE
 from support.checkers.history import Violation
-from support.e2e_journal import Journal
 
 LEASE = "shop/billing"
 

@@ -3,7 +3,7 @@
 import json
 from pathlib import Path
 
-from support.e2e_many import LEASES, Crowd, Gap
+from e2e.harness.many import LEASES, Crowd, Gap
 
 LEASE = "shop/l0"
 

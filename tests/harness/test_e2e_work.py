@@ -10,7 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from support.e2e_work import SUPPORT, Job, Work, overlap_ms
+from e2e.harness import kube
+from e2e.harness.work import Job, Work, overlap_ms
 from support.program import Program, free_ports
 from support.waiting import PATIENCE_S, until
 
@@ -45,7 +46,7 @@ def test_the_application_is_unhealthy_from_sigterm_on(tmp_path: Path) -> None:
     file.write_text(json.dumps({"is_leader": True, "term": 1, "valid_until_boottime_ms": 1e15}))
     variables = {"JOB_S": "600", "PORT": str(port), "POD_NAME": "pod", "POD_UID": "uid", "JOURNAL": str(tmp_path)}
     application = Program("the application", tmp_path / "log")
-    application.launch([sys.executable, str(SUPPORT / "e2e_worker.py")], {**variables, "LEADERLEASE_FILE": str(file)})
+    application.launch([sys.executable, str(kube.PROGRAMS / "worker.py")], {**variables, "LEADERLEASE_FILE": str(file)})
     try:
         until("a job begins", work.jobs)
         assert application.process is not None

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
+from e2e.harness.journal import Journal
+from e2e.harness.many import Crowd
 from support.checkers.belief import check_belief
 from support.checkers.history import Violation, read_history
-from support.e2e_journal import Journal
-from support.e2e_many import Crowd
 
 LEASE = "shop/l0"
 

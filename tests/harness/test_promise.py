@@ -2,7 +2,7 @@
 
 import pytest
 
-from leaderlease.client.keepalive import pace_of
+from leaderlease.client.core.keepalive import pace_of
 from support.promise import (
     Cut,
     Down,

@@ -11,8 +11,8 @@ from typing import Any, cast
 import pytest
 import uvloop
 
-from leaderlease.wire import http
-from leaderlease.wire.http import Answer, Request, Response, Server
+from leaderlease.http import server as http
+from leaderlease.http.server import Answer, Request, Response, Server
 
 GET = b"GET /%d HTTP/1.1\r\nHost: a\r\n\r\n"
 HANG_S = 30.0

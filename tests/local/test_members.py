@@ -12,7 +12,7 @@ from leaderlease import blocking
 from leaderlease.cli.dev import REPLACES
 from leaderlease.errors import ConfigError
 from leaderlease.local.quorum import LocalNode, LocalQuorum
-from leaderlease.wire.members import Members
+from leaderlease.wire.session.members import Members
 from support.waiting import until
 
 LEASE = "shop/billing"

@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from leaderlease.client.campaign import Campaign
-from leaderlease.node.engine.client_session import LEASE
+from leaderlease.client.core.campaign import Campaign
+from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.paxos.messages import Accept, CopyPage, Release, Renew
 from leaderlease.paxos.proposer import Transfer, Vacate
 from model.traces import Trace

@@ -5,9 +5,9 @@ from typing import Final
 from mutants.around import BESIDES
 
 PEERS = "node/test_addresses.py::test_"
-DIVIDED = "node/test_divided_members.py::test_"
-ROUTES = "client/test_routes.py::test_"
-ERAS = ("client/test_eras.py",)
+DIVIDED = "node/engine/members/test_divided_members.py::test_"
+ROUTES = "client/transport/test_routes.py::test_"
+ERAS = ("client/core/test_eras.py",)
 REDIAL = (f"{PEERS}a_missing_member_is_dialled_every_two_seconds_at_each_address",)
 FOUND = (f"{PEERS}a_member_is_found_at_whichever_address_is_right",)
 TLS = (f"{ROUTES}a_learned_address_gets_the_token_only_after_the_tls_checks_of_the_own_endpoints",)

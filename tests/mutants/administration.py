@@ -4,7 +4,7 @@ from typing import Final
 
 from mutants.around import BESIDES
 
-RAISED = "node/test_raised_terms.py"
+RAISED = "node/engine/members/test_raised_terms.py"
 FINDINGS = "cli/test_findings.py"
 
 ADMINISTRATION: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (

@@ -6,14 +6,20 @@ Found by deleting every guard there, one by one, and looking for those that no d
 
 from typing import Final
 
-T_DRIVER, T_RENEWALS, T_QUEUE = (f"node/test_{name}.py" for name in ("driver", "renewals", "queue"))
-T_LETTING_GO, T_WEIGHING, T_SESSIONS = (f"node/test_{name}.py" for name in ("releases", "reads", "sessions"))
-T_VOUCHED, T_ENDS = "client/test_vouched.py", "client/test_ends.py"
+T_DRIVER = "node/engine/core/test_driver.py"
+T_RENEWALS = "node/engine/grants/test_renewals.py"
+T_QUEUE = "node/engine/lease/test_queue.py"
+T_LETTING_GO = "node/engine/grants/test_releases.py"
+T_WEIGHING = "node/engine/core/test_reads.py"
+T_SESSIONS = "node/engine/requests/test_sessions.py"
+T_VOUCHED, T_ENDS = "client/core/test_vouched.py", "client/core/test_ends.py"
 T_CANDIDATE, T_IDENTITY = "sidecar/test_candidate.py", "sidecar/test_identity.py"
 T_TIMES = "sidecar/test_candidate_times.py"
-T_NONCES, T_CLOCKS = "client/test_core_nonces.py", "client/test_clocks.py"
+T_NONCES, T_CLOCKS = "client/core/test_nonces.py", "client/core/test_clocks.py"
 T_HELLOS, T_PEERS, T_PROCESS = "node/test_hellos.py", "node/test_peers.py", "node/test_node.py"
-T_SERVER, T_CONNECTION, T_LEAVING = (f"node/test_{name}.py" for name in ("server", "connection", "leaving"))
+T_SERVER = "node/test_server.py"
+T_CONNECTION = "node/test_connection.py"
+T_LEAVING = "node/test_leaving.py"
 BESIDES: Final = "besides"
 """Stands for a rule where none and no hole is left out: who may ask for what, bounds, a node that comes or
 goes, and an operator that is idle."""
@@ -28,16 +34,16 @@ AROUND: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      (f"{T_DRIVER}::test_h6_a_restarted_node_guards_from_the_moment_of_its_start_on",)),
     ("a restarted node does not notice an end", "R5a H6", "ExpiryTimers.__init__",
      "        self.begin()\n", "        pass\n",
-     ("node/test_expiry.py::test_h6_a_node_that_was_restarted_notices_the_end_of_what_its_disk_held",)),
+     ("node/engine/grants/test_expiry.py::test_h6_a_node_that_was_restarted_notices_the_end_of_what_its_disk_held",)),
     ("what the ceiling refuses is never known", "R5c", "_subscribe",
      "    driver.on_accept_rejected += [repair.on_accept_rejected]", "    pass",
-     ("node/test_read_repair.py::test_a_node_that_was_away_admits_by_what_was_declared_meanwhile",)),
+     ("node/engine/grants/test_read_repair.py::test_a_node_that_was_away_admits_by_what_was_declared_meanwhile",)),
     ("old keys are believed for ever", "R5c", "_subscribe",
      "[declarations.on_learned, authenticator.on_learned]", "[declarations.on_learned]",
-     ("node/test_read_repair.py::test_what_a_node_has_read_applies_before_it_is_stored",)),
+     ("node/engine/grants/test_read_repair.py::test_what_a_node_has_read_applies_before_it_is_stored",)),
     ("old declarations are believed for ever", "R5c", "_subscribe",
      "[declarations.on_learned, authenticator.on_learned]", "[authenticator.on_learned]",
-     ("node/test_read_repair.py::test_what_a_node_has_read_applies_before_it_is_stored",)),
+     ("node/engine/grants/test_read_repair.py::test_what_a_node_has_read_applies_before_it_is_stored",)),
     ("a restarted proposer begins anew", "R3e", "Driver.__init__",
      "        self.proposer.counter = self.acceptor.counter_max\n", "",
      (f"{T_DRIVER}::test_a_restarted_node_asks_under_ballots_above_all_that_its_disk_has_promised_r3",)),
@@ -50,10 +56,10 @@ AROUND: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     # --- renewals ---------------------------------------------------------------------------------------------------
     ("a copy of a page restarts timers", "R2a", "CatchUp.on_page",
      "            if entry.ballot > accepted and entry.ballot.epoch == driver.epoch:", "            if True:",
-     ("node/test_catchup.py::test_what_is_copied_again_moves_no_timer",)),
+     ("node/engine/members/test_catchup.py::test_what_is_copied_again_moves_no_timer",)),
     ("pages of those who were not asked are taken", "R8b", "CatchUp.on_page",
      "        if waiting is None or waiting[0] != origin:", "        if waiting is None:",
-     ("node/test_catchup.py::test_a_page_of_somebody_who_was_not_asked_is_not_taken",)),
+     ("node/engine/members/test_catchup.py::test_a_page_of_somebody_who_was_not_asked_is_not_taken",)),
     # --- letting go -------------------------------------------------------------------------------------------------
     ("a lease that ends by itself is revoked", "R6g H23", "Releases.revoke.on_read",
      "            elif not value.is_permanent:\n                text", "            elif False:\n                text",
@@ -74,7 +80,7 @@ AROUND: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     # --- besides the rules ------------------------------------------------------------------------------------------
     ("anybody reads what is declared", BESIDES, "Sessions.__init__",
      "Route(self._on_specs, permissions.administrators)", "Route(self._on_specs, permissions.own_prefix)",
-     ("node/test_permissions.py::test_pod_may_send_only_requests_about_its_own_namespace_and_itself",)),
+     ("node/engine/requests/test_permissions.py::test_pod_may_send_only_requests_about_its_own_namespace_and_itself",)),
     ("a silent client stays", BESIDES, "Server._drop_silent",
      '                connection.drop(f"silent for {SILENCE_MAX_S:g} s")\n', "",
      (f"{T_SERVER}::test_a_client_that_is_silent_is_dropped_and_its_session_ends",)),
@@ -89,11 +95,11 @@ AROUND: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      (f"{T_LEAVING}::test_a_node_that_leaves_answers_members_when_its_clients_have_gone",)),
     ("a late answer brings back what is gone", BESIDES, "Cache.put",
      "        if version <= self._deleted.get((kind.name, *key), 0):\n            return\n", "",
-     ("controller/test_cache.py::test_answer_that_comes_after_the_deletion_brings_nothing_back",)),
+     ("controller/kube/test_cache.py::test_answer_that_comes_after_the_deletion_brings_nothing_back",)),
     ("an empty list is written on every visit", BESIDES, "difference",
      "        found = [] if observed is None else observed\n", "        found = observed\n",
-     ("controller/test_plan.py::test_slice_of_a_vacant_lease_is_written_once",
-      "controller/test_plan.py::test_empty_list_is_the_same_as_none")),
+     ("controller/leases/test_plan.py::test_slice_of_a_vacant_lease_is_written_once",
+      "controller/leases/test_plan.py::test_empty_list_is_the_same_as_none")),
     # --- the client -------------------------------------------------------------------------------------------------
     ("a nonce whose work is ending is used again", "R6e H18", "Campaign._lose",
      "Phase.ENDING if self.duration_ms is not None else Phase.ENDED", "Phase.ENDED",
@@ -196,10 +202,10 @@ AROUND: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      (f"{T_HELLOS}::test_a_connection_that_breaks_the_protocol_ends",)),
     ("a member begins before its configuration is durable", "R8d H28", "store_configuration",
      "    await durable\n", "",
-     ("lifecycle/test_bootstrap.py::test_h28_a_member_begins_when_its_configuration_is_durable",)),
+     ("node/lifecycle/test_bootstrap.py::test_h28_a_member_begins_when_its_configuration_is_durable",)),
     ("the first configuration is no register", "R8d H28", "store_configuration",
      "(*records, Record(MEMBER_KEY, ballot, ballot, value))", "records",
-     ("lifecycle/test_bootstrap.py::test_h28_a_member_begins_when_its_configuration_is_durable",)),
+     ("node/lifecycle/test_bootstrap.py::test_h28_a_member_begins_when_its_configuration_is_durable",)),
     ("a node runs on any disk", "R8e H24", "_check_owner",
      "if found.name != config.name:", "if False:",
      (f"{T_PROCESS}::test_h24_a_node_does_not_run_on_the_disk_of_another",)),
@@ -230,7 +236,7 @@ AROUND: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      ("storage/test_opening.py::test_a_log_that_was_deleted_is_missed",)),
     ("an application leads past its time", "R6d H32", "View.is_leader",
      "not self.is_stepping_down and self.lease.remaining() > 0", "not self.is_stepping_down",
-     ("sidecar/test_told.py::test_h32_a_leader_whose_time_has_run_out_does_not_lead_though_nobody_said_so",)),
+     ("sidecar/test_view.py::test_h32_a_leader_whose_time_has_run_out_does_not_lead_though_nobody_said_so",)),
     ("a nonce on disk was said to be lost", "R6e H18", "_step_down",
      '(Mark(at_ms - around.now_ms), Announce("stopping"))', '(Announce("stopping"),)',
      ("sidecar/test_candidate.py::test_h18_a_nonce_is_written_before_it_leads_and_erased_before_it_stops",)),
@@ -281,12 +287,12 @@ AROUND: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      (f"{T_CANDIDATE}::test_h18_a_nonce_that_was_inherited_does_not_go_on_after_its_end",)),
     ("a command starts after its time", "R6d H32", "_Guard._obey",
      "if self._deadlines.is_late(boot_ms()):", "if False:",
-     ("sidecar/test_guard.py::test_command_does_not_start_after_its_time",)),
+     ("run/test_watchdog.py::test_command_does_not_start_after_its_time",)),
     ("a command starts without its guard", "R6d H32", "_Guard._become", "if os.getppid() == self._pid:", "if True:",
-     ("sidecar/test_guard.py::test_command_does_not_start_without_its_guard",)),
+     ("run/test_watchdog.py::test_command_does_not_start_without_its_guard",)),
     ("a pause makes a deadline later", "R6d H31", "Wrapper._write_deadline",
      "boot_ms() + lease.remaining() * 1000", "lease.remaining() * 1000 + boot_ms()",
-     ("sidecar/test_guard.py::test_a_pause_makes_no_deadline_later",)),
+     ("run/test_watchdog.py::test_a_pause_makes_no_deadline_later",)),
     ("nobody watches the guard", "R6d H32", "Wrapper._end_what_is_overdue", "self._guard.kill_command()", "pass",
-     ("sidecar/test_wrapper_guard.py::test_guard_in_a_debugger_costs_no_safety",)),
+     ("run/test_wrapper_watchdog.py::test_guard_in_a_debugger_costs_no_safety",)),
 )  # fmt: skip

@@ -4,7 +4,7 @@ from typing import Final
 
 
 def _test(name: str) -> tuple[str, ...]:
-    return (f"client/test_members_behind.py::test_{name}",)
+    return (f"client/transport/test_members_behind.py::test_{name}",)
 
 
 BALLOTS = _test("new_ballots_do_not_wait_for_a_hung_member")

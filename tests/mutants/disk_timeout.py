@@ -5,7 +5,7 @@ from typing import Final
 from mutants.around import BESIDES
 
 T = "storage/test_timeout.py::test_"
-S = "lifecycle/test_stalls.py::test_"
+S = "node/lifecycle/test_stalls.py::test_"
 
 _DISK_TIMEOUT: Final = (
     ("the heir ignores the stored timeout", "R9e", "Hold.__init__", "heir_wait_s(stored_s)", "heir_wait_s(None)",
@@ -36,7 +36,7 @@ _DISK_TIMEOUT: Final = (
      "if self._memory_writer is not None:", "if False:",
      f"{S}proof_ends_the_vote_at_once_and_is_durable_before_the_next_start"),
     ("a node restarts beside a stalled disk", BESIDES, "confirm_restart", "status.is_disk_stalled", "False",
-     "controller/test_nodes.py::test_no_node_restarts_while_the_disk_of_another_stalls"),
+     "controller/quorums/test_nodes.py::test_no_node_restarts_while_the_disk_of_another_stalls"),
 )  # fmt: skip
 
 DISK_TIMEOUT: Final = tuple((*fields, (test,)) for *fields, test in _DISK_TIMEOUT)

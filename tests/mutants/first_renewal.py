@@ -2,7 +2,7 @@
 
 from typing import Final
 
-TESTS = ("client/test_first_renewal.py",)
+TESTS = ("client/core/test_first_renewal.py",)
 
 FIRST_RENEWAL: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     ("work starts under an overdue grant", "S14", "Campaign.granted", "is_first and self._is_overdue(now)", "False",

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-EXPLORE: Final = "lifecycle/test_explore.py::test_"
+EXPLORE: Final = "node/lifecycle/test_explore.py::test_"
 
 
 def _short(scenario: str) -> str:
@@ -14,7 +14,7 @@ def _refused(sequence: str) -> str:
 
 
 def _directed(name: str) -> str:
-    return f"lifecycle/test_decision.py::test_{name}"
+    return f"node/lifecycle/test_decision.py::test_{name}"
 
 
 _MUTANTS: Final = (

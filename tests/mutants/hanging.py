@@ -6,7 +6,7 @@ from mutants.around import BESIDES
 
 STREAMS, RELAY = "background/test_streams.py::test_", "background/test_relay.py::test_"
 HANGING, WORKER = "sidecar/test_hanging.py::test_", "background/test_worker.py::test_"
-UNDER_WAY = "sidecar/test_told.py::test_h23_a_write_counts_as_published_while_it_waits_and_while_it_is_under_way"
+UNDER_WAY = "sidecar/test_view.py::test_h23_a_write_counts_as_published_while_it_waits_and_while_it_is_under_way"
 
 NOT_WAITING: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     ("the queue of the log has no bound", BESIDES, "Backlog.put", "self._weight >= LINES_MAX or ", "",
@@ -18,13 +18,13 @@ NOT_WAITING: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] 
     ("a name begins a line of the application's log", BESIDES, "_divert", "printable_line(text)", "text",
      (f"{RELAY}a_quick_handler_has_the_record_when_the_call_returns",)),
     ("a reload kills the workers of a command", BESIDES, "_Guard._signal", "number in FOR_CMD_ALONE", "False",
-     ("sidecar/test_wrapper.py::test_a_signal_to_reload_spares_the_workers_and_sigterm_does_not",)),
+     ("run/test_wrapper.py::test_a_signal_to_reload_spares_the_workers_and_sigterm_does_not",)),
     ("SIGHUP ends a service", BESIDES, "Commands.resolve_command", "args[0].strip() in SERVICES", "False",
      ("background/test_hangup.py::test_only_a_service_survives_sighup",)),
     ("a daemon outlives its health check", BESIDES, "_execute", " and has_proc()", " and False",
-     ("sidecar/test_check_guard.py::test_a_check_that_hangs_leaves_no_daemon",)),
+     ("run/test_check_watchdog.py::test_a_check_that_hangs_leaves_no_daemon",)),
     ("a check gets the result of the previous one", BESIDES, "CheckGuard.run", "elif self._is_busy:", "elif False:",
-     ("sidecar/test_check_guard.py::test_a_check_that_was_cancelled_does_not_give_its_result_to_the_next",)),
+     ("run/test_check_watchdog.py::test_a_check_that_was_cancelled_does_not_give_its_result_to_the_next",)),
     ("a write that is under way is not published", "H23", "LeaderFile._apply", "before + change.claims", "before",
      (UNDER_WAY,)),
     ("a write that waits is not published", "H23", "LeaderFile._possible_claims", "self._next.claims", "[]",

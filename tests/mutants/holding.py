@@ -5,7 +5,9 @@ from typing import Final
 T_NODES, T_FOUND, T_ON, T_R2, T_R9 = (
     f"rules/test_{name}.py" for name in ("nodes", "regressions", "holding_on", "r2", "r9")
 )
-T_QUEUE, T_RENEWALS, T_LETTING_GO = (f"node/test_{name}.py" for name in ("queue", "renewals", "releases"))
+T_QUEUE = "node/engine/lease/test_queue.py"
+T_RENEWALS = "node/engine/grants/test_renewals.py"
+T_LETTING_GO = "node/engine/grants/test_releases.py"
 T_RELEASE = "rules/test_release.py"
 
 HOLDING_ON: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
@@ -51,7 +53,7 @@ HOLDING_ON: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] =
      (f"{T_NODES}::test_a_grant_to_a_connection_that_has_gone_stays_until_it_expires",)),
     ("the late release of an earlier term ends the present holder", "S4", "Leases.on_chosen",
      "message.reason) == term", "message.reason) is not None",
-     ("node/test_leases.py::test_only_the_end_of_its_own_term_ends_a_nonce",)),
+     ("node/engine/grants/test_leases.py::test_only_the_end_of_its_own_term_ends_a_nonce",)),
     ("the request of an abandoned connection takes the lease over", "S4", "Queue._hold",
      "list(lease.queue.with_nonce(who.nonce))", "()",
      (f"{T_ON}::test_s4_a_request_of_an_abandoned_connection_takes_no_lease_from_its_own_client",)),
@@ -66,7 +68,7 @@ HOLDING_ON: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] =
      (f"{T_ON}::test_s4_a_candidate_on_an_older_connection_than_the_holder_waits_for_its_turn",)),
     ("a new declaration refuses a holder that moves", "S4", "Sessions.admit_again",
      " or who.held_term or ", " or ",
-     ("node/test_leases.py::test_a_new_declaration_does_not_refuse_a_holder_that_is_moving",)),
+     ("node/engine/grants/test_leases.py::test_a_new_declaration_does_not_refuse_a_holder_that_is_moving",)),
     ("who holds already has to be admitted again", "S4", "Sessions._admit",
      "if reading.value is not None and reading.value.nonce == message.holder.nonce:", "if False:",
      (f"{T_ON}::test_s4_a_holder_that_never_heard_of_its_grant_goes_on_whatever_is_declared",)),
@@ -133,7 +135,7 @@ HOLDING_ON: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] =
      (f"{T_QUEUE}::test_h18_a_take_over_wins_no_other_term",)),
     ("a silent holder gets new ballots for ten durations", "R6f", "Holding.refused",
      "now_ms + (tenure.value.duration_ms or", "now_ms + 10 * (tenure.value.duration_ms or",
-     ("node/test_holding.py::test_a_take_over_is_tried_again_for_one_duration_after_a_keepalive_r6",)),
+     ("node/engine/lease/test_holding.py::test_a_take_over_is_tried_again_for_one_duration_after_a_keepalive_r6",)),
     ("a new ballot for a holder that has gone is released", "R6g H23", "Holding._mended",
      "            if is_its and tenure is not None:",
      '            if not is_its:\n                self._release(before.value, frozenset({event.ballot}), "", 0)\n'
@@ -142,7 +144,7 @@ HOLDING_ON: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] =
       f"{T_NODES}::test_h23_a_take_over_that_another_node_overtook_releases_nothing")),
     ("a session that is gone is kept alive", "R6f H23", "Queue.closed",
      '        if lease.tenure is not None and lease.tenure.session == event.session:\n            self._drop("")\n', "",
-     ("node/test_holding.py::test_h23_a_session_that_has_gone_is_renewed_and_taken_over_by_nobody",)),
+     ("node/engine/lease/test_holding.py::test_h23_a_session_that_has_gone_is_renewed_and_taken_over_by_nobody",)),
     ("a holder is lost to its own newer ballot", "R7d", "Holding.learned",
      "            if value == tenure.value:\n", "            if False:\n",
      (f"{T_FOUND}::test_an_attempt_for_a_connection_that_is_gone_takes_no_lease_from_its_holder",)),
@@ -152,7 +154,7 @@ HOLDING_ON: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] =
     ("a declaration counts without a majority", "R6b", "Declarations._write",
      "            if attempt.outcome is Outcome.CHOSEN and attempt.decision is not None:",
      "            if attempt.decision is not None:",
-     ("node/test_sessions.py::test_a_declaration_counts_when_a_majority_has_accepted_it",)),
+     ("node/engine/requests/test_sessions.py::test_a_declaration_counts_when_a_majority_has_accepted_it",)),
     # --- letting go ---------------------------------------------------------------------------------------------------
     ("anybody releases at another node", "R7d H19", "Releases._release",
      " if reading.value is not None and reading.value.nonce == nonce else None\n", "\n",
@@ -230,5 +232,5 @@ HOLDING_ON: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] =
      ("rules/test_ends.py::test_s9_a_release_that_no_majority_has_answered_is_carried_out_later",)),
     ("a step-down is done before anybody has it", "S9", "Transfers._deliver",
      "            elif reading.served_by or reading.is_unsaid:", "            elif True:",
-     ("node/test_transfers.py::test_a_step_down_reaches_a_holder_that_is_between_two_nodes",)),
+     ("node/engine/grants/test_transfers.py::test_a_step_down_reaches_a_holder_that_is_between_two_nodes",)),
 )  # fmt: skip

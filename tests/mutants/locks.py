@@ -4,8 +4,8 @@ from typing import Final
 
 from mutants.around import BESIDES
 
-T = "node/test_locks.py::test_"
-C = "lifecycle/test_carried.py::test_"
+T = "node/engine/grants/test_locks.py::test_"
+C = "node/lifecycle/test_carried.py::test_"
 
 _LOCKS: Final = (
     ("an unconfirmed era grants permanent locks", "Candidates._items_of", "not who.is_barred", "True",
@@ -46,7 +46,7 @@ _LOCKS: Final = (
     ("a client continues a carried lock", "Sessions._on_acquire", "holder.nonce == CARRIED_NONCE", "False",
      f"{T}nonce_of_carried_locks_cannot_acquire"),
     ("a pod releases a carried lock", "own_release", "message.nonce == CARRIED_NONCE", "False",
-     "node/test_permissions.py::test_pod_may_send_only_requests_about_its_own_namespace_and_itself"),
+     "node/engine/requests/test_permissions.py::test_pod_may_send_only_requests_about_its_own_namespace_and_itself"),
     ("a new era begins confirmed", "first_records", "if configuration.era:", "if False:",
      f"{C}every_era_but_the_first_begins_unconfirmed"),
     ("a held lock is not carried", "_survives", "value.is_permanent", "False",

@@ -4,7 +4,7 @@ from typing import Final
 
 T_K = "rules/test_k.py"
 T_K9 = "rules/test_k9.py"
-T_DISK = "lifecycle/test_disk.py"
+T_DISK = "node/lifecycle/test_disk.py"
 
 MEMBERS: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     ("two configurations are chosen in one epoch", "K1 H28", "Membership.propose",
@@ -71,7 +71,7 @@ MEMBERS: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      ("paxos/test_ballot.py::test_a_ballot_lives_in_one_epoch",)),
     ("a grant that was not told is confirmed by the new members", "K5", "Renewals.again",
      "            if round_.on_count is not None:\n", "            if False:\n",
-     ("node/test_membership.py::test_a_grant_that_was_not_told_before_the_change_needs_a_ballot_of_the_new_epoch",)),
+     ("node/engine/members/test_membership.py::test_a_grant_that_was_not_told_before_the_change_needs_a_ballot_of_the_new_epoch",)),
     ("answers to a read of the epoch before count", "K7", "Reads.again",
      "            self._next += 1\n", "",
      (f"{T_K}::test_k7_answers_of_the_epoch_before_count_for_nothing",)),

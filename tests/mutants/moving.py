@@ -6,15 +6,15 @@ from mutants.around import BESIDES
 
 
 def _links(name: str) -> tuple[str, ...]:
-    return (f"client/test_links.py::test_{name}",)
+    return (f"client/transport/test_links.py::test_{name}",)
 
 
 def _reserve(name: str) -> tuple[str, ...]:
-    return (f"client/test_reserve.py::test_{name}",)
+    return (f"client/transport/test_reserve.py::test_{name}",)
 
 
 def _node(name: str) -> tuple[str, ...]:
-    return (f"node/test_resume.py::test_{name}",)
+    return (f"node/engine/grants/test_resume.py::test_{name}",)
 
 
 PAUSE = _links("a_holder_stays_when_all_nodes_pause")

@@ -4,11 +4,11 @@ from typing import Final
 
 from mutants.around import BESIDES
 
-C = "node/test_candidates.py::test_"
-P = "node/test_presence.py::test_"
-R = "node/test_relayed.py::test_"
+C = "node/engine/lease/test_candidates.py::test_"
+P = "node/engine/grants/test_presence.py::test_"
+R = "node/engine/core/test_relayed.py::test_"
 N = "node/test_inbox.py::test_"
-B = "node/test_background.py::test_"
+B = "node/engine/core/test_background.py::test_"
 K = "client/test_cleanup.py::test_"
 
 _OTHER_WORK: Final = (

@@ -6,7 +6,7 @@ from mutants.around import BESIDES
 
 NAMES = "wire/test_names.py::test_"
 RENEWALS = "wire/test_renewals.py::test_"
-TOKENS = "client/test_credentials.py::test_"
+TOKENS = "client/transport/test_credentials.py::test_"
 CROWD = "node/test_handshakes.py::test_"
 
 REACHING: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
@@ -26,7 +26,7 @@ REACHING: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      " or time.monotonic() > at_s + REFRESH_S", "",
      (f"{NAMES}a_new_client_borrows_only_a_recent_answer_and_prefers_a_fresh_one",)),
     ("a node resolves no peer ahead", BESIDES, "Dialer.keep", "self._names.keep(places)", "pass",
-     ("lifecycle/test_slow_lookups.py::test_a_node_resolves_addresses_that_it_has_not_needed_yet",)),
+     ("node/lifecycle/test_slow_lookups.py::test_a_node_resolves_addresses_that_it_has_not_needed_yet",)),
     ("a renewed certificate is not tried as a client", BESIDES, "plan_trials", "(False, dials)", "(False, False)",
      (f"{RENEWALS}a_certificate_that_peers_would_refuse_leaves_the_old_one",)),
     ("a renewed certificate is not tried as a server", BESIDES, "plan_trials", "(True, serves)", "(True, False)",

@@ -4,7 +4,7 @@ from typing import Final
 
 from mutants.around import BESIDES
 
-T = "controller/test_recovery.py::test_"
+T = "controller/quorums/test_recovery.py::test_"
 WAITS = (f"{T}new_installation_waits_while_an_old_member_may_exist",)
 REFUSED = (f"{T}give_up_of_a_working_quorum_is_refused_for_good",)
 FOUNDERS = (f"{T}no_permit_unless_every_founder_is_blank_and_ready",)

@@ -4,7 +4,7 @@ from typing import Final
 
 from mutants.around import BESIDES
 
-T = "node/test_standby.py::test_"
+T = "node/engine/lease/test_standby.py::test_"
 
 STANDBY: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     ("a standby proposes without a release", "S7", "StandingBy._standby_ballot",
@@ -32,5 +32,5 @@ STANDBY: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      "view.ballot == record.accepted", "False", (f"{T}a_node_that_stores_the_holder_late_stands_by",)),
     ("a refused Accept waits for a member that is down", "S6", "Attempt._end_if_nobody_can_accept",
      "self.awaited <= self.accepted | self.nacks", "False",
-     ("node/test_queue.py::test_a_refused_accept_does_not_wait_for_a_member_that_is_down",)),
+     ("node/engine/lease/test_queue.py::test_a_refused_accept_does_not_wait_for_a_member_that_is_down",)),
 )  # fmt: skip

@@ -17,9 +17,9 @@ from leaderlease.node.peers import Peers
 from leaderlease.paxos.membership import Configuration, Member
 from leaderlease.paxos.messages import FollowRequest
 from leaderlease.wire import names
-from leaderlease.wire.members import Endpoints, MemberEndpoint
 from leaderlease.wire.names import Addresses, Answer, Place
 from leaderlease.wire.session import LEVEL, PROTOCOL_MAX, PROTOCOL_MIN, Hello
+from leaderlease.wire.session.members import Endpoints, MemberEndpoint
 from leaderlease.wire.standing import Inquiry
 from support.memory import MemoryDisk, MemoryStorage
 from support.program import free_ports

@@ -8,7 +8,7 @@ import pytest
 
 from leaderlease.node import inbox as node_inbox
 from leaderlease.node.connection import Connection
-from leaderlease.node.engine.sessions import OPEN_MAX
+from leaderlease.node.engine.requests.sessions import OPEN_MAX
 from leaderlease.node.inbox import CLIENT_MESSAGES_PER_TURN, FLOOD_MIN, KEEPALIVES_MAX, TURN_US
 from leaderlease.node.server import RENEWALS_PER_MESSAGE, Server
 from leaderlease.paxos.ballot import Ballot

@@ -14,11 +14,11 @@ from typing import Any, cast
 import pytest
 
 import leaderlease
+from leaderlease.http.server import Request
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.node.config import NodeConfig
 from leaderlease.node.node import Node
 from leaderlease.node.web import Web
-from leaderlease.wire.http import Request
 from support.program import free_ports
 from support.refusals import names
 

@@ -15,16 +15,16 @@ from prometheus_client import Counter, Histogram, generate_latest
 from prometheus_client.parser import text_string_to_metric_families
 
 from leaderlease.controller.metrics import Metrics
-from leaderlease.node.engine.learner import HISTORY_MAX
-from leaderlease.node.engine.peerstats import SPAN_MIN_US
+from leaderlease.node.engine.core.chosen import HISTORY_MAX
+from leaderlease.node.engine.core.peerstats import SPAN_MIN_US
 from leaderlease.node.metrics import LEASE_SERIES_MAX, registry_of
 from leaderlease.node.node import Node
 from leaderlease.paxos.lease import Holder
 from leaderlease.paxos.membership import Member
 from leaderlease.wire import session as wire
 from leaderlease.wire import tls
-from leaderlease.wire.members import MembersRequest
 from leaderlease.wire.reload import Reloader
+from leaderlease.wire.session.members import MembersRequest
 from support.levels import require
 from support.nodes import NAME, Client, Cluster
 

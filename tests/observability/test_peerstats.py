@@ -4,7 +4,14 @@ import random
 
 import pytest
 
-from leaderlease.node.engine.peerstats import BUCKET_US, BUCKETS_MAX, SPAN_MIN_US, TRIP_MAX_US, ClockRate, PeerStats
+from leaderlease.node.engine.core.peerstats import (
+    BUCKET_US,
+    BUCKETS_MAX,
+    SPAN_MIN_US,
+    TRIP_MAX_US,
+    ClockRate,
+    PeerStats,
+)
 
 PING_US = 500_000
 EPOCH_US = 7_000_000_000

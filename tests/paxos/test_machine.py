@@ -1,7 +1,7 @@
 """The pure core under any schedule that hypothesis thinks of: loss, reordering, duplicates, crashes, bent clocks.
 
 The rules of the machine are steps of the world; what must never happen is watched by the referee of ``support``:
-agreement, promise, durability, honesty, belief and tokens. A client here does what ``client/core.py`` promises: it
+agreement, promise, durability, honesty, belief and tokens. A client here does what ``client/core/session.py`` promises: it
 counts from before its own send, renews while it believes, and never believes again what it has once stopped believing.
 
 Clocks run anywhere within ρ = 10 %, so that a missing margin shows. ``HYPOTHESIS_PROFILE=long`` looks further.

@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Generator, Iterator
 
 import leaderlease
 from leaderlease.errors import DiskFailed, NoMember
-from leaderlease.wire.members import Members
+from leaderlease.wire.session.members import Members
 from support.processes import Node, Quorum
 
 Change = Iterator[str]

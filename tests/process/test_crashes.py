@@ -5,7 +5,7 @@ import time
 import pytest
 
 import leaderlease
-from leaderlease.client.core import HELLO_TIMEOUT_MS
+from leaderlease.client.core.session import HELLO_TIMEOUT_MS
 from leaderlease.node.server import SILENCE_MAX_S
 from support.checkers.belief import check_belief
 from support.checkers.history import Kind

@@ -5,8 +5,8 @@ Each test is one schedule that left a lease with nobody, found by the simulator 
 
 import pytest
 
-from leaderlease.node.engine.driver import ATTEMPT_MAX_MS
-from leaderlease.node.engine.reads import READ_MAX_MS
+from leaderlease.node.engine.core.driver import ATTEMPT_MAX_MS
+from leaderlease.node.engine.core.reads import READ_MAX_MS
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.messages import Accept, Chosen, Peek, Prepare
 from leaderlease.wire.session import (

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from leaderlease.node.engine.driver import ATTEMPT_MAX_MS
+from leaderlease.node.engine.core.driver import ATTEMPT_MAX_MS
 from leaderlease.paxos.lease import Holder
 from leaderlease.paxos.messages import Accept, Chosen, Prepare, Renew
 from leaderlease.wire.session import (

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 import pytest
 
 from leaderlease.errors import LeaseRefused
-from leaderlease.node.engine.membership import CHECK_MS
+from leaderlease.node.engine.members.epochs import CHECK_MS
 from leaderlease.paxos.acceptor import Acceptor, Persist, Record, Respond
 from leaderlease.paxos.ballot import ZERO, Ballot, first_counter
 from leaderlease.paxos.lease import Value, digest
@@ -36,8 +36,8 @@ from leaderlease.paxos.messages import (
 )
 from leaderlease.paxos.proposer import Outcome
 from leaderlease.paxos.reconfiguration import Copy, Plan, copy_page, merged, plan, sources
-from leaderlease.wire.members import MembersRequest
 from leaderlease.wire.session import Granted, Lost
+from leaderlease.wire.session.members import MembersRequest
 from support.core import ALICE, BOB, KEY, ballot_of
 from support.nodes import Cluster, holding, nowhere, of_kind
 

@@ -9,8 +9,8 @@ from leaderlease.paxos.lease import Holder, Value
 from leaderlease.paxos.membership import MEMBER_KEY
 from leaderlease.paxos.messages import Accept, Copied, FollowRequest, Prepare, Renew
 from leaderlease.paxos.reconfiguration import Copy, merged, plan
-from leaderlease.wire.members import MembersRequest
 from leaderlease.wire.session import Granted, Spec, Transition, WatchRequest
+from leaderlease.wire.session.members import MembersRequest
 from support import acceptors
 from support.core import ALICE, BOB, ballot_of
 from support.nodes import KEY, NAME, Cluster, declare, holding, nowhere, of_kind, renew_for

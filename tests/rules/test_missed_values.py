@@ -2,7 +2,7 @@
 
 import pytest
 
-from leaderlease.node.engine.read_repair import READ_AFTER_MS, READING_MAX
+from leaderlease.node.engine.grants.read_repair import READ_AFTER_MS, READING_MAX
 from leaderlease.paxos.acceptor import Acceptor
 from leaderlease.paxos.ballot import Ballot, first_counter
 from leaderlease.paxos.lease import Holder, Value

@@ -3,7 +3,7 @@
 import contextlib
 
 from leaderlease.errors import RemoteProtocolError
-from leaderlease.node.engine.learner import Watch
+from leaderlease.node.engine.core.chosen import Watch
 from leaderlease.node.engine.lease.events import Wanted
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Value

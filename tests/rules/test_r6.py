@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from leaderlease.client.campaign import Campaign, Phase
-from leaderlease.client.clock import Instant
+from leaderlease.client.core.campaign import Campaign, Phase
+from leaderlease.client.core.clock import Instant
 from leaderlease.paxos.ballot import ZERO
 from leaderlease.paxos.lease import RHO_PPM_DEFAULT, RHO_PPM_WITHOUT_RAW_CLOCK, validity_ms
 from leaderlease.paxos.messages import Accept, Accepted, Nack, Prepare, Promise, Renew, Renewed

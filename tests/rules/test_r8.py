@@ -8,7 +8,7 @@ import pytest
 
 from leaderlease.errors import ConfigError
 from leaderlease.node.config import NodeConfig
-from leaderlease.node.engine.driver import Driver
+from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.lifecycle.decision import Exit, Found, Join, Wait
 from leaderlease.node.peer_directory import Directory
 from leaderlease.paxos.acceptor import Acceptor, Persist, Respond

@@ -8,7 +8,7 @@ import pytest
 
 from leaderlease.errors import CorruptRecord, InvariantViolated, RemoteProtocolError, StorageError
 from leaderlease.node.config import NodeConfig
-from leaderlease.node.engine.driver import Driver
+from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.node import Node
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Value

@@ -2,7 +2,7 @@
 
 import pytest
 
-from leaderlease.node.engine.reads import Reading, ReadState, evaluate
+from leaderlease.node.engine.core.reads import Reading, ReadState, evaluate
 from leaderlease.paxos.acceptor import Acceptor, Persist, Respond
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Value

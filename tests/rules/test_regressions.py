@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from leaderlease.node.engine.driver import ATTEMPT_TIMEOUT_MS
-from leaderlease.node.engine.learner import Watch
+from leaderlease.node.engine.core.chosen import Watch
+from leaderlease.node.engine.core.driver import ATTEMPT_TIMEOUT_MS
 from leaderlease.node.engine.lease.turn import RECHECK_MS
 from leaderlease.node.peer_directory import Directory
 from leaderlease.node.peers import Peers

@@ -1,4 +1,4 @@
-"""Nothing that ``--health exec:`` has started outlives its check (``run/check_guard.py``)."""
+"""Nothing that ``--health exec:`` has started outlives its check (``run/check_watchdog.py``)."""
 
 import asyncio
 import contextlib
@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from leaderlease.run import check_guard
-from leaderlease.run.check_guard import CheckGuard
+from leaderlease.run import check_watchdog
+from leaderlease.run.check_watchdog import CheckGuard
 from leaderlease.sidecar import health
 from leaderlease.sidecar.config import parse_gate
 from support.hanging import HangingFile
@@ -92,7 +92,7 @@ async def test_a_guard_that_is_stopped_fails_the_check(guards: Guards, monkeypat
     assert await guard.run(PATIENCE_S) == 0
     os.kill(guard._process.pid, signal.SIGSTOP)
     with monkeypatch.context() as patch, pytest.raises(TimeoutError):  # noqa: PT012
-        patch.setattr(check_guard, "KILL_TIMEOUT_S", 0)
+        patch.setattr(check_watchdog, "KILL_TIMEOUT_S", 0)
         await guard.run(0.05)
     os.kill(guard._process.pid, signal.SIGCONT)
     assert await guard.run(PATIENCE_S) == 0

@@ -10,12 +10,12 @@ import pytest
 from leaderlease.client.lease import Lease
 from leaderlease.client.sdk import Client
 from leaderlease.run import wrapper as command
-from leaderlease.run.guard import GuardLink
+from leaderlease.run.watchdog import GuardLink
 from leaderlease.run.wrapper import RunConfig, Wrapper
 
 STARTS_LATE = """
 import signal, sys
-from leaderlease.run.guard import boot_ms, fork_guard
+from leaderlease.run.watchdog import boot_ms, fork_guard
 signal.signal(signal.SIGTERM, signal.SIG_IGN)  # CMD would inherit that, and could not be ended before it has run
 link = fork_guard(sys.argv[1:])
 link.socket.setblocking(True)
@@ -25,7 +25,7 @@ link.close()
 """
 GUARD_DIES_FIRST = """
 import os, socket, sys, time
-from leaderlease.run.guard import _Guard
+from leaderlease.run.watchdog import _Guard
 read, write = os.pipe()
 os.set_inheritable(write, True)
 if os.fork() == 0:

@@ -20,7 +20,7 @@ import leaderlease
 from leaderlease.errors import LeaseLost, OutcomeUnknown
 from leaderlease.paxos.lease import Holder, validity_ms
 from leaderlease.run import wrapper
-from leaderlease.run.guard import GuardLink
+from leaderlease.run.watchdog import GuardLink
 from leaderlease.run.wrapper import CommandNotFound, GuardGone, RunConfig, Wrapper
 from leaderlease.wire import session as wire
 from leaderlease.wire.session import lease_mark

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from leaderlease.client.clock import Instant
+from leaderlease.client.core.clock import Instant
 from leaderlease.paxos.lease import Holder
 from leaderlease.sidecar.lease.events import Terminating
 from leaderlease.wire import session as wire

@@ -12,7 +12,7 @@ import msgspec
 import pytest
 
 from leaderlease.background.worker import Worker
-from leaderlease.client.clock import Instant
+from leaderlease.client.core.clock import Instant
 from leaderlease.errors import ConfigError
 from leaderlease.sidecar import identity
 from leaderlease.sidecar.file import LeaderFile

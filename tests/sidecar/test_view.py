@@ -10,8 +10,8 @@ from typing import cast
 import pytest
 
 from leaderlease.background.worker import Worker
-from leaderlease.client.campaign import Campaign, Phase
-from leaderlease.client.clock import Instant
+from leaderlease.client.core.campaign import Campaign, Phase
+from leaderlease.client.core.clock import Instant
 from leaderlease.client.lease import Lease
 from leaderlease.client.sdk import Client
 from leaderlease.paxos.lease import Holder, validity_ms

@@ -6,14 +6,14 @@ Production's ``Links`` decides where it dials and when it moves. This file stand
 from collections import Counter
 from typing import TYPE_CHECKING, Any
 
-from leaderlease.client.campaign import Campaign, Phase
-from leaderlease.client.clock import Instant
-from leaderlease.client.core import SessionCore
-from leaderlease.client.endpoints import Endpoint
-from leaderlease.client.events import Failure, Lapsed, Observed, Ready, Rejected, Replied, StepDown, Won
-from leaderlease.client.links import Dial, HangUp, Link, Links
-from leaderlease.client.reserve import Reserve, Turns
-from leaderlease.client.routes import Routes
+from leaderlease.client.core.campaign import Campaign, Phase
+from leaderlease.client.core.clock import Instant
+from leaderlease.client.core.events import Failure, Lapsed, Observed, Ready, Rejected, Replied, StepDown, Won
+from leaderlease.client.core.session import SessionCore
+from leaderlease.client.transport.endpoints import Endpoint
+from leaderlease.client.transport.links import Dial, HangUp, Link, Links
+from leaderlease.client.transport.reserve import Reserve, Turns
+from leaderlease.client.transport.routes import Routes
 from leaderlease.errors import RemoteProtocolError
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from leaderlease.errors import LeaderLeaseError
 from leaderlease.paxos.membership import Member
-from leaderlease.wire.members import MembersRequest
+from leaderlease.wire.session.members import MembersRequest
 
 if TYPE_CHECKING:
     from sim.member import Node

@@ -7,9 +7,9 @@ import math
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from leaderlease.client.campaign import Campaign
-from leaderlease.client.clock import elapsed_ms
-from leaderlease.client.links import STABLE_MS
+from leaderlease.client.core.campaign import Campaign
+from leaderlease.client.core.clock import elapsed_ms
+from leaderlease.client.transport.links import STABLE_MS
 from leaderlease.paxos.membership import Configuration
 from sim.disk import Platter
 from sim.engine import Engine, Process

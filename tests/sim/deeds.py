@@ -8,8 +8,8 @@ Rule 2: nothing here breaks what users are promised: whoever speaks for a holder
 import random
 from typing import TYPE_CHECKING
 
-from leaderlease.client.campaign import Campaign, Phase
-from leaderlease.node.engine.client_session import LEASE
+from leaderlease.client.core.campaign import Campaign, Phase
+from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.paxos.lease import PREFERENCES
 from leaderlease.wire import session as wire
 from sim.actor import Actor

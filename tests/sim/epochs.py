@@ -8,7 +8,7 @@ Rule 3: terms rise across eras and compactions: a new term is above all of earli
 
 from typing import TYPE_CHECKING, Any
 
-from leaderlease.node.engine.client_session import LEASE
+from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.paxos.membership import SEAL_KEY, Configuration
 from leaderlease.paxos.messages import Accept, Accepted, CopyPage, Peek, Peeked, Promise, Renew, Renewed
 from sim.disk import Rows

@@ -10,7 +10,7 @@ import random
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from leaderlease.node.engine.client_session import LEASE
+from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.node.engine.lease.events import Heard, Refused
 from sim.actor import Actor
 from sim.disk import DAMAGES

@@ -3,9 +3,9 @@
 from collections import Counter
 from typing import TYPE_CHECKING, Any
 
-from leaderlease.client.campaign import Campaign
-from leaderlease.node.engine.client_session import LEASE
-from leaderlease.node.engine.driver import STALL_MS
+from leaderlease.client.core.campaign import Campaign
+from leaderlease.node.engine.core.client_session import LEASE
+from leaderlease.node.engine.core.driver import STALL_MS
 from leaderlease.paxos.acceptor import Record
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Value, digest

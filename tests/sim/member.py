@@ -12,8 +12,8 @@ from leaderlease.errors import DiskFailed, InvariantViolated, LeaderLeaseError, 
 from leaderlease.node.addresses import BACKOFF_FIRST_S, BACKOFF_MAX_S
 from leaderlease.node.connection import Connection
 from leaderlease.node.dialer import CONNECT_TIMEOUT_S
-from leaderlease.node.engine.client_session import Session
-from leaderlease.node.engine.driver import Driver
+from leaderlease.node.engine.core.client_session import Session
+from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.lease.state import ForCandidate, Lease
 from leaderlease.node.engine.lease.turn import key_of
 from leaderlease.node.engine.wiring import connect_parts
@@ -139,7 +139,7 @@ class Connections(Peers):
 
 
 class Ports:
-    """The world of one life of a node; see ``node/engine/ports.py``."""
+    """The world of one life of a node; see ``node/engine/core/ports.py``."""
 
     def __init__(self, node: "Node") -> None:
         self._node = node

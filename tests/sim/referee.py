@@ -10,9 +10,9 @@ Rule 3: an observer never changes the run.
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from leaderlease.client.campaign import Campaign, Phase
+from leaderlease.client.core.campaign import Campaign, Phase
 from leaderlease.errors import LeaderLeaseError
-from leaderlease.node.engine.client_session import LEASE
+from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.wire import session as wire
 from sim.judge import MemberJudge
 from sim.linearizability import Op

@@ -11,7 +11,7 @@ FOUND = {
     78: "a release that a guard stopped was tried again and again before the revocation that would have lifted it "
     "(rules/test_ends.py::test_a_revocation_does_not_wait_behind_a_release_that_it_makes_possible)",
     404: "a grant that came too late, of a campaign that was given up, was renewed for nobody "
-    "(client/test_core.py::test_grant_that_came_too_late_is_released_when_its_campaign_is_given_up)",
+    "(client/core/test_session.py::test_grant_that_came_too_late_is_released_when_its_campaign_is_given_up)",
     387: "a holder's second request at another node was stuck behind a candidate whose attempts ran out of time "
     "(rules/test_regressions.py::test_who_holds_for_ever_is_not_stuck_behind_a_candidate_whose_attempts_run_out_of_time)",
     51: "an acquire was never answered: the timer of a forgotten vacancy displaced its attempt "
@@ -37,7 +37,7 @@ FOUND = {
     10815233378: "nothing wrong; the simulated network rounded instants, and a stream lost its order "
     "(sim/test_network.py::test_a_stream_keeps_its_order_whatever_instants_are_drawn)",
     217627956996: "a watch at a node that had never heard of the lease was told of an end without its beginning "
-    "(node/test_learner.py::test_the_first_that_is_heard_of_a_later_term_is_a_gap)",
+    "(node/engine/core/test_chosen.py::test_the_first_that_is_heard_of_a_later_term_is_a_gap)",
     629469487966: "nothing wrong; what a node reads because it may not store it was counted as stored",
     828115313773: "nothing wrong; the search for an order gave up on 23 reads that had waited together "
     "(sim/test_linearizability.py::test_reads_that_wait_for_long_are_no_burden)",
@@ -47,15 +47,15 @@ FOUND = {
     "(rules/test_regressions.py::test_r7_release_of_a_permanent_lock_is_answered_only_when_a_majority_has_it)",
     566033095347: "the same, where a revocation then found the tombstone and left it unfinished",
     299: "new members that had not copied yet answered each other's read of the register of permanent locks "
-    "(node/test_locks.py::test_new_members_that_have_not_copied_yet_do_not_take_each_others_word_that_locks_are_free)",
+    "(node/engine/grants/test_locks.py::test_new_members_that_have_not_copied_yet_do_not_take_each_others_word_that_locks_are_free)",
     278: "a value that was never chosen was copied to a majority, beside a higher ballot: a limit in docs/protocol.md "
     "(rules/test_k.py::test_k5_of_two_copied_values_that_were_never_chosen_only_one_is_granted)",
     340352091428: "nothing wrong; a revocation was sent before its term was granted, and arrived after it",
     340352091758: "nothing wrong; a holder tried the endpoints of removed members, and the checker allowed no time",
     1595: "a holder stayed with a node that had resumed only some of its leases "
-    "(client/test_members_behind.py::test_a_holder_asks_further_nodes_while_its_new_node_lacks_one_of_its_leases)",
+    "(client/transport/test_members_behind.py::test_a_holder_asks_further_nodes_while_its_new_node_lacks_one_of_its_leases)",
     2465: "a holder that needed a new ballot had moved to a node whose disk stalled "
-    "(client/test_members_behind.py::test_a_node_whose_disk_stalls_gets_a_holder_a_new_ballot_from_the_others)",
+    "(client/transport/test_members_behind.py::test_a_node_whose_disk_stalls_gets_a_holder_a_new_ballot_from_the_others)",
     788685174326: "a request of an abandoned connection reached the queue late, and took the lease from its holder "
     "(rules/test_holding_on.py::test_s4_a_late_request_of_an_abandoned_connection_takes_no_lease)",
     567999918983: "nothing wrong; the checker counted a copy that a crash had interrupted as a vote of the old epoch",

@@ -6,7 +6,7 @@ from itertools import islice
 
 import pytest
 
-from leaderlease.node.engine.renewals import Renewals
+from leaderlease.node.engine.grants.renewals import Renewals
 from leaderlease.paxos.acceptor import Acceptor
 from leaderlease.paxos.messages import Renew, Renewed
 from sim.plan import DEEDS, STORM_DIGIT, STORMS, Cut, make_plan

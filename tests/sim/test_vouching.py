@@ -2,7 +2,7 @@
 
 import pytest
 
-from leaderlease.node.engine.renewals import PendingKeepAlive
+from leaderlease.node.engine.grants.renewals import PendingKeepAlive
 from sim.swarm import run_seed
 
 

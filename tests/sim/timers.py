@@ -7,7 +7,7 @@ Rule 2: no timer ends later than some member's did before, plus the pause of the
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
-from leaderlease.node.engine.client_session import LEASE
+from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.paxos.membership import Configuration
 from leaderlease.paxos.messages import CopyPage, Moved
 

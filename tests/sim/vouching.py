@@ -1,6 +1,6 @@
 """What answers to renewals promise, compared with the timers of the members in that instant.
 
-Rule 1: which leases an answer vouches for is worked out from the messages alone, as the comments in ``wire/session.py``
+Rule 1: which leases an answer vouches for is worked out from the messages alone, as the comments in ``wire/session/``
         say it: from each change by its ordinal, and from the mark, with no help of the client or of the node.
 Rule 2: an answer promises one more duration from the send of its keepalive on. A majority must wait for so long: by a
         timer that runs, or by a disk that has the lease, for it waits for a whole duration when it comes back (R5).
@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from hashlib import blake2b
 from typing import TYPE_CHECKING
 
-from leaderlease.node.engine.client_session import LEASE
+from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.wire import session as wire
 from sim.disk import Rows
 

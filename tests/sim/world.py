@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from leaderlease.client.campaign import Campaign
-from leaderlease.client.keepalive import IDLE_PERIOD_MS
-from leaderlease.client.requests import Request
+from leaderlease.client.core.campaign import Campaign
+from leaderlease.client.core.keepalive import IDLE_PERIOD_MS
+from leaderlease.client.core.requests import Request
 from leaderlease.errors import CorruptRecord
 from leaderlease.node.engine.lease.turn import RECHECK_MS
 from leaderlease.paxos.membership import Member

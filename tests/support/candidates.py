@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 
 import leaderlease
-from leaderlease.client.clock import Instant
+from leaderlease.client.core.clock import Instant
 from leaderlease.sidecar.candidate import Candidate
 from leaderlease.sidecar.config import GateConfig, SidecarConfig
 from leaderlease.sidecar.identity import Record, StateDir

@@ -15,7 +15,7 @@ from pathlib import Path
 import msgspec
 
 import leaderlease
-from leaderlease.client.campaign import Campaign
+from leaderlease.client.core.campaign import Campaign
 from support.holder import boot_ms
 from support.renewals import tell_renewals
 

@@ -2,13 +2,13 @@
 
 from typing import Any
 
-from leaderlease.client.campaign import Campaign, Phase
-from leaderlease.client.clock import Instant
-from leaderlease.client.core import SessionCore
-from leaderlease.client.endpoints import Endpoint
-from leaderlease.client.links import Dial, HangUp, Link, Links, Unreachable
-from leaderlease.client.reserve import Reserve, Turns
-from leaderlease.client.routes import Routes
+from leaderlease.client.core.campaign import Campaign, Phase
+from leaderlease.client.core.clock import Instant
+from leaderlease.client.core.session import SessionCore
+from leaderlease.client.transport.endpoints import Endpoint
+from leaderlease.client.transport.links import Dial, HangUp, Link, Links, Unreachable
+from leaderlease.client.transport.reserve import Reserve, Turns
+from leaderlease.client.transport.routes import Routes
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire
 from support.nodes import Cluster

@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 import leaderlease
-from leaderlease.node.engine.client_session import LEASE
+from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.storage.inspect import inspect
 from support.checkers.history import Event, Kind, read_history, show
 from support.program import Program, free_ports

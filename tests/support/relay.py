@@ -8,7 +8,7 @@ from functools import partial
 from typing import Self
 
 from leaderlease.wire.codec import CLIENT, NODE
-from leaderlease.wire.members import Endpoints
+from leaderlease.wire.session.members import Endpoints
 
 CHUNK_BYTES = 64 << 10
 

@@ -1,12 +1,12 @@
 """What a client believes after each renewal, told as it changes.
 
-``e2e_many`` copies this file into pods, so it imports nothing of the tests.
+``e2e/harness/many.py`` copies this file into pods, so it imports nothing of the tests.
 """
 
 from collections.abc import Callable
 
-from leaderlease.client.campaign import Campaign, Do
-from leaderlease.client.clock import Instant
+from leaderlease.client.core.campaign import Campaign, Do
+from leaderlease.client.core.clock import Instant
 
 Renewed = Callable[[Campaign, float, float], None]
 """Gets the campaign, until when it may be believed, and when that was decided, by CLOCK_BOOTTIME in ms."""

@@ -2,9 +2,9 @@
 
 from typing import Any
 
-from leaderlease.client.campaign import Campaign, Phase
-from leaderlease.client.clock import Instant
-from leaderlease.client.core import SessionCore
+from leaderlease.client.core.campaign import Campaign, Phase
+from leaderlease.client.core.clock import Instant
+from leaderlease.client.core.session import SessionCore
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire
 from support.fakenode import HELLO

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Any
 
-from leaderlease.client.blocking import connect
+from leaderlease.client.blocking.client import connect
 from support.mirror import GROUP, LEASES, SERVICE, SLICES, World, declared, holder
 from support.operators import Replica, condition
 from support.waiting import PATIENCE_S, until

@@ -12,7 +12,7 @@ import pytest
 
 from leaderlease.background.worker import Worker
 from leaderlease.client import sdk
-from leaderlease.client.clock import Instant
+from leaderlease.client.core.clock import Instant
 from leaderlease.paxos.lease import RHO_PPM_DEFAULT
 from leaderlease.wire import names
 from leaderlease.wire.names import Addresses

@@ -5,7 +5,7 @@ The node is a script: it counts and marks as the protocol says, and a test lets 
 
 from typing import Any
 
-from leaderlease.client.campaign import Campaign, Phase
+from leaderlease.client.core.campaign import Campaign, Phase
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire
 from support import session

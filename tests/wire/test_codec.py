@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from leaderlease.errors import LocalProtocolError
 from leaderlease.paxos import messages as peer
-from leaderlease.wire import members, session
+from leaderlease.wire import session
 from leaderlease.wire.codec import (
     BODY_BYTES_MAX,
     CLIENT,
@@ -25,6 +25,7 @@ from leaderlease.wire.codec import (
     Codec,
     PeerMessage,
 )
+from leaderlease.wire.session import members
 
 DIRECTIONS: dict[str, tuple[Codec[Any, Any], Codec[Any, Any], types.UnionType]] = {
     "peer": (PEER, PEER, PeerMessage),

@@ -15,7 +15,7 @@ from typing import Any, Final
 import click
 import msgspec
 
-from leaderlease.client.endpoints import parse_endpoints
+from leaderlease.client.transport.endpoints import parse_endpoints
 from leaderlease.load import scenarios as basic
 from leaderlease.load.members import MEMBER_SCENARIOS
 from leaderlease.load.scenarios import QUICK, Bench, Sizes, fsync_ms

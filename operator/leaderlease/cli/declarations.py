@@ -145,7 +145,7 @@ def _read(file: Path) -> dict[str, Spec]:
 
 def _read_item(item: object) -> tuple[str, Spec]:
     from leaderlease.client.queries import checked_spec
-    from leaderlease.node.engine.declarations import check_spec
+    from leaderlease.node.engine.grants.declarations import check_spec
 
     if not isinstance(item, dict) or not {"name", "duration_ms"} <= item.keys():
         raise ConfigError(f"it must have a name and a duration_ms, like the items of `{EXPORT}`")

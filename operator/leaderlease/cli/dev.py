@@ -19,8 +19,8 @@ from leaderlease.background.streams import queue_stderr, queue_stdout
 from leaderlease.cli.dev_board import Board
 from leaderlease.cli.output import NOTHING, Stream, clock_time, output_option
 from leaderlease.cli.terminal import PLAIN_WIDTH, Output
-from leaderlease.client.endpoints import ENDPOINTS_VARIABLE
 from leaderlease.client.sdk import Client
+from leaderlease.client.transport.endpoints import ENDPOINTS_VARIABLE
 from leaderlease.errors import LeaderLeaseError
 from leaderlease.local.foreground import Stopped, run_until_stopped
 from leaderlease.local.quorum import PORT_FIRST, LocalQuorum, remembered_quorum

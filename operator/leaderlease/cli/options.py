@@ -9,7 +9,7 @@ from typing import Any
 
 import click
 
-from leaderlease.client.endpoints import ENDPOINTS_DEFAULT, ENDPOINTS_VARIABLE
+from leaderlease.client.transport.endpoints import ENDPOINTS_DEFAULT, ENDPOINTS_VARIABLE
 from leaderlease.errors import ConfigError
 from leaderlease.parsing.files import read_token, shown_path
 

@@ -6,7 +6,7 @@ import time
 import msgspec
 
 from leaderlease.cli.connection import Connection
-from leaderlease.client.standing import ask_standing
+from leaderlease.client.transport.standing import ask_standing
 from leaderlease.errors import ConnectionFailed, LeaderLeaseError
 from leaderlease.wire.session import NodeStatus
 from leaderlease.wire.standing import Standing

@@ -4,8 +4,8 @@ from typing import Any, Final
 
 import msgspec
 
-from leaderlease.controller.conditions import is_same_status
-from leaderlease.controller.resource import LABEL_ROLE, LEADER_QUORUM, Json, Kind, Pod
+from leaderlease.controller.kube.conditions import is_same_status
+from leaderlease.controller.kube.resource import LABEL_ROLE, LEADER_QUORUM, Json, Kind, Pod
 from leaderlease.wire.session import Spec
 
 

@@ -28,24 +28,25 @@ from leaderlease.controller.actions import (
     Scale,
     Withdraw,
 )
-from leaderlease.controller.apiserver import CONFLICT, INVALID, NOT_FOUND, Api, ApiError
-from leaderlease.controller.cache import WATCHED, Cache
-from leaderlease.controller.conditions import is_same_status, status_patch
-from leaderlease.controller.nodes import CONFIG_MAP, STATEFUL_SET
-from leaderlease.controller.quorum_link import QuorumLink
-from leaderlease.controller.resource import (
+from leaderlease.controller.kube.apiserver import CONFLICT, INVALID, NOT_FOUND, Api, ApiError
+from leaderlease.controller.kube.cache import WATCHED, Cache
+from leaderlease.controller.kube.conditions import is_same_status, status_patch
+from leaderlease.controller.kube.resource import (
     API_VERSION,
     CHILDREN,
+    CONFIG_MAP,
     EVENT,
     LABEL_LEASE,
     LABEL_ROLE,
     LEADER_QUORUM,
     POD,
+    STATEFUL_SET,
     UNKNOWN_ROLE,
     Json,
     Kind,
     Pod,
 )
+from leaderlease.controller.link.quorum_link import QuorumLink
 from leaderlease.errors import LeaderLeaseError
 
 CHANGE_WAIT_S: Final = 60.0

@@ -29,8 +29,8 @@ from leaderlease.controller.actions import (
     Withdraw,
     without,
 )
-from leaderlease.controller.backoff import doubled_s
-from leaderlease.controller.resource import EVENT, LEADER_QUORUM, POD
+from leaderlease.controller.kube.backoff import doubled_s
+from leaderlease.controller.kube.resource import EVENT, LEADER_QUORUM, POD
 
 PAUSE_FIRST_S: Final = 0.25
 PAUSE_MAX_S: Final = 15.0

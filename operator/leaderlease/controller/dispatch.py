@@ -8,10 +8,10 @@ from collections.abc import Awaitable, Callable, Sequence
 from leaderlease.controller.actions import Action, Evict, Post
 from leaderlease.controller.apply import NotLeading
 from leaderlease.controller.attempts import target_of
-from leaderlease.controller.cache import Cache
 from leaderlease.controller.injection.eviction_plan import is_missed
+from leaderlease.controller.kube.cache import Cache
+from leaderlease.controller.kube.queue import Queue, QueueKey
 from leaderlease.controller.metrics import Metrics
-from leaderlease.controller.queue import Queue, QueueKey
 from leaderlease.controller.reconcile import Reconciler
 from leaderlease.controller.writer import WriteFailed, Writer
 from leaderlease.errors import LeaderLeaseError

@@ -11,9 +11,9 @@ from typing import Any, Final
 
 import kopf
 
+from leaderlease.controller.kube.resource import API_VERSION
+from leaderlease.controller.kube.watches import KINDS, REQUEST_TIMEOUT_S, selector_of, session
 from leaderlease.controller.manager import Manager
-from leaderlease.controller.resource import API_VERSION
-from leaderlease.controller.watches import KINDS, REQUEST_TIMEOUT_S, selector_of, session
 from leaderlease.errors import LeaderLeaseError
 
 WATCH_S: Final = 300

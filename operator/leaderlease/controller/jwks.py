@@ -14,9 +14,9 @@ from typing import Final
 
 import msgspec
 
-from leaderlease.controller.apiserver import Api, ApiError
-from leaderlease.controller.conditions import TRUE, Condition
-from leaderlease.controller.quorum_link import QuorumLink
+from leaderlease.controller.kube.apiserver import Api, ApiError
+from leaderlease.controller.kube.conditions import TRUE, Condition
+from leaderlease.controller.link.quorum_link import QuorumLink
 from leaderlease.errors import LeaderLeaseError
 
 KEYS_EVERY_S: Final = 10.0

@@ -15,23 +15,24 @@ from typing import Final
 from msgspec.structs import replace
 
 from leaderlease.controller.actions import Action, Label, PatchStatus, Post
-from leaderlease.controller.apiserver import Api
 from leaderlease.controller.attempts import READ, Failure, Target, target_of
-from leaderlease.controller.cache import Cache, Key
-from leaderlease.controller.conditions import Condition
-from leaderlease.controller.failures import failed_condition, refused_status_event
-from leaderlease.controller.handover import Decision, Handover
-from leaderlease.controller.installation import Installation
-from leaderlease.controller.leadership import Leadership
-from leaderlease.controller.lease_status import plan_status
-from leaderlease.controller.observe import FETCHED_S, Observer, now_text
-from leaderlease.controller.observed import Foreign, Observed
-from leaderlease.controller.own_quorum import is_of_another, own_quorum_actions
-from leaderlease.controller.plan import is_traffic, plan_gone, plan_writes
-from leaderlease.controller.queue import Queue, QueueKey
-from leaderlease.controller.quorum_link import QuorumLink
-from leaderlease.controller.quorum_plan import plan_quorum
-from leaderlease.controller.resource import LEADER_LEASE, LEADER_QUORUM, POD, SOURCE, Json, pod_of, quorum_spec
+from leaderlease.controller.kube.apiserver import Api
+from leaderlease.controller.kube.cache import Cache, Key
+from leaderlease.controller.kube.conditions import Condition
+from leaderlease.controller.kube.queue import Queue, QueueKey
+from leaderlease.controller.kube.resource import LEADER_LEASE, LEADER_QUORUM, POD, SOURCE, Json, pod_of, quorum_spec
+from leaderlease.controller.kube.timestamps import now_text
+from leaderlease.controller.leases.failures import failed_condition, refused_status_event
+from leaderlease.controller.leases.handover import Decision, Handover
+from leaderlease.controller.leases.observe import FETCHED_S, Observer
+from leaderlease.controller.leases.observed import Foreign, Observed
+from leaderlease.controller.leases.plan import is_traffic, plan_gone, plan_writes
+from leaderlease.controller.leases.status import plan_status
+from leaderlease.controller.link.leadership import Leadership
+from leaderlease.controller.link.quorum_link import QuorumLink
+from leaderlease.controller.quorums.installation import Installation
+from leaderlease.controller.quorums.own_quorum import is_of_another, own_quorum_actions
+from leaderlease.controller.quorums.quorum_plan import plan_quorum
 from leaderlease.controller.writer import Writer
 from leaderlease.errors import LeaderLeaseError
 

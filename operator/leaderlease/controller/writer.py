@@ -24,11 +24,11 @@ from msgspec.structs import replace
 
 from leaderlease.controller import attempts
 from leaderlease.controller.actions import Action, Apply, PatchStatus, Post, QuorumAction, changed_field
-from leaderlease.controller.apiserver import CONFLICT, ApiError
 from leaderlease.controller.apply import NotLeading
 from leaderlease.controller.attempts import Attempts, Failure, Target, target_of
-from leaderlease.controller.queue import QueueKey
-from leaderlease.controller.resource import Json
+from leaderlease.controller.kube.apiserver import CONFLICT, ApiError
+from leaderlease.controller.kube.queue import QueueKey
+from leaderlease.controller.kube.resource import Json
 from leaderlease.errors import LeaderLeaseError
 
 PATIENCE_S: Final = 2.0

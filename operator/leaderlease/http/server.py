@@ -47,7 +47,7 @@ BUG: Final = "internal error; see the log of this server"
 _QUOTED_BYTES: Final = re.compile(r""":? (bytearray\(|b['"]).*""", re.DOTALL)
 """The end of a message of h11, from where it quotes the request."""
 
-log = logging.getLogger(__name__)
+log = logging.getLogger("leaderlease.wire.http")  # users filter logs by this name
 
 
 @dataclass(slots=True)

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
-from leaderlease.client.blocking import connect
+from leaderlease.client.blocking.client import connect
 from leaderlease.errors import QuorumUnavailable
 from leaderlease.load.scenarios import Bench, Load, fresh
 from leaderlease.local.quorum import LocalNode, LocalQuorum

@@ -5,7 +5,7 @@ from collections.abc import Collection
 from typing import Final
 
 from leaderlease.parsing.hosts import is_loopback, parse_listen
-from leaderlease.wire.members import MemberEndpoint
+from leaderlease.wire.session.members import MemberEndpoint
 
 BACKOFF_FIRST_S: Final = 0.05
 BACKOFF_MAX_S: Final = 2.0

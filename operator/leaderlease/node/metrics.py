@@ -14,12 +14,12 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Histo
 from prometheus_client.registry import Collector
 
 from leaderlease.background.backlog import DROPPED_HELP, dropped_lines
-from leaderlease.node.engine.client_session import LEASE
-from leaderlease.node.engine.driver import Driver
-from leaderlease.node.engine.histogram import Durations
-from leaderlease.node.engine.learner import HISTORY_MAX, View
-from leaderlease.node.engine.member_changes import MemberChanges
-from leaderlease.node.engine.sessions import Sessions
+from leaderlease.node.engine.core.chosen import HISTORY_MAX, View
+from leaderlease.node.engine.core.client_session import LEASE
+from leaderlease.node.engine.core.driver import Driver
+from leaderlease.node.engine.core.histogram import Durations
+from leaderlease.node.engine.members.changes import MemberChanges
+from leaderlease.node.engine.requests.sessions import Sessions
 from leaderlease.node.node import Node
 from leaderlease.paxos.acceptor import Register
 from leaderlease.version import __version__

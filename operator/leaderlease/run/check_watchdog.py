@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from leaderlease.background.worker import Worker
-from leaderlease.run.guard import MESSAGE_BYTES_MAX, boot_ms
+from leaderlease.run.watchdog import MESSAGE_BYTES_MAX, boot_ms
 
 START_TIMEOUT_S: Final = 10.0
 """How long the start of a guard may take. It does not count as time of the check."""
@@ -24,7 +24,7 @@ KILL_TIMEOUT_S: Final = 1.0
 """How long after the timeout a check waits for the report that its processes have ended."""
 _PROGRAM: Final = (
     "import sys; sys.path.append(sys.argv[1]); "
-    "from leaderlease.run.guard import serve_checks; serve_checks(sys.argv[2:])"
+    "from leaderlease.run.watchdog import serve_checks; serve_checks(sys.argv[2:])"
 )
 
 

@@ -18,9 +18,9 @@ import msgspec
 from leaderlease.client.lease import Lease
 from leaderlease.client.sdk import Client
 from leaderlease.errors import LeaderLeaseError, NotHolder
-from leaderlease.run.guard import GuardLink, boot_ms
 from leaderlease.run.status_file import StatusFile
-from leaderlease.wire.members import Endpoints, MemberEndpoint
+from leaderlease.run.watchdog import GuardLink, boot_ms
+from leaderlease.wire.session.members import Endpoints, MemberEndpoint
 
 RELEASE_LIMIT_S: Final = 3.0
 """How long the guard tries to reach a node and to get its answer. After that, the lease expires."""

@@ -20,7 +20,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from leaderlease.background.worker import Worker
-from leaderlease.client.clock import Clock
+from leaderlease.client.core.clock import Clock
 from leaderlease.sidecar.identity import boot_id, write_atomically
 from leaderlease.sidecar.view import View
 

@@ -26,7 +26,7 @@ from typing import Final
 import msgspec
 
 from leaderlease.background.worker import Job, Worker
-from leaderlease.client.clock import Clock, Instant
+from leaderlease.client.core.clock import Clock, Instant
 from leaderlease.errors import ConfigError
 from leaderlease.paxos.lease import NONCE_HEX
 from leaderlease.sidecar.lease.events import Inherited

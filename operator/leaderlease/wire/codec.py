@@ -19,8 +19,8 @@ import msgspec
 
 from leaderlease.errors import LocalProtocolError, RemoteProtocolError
 from leaderlease.paxos.messages import Message
-from leaderlease.wire.members import Endpoints
 from leaderlease.wire.session import ClientMessage, Hello, NodeMessage, Refused
+from leaderlease.wire.session.members import Endpoints
 
 FRAME_VERSION: Final = 1
 FRAME_BYTES_MAX: Final = 1 << 20

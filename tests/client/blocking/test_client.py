@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 import leaderlease
-from leaderlease.client import blocking
-from leaderlease.client.call import Call
+from leaderlease.client.blocking import client as blocking
+from leaderlease.client.blocking.call import Call
 from leaderlease.client.quorum import Quorum
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from leaderlease.client import blocking
+from leaderlease.client.blocking import client as blocking
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire
 from support.fakenode import FakeNode, FakeQuorum
@@ -25,7 +25,7 @@ LOCKS = ("/threading.py", "/concurrent/futures/", "/asyncio/")
 QUESTIONS_MAX = 100
 STANDBY = f"""
 import signal, sys, threading
-from leaderlease import blocking
+from leaderlease.client.blocking import client as blocking
 
 def take_sigterm():
     signal.sigwait([signal.SIGUSR1])

@@ -1,9 +1,9 @@
-"""Alarms by two clocks (``client/alarms.py``): never late, and their cost is bounded by those that are set (H31)."""
+"""Alarms by two clocks (``client/core/alarms.py``): never late, and their cost is bounded by those that are set (H31)."""
 
 import random
 
-from leaderlease.client.alarms import STALE_MIN, Alarms
-from leaderlease.client.clock import Instant, elapsed_ms
+from leaderlease.client.core.alarms import STALE_MIN, Alarms
+from leaderlease.client.core.clock import Instant, elapsed_ms
 
 NEVER = float("inf")
 

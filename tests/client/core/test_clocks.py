@@ -5,9 +5,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from leaderlease.client.campaign import Campaign
-from leaderlease.client.clock import Instant, elapsed_ms, system_clock
-from leaderlease.client.keepalive import KeepAlives, Pace, pace_of
+from leaderlease.client.core.campaign import Campaign
+from leaderlease.client.core.clock import Instant, elapsed_ms, system_clock
+from leaderlease.client.core.keepalive import KeepAlives, Pace, pace_of
 from leaderlease.paxos.lease import RETRY_PERIOD_MIN_MS, RHO_PPM_DEFAULT, RHO_PPM_WITHOUT_RAW_CLOCK, Holder
 
 PACE = Pace(100.0, 300.0)
@@ -70,7 +70,7 @@ def test_h31_without_a_raw_clock_the_best_other_clocks_are_used_with_a_wider_mar
     """The monotonic clock reads 1 ms, the wall clock 2 ms, and CLOCK_BOOTTIME 3 ms."""
     optional = {"clock_gettime_ns": lambda clock: {7: 3e6}[clock], "CLOCK_BOOTTIME": 7}
     platform = SimpleNamespace(monotonic_ns=lambda: 1e6, time_ns=lambda: 2e6, **{name: optional[name] for name in has})
-    monkeypatch.setattr("leaderlease.client.clock.time", platform)
+    monkeypatch.setattr("leaderlease.client.core.clock.time", platform)
     clock, rho_ppm = system_clock()
     assert (clock(), rho_ppm) == (expected, RHO_PPM_WITHOUT_RAW_CLOCK)
 

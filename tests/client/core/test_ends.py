@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from leaderlease.client.campaign import Phase
-from leaderlease.client.events import Lapsed, Replied
+from leaderlease.client.core.campaign import Phase
+from leaderlease.client.core.events import Lapsed, Replied
 from leaderlease.errors import ConfigError
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire

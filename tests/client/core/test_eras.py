@@ -3,8 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
-from leaderlease.client.clock import Instant
-from leaderlease.client.core import SessionCore
+from leaderlease.client.core.clock import Instant
+from leaderlease.client.core.session import SessionCore
 from leaderlease.parsing.eras import cluster_of
 from leaderlease.wire.session import Hello
 from support.fakenode import HELLO

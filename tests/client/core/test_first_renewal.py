@@ -2,8 +2,8 @@
 
 import pytest
 
-from leaderlease.client.campaign import Campaign, Phase
-from leaderlease.client.events import Rejected, StepDown, Won
+from leaderlease.client.core.campaign import Campaign, Phase
+from leaderlease.client.core.events import Rejected, StepDown, Won
 from leaderlease.paxos.lease import validity_ms
 from leaderlease.wire import session as wire
 from support.session import ALICE, BOB, NAME, World, granted, of

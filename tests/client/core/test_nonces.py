@@ -5,10 +5,10 @@ import time
 import msgspec
 import pytest
 
-from leaderlease.client import core as client_core
-from leaderlease.client.campaign import RETRY_MAX_MS, Campaign, Phase
-from leaderlease.client.clock import Instant, system_clock
-from leaderlease.client.events import Ended, Lapsed, Replied, StepDown, Won
+from leaderlease.client.core import session as client_core
+from leaderlease.client.core.campaign import RETRY_MAX_MS, Campaign, Phase
+from leaderlease.client.core.clock import Instant, system_clock
+from leaderlease.client.core.events import Ended, Lapsed, Replied, StepDown, Won
 from leaderlease.errors import ConfigError, ConnectionFailed
 from leaderlease.paxos.lease import RHO_PPM_WITHOUT_RAW_CLOCK, validity_ms
 from leaderlease.wire import session as wire
@@ -226,7 +226,7 @@ def test_what_is_declared_sets_the_pace_from_the_grant_on(world: World) -> None:
 def test_leases_and_requests_of_one_session_are_bounded(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     """One more is refused with a sentence."""
     monkeypatch.setattr(client_core, "LEASES_MAX", 1)
-    monkeypatch.setattr("leaderlease.client.exchange.REQUESTS_MAX", 1)
+    monkeypatch.setattr("leaderlease.client.core.exchange.REQUESTS_MAX", 1)
     world.ask(is_waiting=False)
     with pytest.raises(ConfigError, match="at most 1 leases"):
         world.core.campaign("shop/other", BOB, 3_000, True, world.now)

@@ -3,12 +3,12 @@
 import msgspec
 import pytest
 
-from leaderlease.client.campaign import Campaign, Phase
-from leaderlease.client.clock import READINGS_MAX, Instant, Readings
-from leaderlease.client.core import HELLO_TIMEOUT_MS, SessionCore
-from leaderlease.client.events import Ended, Failure, Lapsed, Ready, Rejected, Replied, StepDown
-from leaderlease.client.keepalive import ANSWER_MAX_MS, IDLE, IDLE_PERIOD_MS, Pace, pace_of
-from leaderlease.client.requests import WATCH_BUFFER_MAX
+from leaderlease.client.core.campaign import Campaign, Phase
+from leaderlease.client.core.clock import READINGS_MAX, Instant, Readings
+from leaderlease.client.core.events import Ended, Failure, Lapsed, Ready, Rejected, Replied, StepDown
+from leaderlease.client.core.keepalive import ANSWER_MAX_MS, IDLE, IDLE_PERIOD_MS, Pace, pace_of
+from leaderlease.client.core.requests import WATCH_BUFFER_MAX
+from leaderlease.client.core.session import HELLO_TIMEOUT_MS, SessionCore
 from leaderlease.errors import OutcomeUnknown
 from leaderlease.paxos.lease import validity_ms
 from leaderlease.wire import session as wire

@@ -5,11 +5,11 @@ from typing import Any
 
 import pytest
 
-from leaderlease.client.campaign import LATE, RETRY_FIRST_MS, Campaign, Phase
-from leaderlease.client.clock import Instant
-from leaderlease.client.core import HELLO_TIMEOUT_MS
-from leaderlease.client.events import Failure, Lapsed, Observed, Ready, Rejected, Replied, StepDown, Won
-from leaderlease.client.keepalive import IDLE
+from leaderlease.client.core.campaign import LATE, RETRY_FIRST_MS, Campaign, Phase
+from leaderlease.client.core.clock import Instant
+from leaderlease.client.core.events import Failure, Lapsed, Observed, Ready, Rejected, Replied, StepDown, Won
+from leaderlease.client.core.keepalive import IDLE
+from leaderlease.client.core.session import HELLO_TIMEOUT_MS
 from leaderlease.errors import ConfigError
 from leaderlease.wire import session as wire
 from support import vouching
@@ -147,7 +147,7 @@ def test_s5_the_answer_to_an_earlier_keepalive_does_not_confirm_a_cancel() -> No
 
 
 def test_a_release_that_nobody_awaits_respects_the_bound_on_requests(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("leaderlease.client.exchange.REQUESTS_MAX", 1)
+    monkeypatch.setattr("leaderlease.client.core.exchange.REQUESTS_MAX", 1)
     world = World()
     world.core.ask(GET, is_repeatable=True)
     world.core.abandon(world.ask()[0], world.now)
@@ -156,7 +156,7 @@ def test_a_release_that_nobody_awaits_respects_the_bound_on_requests(monkeypatch
 
 
 def test_only_the_latest_cancelled_nonces_are_remembered(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("leaderlease.client.core.CANCELLED_MAX", 1)
+    monkeypatch.setattr("leaderlease.client.core.session.CANCELLED_MAX", 1)
     world = World()
     for holder in (ALICE, BOB):
         world.core.abandon(world.ask(holder=holder)[0], world.now)

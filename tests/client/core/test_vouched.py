@@ -2,10 +2,10 @@
 
 import pytest
 
-from leaderlease.client.campaign import Phase
-from leaderlease.client.clock import Instant
-from leaderlease.client.core import SessionCore
-from leaderlease.client.keepalive import DROPPED_MAX, KeepAlives
+from leaderlease.client.core.campaign import Phase
+from leaderlease.client.core.clock import Instant
+from leaderlease.client.core.keepalive import DROPPED_MAX, KeepAlives
+from leaderlease.client.core.session import SessionCore
 from leaderlease.paxos.lease import validity_ms
 from leaderlease.wire import session as wire
 from support.session import of

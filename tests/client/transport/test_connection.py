@@ -1,4 +1,4 @@
-"""The sockets of a session (``client/connection.py``)."""
+"""The sockets of a session (``client/transport/connection.py``)."""
 
 import leaderlease
 from leaderlease.wire import session as wire

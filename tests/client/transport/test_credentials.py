@@ -1,4 +1,4 @@
-"""Tokens and certificate files that hang, fail or change (``client/credentials.py``, ``wire/errand.py``)."""
+"""Tokens and certificate files that hang, fail or change (``client/transport/credentials.py``, ``wire/errand.py``)."""
 
 import asyncio
 import os
@@ -11,8 +11,8 @@ import trustme
 
 import leaderlease
 from leaderlease.cli.options import token_of
-from leaderlease.client import credentials
-from leaderlease.client.credentials import Credentials
+from leaderlease.client.transport import credentials
+from leaderlease.client.transport.credentials import Credentials
 from leaderlease.wire import errand, tls
 from leaderlease.wire import session as wire
 from support.fakenode import FakeQuorum

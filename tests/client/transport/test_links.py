@@ -4,9 +4,10 @@ from itertools import permutations
 
 import pytest
 
-from leaderlease.client import core, resumes
-from leaderlease.client.campaign import Phase
-from leaderlease.client.links import SPARE_KEPT_MS, STABLE_MS
+from leaderlease.client.core import resumes
+from leaderlease.client.core import session as core
+from leaderlease.client.core.campaign import Phase
+from leaderlease.client.transport.links import SPARE_KEPT_MS, STABLE_MS
 from leaderlease.paxos.lease import Holder, validity_ms
 from leaderlease.paxos.messages import Prepare, Renew
 from leaderlease.storage.proof import PROOF_MIN_S, heir_wait_s

@@ -2,9 +2,9 @@
 
 import pytest
 
-from leaderlease.client.clock import Instant
-from leaderlease.client.keepalive import IDLE_PERIOD_MS
-from leaderlease.client.reserve import TURN_MS, Turns
+from leaderlease.client.core.clock import Instant
+from leaderlease.client.core.keepalive import IDLE_PERIOD_MS
+from leaderlease.client.transport.reserve import TURN_MS, Turns
 from leaderlease.wire import session as wire
 from support.moving import Mover
 from support.nodes import Cluster

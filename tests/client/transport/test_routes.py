@@ -7,11 +7,11 @@ import trustme
 from msgspec.structs import replace
 
 import leaderlease
-from leaderlease.client.endpoints import parse_endpoints
-from leaderlease.client.routes import LEARNED_MAX, Routes
 from leaderlease.client.sdk import NodeClient
+from leaderlease.client.transport.endpoints import parse_endpoints
+from leaderlease.client.transport.routes import LEARNED_MAX, Routes
 from leaderlease.wire import session as wire
-from leaderlease.wire.members import Endpoints, MemberEndpoint
+from leaderlease.wire.session.members import Endpoints, MemberEndpoint
 from support.fakenode import HELLO, FakeNode, FakeQuorum
 from support.waiting import until_async
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from leaderlease.controller.resource import ANNOTATION_DEFAULT_CONTAINER, application_container
+from leaderlease.controller.kube.resource import ANNOTATION_DEFAULT_CONTAINER, application_container
 
 
 @pytest.mark.parametrize(

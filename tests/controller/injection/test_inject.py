@@ -5,7 +5,7 @@ import copy
 import pytest
 
 from leaderlease.controller.injection.inject import Injection, inject, patch, stand_by
-from leaderlease.controller.resource import sidecar_state
+from leaderlease.controller.kube.resource import sidecar_state
 from leaderlease.parsing.sidecar import PORT_API
 from support.pods import CA, INJECTION, Pod, flags, make, sidecar, variables
 

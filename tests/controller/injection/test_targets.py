@@ -5,11 +5,11 @@ from typing import Any, cast
 
 import pytest
 
-from leaderlease.controller.cache import Cache
 from leaderlease.controller.injection.parameters import read_parameters
 from leaderlease.controller.injection.targets import targets
+from leaderlease.controller.kube.cache import Cache
+from leaderlease.controller.kube.resource import LEADER_LEASE, LEADER_QUORUM
 from leaderlease.controller.manager import Manager
-from leaderlease.controller.resource import LEADER_LEASE, LEADER_QUORUM
 from leaderlease.errors import ConfigError
 from support.refusals import refused
 

@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from leaderlease.controller import cache
-from leaderlease.controller.cache import Cache, Key
-from leaderlease.controller.resource import LABEL_LEASE, LEADER_LEASE, LEASE, POD, Json, Kind
+from leaderlease.controller.kube import cache
+from leaderlease.controller.kube.cache import Cache, Key
+from leaderlease.controller.kube.resource import LABEL_LEASE, LEADER_LEASE, LEASE, POD, Json, Kind
 
 
 class Seen:

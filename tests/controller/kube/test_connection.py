@@ -13,9 +13,9 @@ import pytest_asyncio
 import yaml
 from aiohttp import web
 
-from leaderlease.controller.apiserver import Api, load_configuration, tls_context
-from leaderlease.controller.resource import LEADER_LEASE
-from leaderlease.controller.watches import session
+from leaderlease.controller.kube.apiserver import Api, load_configuration, tls_context
+from leaderlease.controller.kube.resource import LEADER_LEASE
+from leaderlease.controller.kube.watches import session
 from leaderlease.errors import ConfigError
 from support.issuer import Authority
 from support.refusals import refused

@@ -2,10 +2,10 @@
 
 from typing import Any, cast
 
-from leaderlease.controller.cache import Cache
-from leaderlease.controller.lists import NAMES_MAX, Lists, unreadable_condition
-from leaderlease.controller.resource import POD
-from leaderlease.controller.settings import Settings
+from leaderlease.controller.kube.cache import Cache
+from leaderlease.controller.kube.lists import NAMES_MAX, Lists, unreadable_condition
+from leaderlease.controller.kube.resource import POD
+from leaderlease.controller.kube.settings import Settings
 
 EVENT_NOTE_BYTES_MAX = 1024
 

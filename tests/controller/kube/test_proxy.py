@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from controller.test_connection import kubeconfig
+from controller.kube.test_connection import kubeconfig
 from controller.test_secrets import SECRET, answering
-from leaderlease.controller.apiserver import Api, load_configuration
-from leaderlease.controller.proxy import proxy_for
-from leaderlease.controller.watches import session
+from leaderlease.controller.kube.apiserver import Api, load_configuration
+from leaderlease.controller.kube.proxy import proxy_for
+from leaderlease.controller.kube.watches import session
 from leaderlease.errors import ConfigError
 
 PROXY = "http://proxy.test:3128"

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from leaderlease.controller.queue import BACKOFF_FIRST_S, BACKOFF_MAX_S, Queue
+from leaderlease.controller.kube.queue import BACKOFF_FIRST_S, BACKOFF_MAX_S, Queue
 
 
 async def settle() -> None:
@@ -158,7 +158,7 @@ async def test_tenant_gives_way_to_others_for_a_bounded_time(
     monkeypatch: pytest.MonkeyPatch, bound_s: float, order: list[str]
 ) -> None:
     """Otherwise a tenant whose pods keep changing would stop the status of all."""
-    monkeypatch.setattr("leaderlease.controller.queue.GIVE_WAY_MAX_S", bound_s)
+    monkeypatch.setattr("leaderlease.controller.kube.queue.GIVE_WAY_MAX_S", bound_s)
     queue: Queue[str] = Queue(lambda key: key[0])
     for key in ("a1", "a2", "b1"):
         queue.add(key, is_urgent=key < "b")

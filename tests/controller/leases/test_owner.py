@@ -4,11 +4,9 @@ from typing import Any, cast
 
 import pytest
 
-from leaderlease.controller.apiserver import Api, ApiError
-from leaderlease.controller.cache import Cache, Key
-from leaderlease.controller.observe import Observer
-from leaderlease.controller.observed import Foreign, Observed
-from leaderlease.controller.resource import (
+from leaderlease.controller.kube.apiserver import Api, ApiError
+from leaderlease.controller.kube.cache import Cache, Key
+from leaderlease.controller.kube.resource import (
     API_VERSION,
     ENDPOINT_SLICE,
     LABEL_LEASE,
@@ -17,6 +15,8 @@ from leaderlease.controller.resource import (
     Json,
     Kind,
 )
+from leaderlease.controller.leases.observe import Observer
+from leaderlease.controller.leases.observed import Foreign, Observed
 from support.observations import SERVICE_SPEC
 
 

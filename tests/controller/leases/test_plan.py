@@ -6,9 +6,7 @@ import msgspec
 import pytest
 
 from leaderlease.controller.actions import Apply, Declare, Delete, Label, PatchStatus, Post, Withdraw, covers
-from leaderlease.controller.observed import Foreign, Observed
-from leaderlease.controller.plan import plan_gone
-from leaderlease.controller.resource import (
+from leaderlease.controller.kube.resource import (
     ANNOTATION_HINT,
     ENDPOINT_SLICE,
     HINT,
@@ -20,6 +18,8 @@ from leaderlease.controller.resource import (
     lease_spec,
     pod_of,
 )
+from leaderlease.controller.leases.observed import Foreign, Observed
+from leaderlease.controller.leases.plan import plan_gone
 from leaderlease.wire.session import Spec
 from support.observations import (
     HEALTHY,

@@ -4,9 +4,9 @@ import msgspec
 import pytest
 
 from leaderlease.controller.actions import Delete, Label, PatchStatus
-from leaderlease.controller.observed import Foreign
-from leaderlease.controller.plan import is_traffic
-from leaderlease.controller.resource import ENDPOINT_SLICE, SERVICE
+from leaderlease.controller.kube.resource import ENDPOINT_SLICE, SERVICE
+from leaderlease.controller.leases.observed import Foreign
+from leaderlease.controller.leases.plan import is_traffic
 from support.observations import (
     HEALTHY,
     SERVICE_SPEC,

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 import leaderlease
-from leaderlease.controller.quorum_link import QuorumLink
+from leaderlease.controller.link.quorum_link import QuorumLink
 from leaderlease.local.quorum import LocalQuorum
 from support.relay import Relay
 from support.waiting import PATIENCE_S, until_async

@@ -2,8 +2,8 @@
 
 from msgspec.structs import replace
 
-from leaderlease.controller.doubts import AGAIN_MAX_S, AGAIN_MIN_S, Doubt, again_in_s, resolve
-from leaderlease.controller.quorum_view import EMPTY, LeaseHistory, Term
+from leaderlease.controller.link.doubts import AGAIN_MAX_S, AGAIN_MIN_S, Doubt, again_in_s, resolve
+from leaderlease.controller.link.quorum_view import EMPTY, LeaseHistory, Term
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire.session import LeaseInfo, Transition
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import msgspec
 
-from leaderlease.controller.quorum_link import QuorumLink
+from leaderlease.controller.link.quorum_link import QuorumLink
 from leaderlease.local.quorum import LocalQuorum
 from support.observations import HEALTHY
 

@@ -7,8 +7,8 @@ import pytest
 
 import leaderlease
 from leaderlease.blocking import connect
-from leaderlease.controller.quorum_link import QuorumLink
-from leaderlease.controller.quorum_view import QuorumView
+from leaderlease.controller.link.quorum_link import QuorumLink
+from leaderlease.controller.link.quorum_view import QuorumView
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.wire.session import Transition
 from support.waiting import until, until_async
@@ -74,7 +74,7 @@ async def test_nodes_get_the_addresses_of_the_pods_while_a_majority_works(monkey
     async def ask_standing(endpoint: str, *, hosts: dict[str, str], **options: object) -> None:
         told.append(hosts)
 
-    monkeypatch.setattr("leaderlease.controller.quorum_link.ask_standing", ask_standing)
+    monkeypatch.setattr("leaderlease.controller.link.quorum_link.ask_standing", ask_standing)
     link = QuorumLink("default", ["node-0.node:7400"], {}, lambda name: None, lambda name: None, "node")
     link.view = QuorumView(is_known=True, is_available=True)
     await link.standings({"node-0": "10.0.0.1", "node-1": "10.0.0.2", "node-2": ""})

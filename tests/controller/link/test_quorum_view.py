@@ -6,8 +6,9 @@ import msgspec
 import pytest
 
 from leaderlease.controller.actions import Action, PatchStatus, Post
-from leaderlease.controller.quorum_plan import plan_quorum
-from leaderlease.controller.quorum_view import (
+from leaderlease.controller.kube.resource import QuorumSpec
+from leaderlease.controller.kube.timestamps import timestamp
+from leaderlease.controller.link.quorum_view import (
     EMPTY,
     TERMS_MAX,
     LeaseHistory,
@@ -15,10 +16,9 @@ from leaderlease.controller.quorum_view import (
     QuorumView,
     apply_info,
     apply_transition,
-    timestamp,
     view_of,
 )
-from leaderlease.controller.resource import QuorumSpec
+from leaderlease.controller.quorums.quorum_plan import plan_quorum
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire.session import LeaseInfo, NodeStatus, Transition
 

@@ -4,7 +4,7 @@ import itertools
 
 import pytest
 
-from leaderlease.controller.reporter import OBJECTION_S, PAUSE_FIRST_S, PAUSE_MAX_S, Role, Standing, decide
+from leaderlease.controller.link.reporter import OBJECTION_S, PAUSE_FIRST_S, PAUSE_MAX_S, Role, Standing, decide
 
 STEP_S = 0.25
 

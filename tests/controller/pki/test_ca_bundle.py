@@ -8,9 +8,9 @@ import pytest
 import trustme
 
 from leaderlease.controller.actions import Action, Annotate
-from leaderlease.controller.cache import Cache
+from leaderlease.controller.kube.cache import Cache
+from leaderlease.controller.kube.resource import LEADER_LEASE, LEADER_QUORUM, POD, Pod, certificates_digest, pod_of
 from leaderlease.controller.pki.ca_bundle import CaBundle, plan_ca_bundle
-from leaderlease.controller.resource import LEADER_LEASE, LEADER_QUORUM, POD, Pod, certificates_digest, pod_of
 
 SPEC = {"initContainers": [{"name": "leaderlease"}]}
 OLD, NEW = (trustme.CA().cert_pem.bytes().decode() for _ in range(2))

@@ -4,8 +4,8 @@ import datetime
 
 import pytest
 
+from leaderlease.controller.kube.resource import MANAGER, Json
 from leaderlease.controller.pki.helm_release import ANNOTATION_CHANGED, plan_disown, plan_keep, plan_write
-from leaderlease.controller.resource import MANAGER, Json
 
 NOW = datetime.datetime.fromtimestamp(1_000, datetime.UTC)
 END = "leaderlease.dev/ends-at"

@@ -9,13 +9,13 @@ import pytest
 from cryptography import x509
 
 from leaderlease.controller.actions import Apply
+from leaderlease.controller.kube.resource import Json
 from leaderlease.controller.pki.issue import (
     Lifetimes,
     new_ca,
     plan_certificates,
     plan_webhook,
 )
-from leaderlease.controller.resource import Json
 from leaderlease.errors import ConfigError
 from leaderlease.wire.tls import client_context, server_context
 

@@ -7,8 +7,10 @@ import msgspec
 import pytest
 
 from leaderlease.controller.actions import PatchStatus, Post
-from leaderlease.controller.conditions import find
-from leaderlease.controller.nodes import (
+from leaderlease.controller.kube.conditions import find
+from leaderlease.controller.kube.resource import Json, quorum_spec
+from leaderlease.controller.link.quorum_view import Member, QuorumView
+from leaderlease.controller.quorums.nodes import (
     NodePod,
     NodeSet,
     Restart,
@@ -19,10 +21,8 @@ from leaderlease.controller.nodes import (
     node_set_of,
     without_scale_owners,
 )
-from leaderlease.controller.pod_trouble import STARTED_S
-from leaderlease.controller.quorum_plan import plan_quorum
-from leaderlease.controller.quorum_view import Member, QuorumView
-from leaderlease.controller.resource import Json, quorum_spec
+from leaderlease.controller.quorums.pod_trouble import STARTED_S
+from leaderlease.controller.quorums.quorum_plan import plan_quorum
 from leaderlease.storage.proof import PROOF_MAX_S, PROOF_S, heir_wait_s
 from support.observations import HEALTHY, LATER, NOW
 

@@ -7,14 +7,14 @@ from pathlib import Path
 import pytest
 
 from leaderlease.controller.actions import Apply
-from leaderlease.controller.own_quorum import (
+from leaderlease.controller.kube.resource import Json
+from leaderlease.controller.quorums.own_quorum import (
     ANNOTATION_REPLICAS,
     LABEL_OPERATOR,
     is_of_another,
     plan_own_quorum,
     read_own_quorum,
 )
-from leaderlease.controller.resource import Json
 from leaderlease.errors import ConfigError
 from support.refusals import raises
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from leaderlease.controller.pod_trouble import NOT_WRITABLE, SCHEDULED_S, STARTED_S, seconds, trouble_of
+from leaderlease.controller.quorums.pod_trouble import NOT_WRITABLE, SCHEDULED_S, STARTED_S, seconds, trouble_of
 from leaderlease.storage.directory import explain
 
 THEN = "2026-01-01T00:00:00Z"

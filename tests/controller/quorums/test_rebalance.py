@@ -5,11 +5,11 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from leaderlease.controller.nodes import NodePod, NodeSet
-from leaderlease.controller.placement import hosts_for
-from leaderlease.controller.quorum_view import Learner, QuorumView
-from leaderlease.controller.rebalance import Attempts, is_calm, plan_move, still_failed
-from leaderlease.controller.resource import Json
+from leaderlease.controller.kube.resource import Json
+from leaderlease.controller.link.quorum_view import Learner, QuorumView
+from leaderlease.controller.quorums.nodes import NodePod, NodeSet
+from leaderlease.controller.quorums.placement import hosts_for
+from leaderlease.controller.quorums.rebalance import Attempts, is_calm, plan_move, still_failed
 
 NOW_S = 1_000.0
 HEALTHY = QuorumView(is_known=True, healthy=3, total=3, is_available=True)

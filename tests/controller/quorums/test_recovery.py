@@ -1,12 +1,12 @@
-"""The operator's plan for the first start, a reinstall and a recovery (``controller/recovery.py``, F6 to F8)."""
+"""The operator's plan for the first start, a reinstall and a recovery (``controller/quorums/recovery.py``, F6 to F8)."""
 
 from typing import Any
 
 import pytest
 from msgspec.structs import replace
 
-from leaderlease.controller.record import Pod, Record, Site
-from leaderlease.controller.recovery import VERDICTS_MAX, Plan, plan_recovery
+from leaderlease.controller.quorums.record import Pod, Record, Site
+from leaderlease.controller.quorums.recovery import VERDICTS_MAX, Plan, plan_recovery
 from leaderlease.parsing.eras import cluster_of
 from leaderlease.paxos.membership import first_configuration
 from leaderlease.wire.standing import LEARNING, STOPPED, VOTING, WAITING, Permit, Standing

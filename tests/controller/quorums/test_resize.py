@@ -5,16 +5,17 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from controller.test_nodes import node, view
+from controller.quorums.test_nodes import node, view
 from leaderlease.controller.actions import PatchStatus, Post
-from leaderlease.controller.compaction import PAUSE_S, is_compaction_due
-from leaderlease.controller.conditions import find
-from leaderlease.controller.nodes import NodeSet
-from leaderlease.controller.quorum_plan import plan_quorum
-from leaderlease.controller.quorum_view import Learner, QuorumView
-from leaderlease.controller.resize import Step, member_endpoints, plan_resize, plan_restore, pod_names
-from leaderlease.controller.resource import Json, QuorumSpec
-from leaderlease.wire.members import MemberInfo, Members
+from leaderlease.controller.kube.conditions import find
+from leaderlease.controller.kube.resource import Json, QuorumSpec
+from leaderlease.controller.link.endpoints import member_endpoints, pod_names
+from leaderlease.controller.link.quorum_view import Learner, QuorumView
+from leaderlease.controller.quorums.compaction import PAUSE_S, is_compaction_due
+from leaderlease.controller.quorums.nodes import NodeSet
+from leaderlease.controller.quorums.quorum_plan import plan_quorum
+from leaderlease.controller.quorums.resize import Step, plan_resize, plan_restore
+from leaderlease.wire.session.members import MemberInfo, Members
 from support.observations import LATER, NOW
 
 FIVE = tuple(pod_names("node", 5))

@@ -15,7 +15,7 @@ from typing import Any
 
 import yaml
 
-from support import e2e
+from e2e.harness import kube
 
 LOG_VARIABLE = "E2E_AUDIT_LOG"
 LOG_LAG_S = 30.0
@@ -115,8 +115,8 @@ def _wait_for_the_log() -> None:
     """Ask for something that nobody else asks for, and wait until the log has it, for it is written late."""
     name = f"audit-{os.getpid()}-{next(_numbers)}-{time.time_ns()}"
     began = now()
-    e2e.get("configmap", name, "-n", "default")
-    e2e.until(
+    kube.get("configmap", name, "-n", "default")
+    kube.until(
         "the audit log has the latest request", lambda: any(_read(began, name.encode(), lambda event: event)), LOG_LAG_S
     )
 
@@ -152,7 +152,7 @@ def _call(event: dict[str, Any]) -> Call:
 
 def objects(release: str, namespace: str) -> list[dict[str, Any]]:
     """Return what a release of the chart installed."""
-    text = e2e.run("helm", "get", "manifest", release, "-n", namespace)
+    text = kube.run("helm", "get", "manifest", release, "-n", namespace)
     return [body for body in yaml.safe_load_all(text) if body]
 
 

@@ -1,6 +1,6 @@
 """What Kubernetes says when a scenario has failed: for whoever reads the output and has no cluster any more."""
 
-from support import e2e
+from e2e.harness import kube
 
 EVENTS_MAX = 12
 """Of each pod, the latest ones."""
@@ -9,9 +9,9 @@ LOG_LINES = 15
 
 def findings() -> str:
     """Return all machines and pods, and the Events and logs of our own pods and of those that are not ready."""
-    parts = [e2e.kubectl("get", "nodes,pods", "-A", "-o", "wide", is_checked=False)]
-    for pod in e2e.get("pods", "-A") or ():
-        if pod["metadata"]["namespace"] == e2e.NAMESPACE or not e2e.says_ready(pod["status"]):
+    parts = [kube.kubectl("get", "nodes,pods", "-A", "-o", "wide", is_checked=False)]
+    for pod in kube.get("pods", "-A") or ():
+        if pod["metadata"]["namespace"] == kube.NAMESPACE or not kube.says_ready(pod["status"]):
             parts += of_pod(pod["metadata"]["namespace"], pod["metadata"]["name"])
     return "\n".join(parts)
 
@@ -19,8 +19,8 @@ def findings() -> str:
 def of_pod(namespace: str, name: str) -> list[str]:
     """Return the Events and the logs of a pod, of the container before, too."""
     named = ("-n", namespace, f"--field-selector=involvedObject.name={name}", "--sort-by=.lastTimestamp")
-    events = e2e.kubectl("get", "events", *named, is_checked=False).splitlines()[-EVENTS_MAX:]
+    events = kube.kubectl("get", "events", *named, is_checked=False).splitlines()[-EVENTS_MAX:]
     log = ("logs", name, "-n", namespace, "--all-containers", "--prefix", f"--tail={LOG_LINES}")
-    before = e2e.kubectl(*log, "--previous", is_checked=False)
+    before = kube.kubectl(*log, "--previous", is_checked=False)
     return [f"--- {namespace}/{name}", *events, "--- its logs, those of the container before first", before,
-            e2e.kubectl(*log, is_checked=False)]  # fmt: skip
+            kube.kubectl(*log, is_checked=False)]  # fmt: skip

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from leaderlease.client.campaign import LATE
+from leaderlease.client.core.campaign import LATE
 from leaderlease.sidecar.candidate import PAUSE_AFTER_YIELD_S
 from support.checkers.belief import belief_intervals, check_belief
 from support.checkers.history import Event, Kind

@@ -19,14 +19,15 @@ from typing import Any, TypeVar
 
 import yaml
 
+from e2e.harness.journal import Journal, Line, boottime_ms
 from leaderlease import __version__
 from leaderlease.parsing.times import parse_duration
 from support import waiting
-from support.e2e_journal import Journal, Line, boottime_ms
 from support.losses import lost_at_ms
 from support.promise import Holding, Timing
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
+PROGRAMS = ROOT / "tests" / "e2e" / "programs"
 CHART = ROOT / "charts" / "leaderlease"
 DRIVER_VARIABLE = "E2E_DRIVER"
 CONSENT = "leaderlease-tests-may-break-this-cluster"
@@ -480,7 +481,7 @@ def objects(
     """Yield what ``deploy`` applies."""
     space, name = app.namespace, app.name
     times = {key: f"{ms}ms" for key, ms in zip(TIMES, astuple(app.timings[0][1]), strict=False)}
-    script = (Path(__file__).parent / "e2e_app.py").read_text()
+    script = (PROGRAMS / "app.py").read_text()
     metadata = {"name": name, "namespace": space}
     yield {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata}
     yield {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"app.py": script}}

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from support import e2e
+from e2e.harness import kube
 from support.checkers.belief import check_belief
 from support.checkers.history import Event, Kind, parse_event
 from support.checkers.terms import check_tokens
@@ -165,9 +165,9 @@ def gather(namespace: str, folder: Path) -> Crowd:
     folder.mkdir()
     folder.chmod(0o777)
     crowd = Crowd(namespace, folder)
-    e2e.apply(*leases(namespace))
-    e2e.apply(*pods(namespace, folder))
-    e2e.kubectl("rollout", "status", "statefulset/crowd", "-n", namespace, "--timeout=120s")
+    kube.apply(*leases(namespace))
+    kube.apply(*pods(namespace, folder))
+    kube.kubectl("rollout", "status", "statefulset/crowd", "-n", namespace, "--timeout=120s")
     until_held(crowd, 120.0)
     return crowd
 
@@ -176,9 +176,9 @@ def until_held(crowd: Crowd, timeout_s: float) -> None:
     """Wait until every lease was held within the last second: at any instant some are handed over."""
 
     def all_held() -> bool:
-        return not crowd.neglected(e2e.boottime_ms() - 1_000)
+        return not crowd.neglected(kube.boottime_ms() - 1_000)
 
-    e2e.until("every lease is held", all_held, timeout_s, POLL_S)
+    kube.until("every lease is held", all_held, timeout_s, POLL_S)
 
 
 def leases(namespace: str, count: int = LEASES) -> Iterator[dict[str, Any]]:
@@ -195,10 +195,11 @@ def leases(namespace: str, count: int = LEASES) -> Iterator[dict[str, Any]]:
 def pods(namespace: str, folder: Path, count: int = LEASES) -> Iterator[dict[str, Any]]:
     """Yield what runs the clients: a StatefulSet, and what its pods need."""
     metadata = {"name": "crowd", "namespace": namespace}
-    crowd, renewals = ((Path(__file__).parent / name).read_text() for name in ("e2e_crowd.py", "renewals.py"))
-    secret = e2e.get("secret", "leaderlease-node-tls", "-n", e2e.NAMESPACE)
+    crowd = (kube.PROGRAMS / "crowd.py").read_text()
+    renewals = (kube.ROOT / "tests" / "support" / "renewals.py").read_text()
+    secret = kube.get("secret", "leaderlease-node-tls", "-n", kube.NAMESPACE)
     authority = base64.b64decode(secret["data"]["ca.crt"]).decode()
-    endpoints = ",".join(e2e.get("leaderquorum", "default")["spec"]["endpoints"])
+    endpoints = ",".join(kube.get("leaderquorum", "default")["spec"]["endpoints"])
     yield {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata}
     data = {"crowd.py": crowd, "renewals.py": renewals, "ca.crt": authority}
     yield {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}
@@ -230,7 +231,7 @@ def pods(namespace: str, folder: Path, count: int = LEASES) -> Iterator[dict[str
         "containers": [
             {
                 "name": "crowd",
-                "image": f"{e2e.IMAGES['agent']}:{e2e.TAG}",
+                "image": f"{kube.IMAGES['agent']}:{kube.TAG}",
                 "imagePullPolicy": "Never",
                 "command": ["python3", "-u", "/app/crowd.py"],
                 # Without a request, a pod gets the smallest share of a busy host, and stands still for seconds.

@@ -5,8 +5,8 @@ import time
 from collections.abc import Iterator
 from typing import Any
 
-from support import e2e
-from support.e2e_journal import boottime_ms
+from e2e.harness import kube
+from e2e.harness.journal import boottime_ms
 from support.promise import Down
 
 POLL_S = 0.5
@@ -18,7 +18,7 @@ DELETED: list[Down] = []
 
 def quorum() -> Any:
     """Return the LeaderQuorum."""
-    return e2e.get("leaderquorum", "default")
+    return kube.get("leaderquorum", "default")
 
 
 def healthy_uids() -> set[str]:
@@ -28,7 +28,7 @@ def healthy_uids() -> set[str]:
 
 def events(reason: str) -> set[str]:
     """Return the names of the Events about quorums that have this reason."""
-    found = e2e.get("events", "-n", "default", "--field-selector", f"reason={reason}")
+    found = kube.get("events", "-n", "default", "--field-selector", f"reason={reason}")
     return {event["metadata"]["name"] for event in found or ()}
 
 
@@ -36,15 +36,15 @@ def lose_disks(*ordinals: int) -> None:
     """Delete the claims and pods of nodes. Do not wait: new ones take the names at once, and kubectl may miss that."""
     names = [name for i in ordinals for name in (f"pvc/data-leaderlease-node-{i}", f"pod/leaderlease-node-{i}")]
     began_ms = boottime_ms()
-    e2e.kubectl("delete", *names, "-n", e2e.NAMESPACE, "--grace-period=0", "--force", "--wait=false")
+    kube.kubectl("delete", *names, "-n", kube.NAMESPACE, "--grace-period=0", "--force", "--wait=false")
     DELETED.extend(Down(f"leaderlease-node-{i}", began_ms, boottime_ms() + ENDING_MS) for i in ordinals)
 
 
 def scale_by_hand(replicas: int) -> None:
     """Scale the StatefulSet, and wait until the operator reports that it has undone that."""
     before = events("ScaleUndone")
-    e2e.kubectl("scale", e2e.QUORUM, "-n", e2e.NAMESPACE, f"--replicas={replicas}")
-    e2e.until("the operator has undone it", lambda: events("ScaleUndone") - before, poll_s=POLL_S)
+    kube.kubectl("scale", kube.QUORUM, "-n", kube.NAMESPACE, f"--replicas={replicas}")
+    kube.until("the operator has undone it", lambda: events("ScaleUndone") - before, poll_s=POLL_S)
 
 
 def until_members(count: int) -> float:
@@ -56,19 +56,19 @@ def until_members(count: int) -> float:
         is_settled = any(one["type"] == "MembershipSettled" and one["status"] == "True" for one in status["conditions"])
         return is_settled and [one["role"] for one in status["members"]] == ["Member"] * count
 
-    e2e.until(f"the quorum has {count} members", is_done, e2e.SETTLE_TIMEOUT_S, POLL_S)
-    e2e.settle()
+    kube.until(f"the quorum has {count} members", is_done, kube.SETTLE_TIMEOUT_S, POLL_S)
+    kube.settle()
     return round(time.monotonic() - began, 1)
 
 
 @contextlib.contextmanager
 def cordoned(hosts: list[str]) -> Iterator[None]:
     """Keep new pods away from these hosts."""
-    e2e.kubectl("cordon", *hosts)
+    kube.kubectl("cordon", *hosts)
     try:
         yield
     finally:
-        e2e.kubectl("uncordon", *hosts)
+        kube.kubectl("uncordon", *hosts)
 
 
 def spread_members() -> None:
@@ -76,13 +76,13 @@ def spread_members() -> None:
 
     The chart's defaults only prefer that, and a member may have been created while a host was down.
     """
-    pods = e2e.get("pods", "-n", e2e.NAMESPACE, "-l", e2e.QUORUM_LABELS)
+    pods = kube.get("pods", "-n", kube.NAMESPACE, "-l", kube.QUORUM_LABELS)
     staying = {pod["spec"]["nodeName"]: pod for pod in pods}
-    free = [host for host in e2e.nodes() if host not in staying]
+    free = [host for host in kube.nodes() if host not in staying]
     for pod, target in zip([pod for pod in pods if pod not in staying.values()], free, strict=False):
         name, before = pod["metadata"]["name"], healthy_uids()
         print(f"{name} shares {pod['spec']['nodeName']} with another member, and is replaced on {target}")
-        with cordoned([host for host in e2e.nodes() if host != target]):
+        with cordoned([host for host in kube.nodes() if host != target]):
             lose_disks(int(name.rpartition("-")[2]))
-            e2e.until("the member is replaced", lambda before=before: healthy_uids() - before, poll_s=POLL_S)
-            e2e.settle()
+            kube.until("the member is replaced", lambda before=before: healthy_uids() - before, poll_s=POLL_S)
+            kube.settle()

@@ -14,7 +14,7 @@ from typing import Any
 
 import yaml
 
-from support import e2e
+from e2e.harness import kube
 from support.prometheus import SCRAPE, Prometheus
 
 ENABLED = ("podMonitor", "prometheusRule")
@@ -31,8 +31,8 @@ def prometheus(folder: Path, alert_after: str = "") -> Iterator[Prometheus]:
         folder: For its files.
         alert_after: For how long the condition of an alert has to hold; empty is as long as the chart says.
     """
-    given = {**e2e.values(), "metrics": {name: {"enabled": True} for name in ENABLED}}
-    bodies = e2e.template(e2e.CHART, given=given)
+    given = {**kube.values(), "metrics": {name: {"enabled": True} for name in ENABLED}}
+    bodies = kube.template(kube.CHART, given=given)
     rules, pods = folder / "rules.yaml", folder / "pods.json"
     spec = one(bodies, "PrometheusRule")["spec"]
     for rule in (rule for group in spec["groups"] for rule in group["rules"]):
@@ -71,7 +71,7 @@ def discover(file: Path, stop: threading.Event) -> None:
 
 def write_pods(file: Path) -> None:
     """Write a target for each port of each container of each pod."""
-    found = [target for pod in e2e.get("pods", "-A") for target in targets(pod)]
+    found = [target for pod in kube.get("pods", "-A") for target in targets(pod)]
     new = file.with_suffix(".new")
     new.write_text(json.dumps(found))
     new.rename(file)

@@ -13,14 +13,14 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from support import e2e
-from support.e2e_journal import boottime_ms
-from support.e2e_members import DELETED
+from e2e.harness import kube
+from e2e.harness.journal import boottime_ms
+from e2e.harness.members import DELETED
 from support.losses import ROUND_TRIP_MS, WRITE_MS, Losses, weigh
 from support.promise import Cut, Holding, Members, Surroundings, Trouble
 from support.witness import Readiness, Watched, Witness
 
-NODES = tuple(f"{e2e.RELEASE}-node-{ordinal}" for ordinal in range(5))
+NODES = tuple(f"{kube.RELEASE}-node-{ordinal}" for ordinal in range(5))
 HTTP_PORT = 7402
 ASK_TIMEOUT_S = 1.0
 ASK_PERIOD_S, SEARCH_PERIOD_MS = 0.5, 500.0
@@ -62,7 +62,7 @@ class Watch:
 
     def _cuts(self) -> Iterator[Cut]:
         found = set(self._found)
-        for partition in e2e.PARTITIONS:
+        for partition in kube.PARTITIONS:
             if partition.until_ms > self._began_ms:
                 inside = {one.watched.name for one in found if one.uid in partition.pods}
                 outside = {one.watched.name for one in found} - inside
@@ -97,7 +97,7 @@ class Watch:
                     return Found(Watched(pod[1], writes_journal="sidecar" not in words), pod[1])
                 if "node" in words:
                     address, *names = (process / "root/etc/hosts").read_text().splitlines()[-1].split()
-                    if f".{e2e.NAMESPACE}." in names[0]:
+                    if f".{kube.NAMESPACE}." in names[0]:
                         return Found(Watched(names[-1]), pod[1], address)
             elif "runc" not in words[0] and words[0]:
                 self._foreign.add(pid)

@@ -6,7 +6,7 @@ the webhook has no endpoints for a moment. Pods that the next scenario creates i
 
 import json
 
-from support import e2e
+from e2e.harness import kube
 
 NAME = "recovery-probe"
 POD = {"nodeSelector": {NAME: "none"}, "containers": [{"name": "app", "image": "none"}]}
@@ -17,20 +17,20 @@ def wait_recovered() -> None:
     labels = {"app": NAME}
     spec = {"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": POD}}
     metadata = {"name": NAME, "namespace": "default"}
-    e2e.apply({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": spec})
+    kube.apply({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": spec})
     try:
-        e2e.until("the controllers see a new pod", _has_replica, e2e.SETTLE_TIMEOUT_S)
+        kube.until("the controllers see a new pod", _has_replica, kube.SETTLE_TIMEOUT_S)
     finally:
-        e2e.kubectl("delete", "deployment", NAME, "-n", "default", "--wait=false")
-    e2e.settle()
-    e2e.until("the webhook injects", _is_injected, e2e.SETTLE_TIMEOUT_S)
+        kube.kubectl("delete", "deployment", NAME, "-n", "default", "--wait=false")
+    kube.settle()
+    kube.until("the webhook injects", _is_injected, kube.SETTLE_TIMEOUT_S)
 
 
 def _has_replica() -> bool:
-    return bool(e2e.get("deployment", NAME, "-n", "default").get("status", {}).get("replicas"))
+    return bool(kube.get("deployment", NAME, "-n", "default").get("status", {}).get("replicas"))
 
 
 def _is_injected() -> bool:
     label = f"--labels=leaderlease.dev/inject={NAME}"
-    pod = e2e.kubectl("run", NAME, "-n", "default", "--image=none", label, "--dry-run=server", "-o", "json")
+    pod = kube.kubectl("run", NAME, "-n", "default", "--image=none", label, "--dry-run=server", "-o", "json")
     return "initContainers" in json.loads(pod)["spec"]

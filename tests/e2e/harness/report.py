@@ -6,9 +6,9 @@ import statistics
 from collections.abc import Sequence
 from pathlib import Path
 
-from support.e2e_turns import once
+from e2e.harness.turns import once
 
-REPORT = Path(__file__).parents[2] / "build" / "e2e.json"
+REPORT = Path(__file__).parents[3] / "build" / "e2e.json"
 
 
 class Report:

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import IO, Final
 
-SCRATCH: Final = Path(__file__).parents[2] / "build" / "tmp"
+SCRATCH: Final = Path(__file__).parents[3] / "build" / "tmp"
 RUN: Final = os.environ.get("PYTEST_XDIST_TESTRUNUID", str(os.getpid()))
 """The same in all processes of a run."""
 

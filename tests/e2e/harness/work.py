@@ -11,11 +11,10 @@ from typing import Any
 
 import yaml
 
-from support import e2e
-from support.e2e_journal import boottime_ms
+from e2e.harness import kube
+from e2e.harness.journal import boottime_ms
 
-SUPPORT = Path(__file__).parent
-IMAGE = {"image": f"{e2e.IMAGES['agent']}:{e2e.TAG}", "imagePullPolicy": "Never"}
+IMAGE = {"image": f"{kube.IMAGES['agent']}:{kube.TAG}", "imagePullPolicy": "Never"}
 COMMAND = ["python3", "-u", "/app/app.py"]
 PROBE = {"httpGet": {"path": "/healthz", "port": 8080}, "periodSeconds": 1}
 SERVICE = {"name": "app-leader", "ports": [{"name": "http", "port": 80, "targetPort": 8080}]}
@@ -58,7 +57,7 @@ def overlap_ms(jobs: list[Job]) -> float:
 
 
 class Work:
-    """The lease ``app`` of a namespace, and pods that run ``e2e_worker``."""
+    """The lease ``app`` of a namespace, and pods that run ``programs/worker.py``."""
 
     def __init__(self, space: str, folder: Path) -> None:
         self.space = space
@@ -67,7 +66,7 @@ class Work:
 
     def kubectl(self, *arguments: str) -> str:
         """Run kubectl in the namespace."""
-        return e2e.kubectl("-n", self.space, *arguments)
+        return kube.kubectl("-n", self.space, *arguments)
 
     def body(self, api_version: str, kind: str, name: str = "app", **fields: Any) -> Json:
         """Return an object of the namespace."""
@@ -76,9 +75,9 @@ class Work:
     def declare(self, duration: str = "3s", **spec: Any) -> None:
         """Apply the LeaderLease and the program."""
         spec = {"leaseDuration": duration, "candidates": {"podSelector": {"matchLabels": {"app": "app"}}}, **spec}
-        e2e.apply(
+        kube.apply(
             self.body("v1", "ServiceAccount"),
-            self.body("v1", "ConfigMap", data={"app.py": (SUPPORT / "e2e_worker.py").read_text()}),
+            self.body("v1", "ConfigMap", data={"app.py": (kube.PROGRAMS / "worker.py").read_text()}),
             self.body("leaderlease.dev/v1alpha1", "LeaderLease", spec=spec),
         )
 
@@ -114,7 +113,7 @@ class Work:
     def apply(self, template: Json, replicas: int = 2, kind: str = "Deployment", **spec: Any) -> None:
         """Apply a Deployment or a StatefulSet."""
         spec = {"replicas": replicas, "selector": {"matchLabels": {"app": "app"}}, "template": template, **spec}
-        e2e.apply(self.body("apps/v1", kind, spec=spec))
+        kube.apply(self.body("apps/v1", kind, spec=spec))
 
     def start(self, template: Json, replicas: int = 2, kind: str = "Deployment", **spec: Any) -> Job:
         """Apply, wait until all pods are ready, and return a job of the leader."""
@@ -124,22 +123,22 @@ class Work:
 
     def pods(self) -> list[Json]:
         """Return the pods of the application, also those that terminate."""
-        return list(e2e.get("pods", "-n", self.space, "-l", "app=app") or ())
+        return list(kube.get("pods", "-n", self.space, "-l", "app=app") or ())
 
     def wait_ready(self, replicas: int) -> None:
         """Wait until there are exactly so many pods, and all are ready."""
 
         def are_ready() -> bool:
             found = [
-                e2e.says_ready(pod["status"]) and "deletionTimestamp" not in pod["metadata"] for pod in self.pods()
+                kube.says_ready(pod["status"]) and "deletionTimestamp" not in pod["metadata"] for pod in self.pods()
             ]
             return found == [True] * replicas
 
-        e2e.until(f"{replicas} pods are ready", are_ready, poll_s=0.5)
+        kube.until(f"{replicas} pods are ready", are_ready, poll_s=0.5)
 
     def status(self) -> Json:
         """Return the status of the LeaderLease."""
-        return dict(e2e.get("ll", "app", "-n", self.space).get("status") or {})
+        return dict(kube.get("ll", "app", "-n", self.space).get("status") or {})
 
     def jobs(self) -> list[Job]:
         """Return all jobs, in order of their beginnings."""
@@ -149,7 +148,7 @@ class Work:
     def next_job(self, *, after: Job | None = None, since_ms: float = 0.0) -> Job:
         """Wait for the first job of a later term than ``after``; without it, for one from ``since_ms`` or now on."""
         term, since_ms = (after.term, 0.0) if after is not None else (0, since_ms or boottime_ms())
-        return e2e.until(
+        return kube.until(
             "a job begins", lambda: next((j for j in self.jobs() if j.term > term and j.began_ms > since_ms), None)
         )  # type: ignore[return-value]
 
@@ -160,7 +159,7 @@ class Work:
     def send(self, uid: str, word: str, number: int) -> float:
         """Send a signal to the processes of a pod that have this argument; return when."""
         pids = []
-        for pid in e2e.processes_of(uid):
+        for pid in kube.processes_of(uid):
             with contextlib.suppress(OSError):
                 if word.encode() in Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0"):
                     pids.append(pid)
@@ -189,7 +188,7 @@ class Caller:
         container = {
             "name": "caller",
             **IMAGE,
-            "command": ["python3", "-u", "-c", (SUPPORT / "e2e_requests.py").read_text()],
+            "command": ["python3", "-u", "-c", (kube.PROGRAMS / "requests.py").read_text()],
             "env": [{"name": key, "value": str(value)} for key, value in variables.items()],
             "resources": {"requests": {"cpu": "100m"}},
             "volumeMounts": [{"name": "journal", "mountPath": "/journal"}],
@@ -197,9 +196,9 @@ class Caller:
         metadata = {"name": "caller", "namespace": space, "labels": {"app": "caller"}}
         spec = {"terminationGracePeriodSeconds": 1, "containers": [container], "volumes": [_shared(folder)]}
         # A name that is asked for too early stays unknown for as long as DNS caches it.
-        e2e.until(f"Service {name} exists", lambda: e2e.get("service", name, "-n", space))
-        e2e.until("pods can be created", lambda: e2e.get("serviceaccount", "default", "-n", space))
-        e2e.apply({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
+        kube.until(f"Service {name} exists", lambda: kube.get("service", name, "-n", space))
+        kube.until("pods can be created", lambda: kube.get("serviceaccount", "default", "-n", space))
+        kube.apply({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
         self.wait_steady()
 
     def answers(self, since_ms: float) -> list[str]:
@@ -214,7 +213,7 @@ class Caller:
             latest = self.answers(now_ms)[-STEADY_REQUESTS:]
             return latest[-1] if len(latest) == STEADY_REQUESTS and all(latest) else ""
 
-        return e2e.until("the Service answers steadily", last, poll_s=0.25)
+        return kube.until("the Service answers steadily", last, poll_s=0.25)
 
     def failed(self, since_ms: float) -> int:
         """Wait until the Service has settled, and return how many requests failed since then."""
@@ -224,7 +223,7 @@ class Caller:
 
 def example(name: str, space: str) -> list[Json]:
     """Return the objects of a file in examples/, for a namespace."""
-    bodies = list(yaml.safe_load_all((e2e.ROOT / "examples" / name).read_text()))
+    bodies = list(yaml.safe_load_all((kube.ROOT / "examples" / name).read_text()))
     for body in bodies:
         body["metadata"]["namespace"] = space
     return bodies

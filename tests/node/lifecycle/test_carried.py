@@ -4,8 +4,13 @@ import msgspec
 from hypothesis import given
 from hypothesis import strategies as st
 
-from leaderlease.node.engine.auth import KEYS_KEY
-from leaderlease.node.engine.carried_values import LOCKS_KEY, UNCONFIRMED, is_carried_declaration, is_carried_lock
+from leaderlease.node.engine.grants.carried_values import (
+    LOCKS_KEY,
+    UNCONFIRMED,
+    is_carried_declaration,
+    is_carried_lock,
+)
+from leaderlease.node.engine.requests.auth import KEYS_KEY
 from leaderlease.node.lifecycle.carried import Carried, carry, first_records, merge
 from leaderlease.parsing.names import IDENTITY_CHARS_MAX
 from leaderlease.paxos.ballot import ZERO, Ballot

@@ -8,7 +8,7 @@ from uuid import uuid4
 import pytest
 
 from leaderlease.errors import CorruptRecord, Excluded, WrongDirectory
-from leaderlease.node.engine.member_changes import Wanted
+from leaderlease.node.engine.members.changes import Wanted
 from leaderlease.node.lifecycle.decision import Join
 from leaderlease.node.peer_directory import EXCLUDED
 from leaderlease.paxos.membership import first_configuration

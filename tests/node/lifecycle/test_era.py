@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from leaderlease.client.blocking import connect
+from leaderlease.client.blocking.client import connect
 from leaderlease.errors import ConfigError
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.node.config import NodeConfig, check_config, parse_peers

@@ -6,10 +6,10 @@ the cases under "Never" do harm. From every state, the manual must lead back to 
 
 import pytest
 
-from lifecycle.explore.registers import is_confirmed
-from lifecycle.explore.scenarios import GROWN, SCENARIOS
-from lifecycle.explore.search import explore, run
-from lifecycle.explore.world import quorums
+from node.lifecycle.explore.registers import is_confirmed
+from node.lifecycle.explore.scenarios import GROWN, SCENARIOS
+from node.lifecycle.explore.search import explore, run
+from node.lifecycle.explore.world import quorums
 
 RECOVERED = "install abc, wipe ab, start ab, give-up, wait"
 REFUSED = {

@@ -3,8 +3,8 @@
 import asyncio
 import shutil
 
-from leaderlease.controller.leadership import Leadership
-from leaderlease.controller.quorum_link import QuorumLink
+from leaderlease.controller.link.leadership import Leadership
+from leaderlease.controller.link.quorum_link import QuorumLink
 from support.three import Three, running, until
 
 LEASE = "leaderlease-system/operator"

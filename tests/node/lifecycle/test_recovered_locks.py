@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from leaderlease.client.blocking import connect
+from leaderlease.client.blocking.client import connect
 from leaderlease.errors import LeaseRefused
 from leaderlease.local.quorum import LocalQuorum
 from support.waiting import PATIENCE_S, until

@@ -13,7 +13,7 @@ import msgspec
 import pytest
 
 import leaderlease
-from leaderlease.client.standing import ask_standing
+from leaderlease.client.transport.standing import ask_standing
 from leaderlease.errors import DiskFailed, Excluded
 from leaderlease.node.lifecycle import files
 from leaderlease.node.lifecycle.background import MemoryWriter

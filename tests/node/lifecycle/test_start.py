@@ -8,9 +8,9 @@ from collections.abc import Callable
 import pytest
 
 import leaderlease
-from leaderlease.client.standing import ask_standing
+from leaderlease.client.transport.standing import ask_standing
 from leaderlease.errors import ConnectionFailed, CorruptRecord, Excluded, LeaseRefused
-from leaderlease.node.engine.member_changes import Wanted
+from leaderlease.node.engine.members.changes import Wanted
 from leaderlease.node.lifecycle import files, probe
 from leaderlease.storage.aside import SET_ASIDE, set_aside
 from leaderlease.storage.inspect import inspect

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
+from leaderlease.http import server
 from leaderlease.local.quorum import LocalQuorum
-from leaderlease.wire import http
 from support.refusals import refused
 from support.sidecars import Sidecar, Sidecars, ask
 from support.waiting import until
@@ -137,7 +137,7 @@ def test_verification_asks_the_quorum(leader: Sidecar) -> None:
         ("POST", "/v1/leases/first/transfer", '{"successor": 7}', 400, "`str`"),
         ("POST", "/v1/leases/first/step-down", '["pod-b"]', 400, "`object`"),
         ("POST", "/v1/leases/first/transfer", '{"successor": "' + "x" * 254 + '"}', 400, ("successor", "253")),
-        ("POST", "/v1/leases/first/release", "x" * (http.BODY_BYTES_MAX + 1), 413, "4096"),
+        ("POST", "/v1/leases/first/release", "x" * (server.BODY_BYTES_MAX + 1), 413, "4096"),
     ],
     ids=lambda value: value[:40] if isinstance(value, str) else None,
 )
@@ -157,8 +157,8 @@ def test_bad_request_is_answered_with_a_sentence(
         (b"hello\r\n\r\n", 400, "HTTP/1.1"),
         (b"GET / HTTP/1.1\r\n\r\n", 400, "Host"),
         (b"GET / HTTP/2.0\r\nHost: a\r\n\r\n", 505, "HTTP/2.0"),
-        (b"GET / HTTP/1.1\r\nHost: a\r\nA: " + b"x" * http.HEADER_BYTES_MAX, 431, "HTTP/1.1"),
-        (b"GET /" + b"x" * http.HEADER_BYTES_MAX, 431, "HTTP/1.1"),
+        (b"GET / HTTP/1.1\r\nHost: a\r\nA: " + b"x" * server.HEADER_BYTES_MAX, 431, "HTTP/1.1"),
+        (b"GET /" + b"x" * server.HEADER_BYTES_MAX, 431, "HTTP/1.1"),
         (b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: x\r\n\r\n", 400, "Content-Length"),
         (b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\n", 400, "Content-Length"),
         (b"POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: gzip\r\n\r\n", 501, "Transfer-Encoding"),
@@ -235,7 +235,7 @@ def test_pod_address_only_reads(leader: Sidecar) -> None:
 
 def test_connections_are_bounded(leader: Sidecar) -> None:
     """One connection too many is told so, and the next one is served when another has gone."""
-    raws = [Raw(leader.port) for _ in range(http.CONNECTIONS_MAX)]
+    raws = [Raw(leader.port) for _ in range(server.CONNECTIONS_MAX)]
     try:
         with Raw(leader.port) as raw:
             assert b"128 connections are already open" in raw.read_all()
@@ -363,8 +363,8 @@ def test_stream_of_several_leases_names_them_in_its_ids(leader: Sidecar, listen:
 
 def test_streams_are_bounded(leader: Sidecar, listen: Callable[..., Events]) -> None:
     """One stream too many is refused; the place of one that left is free again."""
-    streams = [listen(leader.port) for _ in range(http.STREAMS_MAX)]
-    refused(leader.ask("GET", "/v1/events"), 503, str(http.STREAMS_MAX))
+    streams = [listen(leader.port) for _ in range(server.STREAMS_MAX)]
+    refused(leader.ask("GET", "/v1/events"), 503, str(server.STREAMS_MAX))
     for stream in streams:
         stream.raw.socket.close()
 

@@ -6,8 +6,8 @@ from typing import Any, cast
 
 import pytest
 
-from leaderlease.sidecar.api import Api, Parts
-from leaderlease.wire.http import HttpError, Request, Response, Server
+from leaderlease.http.server import HttpError, Request, Response, Server
+from leaderlease.sidecar.api.leases import Api, Parts
 
 LOCAL = "127.0.0.1:4040"
 ELSEWHERE = "evil.example:4040"

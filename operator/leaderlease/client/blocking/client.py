@@ -19,14 +19,14 @@ from typing import Any, Final, Self, TypeVar
 from leaderlease.background.relay import log_later
 from leaderlease.background.worker import Worker
 from leaderlease.client import arguments, sdk
-from leaderlease.client.blocking_lease import Lead, Lease
-from leaderlease.client.blocking_quorum import Quorum
-from leaderlease.client.call import Call
+from leaderlease.client.blocking.call import Call
+from leaderlease.client.blocking.lease import Lead, Lease
+from leaderlease.client.blocking.quorum import Quorum
+from leaderlease.client.blocking.ticket import Ticket
 from leaderlease.client.lease import Denied, Verification
 from leaderlease.client.lease import Lease as AsyncLease
 from leaderlease.client.origin import elsewhere
 from leaderlease.client.queries import Declaration, Duration
-from leaderlease.client.ticket import Ticket
 from leaderlease.errors import ConfigError, ConnectionFailed, LeaderLeaseError
 from leaderlease.paxos.lease import PREFERENCES
 from leaderlease.wire import session as wire

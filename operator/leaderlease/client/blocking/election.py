@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from leaderlease.client import arguments
-from leaderlease.client.blocking import Client
-from leaderlease.client.blocking_lease import Lease
+from leaderlease.client.blocking.client import Client
+from leaderlease.client.blocking.lease import Lease
 from leaderlease.client.election import LOST_PAUSE_S, observe
 from leaderlease.client.queries import Duration
 from leaderlease.errors import LeaseLost

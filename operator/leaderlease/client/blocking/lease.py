@@ -7,9 +7,9 @@ from contextlib import ContextDecorator
 from types import TracebackType
 from typing import Final, Protocol, Self
 
+from leaderlease.client.blocking.ticket import Ticket
 from leaderlease.client.lease import Lease as AsyncLease
 from leaderlease.client.origin import elsewhere
-from leaderlease.client.ticket import Ticket
 from leaderlease.errors import LeaseLost
 
 

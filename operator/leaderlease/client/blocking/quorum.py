@@ -4,7 +4,7 @@ from collections.abc import Coroutine
 from typing import Any, Protocol, TypeVar
 
 from leaderlease.client import quorum
-from leaderlease.wire.members import Members
+from leaderlease.wire.session.members import Members
 
 T = TypeVar("T")
 

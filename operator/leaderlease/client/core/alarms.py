@@ -8,7 +8,7 @@ import heapq
 import math
 from typing import Final, Generic, TypeVar
 
-from leaderlease.client.clock import Instant
+from leaderlease.client.core.clock import Instant
 
 T = TypeVar("T")
 STALE_MIN: Final = 64

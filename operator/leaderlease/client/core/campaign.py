@@ -19,8 +19,8 @@ from typing import Any, Final
 
 import msgspec
 
-from leaderlease.client.clock import Instant, elapsed_ms
-from leaderlease.client.keepalive import PACES_KEPT, Pace, pace_of
+from leaderlease.client.core.clock import Instant, elapsed_ms
+from leaderlease.client.core.keepalive import PACES_KEPT, Pace, pace_of
 from leaderlease.paxos.lease import DURATION_DEFAULT_MS, Holder, validity_ms
 from leaderlease.wire.session import AcquireRequest, Granted
 

@@ -2,11 +2,11 @@
 
 from dataclasses import dataclass
 
-from leaderlease.client.campaign import Campaign
-from leaderlease.client.requests import Request, Watch
+from leaderlease.client.core.campaign import Campaign
+from leaderlease.client.core.requests import Request, Watch
 from leaderlease.errors import LeaderLeaseError
-from leaderlease.wire.members import Endpoints
 from leaderlease.wire.session import Denied, Hello
+from leaderlease.wire.session.members import Endpoints
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,12 +7,12 @@ from typing import Any, Final
 
 import msgspec
 
-from leaderlease.client.alarms import Alarms
-from leaderlease.client.campaign import Campaign, pause_ms
-from leaderlease.client.clock import Instant
-from leaderlease.client.events import Event, Failure, Observed, Replied
-from leaderlease.client.greeting import unsendable
-from leaderlease.client.requests import Request, Watch
+from leaderlease.client.core.alarms import Alarms
+from leaderlease.client.core.campaign import Campaign, pause_ms
+from leaderlease.client.core.clock import Instant
+from leaderlease.client.core.events import Event, Failure, Observed, Replied
+from leaderlease.client.core.greeting import unsendable
+from leaderlease.client.core.requests import Request, Watch
 from leaderlease.errors import ConnectionFailed, LeaderLeaseError, LeaseRefused
 from leaderlease.wire import session as wire
 

@@ -5,8 +5,8 @@ from typing import Final
 from msgspec.structs import replace
 
 from leaderlease.parsing.eras import cluster_of
-from leaderlease.wire.members import MembersRequest
 from leaderlease.wire.session import LOCKS_LEVEL, PROTOCOL_MAX, PROTOCOL_MIN, ConfirmLocksRequest, Hello, ReleaseRequest
+from leaderlease.wire.session.members import MembersRequest
 
 REFUSES: Final = "the node refuses this client"
 NO_HELLO: Final = "the node did not start with a hello message"

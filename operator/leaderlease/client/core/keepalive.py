@@ -5,7 +5,7 @@ from functools import lru_cache, reduce
 from itertools import islice
 from typing import Final, NamedTuple
 
-from leaderlease.client.clock import Instant, Readings, elapsed_ms
+from leaderlease.client.core.clock import Instant, Readings, elapsed_ms
 from leaderlease.paxos.lease import RETRY_PERIOD_MIN_MS
 from leaderlease.wire.session import KeepAlive
 

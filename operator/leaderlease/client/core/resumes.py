@@ -8,8 +8,8 @@ import math
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final, NamedTuple
 
-from leaderlease.client.campaign import Campaign
-from leaderlease.client.clock import Instant, elapsed_ms
+from leaderlease.client.core.campaign import Campaign
+from leaderlease.client.core.clock import Instant, elapsed_ms
 from leaderlease.wire.session import RESUMED_MAX, Resumed, ResumeRequest
 
 REQUEST_BYTES_MAX: Final = 1_000_000

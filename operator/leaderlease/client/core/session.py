@@ -20,9 +20,9 @@ from typing import Any, Final
 
 import msgspec
 
-from leaderlease.client.campaign import Campaign, Do, Phase
-from leaderlease.client.clock import Instant, elapsed_ms
-from leaderlease.client.events import (
+from leaderlease.client.core.campaign import Campaign, Do, Phase
+from leaderlease.client.core.clock import Instant, elapsed_ms
+from leaderlease.client.core.events import (
     Announced,
     Blocked,
     Ended,
@@ -34,18 +34,18 @@ from leaderlease.client.events import (
     StepDown,
     Won,
 )
-from leaderlease.client.exchange import Exchange
-from leaderlease.client.greeting import NO_HELLO, REFUSES, objection, remembered
-from leaderlease.client.keepalive import KeepAlives, Pace, Paces
-from leaderlease.client.requests import Request, error_of
-from leaderlease.client.resumes import Resumes
-from leaderlease.client.tenures import Tenures
-from leaderlease.client.trust import Trust
+from leaderlease.client.core.exchange import Exchange
+from leaderlease.client.core.greeting import NO_HELLO, REFUSES, objection, remembered
+from leaderlease.client.core.keepalive import KeepAlives, Pace, Paces
+from leaderlease.client.core.requests import Request, error_of
+from leaderlease.client.core.resumes import Resumes
+from leaderlease.client.core.tenures import Tenures
+from leaderlease.client.core.trust import Trust
 from leaderlease.errors import ConfigError, LeaderLeaseError, OutcomeUnknown
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire
-from leaderlease.wire.members import Endpoints
 from leaderlease.wire.reasons import NO_MAJORITY, NOT_DECLARED
+from leaderlease.wire.session.members import Endpoints
 
 LEASES_MAX: Final = 65_536
 """Maximum number of campaigns in one session."""

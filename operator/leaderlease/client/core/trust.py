@@ -10,9 +10,9 @@ Rule 3: the client leaves a node that has sent it away, or has let the whole tim
 import math
 from typing import Final
 
-from leaderlease.client.clock import Instant, elapsed_ms
-from leaderlease.client.greeting import SENT_AWAY
-from leaderlease.client.keepalive import Pace
+from leaderlease.client.core.clock import Instant, elapsed_ms
+from leaderlease.client.core.greeting import SENT_AWAY
+from leaderlease.client.core.keepalive import Pace
 from leaderlease.wire.reasons import DISK_STALLED, NO_MAJORITY
 
 LATE_MIN_MS: Final = 50

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 
-from leaderlease.client.links import Link
+from leaderlease.client.transport.links import Link
 from leaderlease.errors import RemoteProtocolError
 from leaderlease.wire.codec import CLIENT
 from leaderlease.wire.names import Names

@@ -12,8 +12,8 @@ import math
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from leaderlease.client.clock import Instant, elapsed_ms
-from leaderlease.client.routes import Route, Routes
+from leaderlease.client.core.clock import Instant, elapsed_ms
+from leaderlease.client.transport.routes import Route, Routes
 
 BACKOFF_FIRST_MS: Final = 50
 BACKOFF_MAX_MS: Final = 2_000

@@ -18,17 +18,17 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import Any, Final
 
-from leaderlease.client.clock import Instant, elapsed_ms
-from leaderlease.client.core import SessionCore
-from leaderlease.client.dialing import Dialing
-from leaderlease.client.greeting import NO_HELLO, REFUSES, SENT_AWAY
-from leaderlease.client.keepalive import IDLE_PERIOD_MS
-from leaderlease.client.reserve import Reserve
-from leaderlease.client.resumes import Resumes
-from leaderlease.client.routes import Route, Routes
+from leaderlease.client.core.clock import Instant, elapsed_ms
+from leaderlease.client.core.greeting import NO_HELLO, REFUSES, SENT_AWAY
+from leaderlease.client.core.keepalive import IDLE_PERIOD_MS
+from leaderlease.client.core.resumes import Resumes
+from leaderlease.client.core.session import SessionCore
+from leaderlease.client.transport.dialing import Dialing
+from leaderlease.client.transport.reserve import Reserve
+from leaderlease.client.transport.routes import Route, Routes
 from leaderlease.wire import session as wire
-from leaderlease.wire.members import Endpoints
 from leaderlease.wire.reasons import NO_MAJORITY
+from leaderlease.wire.session.members import Endpoints
 
 CONNECT_TIMEOUT_MS: Final = 1_000
 CONNECT_MIN_MS: Final = 100

@@ -10,8 +10,8 @@ import math
 from collections.abc import Callable
 from typing import Final
 
-from leaderlease.client.clock import Instant, elapsed_ms
-from leaderlease.client.routes import Route, Routes
+from leaderlease.client.core.clock import Instant, elapsed_ms
+from leaderlease.client.transport.routes import Route, Routes
 
 PAUSE_FIRST_MS: Final = 3_000
 PAUSE_MAX_MS: Final = 60_000

@@ -10,11 +10,11 @@ import ipaddress
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from leaderlease.client.endpoints import Endpoint, parse_endpoint
+from leaderlease.client.transport.endpoints import Endpoint, parse_endpoint
 from leaderlease.errors import ConfigError
 from leaderlease.parsing.hosts import is_host
 from leaderlease.paxos.membership import MEMBERS_MAX
-from leaderlease.wire.members import Endpoints, MemberEndpoint
+from leaderlease.wire.session.members import Endpoints, MemberEndpoint
 
 LEARNED_MAX: Final = MEMBERS_MAX
 """Members whose endpoints a session keeps."""

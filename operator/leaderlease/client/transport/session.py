@@ -11,15 +11,15 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from leaderlease.client import arguments
-from leaderlease.client.campaign import Campaign
-from leaderlease.client.clock import Clock, Instant, elapsed_ms
-from leaderlease.client.connection import Connection, Refresh
-from leaderlease.client.core import SessionCore
-from leaderlease.client.endpoints import Endpoint
-from leaderlease.client.events import Announced, Ended, Event, Failure, Ready, Replied
-from leaderlease.client.links import Action, Dial, HangUp, Links, Unreachable
-from leaderlease.client.reserve import Reserve, Turns
-from leaderlease.client.routes import Route, Routes
+from leaderlease.client.core.campaign import Campaign
+from leaderlease.client.core.clock import Clock, Instant, elapsed_ms
+from leaderlease.client.core.events import Announced, Ended, Event, Failure, Ready, Replied
+from leaderlease.client.core.session import SessionCore
+from leaderlease.client.transport.connection import Connection, Refresh
+from leaderlease.client.transport.endpoints import Endpoint
+from leaderlease.client.transport.links import Action, Dial, HangUp, Links, Unreachable
+from leaderlease.client.transport.reserve import Reserve, Turns
+from leaderlease.client.transport.routes import Route, Routes
 from leaderlease.errors import ConfigError, ConnectionFailed, LocalProtocolError
 from leaderlease.wire.codec import CLIENT
 from leaderlease.wire.names import Names

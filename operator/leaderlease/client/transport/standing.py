@@ -7,8 +7,8 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from leaderlease.client import arguments
-from leaderlease.client.credentials import Credentials
-from leaderlease.client.endpoints import parse_endpoint
+from leaderlease.client.transport.credentials import Credentials
+from leaderlease.client.transport.endpoints import parse_endpoint
 from leaderlease.errors import ConnectionFailed, RemoteProtocolError
 from leaderlease.wire.codec import CLIENT
 from leaderlease.wire.names import Names

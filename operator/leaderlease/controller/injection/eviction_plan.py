@@ -16,7 +16,7 @@ import msgspec
 from msgspec.structs import replace
 
 from leaderlease.controller.injection.inject import VOLUME_STATE
-from leaderlease.controller.resource import ANNOTATION_STATUS, INJECTED, LABEL_INJECT, Json, Pod
+from leaderlease.controller.kube.resource import ANNOTATION_STATUS, INJECTED, LABEL_INJECT, Json, Pod
 from leaderlease.parsing.workloads import value_at
 
 RECREATING: Final = frozenset(

@@ -13,8 +13,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Final, NamedTuple
 
 from leaderlease.controller.actions import Action, Evict
-from leaderlease.controller.apiserver import Api
-from leaderlease.controller.cache import Cache
 from leaderlease.controller.injection.eviction_plan import (
     Progress,
     evicted,
@@ -27,8 +25,10 @@ from leaderlease.controller.injection.eviction_plan import (
 from leaderlease.controller.injection.inject import NAMESPACES_NEVER
 from leaderlease.controller.injection.rehearsal import OF_ANOTHER, rehearse
 from leaderlease.controller.injection.warnings import pod_event
-from leaderlease.controller.observe import now_text
-from leaderlease.controller.resource import POD, Pod
+from leaderlease.controller.kube.apiserver import Api
+from leaderlease.controller.kube.cache import Cache
+from leaderlease.controller.kube.resource import POD, Pod
+from leaderlease.controller.kube.timestamps import now_text
 from leaderlease.errors import LeaderLeaseError
 
 PERIOD_S: Final = 1.0

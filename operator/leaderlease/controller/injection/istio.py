@@ -4,7 +4,7 @@ from typing import Any, Final
 
 import msgspec
 
-from leaderlease.controller.resource import Json, containers_of
+from leaderlease.controller.kube.resource import Json, containers_of
 from leaderlease.parsing.values import split_list
 from leaderlease.parsing.workloads import value_at
 

@@ -7,7 +7,7 @@ Rule 2: only an annotation moves the sidecar's ports, because applications have 
 from collections.abc import Collection, Iterator
 
 from leaderlease.controller.injection.probes import declared_ports, probes
-from leaderlease.controller.resource import (
+from leaderlease.controller.kube.resource import (
     ANNOTATION_DEFAULT_CONTAINER,
     GROUP,
     SIDECAR,

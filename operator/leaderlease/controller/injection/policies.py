@@ -4,9 +4,9 @@ import asyncio
 import logging
 from typing import Final
 
-from leaderlease.controller.apiserver import Api, ApiError
 from leaderlease.controller.injection.sizing import Policies
-from leaderlease.controller.resource import Kind
+from leaderlease.controller.kube.apiserver import Api, ApiError
+from leaderlease.controller.kube.resource import Kind
 
 LIMIT_RANGE: Final = Kind("LimitRange", "", "v1", "limitranges")
 RESOURCE_QUOTA: Final = Kind("ResourceQuota", "", "v1", "resourcequotas")

@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 
 from leaderlease.controller.injection.istio import original_probe
-from leaderlease.controller.resource import Json, application_container, containers_of
+from leaderlease.controller.kube.resource import Json, application_container, containers_of
 from leaderlease.parsing.hosts import PORT_MAX
 from leaderlease.parsing.workloads import value_at
 

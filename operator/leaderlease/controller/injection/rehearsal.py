@@ -7,8 +7,8 @@ answer. If the webhook is not called, the dry run succeeds and changes nothing.
 
 from typing import Final
 
-from leaderlease.controller.apiserver import EVICTION, TOO_MANY, Api, ApiError
-from leaderlease.controller.resource import GROUP, POD, Json, Pod
+from leaderlease.controller.kube.apiserver import EVICTION, TOO_MANY, Api, ApiError
+from leaderlease.controller.kube.resource import GROUP, POD, Json, Pod
 from leaderlease.parsing.workloads import value_at
 
 ANNOTATION_REHEARSAL: Final = f"{GROUP}/rehearsal"

@@ -16,7 +16,7 @@ from typing import Any, Final
 
 import msgspec
 
-from leaderlease.controller.resource import GROUP, Json, Requirement, Selector, containers_of
+from leaderlease.controller.kube.resource import GROUP, Json, Requirement, Selector, containers_of
 from leaderlease.errors import ConfigError
 from leaderlease.parsing.workloads import value_at
 

@@ -12,11 +12,11 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import Final
 
 from leaderlease.controller.actions import Action, Post
-from leaderlease.controller.cache import Cache
-from leaderlease.controller.history import event
 from leaderlease.controller.injection.inject import NAMESPACES_NEVER
 from leaderlease.controller.injection.parameters import PREFIX
-from leaderlease.controller.resource import LABEL_INJECT, POD, Pod
+from leaderlease.controller.kube.cache import Cache
+from leaderlease.controller.kube.events import event
+from leaderlease.controller.kube.resource import LABEL_INJECT, POD, Pod
 
 GRACE_S: Final = 5.0
 TOLD_MAX: Final = 4_096

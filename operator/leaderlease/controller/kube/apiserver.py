@@ -22,8 +22,8 @@ import yaml
 from kubernetes.aio import client, config
 from kubernetes.aio.client.rest import RESTClientObject
 
-from leaderlease.controller.proxy import proxy_for
-from leaderlease.controller.resource import MANAGER, POD, Json, Kind
+from leaderlease.controller.kube.proxy import proxy_for
+from leaderlease.controller.kube.resource import MANAGER, POD, Json, Kind
 from leaderlease.errors import ConfigError, LeaderLeaseError, conceal
 from leaderlease.parsing.files import shown_path
 from leaderlease.parsing.hosts import without_credentials

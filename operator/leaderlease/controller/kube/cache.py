@@ -15,7 +15,7 @@ from typing import Final
 
 import msgspec
 
-from leaderlease.controller.resource import (
+from leaderlease.controller.kube.resource import (
     CHILDREN,
     LABEL_LEASE,
     LABEL_ROLE,

@@ -5,7 +5,7 @@ from typing import Final
 
 import msgspec
 
-from leaderlease.controller.resource import Json
+from leaderlease.controller.kube.resource import Json
 
 TRUE, FALSE, UNKNOWN = "True", "False", "Unknown"
 

@@ -16,12 +16,12 @@ import time
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from typing import Any, Final
 
-from leaderlease.controller.apiserver import FORBIDDEN, NOT_FOUND, TOO_MANY, Api, ApiError
-from leaderlease.controller.cache import WATCHED, Cache
-from leaderlease.controller.conditions import TRUE, Condition
-from leaderlease.controller.resource import LABEL_ROLE, LEADER_LEASE, LEADER_QUORUM, POD, Json, Kind
-from leaderlease.controller.settings import Settings
-from leaderlease.controller.watches import REFUSAL_CHARS_MAX, backoff_s, selector_of
+from leaderlease.controller.kube.apiserver import FORBIDDEN, NOT_FOUND, TOO_MANY, Api, ApiError
+from leaderlease.controller.kube.cache import WATCHED, Cache
+from leaderlease.controller.kube.conditions import TRUE, Condition
+from leaderlease.controller.kube.resource import LABEL_ROLE, LEADER_LEASE, LEADER_QUORUM, POD, Json, Kind
+from leaderlease.controller.kube.settings import Settings
+from leaderlease.controller.kube.watches import REFUSAL_CHARS_MAX, backoff_s, selector_of
 
 RETRY_S: Final = 1.0
 """Pause after a list that failed in an outage, and between two probes of an API server that does not answer."""

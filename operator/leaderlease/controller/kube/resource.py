@@ -99,6 +99,8 @@ class Kind(msgspec.Struct, frozen=True):
 LEADER_LEASE: Final = Kind("LeaderLease", GROUP, VERSION, "leaderleases")
 LEADER_QUORUM: Final = Kind("LeaderQuorum", GROUP, VERSION, "leaderquorums", is_namespaced=False)
 POD: Final = Kind("Pod", "", "v1", "pods")
+STATEFUL_SET: Final = Kind("StatefulSet", "apps", "v1", "statefulsets")
+CONFIG_MAP: Final = Kind("ConfigMap", "", "v1", "configmaps")
 SERVICE: Final = Kind("Service", "", "v1", "services")
 ENDPOINT_SLICE: Final = Kind("EndpointSlice", "discovery.k8s.io", "v1", "endpointslices")
 LEASE: Final = Kind("Lease", "coordination.k8s.io", "v1", "leases")

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import msgspec
 
-from leaderlease.controller.resource import Json
+from leaderlease.controller.kube.resource import Json
 
 
 class Settings(msgspec.Struct, frozen=True, kw_only=True):

@@ -28,11 +28,11 @@ import kopf
 import msgspec
 from kubernetes.aio import client
 
-from leaderlease.controller.apiserver import connection_problem, items_of, message_of, tls_context
-from leaderlease.controller.backoff import doubled_s
-from leaderlease.controller.cache import WATCHED
-from leaderlease.controller.conditions import TRUE, Condition
-from leaderlease.controller.resource import (
+from leaderlease.controller.kube.apiserver import connection_problem, items_of, message_of, tls_context
+from leaderlease.controller.kube.backoff import doubled_s
+from leaderlease.controller.kube.cache import WATCHED
+from leaderlease.controller.kube.conditions import TRUE, Condition
+from leaderlease.controller.kube.resource import (
     API_VERSION,
     CHILDREN,
     GROUP,

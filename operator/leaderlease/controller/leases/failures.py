@@ -6,9 +6,9 @@ from typing import Final
 
 from leaderlease.controller.actions import Delete, PatchStatus, Post
 from leaderlease.controller.attempts import DECLARATION, READ, Failure
-from leaderlease.controller.conditions import TRUE, WRITE_FAILED, Condition
-from leaderlease.controller.history import event
-from leaderlease.controller.resource import ENDPOINT_SLICE, EVENT, POD, SERVICE, Json
+from leaderlease.controller.kube.conditions import TRUE, WRITE_FAILED, Condition
+from leaderlease.controller.kube.events import event
+from leaderlease.controller.kube.resource import ENDPOINT_SLICE, EVENT, POD, SERVICE, Json
 
 QUOTES_MAX: Final = 20
 QUOTE_CHARS_MAX: Final = 1_000

@@ -25,8 +25,8 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from leaderlease.controller.observed import Observed
-from leaderlease.controller.resource import Json, Pod, is_admitted
+from leaderlease.controller.kube.resource import Json, Pod, is_admitted
+from leaderlease.controller.leases.observed import Observed
 from leaderlease.errors import LeaseRefused, NotHolder
 
 STARTING_S: Final = 0.5

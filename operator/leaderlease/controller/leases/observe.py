@@ -12,13 +12,10 @@ from typing import Final
 
 import msgspec
 
-from leaderlease.controller.apiserver import Api, ApiError
 from leaderlease.controller.attempts import NO_ANSWER, READ, REFUSED, Failure, Target
-from leaderlease.controller.cache import Cache, Entry, Key
-from leaderlease.controller.observed import Child, Foreign, Observed, slice_name
-from leaderlease.controller.quorum_link import QuorumLink
-from leaderlease.controller.quorum_view import EMPTY, timestamp
-from leaderlease.controller.resource import (
+from leaderlease.controller.kube.apiserver import Api, ApiError
+from leaderlease.controller.kube.cache import Cache, Entry, Key
+from leaderlease.controller.kube.resource import (
     ENDPOINT_SLICE,
     LABEL_LEASE,
     LABEL_MANAGED,
@@ -34,17 +31,16 @@ from leaderlease.controller.resource import (
     declaration,
     pod_of,
 )
+from leaderlease.controller.kube.timestamps import now_text
+from leaderlease.controller.leases.observed import Child, Foreign, Observed, slice_name
+from leaderlease.controller.link.quorum_link import QuorumLink
+from leaderlease.controller.link.quorum_view import EMPTY
 from leaderlease.paxos.lease import Holder
 
 FETCHED_MAX: Final = 4_096
 """Maximum number of fetched holder pods that are cached."""
 FETCHED_S: Final = 10.0
 """How long a fetched holder pod is cached."""
-
-
-def now_text() -> str:
-    """Return the current time as a Kubernetes timestamp."""
-    return timestamp(time.time_ns() // 1_000_000)
 
 
 class Observer:

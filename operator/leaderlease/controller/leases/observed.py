@@ -3,9 +3,9 @@
 import msgspec
 
 from leaderlease.controller.attempts import Failure
-from leaderlease.controller.history import merged
-from leaderlease.controller.quorum_view import LeaseHistory, QuorumView
-from leaderlease.controller.resource import Json, Kind, LeaderService, LeaseSpec, Pod
+from leaderlease.controller.kube.resource import Json, Kind, LeaderService, LeaseSpec, Pod
+from leaderlease.controller.leases.history import merged
+from leaderlease.controller.link.quorum_view import LeaseHistory, QuorumView
 from leaderlease.paxos.membership import ERA_BITS
 from leaderlease.wire.session import Spec
 

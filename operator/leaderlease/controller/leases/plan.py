@@ -14,9 +14,7 @@ from typing import Final
 
 from leaderlease.controller.actions import Action, Apply, Declare, Delete, Label, Merge, Withdraw, covers
 from leaderlease.controller.attempts import READ
-from leaderlease.controller.history import latest_term, mirrored_transitions
-from leaderlease.controller.observed import Child, Foreign, Observed, slice_name
-from leaderlease.controller.resource import (
+from leaderlease.controller.kube.resource import (
     ANNOTATION_HINT,
     API_VERSION,
     ENDPOINT_SLICE,
@@ -36,6 +34,8 @@ from leaderlease.controller.resource import (
     LeaderService,
     Pod,
 )
+from leaderlease.controller.leases.history import latest_term, mirrored_transitions
+from leaderlease.controller.leases.observed import Child, Foreign, Observed, slice_name
 from leaderlease.wire.session import Spec
 
 ANNOTATION_PORTS: Final = f"{GROUP}/ports"

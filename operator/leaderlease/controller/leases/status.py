@@ -7,7 +7,7 @@ Rule 3: every failed write is quoted. Only one that keeps requests from the lead
 """
 
 from leaderlease.controller.actions import Action, PatchStatus, Post
-from leaderlease.controller.conditions import (
+from leaderlease.controller.kube.conditions import (
     FALSE,
     LEADER_ELECTED,
     LEADER_NOT_READY,
@@ -23,11 +23,11 @@ from leaderlease.controller.conditions import (
     is_same_status,
     merge,
 )
-from leaderlease.controller.failures import failed_condition, failed_event, stops_traffic
-from leaderlease.controller.history import events, holder_of, latest_term, transitions
-from leaderlease.controller.observed import Foreign, Observed, slice_name
-from leaderlease.controller.quorum_view import QuorumView
-from leaderlease.controller.resource import LEADER_LEASE, Json, is_admitted
+from leaderlease.controller.kube.resource import LEADER_LEASE, Json, is_admitted
+from leaderlease.controller.leases.failures import failed_condition, failed_event, stops_traffic
+from leaderlease.controller.leases.history import events, holder_of, latest_term, transitions
+from leaderlease.controller.leases.observed import Foreign, Observed, slice_name
+from leaderlease.controller.link.quorum_view import QuorumView
 from leaderlease.parsing.times import format_duration
 
 

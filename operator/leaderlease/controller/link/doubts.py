@@ -12,8 +12,8 @@ from typing import Final
 
 import msgspec
 
-from leaderlease.controller.backoff import doubled_s
-from leaderlease.controller.quorum_view import LeaseHistory, apply_info, apply_transition, end_term
+from leaderlease.controller.kube.backoff import doubled_s
+from leaderlease.controller.link.quorum_view import LeaseHistory, apply_info, apply_transition, end_term
 from leaderlease.wire.session import LeaseInfo, Transition
 
 AGAIN_MIN_S: Final = 0.05

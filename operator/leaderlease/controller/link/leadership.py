@@ -15,9 +15,9 @@ from collections.abc import Callable
 from typing import Final
 
 from leaderlease.client.lease import Lease
-from leaderlease.controller.quorum_link import QuorumLink
-from leaderlease.controller.quorum_view import QuorumView
-from leaderlease.controller.reporter import Reporter
+from leaderlease.controller.link.quorum_link import QuorumLink
+from leaderlease.controller.link.quorum_view import QuorumView
+from leaderlease.controller.link.reporter import Reporter
 from leaderlease.errors import LeaderLeaseError, LeaseRefused
 from leaderlease.wire.session import Spec
 

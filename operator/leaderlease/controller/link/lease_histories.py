@@ -17,8 +17,8 @@ from itertools import count
 from typing import Final
 
 from leaderlease.client.sdk import Client
-from leaderlease.controller.doubts import Doubt, again_in_s, resolve, with_expiry
-from leaderlease.controller.quorum_view import EMPTY, LeaseHistory, apply_info, apply_transition
+from leaderlease.controller.link.doubts import Doubt, again_in_s, resolve, with_expiry
+from leaderlease.controller.link.quorum_view import EMPTY, LeaseHistory, apply_info, apply_transition
 from leaderlease.errors import ConfigError, LeaderLeaseError, QuorumUnavailable
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire.session import LeaseInfo, Transition

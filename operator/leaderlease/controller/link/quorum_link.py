@@ -18,10 +18,10 @@ import msgspec
 import leaderlease
 from leaderlease.client.quorum import Quorum
 from leaderlease.client.sdk import Client
-from leaderlease.client.standing import ask_standing
-from leaderlease.controller.lease_histories import LeaseHistories
-from leaderlease.controller.quorum_view import LeaseHistory, Member, QuorumView, learners_of, view_of
-from leaderlease.controller.resize import member_endpoints, pod_endpoints
+from leaderlease.client.transport.standing import ask_standing
+from leaderlease.controller.link.endpoints import member_endpoints, pod_endpoints
+from leaderlease.controller.link.lease_histories import LeaseHistories
+from leaderlease.controller.link.quorum_view import LeaseHistory, Member, QuorumView, learners_of, view_of
 from leaderlease.errors import ConnectionFailed, LeaderLeaseError, LeaseRefused
 from leaderlease.wire.reasons import DISKS_LOST
 from leaderlease.wire.session import UNREADY_MAX, NodeStatus, Spec

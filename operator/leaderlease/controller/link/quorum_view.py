@@ -1,13 +1,12 @@
 """The operator's view of a quorum: its health, and the history of each lease, built from transitions."""
 
-from datetime import UTC, datetime
 from typing import Final
 
 import msgspec
 
 from leaderlease.paxos.lease import Holder
-from leaderlease.wire.members import Members
 from leaderlease.wire.session import LeaseInfo, NodeStatus, Transition
+from leaderlease.wire.session.members import Members
 
 TERMS_MAX: Final = 10
 """Terms of one lease that are remembered, as many as the status shows."""
@@ -235,9 +234,3 @@ def view_of(status: NodeStatus, before: QuorumView) -> QuorumView:
         longest_grant_ms=max(before.longest_grant_ms, status.longest_grant_ms),
         floor=before.floor if status.epoch > 1 else 0,
     )
-
-
-def timestamp(at_ms: int) -> str:
-    """Write a wall clock reading as Kubernetes does: ``2026-01-01T00:00:00.123Z``."""
-    when = datetime.fromtimestamp(at_ms / 1000, UTC)
-    return when.strftime("%Y-%m-%dT%H:%M:%S.") + f"{at_ms % 1000:03d}Z"

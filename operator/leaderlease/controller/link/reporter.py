@@ -25,9 +25,9 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from leaderlease.controller.apiserver import CONFLICT, TOO_MANY, Api, ApiError
-from leaderlease.controller.cache import Cache
-from leaderlease.controller.resource import GROUP, LEADER_QUORUM, Json
+from leaderlease.controller.kube.apiserver import CONFLICT, TOO_MANY, Api, ApiError
+from leaderlease.controller.kube.cache import Cache
+from leaderlease.controller.kube.resource import GROUP, LEADER_QUORUM, Json
 
 OBJECTION_S: Final = 2.0
 """How long the other replicas have to reject a claim."""

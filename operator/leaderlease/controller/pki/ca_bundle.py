@@ -14,9 +14,9 @@ from pathlib import Path
 from typing import Final
 
 from leaderlease.controller.actions import Action, Annotate
-from leaderlease.controller.cache import Cache
-from leaderlease.controller.own_quorum import is_of_another
-from leaderlease.controller.resource import ANNOTATION_CA, INJECTED, LEADER_QUORUM, Pod, certificates_digest
+from leaderlease.controller.kube.cache import Cache
+from leaderlease.controller.kube.resource import ANNOTATION_CA, INJECTED, LEADER_QUORUM, Pod, certificates_digest
+from leaderlease.controller.quorums.own_quorum import is_of_another
 from leaderlease.errors import ConfigError
 from leaderlease.wire import tls
 from leaderlease.wire.errand import Errand

@@ -16,9 +16,9 @@ from typing import Final
 import msgspec
 from cryptography import x509
 
-from leaderlease.client.endpoints import parse_endpoint
-from leaderlease.controller.conditions import TRUE, Condition
-from leaderlease.controller.resource import GROUP, Json
+from leaderlease.client.transport.endpoints import parse_endpoint
+from leaderlease.controller.kube.conditions import TRUE, Condition
+from leaderlease.controller.kube.resource import GROUP, Json
 from leaderlease.errors import ConfigError
 from leaderlease.wire.names import Names
 from leaderlease.wire.reload import PERIOD_S, ClientTls, Reloader

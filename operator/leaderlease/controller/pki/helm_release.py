@@ -14,7 +14,8 @@ from typing import Final
 
 from cryptography import x509
 
-from leaderlease.controller.apiserver import Api
+from leaderlease.controller.kube.apiserver import Api
+from leaderlease.controller.kube.resource import GROUP, MANAGER, Json
 from leaderlease.controller.pki.issue import (
     ANNOTATION_END,
     ANNOTATION_ROTATED,
@@ -23,7 +24,6 @@ from leaderlease.controller.pki.issue import (
     SECRET,
     WEBHOOKS,
 )
-from leaderlease.controller.resource import GROUP, MANAGER, Json
 
 ANNOTATION_CHANGED: Final = f"{GROUP}/changed-at"
 """Annotation: when the data last changed, in Unix seconds. It rises even if the clocks of the writers differ."""

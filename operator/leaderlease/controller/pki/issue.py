@@ -26,7 +26,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from leaderlease.controller.actions import Action, Apply
-from leaderlease.controller.resource import GROUP, LABEL_MANAGED, MANAGER, Json, Kind
+from leaderlease.controller.kube.resource import GROUP, LABEL_MANAGED, MANAGER, Json, Kind
 from leaderlease.errors import ConfigError
 
 SECRET: Final = Kind("Secret", "", "v1", "secrets")

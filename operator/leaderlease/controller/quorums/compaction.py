@@ -2,8 +2,8 @@
 
 from typing import Final
 
-from leaderlease.controller.nodes import NodeSet
-from leaderlease.wire.members import Members
+from leaderlease.controller.quorums.nodes import NodeSet
+from leaderlease.wire.session.members import Members
 
 PAUSE_S: Final = 600.0
 """Minimum time between two attempts, because each one briefly pauses the quorum."""

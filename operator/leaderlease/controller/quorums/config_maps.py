@@ -8,11 +8,10 @@ from collections.abc import Mapping
 from typing import Final
 
 from leaderlease.controller.actions import Action, Apply, Merge
-from leaderlease.controller.nodes import CONFIG_MAP
-from leaderlease.controller.own_quorum import is_owned
-from leaderlease.controller.record import KEY_CLUSTERS, KEY_ERA, KEY_LOCKS_ENDED, KEY_LONGEST, KEY_RESTART
-from leaderlease.controller.resize import KEY_ENDPOINTS, KEY_PEERS
-from leaderlease.controller.resource import Json
+from leaderlease.controller.kube.resource import CONFIG_MAP, Json
+from leaderlease.controller.quorums.own_quorum import is_owned
+from leaderlease.controller.quorums.record import KEY_CLUSTERS, KEY_ERA, KEY_LOCKS_ENDED, KEY_LONGEST, KEY_RESTART
+from leaderlease.controller.quorums.resize import KEY_ENDPOINTS, KEY_PEERS
 
 OWN_KEYS: Final = (KEY_CLUSTERS, KEY_ERA, KEY_LOCKS_ENDED, KEY_LONGEST, KEY_RESTART, KEY_ENDPOINTS, KEY_PEERS)
 

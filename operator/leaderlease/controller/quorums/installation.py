@@ -14,14 +14,17 @@ from typing import Final
 from msgspec.structs import replace
 
 from leaderlease.controller.actions import Action, ChangeMembers, Compact, Evict, Merge, Scale
-from leaderlease.controller.apiserver import Api
-from leaderlease.controller.cache import Cache
-from leaderlease.controller.compaction import is_compaction_due
-from leaderlease.controller.config_maps import own_data
-from leaderlease.controller.history import event
-from leaderlease.controller.leadership import Leadership
-from leaderlease.controller.nodes import (
-    STATEFUL_SET,
+from leaderlease.controller.kube.apiserver import Api
+from leaderlease.controller.kube.cache import Cache
+from leaderlease.controller.kube.events import event
+from leaderlease.controller.kube.resource import LEADER_QUORUM, POD, STATEFUL_SET, Json, quorum_spec
+from leaderlease.controller.kube.timestamps import now_text
+from leaderlease.controller.link.leadership import Leadership
+from leaderlease.controller.link.quorum_link import QuorumLink
+from leaderlease.controller.link.quorum_view import QuorumView
+from leaderlease.controller.quorums.compaction import is_compaction_due
+from leaderlease.controller.quorums.config_maps import own_data
+from leaderlease.controller.quorums.nodes import (
     SUFFIX_PEERS,
     NodeSet,
     Restart,
@@ -31,16 +34,12 @@ from leaderlease.controller.nodes import (
     node_set_of,
     without_scale_owners,
 )
-from leaderlease.controller.observe import now_text
-from leaderlease.controller.quorum_link import QuorumLink
-from leaderlease.controller.quorum_view import QuorumView
-from leaderlease.controller.rebalance import is_calm
-from leaderlease.controller.rebalancer import Rebalancer
-from leaderlease.controller.recoverer import Recoverer
-from leaderlease.controller.recovery import DISKS_LOST, Plan
-from leaderlease.controller.resize import KEY_PEERS, Step, node_environment, plan_resize, plan_restore
-from leaderlease.controller.resource import LEADER_QUORUM, POD, Json, quorum_spec
-from leaderlease.controller.steps import Objects, step
+from leaderlease.controller.quorums.rebalance import is_calm
+from leaderlease.controller.quorums.rebalancer import Rebalancer
+from leaderlease.controller.quorums.recoverer import Recoverer
+from leaderlease.controller.quorums.recovery import DISKS_LOST, Plan
+from leaderlease.controller.quorums.resize import KEY_PEERS, Step, node_environment, plan_resize, plan_restore
+from leaderlease.controller.quorums.steps import Objects, step
 from leaderlease.errors import LeaderLeaseError
 from leaderlease.parsing.values import split_list
 

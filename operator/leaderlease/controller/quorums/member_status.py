@@ -2,11 +2,11 @@
 
 from collections.abc import Iterator
 
-from leaderlease.controller.history import event
-from leaderlease.controller.nodes import NodeSet
-from leaderlease.controller.quorum_view import QuorumView
-from leaderlease.controller.resize import pods_needed
-from leaderlease.controller.resource import Json
+from leaderlease.controller.kube.events import event
+from leaderlease.controller.kube.resource import Json
+from leaderlease.controller.link.quorum_view import QuorumView
+from leaderlease.controller.quorums.nodes import NodeSet
+from leaderlease.controller.quorums.resize import pods_needed
 
 
 def member_entries(view: QuorumView, wanted: int, nodes: NodeSet | None, old: Json, now: str) -> list[Json]:

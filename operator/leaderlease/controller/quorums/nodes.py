@@ -17,13 +17,11 @@ from typing import Any, Final
 
 import msgspec
 
-from leaderlease.controller.pod_trouble import STARTED_S, seconds, trouble_of
-from leaderlease.controller.quorum_view import QuorumView
-from leaderlease.controller.resource import GROUP, Json, Kind
+from leaderlease.controller.kube.resource import GROUP, Json
+from leaderlease.controller.link.quorum_view import QuorumView
+from leaderlease.controller.quorums.pod_trouble import STARTED_S, seconds, trouble_of
 from leaderlease.wire.session import NodeStatus
 
-STATEFUL_SET: Final = Kind("StatefulSet", "apps", "v1", "statefulsets")
-CONFIG_MAP: Final = Kind("ConfigMap", "", "v1", "configmaps")
 SUFFIX_CLUSTERS: Final = "-clusters"
 SUFFIX_PEERS: Final = "-peers"
 """The two ConfigMaps that the operator writes are named after the StatefulSet, with these suffixes."""

@@ -17,8 +17,8 @@ from pathlib import Path
 from typing import Final
 
 from leaderlease.controller.actions import Action, Apply, Merge, covers
-from leaderlease.controller.apiserver import Api
-from leaderlease.controller.resource import API_VERSION, LEADER_QUORUM, Json, Kind
+from leaderlease.controller.kube.apiserver import Api
+from leaderlease.controller.kube.resource import API_VERSION, LEADER_QUORUM, Json, Kind
 from leaderlease.errors import ConfigError, LeaderLeaseError
 from leaderlease.parsing.files import read_text
 from leaderlease.parsing.manifests import load

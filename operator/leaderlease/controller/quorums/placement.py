@@ -5,7 +5,7 @@ The scheduler also checks resources and other pods, so it may still refuse one o
 
 from collections.abc import Iterable, Sequence
 
-from leaderlease.controller.resource import Json
+from leaderlease.controller.kube.resource import Json
 
 
 def claims_of(pod_spec: Json) -> list[str]:

@@ -10,13 +10,14 @@ from collections.abc import Iterator, Sequence
 from msgspec.structs import replace
 
 from leaderlease.controller.actions import Action, PatchStatus, Post
-from leaderlease.controller.conditions import FALSE, TRUE, UNKNOWN, Condition, find, is_same_status, merge
-from leaderlease.controller.history import event
-from leaderlease.controller.member_status import member_entries, member_events
-from leaderlease.controller.nodes import NodeSet, Restart, crowded, failures_tolerated, why_not_ready
-from leaderlease.controller.pod_trouble import NOT_WRITABLE
-from leaderlease.controller.quorum_view import QuorumView
-from leaderlease.controller.recovery import (
+from leaderlease.controller.kube.conditions import FALSE, TRUE, UNKNOWN, Condition, find, is_same_status, merge
+from leaderlease.controller.kube.events import event
+from leaderlease.controller.kube.resource import LEADER_QUORUM, Json, QuorumSpec
+from leaderlease.controller.link.quorum_view import QuorumView
+from leaderlease.controller.quorums.member_status import member_entries, member_events
+from leaderlease.controller.quorums.nodes import NodeSet, Restart, crowded, failures_tolerated, why_not_ready
+from leaderlease.controller.quorums.pod_trouble import NOT_WRITABLE
+from leaderlease.controller.quorums.recovery import (
     ANNOTATION_GIVE_UP,
     ANNOTATION_LOCKS_ENDED,
     DISKS_LOST,
@@ -25,7 +26,6 @@ from leaderlease.controller.recovery import (
     annotate_command,
     disks_lost,
 )
-from leaderlease.controller.resource import LEADER_QUORUM, Json, QuorumSpec
 from leaderlease.parsing.eras import cluster_of
 
 AVAILABLE = "Available"

@@ -13,8 +13,8 @@ from typing import Final
 
 import msgspec
 
-from leaderlease.controller.nodes import NodePod, NodeSet
-from leaderlease.controller.quorum_view import QuorumView
+from leaderlease.controller.link.quorum_view import QuorumView
+from leaderlease.controller.quorums.nodes import NodePod, NodeSet
 
 PAUSES_S: Final = (30.0, 120.0, 480.0)
 """The pause after each attempt. After the last one, the operator stops."""

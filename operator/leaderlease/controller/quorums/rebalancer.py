@@ -4,11 +4,11 @@ import math
 from collections.abc import Sequence
 from typing import Final
 
-from leaderlease.controller.apiserver import Api, ApiError
-from leaderlease.controller.nodes import NodeSet
-from leaderlease.controller.placement import claims_of, hosts_for
-from leaderlease.controller.rebalance import Attempts, Move, plan_move, shared_pairs, still_failed
-from leaderlease.controller.resource import Json, Kind
+from leaderlease.controller.kube.apiserver import Api, ApiError
+from leaderlease.controller.kube.resource import Json, Kind
+from leaderlease.controller.quorums.nodes import NodeSet
+from leaderlease.controller.quorums.placement import claims_of, hosts_for
+from leaderlease.controller.quorums.rebalance import Attempts, Move, plan_move, shared_pairs, still_failed
 
 HOST: Final = Kind("Node", "", "v1", "nodes", is_namespaced=False)
 CLAIM: Final = Kind("PersistentVolumeClaim", "", "v1", "persistentvolumeclaims")

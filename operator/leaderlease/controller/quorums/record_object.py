@@ -14,9 +14,9 @@ from typing import Final
 import msgspec
 
 from leaderlease.controller.actions import Action, Apply, Merge
-from leaderlease.controller.own_quorum import LABEL_OPERATOR
-from leaderlease.controller.record import Record
-from leaderlease.controller.resource import ANNOTATION_HINT, API_VERSION, GROUP, LEADER_QUORUM, Json
+from leaderlease.controller.kube.resource import ANNOTATION_HINT, API_VERSION, GROUP, LEADER_QUORUM, Json
+from leaderlease.controller.quorums.own_quorum import LABEL_OPERATOR
+from leaderlease.controller.quorums.record import Record
 from leaderlease.errors import LeaderLeaseError
 
 LABEL_RECORD_OF: Final = f"{GROUP}/record-of"

@@ -12,20 +12,20 @@ from typing import Final
 from msgspec.structs import replace
 
 from leaderlease.controller.actions import Evict
-from leaderlease.controller.apiserver import ApiError
-from leaderlease.controller.cache import Cache
-from leaderlease.controller.config_maps import own_data
-from leaderlease.controller.history import event
-from leaderlease.controller.nodes import SUFFIX_CLUSTERS, SUFFIX_PEERS, NodeSet
-from leaderlease.controller.observe import now_text
-from leaderlease.controller.quorum_link import QuorumLink
-from leaderlease.controller.rebalancer import HOST
-from leaderlease.controller.record import KEY_CLUSTERS, Pod, Record, Site, Verdict
-from leaderlease.controller.record_object import plan_store, predecessor_among, read_record, record_name
-from leaderlease.controller.recovery import ANNOTATION_GIVE_UP, ANNOTATION_LOCKS_ENDED, Plan, plan_recovery
-from leaderlease.controller.resize import KEY_PEERS, pods_needed
-from leaderlease.controller.resource import LEADER_QUORUM, Json, quorum_spec
-from leaderlease.controller.steps import Objects, step
+from leaderlease.controller.kube.apiserver import ApiError
+from leaderlease.controller.kube.cache import Cache
+from leaderlease.controller.kube.events import event
+from leaderlease.controller.kube.resource import LEADER_QUORUM, Json, quorum_spec
+from leaderlease.controller.kube.timestamps import now_text
+from leaderlease.controller.link.quorum_link import QuorumLink
+from leaderlease.controller.quorums.config_maps import own_data
+from leaderlease.controller.quorums.nodes import SUFFIX_CLUSTERS, SUFFIX_PEERS, NodeSet
+from leaderlease.controller.quorums.rebalancer import HOST
+from leaderlease.controller.quorums.record import KEY_CLUSTERS, Pod, Record, Site, Verdict
+from leaderlease.controller.quorums.record_object import plan_store, predecessor_among, read_record, record_name
+from leaderlease.controller.quorums.recovery import ANNOTATION_GIVE_UP, ANNOTATION_LOCKS_ENDED, Plan, plan_recovery
+from leaderlease.controller.quorums.resize import KEY_PEERS, pods_needed
+from leaderlease.controller.quorums.steps import Objects, step
 from leaderlease.parsing.eras import cluster_of
 from leaderlease.parsing.values import split_list
 from leaderlease.wire.standing import Standing

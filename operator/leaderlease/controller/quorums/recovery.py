@@ -16,7 +16,8 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from leaderlease.controller.record import (
+from leaderlease.controller.kube.resource import GROUP
+from leaderlease.controller.quorums.record import (
     KEY_LOCKS_ENDED,
     Member,
     Pod,
@@ -28,7 +29,6 @@ from leaderlease.controller.record import (
     observe,
     works,
 )
-from leaderlease.controller.resource import GROUP
 from leaderlease.parsing.eras import cluster_of
 from leaderlease.wire.standing import NO_ERA, STOPPED, Permit
 

@@ -6,16 +6,17 @@ Rule 3: each step follows from what the nodes report, so any replica of the oper
 Rule 4: without a majority, missing pods are restored and nothing else is changed.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from typing import Final
 
 import msgspec
 
-from leaderlease.controller.nodes import NodeSet
-from leaderlease.controller.quorum_view import QuorumView
+from leaderlease.controller.link.endpoints import pod_names
+from leaderlease.controller.link.quorum_view import QuorumView
+from leaderlease.controller.quorums.nodes import NodeSet
 from leaderlease.node.config import PORT_CLIENT, PORT_PEER
 from leaderlease.paxos.membership import MEMBERS_MAX
-from leaderlease.wire.members import MemberInfo, Members
+from leaderlease.wire.session.members import MemberInfo, Members
 
 STEP_MEMBERS: Final = 2
 """Members that one change adds or removes, so that their number stays odd."""
@@ -37,11 +38,6 @@ class Step(msgspec.Struct, frozen=True):
     add: tuple[str, ...] = ()
     remove: tuple[str, ...] = ()
     progress: str = ""
-
-
-def pod_names(stateful_set: str, count: int) -> list[str]:
-    """Return the names of the first pods of a StatefulSet."""
-    return [f"{stateful_set}-{ordinal}" for ordinal in range(count)]
 
 
 def pods_needed(stateful_set: str, members: Iterable[str]) -> int:
@@ -110,21 +106,3 @@ def node_environment(nodes: NodeSet, count: int) -> dict[str, str]:
         KEY_PEERS: ",".join(f"{name}={name}.{nodes.domain}:{PORT_PEER}" for name in names),
         KEY_ENDPOINTS: ",".join(f"{name}.{nodes.domain}:{PORT_CLIENT}" for name in names),
     }
-
-
-def member_endpoints(endpoints: Sequence[str], stateful_set: str, view: QuorumView) -> tuple[str, ...]:
-    """Replace the endpoints of a StatefulSet's pods by those of the members; others, such as a Service, stay."""
-    names = pod_names(stateful_set, MEMBERS_MAX)
-    of_pods = [one for one in endpoints if one.partition(".")[0] in names]
-    members = [one.name for one in view.members if one.name in names]
-    if not of_pods or not members:
-        return tuple(endpoints)
-    suffix = of_pods[0].partition(".")[2]
-    return (*(f"{name}.{suffix}" for name in members), *(one for one in endpoints if one not in of_pods))
-
-
-def pod_endpoints(endpoints: Sequence[str], stateful_set: str, pods: Iterable[str]) -> tuple[str, ...]:
-    """Return the endpoints of these pods; all endpoints if none of them is named after a pod."""
-    names = pod_names(stateful_set, MEMBERS_MAX)
-    suffix = next((one.partition(".")[2] for one in endpoints if one.partition(".")[0] in names), None)
-    return tuple(endpoints) if suffix is None else tuple(f"{name}.{suffix}" for name in pods)

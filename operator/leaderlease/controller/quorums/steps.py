@@ -5,11 +5,10 @@ import logging
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 
 from leaderlease.controller.actions import Action, Post
-from leaderlease.controller.apiserver import Api
-from leaderlease.controller.config_maps import plan_config_map
-from leaderlease.controller.nodes import CONFIG_MAP
-from leaderlease.controller.own_quorum import find_owner_uid, owners_for
-from leaderlease.controller.resource import Json
+from leaderlease.controller.kube.apiserver import Api
+from leaderlease.controller.kube.resource import CONFIG_MAP, Json
+from leaderlease.controller.quorums.config_maps import plan_config_map
+from leaderlease.controller.quorums.own_quorum import find_owner_uid, owners_for
 from leaderlease.controller.writer import WriteFailed
 from leaderlease.errors import LeaderLeaseError
 

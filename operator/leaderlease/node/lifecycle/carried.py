@@ -12,9 +12,9 @@ from itertools import chain
 
 import msgspec
 
-from leaderlease.node.engine.auth import KEYS_KEY
-from leaderlease.node.engine.carried_values import LOCKS_KEY, UNCONFIRMED, carried_declaration, carried_lock
-from leaderlease.node.engine.client_session import LEASE, SPEC
+from leaderlease.node.engine.core.client_session import LEASE, SPEC
+from leaderlease.node.engine.grants.carried_values import LOCKS_KEY, UNCONFIRMED, carried_declaration, carried_lock
+from leaderlease.node.engine.requests.auth import KEYS_KEY
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.membership import Configuration, configuration_value

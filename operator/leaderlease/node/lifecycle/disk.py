@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 
 from leaderlease.errors import OtherMember, StorageError, WrongDirectory
 from leaderlease.node.config import NodeConfig
-from leaderlease.node.engine.client_session import LEASE
+from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.node.lifecycle.facts import Disk
 from leaderlease.paxos.acceptor import Record
 from leaderlease.paxos.membership import MEMBER_KEY, SEAL_KEY, Configuration, configuration_value, read_configuration

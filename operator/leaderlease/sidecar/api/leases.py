@@ -17,13 +17,13 @@ import msgspec
 
 from leaderlease.client.sdk import Client
 from leaderlease.errors import ConfigError, LeaderLeaseError, NotHolder
+from leaderlease.http.server import Answer, HttpError, Request, Response, Server, Stream, json_response
 from leaderlease.parsing.names import parse_identity, parse_term
-from leaderlease.sidecar import metrics
+from leaderlease.sidecar.api import metrics
+from leaderlease.sidecar.api.feed import Entry, Feed, event_id, frame, parse_event_id
 from leaderlease.sidecar.candidate import Candidate
-from leaderlease.sidecar.feed import Entry, Feed, event_id, frame, parse_event_id
 from leaderlease.sidecar.health import Gate
 from leaderlease.sidecar.view import View
-from leaderlease.wire.http import Answer, HttpError, Request, Response, Server, Stream, json_response
 
 QUORUM_TIMEOUT_S: Final = 3.0
 """Timeout of a request to the quorum. After it, the API answers 503."""
@@ -47,7 +47,7 @@ class Parts(Protocol):
     servers: list[Server]
 
 
-log = logging.getLogger(__name__)
+log = logging.getLogger("leaderlease.sidecar.api")
 
 
 class Successor(msgspec.Struct, forbid_unknown_fields=True):

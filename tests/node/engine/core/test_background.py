@@ -6,9 +6,9 @@ from itertools import pairwise
 
 import pytest
 
-from leaderlease.node.engine.background import STEP_ITEMS
-from leaderlease.node.engine.driver import ATTEMPT_TIMEOUT_MS
-from leaderlease.node.engine.learner import CONGESTED_MS
+from leaderlease.node.engine.core.background import STEP_ITEMS
+from leaderlease.node.engine.core.chosen import CONGESTED_MS
+from leaderlease.node.engine.core.driver import ATTEMPT_TIMEOUT_MS
 from leaderlease.node.metrics import _leases as lease_metrics
 from leaderlease.paxos.lease import Holder
 from leaderlease.paxos.register import PRUNED_MAX, STALE_MAX, Changes
@@ -94,7 +94,7 @@ def test_s10_a_transition_costs_nothing_for_the_watches_of_other_leases() -> Non
 
 
 def test_lists_follow_the_names_that_come_and_go_after_the_first_page(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("leaderlease.node.engine.declarations.PAGE_ITEMS_MAX", 2)
+    monkeypatch.setattr("leaderlease.node.engine.grants.declarations.PAGE_ITEMS_MAX", 2)
     cluster = Cluster(1)
     declarations = cluster[1].sessions.declarations
     assert (declarations.page("", ""), cluster[1].sessions.local_view()) == (((), ""), [])

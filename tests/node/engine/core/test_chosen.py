@@ -1,7 +1,7 @@
-"""What a node has heard of, and tells those who watch (``node/engine/learner.py``), each once."""
+"""What a node has heard of, and tells those who watch (``node/engine/core/chosen.py``), each once."""
 
-from leaderlease.node.engine.learner import HISTORY_MAX, Learner, Watch
-from leaderlease.node.engine.stats import Stats
+from leaderlease.node.engine.core.chosen import HISTORY_MAX, Learner, Watch
+from leaderlease.node.engine.core.stats import Stats
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Holder, Value
 from leaderlease.wire.session import Transition

@@ -6,8 +6,8 @@ import msgspec
 import pytest
 
 from leaderlease.errors import RemoteProtocolError
-from leaderlease.node.engine.catchup import DIGEST_PERIOD_MS
-from leaderlease.node.engine.driver import ATTEMPT_MAX_MS
+from leaderlease.node.engine.core.driver import ATTEMPT_MAX_MS
+from leaderlease.node.engine.members.catchup import DIGEST_PERIOD_MS
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.messages import (

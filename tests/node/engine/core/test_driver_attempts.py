@@ -2,7 +2,7 @@
 
 import pytest
 
-from leaderlease.node.engine.driver import ATTEMPT_MAX_MS, ATTEMPT_TIMEOUT_MS, MOVE_MAX_MS, ROUND_TRIPS_MAX
+from leaderlease.node.engine.core.driver import ATTEMPT_MAX_MS, ATTEMPT_TIMEOUT_MS, MOVE_MAX_MS, ROUND_TRIPS_MAX
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.messages import Accept, Accepted, Pong, Prepare, Promise
 from leaderlease.paxos.proposer import Acquire, Attempt, Intent, Outcome, Write
@@ -65,7 +65,7 @@ def test_the_timeout_of_a_register_doubles_until_a_ballot_is_answered(intent: In
 
 def test_timeouts_are_remembered_for_a_bounded_number_of_registers(monkeypatch: pytest.MonkeyPatch) -> None:
     """One more register resets them."""
-    monkeypatch.setattr("leaderlease.node.engine.driver.FAILURES_MAX", 2)
+    monkeypatch.setattr("leaderlease.node.engine.core.driver.FAILURES_MAX", 2)
     cluster = Cluster()
     assert {_timeout_ms(cluster, key) for key in (FIRST, SECOND, THIRD, FIRST)} == {ATTEMPT_TIMEOUT_MS}
 

@@ -1,11 +1,11 @@
-"""H21, H34: what a quorum read counts (``node/engine/reads.py``), and what a set of answers amounts to."""
+"""H21, H34: what a quorum read counts (``node/engine/core/reads.py``), and what a set of answers amounts to."""
 
 from typing import Any
 
 import pytest
 
-from leaderlease.node.engine.driver import MOVE_MAX_MS
-from leaderlease.node.engine.reads import READ_MAX_MS, READ_TIMEOUT_MS, Reading, ReadState, evaluate
+from leaderlease.node.engine.core.driver import MOVE_MAX_MS
+from leaderlease.node.engine.core.reads import READ_MAX_MS, READ_TIMEOUT_MS, Reading, ReadState, evaluate
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.messages import Peek, Peeked

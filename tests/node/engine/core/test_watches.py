@@ -2,8 +2,8 @@
 
 import pytest
 
-from leaderlease.node.engine.learner import HISTORY_MAX, Learner, Watch, released_term
-from leaderlease.node.engine.stats import Stats
+from leaderlease.node.engine.core.chosen import HISTORY_MAX, Learner, Watch, released_term
+from leaderlease.node.engine.core.stats import Stats
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Holder, Value
 from leaderlease.wire.session import Transition

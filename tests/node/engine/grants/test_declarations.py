@@ -4,8 +4,8 @@ import msgspec
 import pytest
 
 from leaderlease.errors import ConfigError
-from leaderlease.node.engine.client_session import SPEC
-from leaderlease.node.engine.declarations import IDENTITIES_MAX, check_spec
+from leaderlease.node.engine.core.client_session import SPEC
+from leaderlease.node.engine.grants.declarations import IDENTITIES_MAX, check_spec
 from leaderlease.paxos.lease import LOCK_DELAY_MAX_MS, NO_FAILBACK_MAX_MS, Holder
 from leaderlease.paxos.messages import Prepare
 from leaderlease.wire import session as wire

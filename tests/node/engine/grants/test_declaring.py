@@ -3,11 +3,11 @@
 import msgspec
 import pytest
 
-from leaderlease.node.engine import declarations
-from leaderlease.node.engine.client_session import SPEC
-from leaderlease.node.engine.declarations import ASKED_MAX, AUTOMATIC, UNDECLARED_TTL_MS, WRITE_MAX_MS
-from leaderlease.node.engine.driver import ATTEMPT_MAX_MS, ATTEMPT_TIMEOUT_MS
-from leaderlease.node.engine.reads import READ_MAX_MS
+from leaderlease.node.engine.core.client_session import SPEC
+from leaderlease.node.engine.core.driver import ATTEMPT_MAX_MS, ATTEMPT_TIMEOUT_MS
+from leaderlease.node.engine.core.reads import READ_MAX_MS
+from leaderlease.node.engine.grants import declarations
+from leaderlease.node.engine.grants.declarations import ASKED_MAX, AUTOMATIC, UNDECLARED_TTL_MS, WRITE_MAX_MS
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.messages import Accept, Peek, Peeked, Prepare
 from leaderlease.wire.session import Spec

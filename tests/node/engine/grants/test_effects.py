@@ -1,14 +1,14 @@
-"""What a node passes to the state machine of a lease, and how it carries out the effects (``engine/leases.py``)."""
+"""What a node passes to the state machine of a lease, and how it carries out the effects (``engine/grants/leases.py``)."""
 
 from typing import Any
 
 import pytest
 
-from leaderlease.node.engine.auth import Principal
+from leaderlease.node.engine.grants.leases import GONE_MS, SILENT_MS
+from leaderlease.node.engine.grants.prepared import PreparedLeases
 from leaderlease.node.engine.lease.holding import RANK_MS, SETTLE_MS
 from leaderlease.node.engine.lease.turn import HAS_RELEASED
-from leaderlease.node.engine.leases import GONE_MS, SILENT_MS
-from leaderlease.node.engine.prepared import PreparedLeases
+from leaderlease.node.engine.requests.auth import Principal
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Holder, Value
 from leaderlease.paxos.messages import Accepted, Chosen, Peeked, Promise, Release, Renew, Renewed
@@ -146,7 +146,7 @@ def test_s5_a_candidate_that_was_silent_for_too_long_must_speak_first(
 
 
 def test_s10_a_closed_session_is_forgotten_a_few_leases_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("leaderlease.node.engine.background.STEP_ITEMS", 1)
+    monkeypatch.setattr("leaderlease.node.engine.core.background.STEP_ITEMS", 1)
     cluster = Cluster()
     alice, leases = holding(cluster), cluster[1].leases
     alice.acquire(BOB, name="shop/other")
@@ -161,7 +161,7 @@ def test_s10_a_closed_session_is_forgotten_a_few_leases_at_a_time(monkeypatch: p
 
 def test_a_session_that_is_still_being_closed_gets_no_lease(monkeypatch: pytest.MonkeyPatch) -> None:
     """Its last requests are won or denied before their turn to be closed."""
-    monkeypatch.setattr("leaderlease.node.engine.background.STEP_ITEMS", 1)
+    monkeypatch.setattr("leaderlease.node.engine.core.background.STEP_ITEMS", 1)
     cluster, granted = Cluster(), []
     client = cluster[1].client()
     cluster[1].leases.on_granted = granted.append
@@ -207,7 +207,7 @@ def test_watchers_at_every_node_learn_why_a_lease_has_ended(member: int) -> None
 
 
 def test_finished_and_running_preparations_share_one_bound(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("leaderlease.node.engine.prepared.PREPARED_MAX", 2)
+    monkeypatch.setattr("leaderlease.node.engine.grants.prepared.PREPARED_MAX", 2)
     begun: list[str] = []
     leases, promises = PreparedLeases(begun.append), Prepared(Ballot(1, "1", 1), frozenset("12"), ZERO, None)
     leases.want("a")
@@ -251,7 +251,7 @@ def test_a_node_that_is_no_member_denies_a_term_that_nobody_holds() -> None:
 
 
 def test_a_lease_in_a_loop_is_not_prepared_beyond_the_bound(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("leaderlease.node.engine.prepared.PREPARED_MAX", 0)
+    monkeypatch.setattr("leaderlease.node.engine.grants.prepared.PREPARED_MAX", 0)
     cluster = Cluster()
     for who in (ALICE, BOB):
         holding(cluster, who=who).release(who)

@@ -1,6 +1,6 @@
-"""A member's own timers (``node/engine/expiry.py``): each end is noticed once, and in time."""
+"""A member's own timers (``node/engine/grants/expiry.py``): each end is noticed once, and in time."""
 
-from leaderlease.node.engine.learner import Watch
+from leaderlease.node.engine.core.chosen import Watch
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Holder
 from leaderlease.paxos.messages import Chosen, Prepare, Renew

@@ -4,11 +4,11 @@ from typing import Any
 
 import pytest
 
-from leaderlease.node.engine import prepared as prepared_leases
+from leaderlease.node.engine.grants import prepared as prepared_leases
+from leaderlease.node.engine.grants.leases import _free_in_ms
 from leaderlease.node.engine.lease.events import Owed, Wanted
 from leaderlease.node.engine.lease.holding import CONSECUTIVE_GRANTS_MAX
 from leaderlease.node.engine.lease.state import Duty
-from leaderlease.node.engine.leases import _free_in_ms
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Holder, Value
 from leaderlease.paxos.messages import Accept, Chosen, DigestReply, Guarded, Peeked, Prepare, SyncPage

@@ -1,13 +1,13 @@
-"""Permanent locks after a recovery (F8, F9; ``node/engine/locks.py``)."""
+"""Permanent locks after a recovery (F8, F9; ``node/engine/grants/locks.py``)."""
 
 from typing import Any
 
 import pytest
 from msgspec.structs import replace
 
-from leaderlease.node.engine.carried_values import CARRIED_NONCE, CONFIRMED, LOCKS_KEY, is_carried_lock
-from leaderlease.node.engine.client_session import SPEC
-from leaderlease.node.engine.locks import CALLERS_MAX, CHECK_MS, ENDING_MAX
+from leaderlease.node.engine.core.client_session import SPEC
+from leaderlease.node.engine.grants.carried_values import CARRIED_NONCE, CONFIRMED, LOCKS_KEY, is_carried_lock
+from leaderlease.node.engine.grants.locks import CALLERS_MAX, CHECK_MS, ENDING_MAX
 from leaderlease.paxos.lease import Holder
 from leaderlease.paxos.membership import ERA_BITS, Member
 from leaderlease.paxos.messages import Accept, Peek, Prepare, SyncPage

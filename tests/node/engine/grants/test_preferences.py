@@ -5,9 +5,9 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from leaderlease.node.engine.grants.preferences import ASK_AGAIN_MS, FAILBACK_CHECK_MS
 from leaderlease.node.engine.lease.preference import better_than, ranking
 from leaderlease.node.engine.lease.queue import DEFER_MS
-from leaderlease.node.engine.preferences import ASK_AGAIN_MS, FAILBACK_CHECK_MS
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Holder, Value
 from leaderlease.paxos.messages import CandidateInfo, Peek, Peeked
@@ -273,7 +273,7 @@ def test_an_unready_holder_is_not_replaced_by_an_equal_candidate() -> None:
 
 def test_a_node_reports_only_its_best_candidates(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """This bounds the answer to a peek."""
-    monkeypatch.setattr("leaderlease.node.engine.presence.WAITING_MAX", 2)
+    monkeypatch.setattr("leaderlease.node.engine.grants.presence.WAITING_MAX", 2)
     declare(cluster, preference="Ordinal")
     for name in ("pod-0", "pod-3", "pod-2", "pod-1"):
         ask(cluster[1].client(), name)
@@ -283,7 +283,7 @@ def test_a_node_reports_only_its_best_candidates(cluster: Cluster, monkeypatch: 
 
 def test_leases_are_checked_in_turn_while_they_are_held(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """Each check reads a bounded number of them."""
-    monkeypatch.setattr("leaderlease.node.engine.preferences.FAILBACK_LEASES_MAX", 1)
+    monkeypatch.setattr("leaderlease.node.engine.grants.preferences.FAILBACK_LEASES_MAX", 1)
     client, names = cluster[1].client(), ("shop/a", "shop/b")
     for name in names:
         cluster[1].sessions.declarations.declare(name, wire.Spec(60_000, preference="Ordinal"), lambda *end: None)

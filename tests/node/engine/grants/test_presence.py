@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from leaderlease.node.engine.grants.presence import SEARCH_MAX_MS
 from leaderlease.node.engine.lease.queue import ANSWER_MAX_MS
-from leaderlease.node.engine.presence import SEARCH_MAX_MS
 from leaderlease.paxos.lease import Holder
 from leaderlease.paxos.messages import Peek
 from leaderlease.wire import session as wire

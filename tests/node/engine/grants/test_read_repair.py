@@ -6,9 +6,9 @@ from typing import Any
 from cryptography.hazmat.primitives.asymmetric import ec
 from jwt.algorithms import ECAlgorithm
 
-from leaderlease.node.engine.auth import KEYS_KEY, encode_keys
-from leaderlease.node.engine.read_repair import READ_AFTER_MS, READS_MAX
-from leaderlease.node.engine.reads import READ_MAX_MS
+from leaderlease.node.engine.core.reads import READ_MAX_MS
+from leaderlease.node.engine.grants.read_repair import READ_AFTER_MS, READS_MAX
+from leaderlease.node.engine.requests.auth import KEYS_KEY, encode_keys
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.messages import Accept, Peek

@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from leaderlease.node.engine.preferences import FAILBACK_CHECK_MS
-from leaderlease.node.engine.readiness import VALID_MS
+from leaderlease.node.engine.grants.preferences import FAILBACK_CHECK_MS
+from leaderlease.node.engine.grants.readiness import VALID_MS
 from leaderlease.paxos.lease import Holder
 from leaderlease.paxos.messages import Ping
 from leaderlease.wire import session as wire

@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
+from leaderlease.node.engine.core.reads import READ_MAX_MS
+from leaderlease.node.engine.core.release_writer import NOTE_AFTER_MS
 from leaderlease.node.engine.lease.state import Duty, Vacating
-from leaderlease.node.engine.reads import READ_MAX_MS
-from leaderlease.node.engine.released import NOTE_AFTER_MS
 from leaderlease.paxos.messages import Peek, Peeked, Prepare, Release, StepDown
 from leaderlease.paxos.register import LEASE
 from leaderlease.wire import session as wire

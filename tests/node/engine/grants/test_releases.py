@@ -1,11 +1,11 @@
-"""Letting go through whole nodes (``node/engine/releases.py``): who may, and what is answered."""
+"""Letting go through whole nodes (``node/engine/grants/releases.py``): who may, and what is answered."""
 
 from typing import Any
 
 import pytest
 
-from leaderlease.node.engine.driver import ATTEMPT_MAX_MS, ATTEMPT_TIMEOUT_MS
-from leaderlease.node.engine.learner import Watch
+from leaderlease.node.engine.core.chosen import Watch
+from leaderlease.node.engine.core.driver import ATTEMPT_MAX_MS, ATTEMPT_TIMEOUT_MS
 from leaderlease.node.engine.lease import turn
 from leaderlease.node.engine.lease.holding import SUCCESSOR_GRACE_MS, VACATE_RETRIES_MAX
 from leaderlease.paxos.messages import Accept, Accepted, Peeked, Prepare, Promise, Release, Renewed

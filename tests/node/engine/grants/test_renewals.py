@@ -1,8 +1,8 @@
-"""What a node makes of the answers to its renewals (``node/engine/renewals.py``): who is told what."""
+"""What a node makes of the answers to its renewals (``node/engine/grants/renewals.py``): who is told what."""
 
 import pytest
 
-from leaderlease.node.engine import renewals
+from leaderlease.node.engine.grants import renewals
 from leaderlease.node.engine.lease.state import Mending, Tenure
 from leaderlease.paxos.messages import Accept, Accepted, Chosen, Renew, Renewed
 from leaderlease.wire.session import Granted, KeptAlive, LeaseConfirmed, Lost

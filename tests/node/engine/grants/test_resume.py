@@ -2,8 +2,8 @@
 
 import pytest
 
-from leaderlease.node.engine import renewals
-from leaderlease.node.engine.auth import Principal
+from leaderlease.node.engine.grants import renewals
+from leaderlease.node.engine.requests.auth import Principal
 from leaderlease.paxos.lease import Holder
 from leaderlease.paxos.messages import Renew
 from leaderlease.wire.session import Failed, Resumed, ResumeRequest

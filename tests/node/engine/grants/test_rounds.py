@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from leaderlease.node.engine.driver import MOVE_MAX_MS
-from leaderlease.node.engine.renewals import CONFIRM_TIMEOUT_MS, DIVIDED_MS, NEVER_PERIOD_MS
+from leaderlease.node.engine.core.driver import MOVE_MAX_MS
+from leaderlease.node.engine.grants.renewals import CONFIRM_TIMEOUT_MS, DIVIDED_MS, NEVER_PERIOD_MS
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.messages import Accept, Prepare, Renew, Renewed
 from leaderlease.paxos.register import LEASE
@@ -110,7 +110,7 @@ def test_sessions_share_a_round_and_each_is_answered_at_its_own_limit() -> None:
 def test_an_answer_that_cannot_name_all_failures_renews_nothing(
     monkeypatch: pytest.MonkeyPatch, limit: int, expected: tuple[int, tuple[str, ...]]
 ) -> None:
-    monkeypatch.setattr("leaderlease.node.engine.renewals.FAILED_MAX", limit)
+    monkeypatch.setattr("leaderlease.node.engine.grants.renewals.FAILED_MAX", limit)
     cluster, alice = _renewing()
     cluster.run(ANSWER_MS)
     assert [(kept.ordinal, kept.failed) for kept in alice.got(wire.KeptAlive)] == [expected]
@@ -236,7 +236,7 @@ def test_a_permanent_lock_joins_one_round_in_each_period() -> None:
 def test_a_session_that_spans_two_rounds_hears_of_exactly_its_own_failures(
     monkeypatch: pytest.MonkeyPatch, is_refused: bool
 ) -> None:
-    monkeypatch.setattr("leaderlease.node.engine.renewals.RENEW_ITEMS_MAX", 2)
+    monkeypatch.setattr("leaderlease.node.engine.grants.renewals.RENEW_ITEMS_MAX", 2)
     cluster = Cluster()
     alice, bob, names = holding(cluster), cluster[1].client(), ("shop/a", "shop/b")
     for name in names:

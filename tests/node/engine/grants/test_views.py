@@ -1,8 +1,8 @@
-"""What watchers see at a node that has missed an announcement (``engine/views.py``)."""
+"""What watchers see at a node that has missed an announcement (``engine/grants/views.py``)."""
 
 import pytest
 
-from leaderlease.node.engine import views
+from leaderlease.node.engine.grants import views
 from leaderlease.paxos.messages import Accept, Chosen, Peek, SyncPage
 from leaderlease.wire.session import Transition, WatchRequest
 from support.core import ALICE, BOB

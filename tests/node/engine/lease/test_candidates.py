@@ -7,12 +7,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from leaderlease.node.engine.background import STEP_ITEMS
+from leaderlease.node.engine.core.background import STEP_ITEMS
+from leaderlease.node.engine.grants.leases import GONE_MS
 from leaderlease.node.engine.lease import ordered
 from leaderlease.node.engine.lease.candidates import NOBODY, REPLICAS_MAX
 from leaderlease.node.engine.lease.preference import ranking
 from leaderlease.node.engine.lease.state import WAITERS_MAX, Candidate
-from leaderlease.node.engine.leases import GONE_MS
 from leaderlease.paxos.lease import Holder
 from leaderlease.paxos.messages import CandidateInfo
 from leaderlease.wire import session as wire

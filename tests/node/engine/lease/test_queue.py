@@ -4,11 +4,11 @@ from typing import Any
 
 import pytest
 
-from leaderlease.node.engine.driver import ATTEMPT_MAX_MS
+from leaderlease.node.engine.core.driver import ATTEMPT_MAX_MS
+from leaderlease.node.engine.core.reads import READ_MAX_MS
 from leaderlease.node.engine.lease import queue, turn
 from leaderlease.node.engine.lease.events import Owed
 from leaderlease.node.engine.lease.state import Duty
-from leaderlease.node.engine.reads import READ_MAX_MS
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Holder, Value
 from leaderlease.paxos.messages import Accept, Accepted, Chosen, Peeked, Prepare, Promise, Renew

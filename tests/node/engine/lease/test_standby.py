@@ -6,9 +6,9 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from leaderlease.node.engine.grants.leases import ROUND_TRIP_MAX_MS, SILENT_MS
 from leaderlease.node.engine.lease.holding import RANK_MS, STANDBY_GRACE_STEPS
 from leaderlease.node.engine.lease.standby import STAND_BY_AGAIN_MS
-from leaderlease.node.engine.leases import ROUND_TRIP_MAX_MS, SILENT_MS
 from leaderlease.paxos.lease import Holder, digest
 from leaderlease.paxos.messages import Accept, Accepted, Ping, Pong, Prepare, Promise, Release, Renew
 from leaderlease.wire import session as wire

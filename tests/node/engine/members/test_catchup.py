@@ -1,11 +1,11 @@
-"""Catch-up (``node/engine/catchup.py``): a member that was away copies what the others accepted."""
+"""Catch-up (``node/engine/members/catchup.py``): a member that was away copies what the others accepted."""
 
 from typing import Any
 
 import pytest
 
-from leaderlease.node.engine import catchup
-from leaderlease.node.engine.catchup import DIGEST_PERIOD_MS, PAGE_TIMEOUT_MS
+from leaderlease.node.engine.members import catchup
+from leaderlease.node.engine.members.catchup import DIGEST_PERIOD_MS, PAGE_TIMEOUT_MS
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.messages import Accept, DigestReply, DigestRequest, SyncEntry, SyncPage, SyncRequest

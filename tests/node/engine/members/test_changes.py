@@ -6,12 +6,12 @@ import pytest
 from msgspec.structs import replace
 
 from leaderlease.errors import ConfigError
-from leaderlease.node.engine import member_changes
-from leaderlease.node.engine.driver import ATTEMPT_TIMEOUT_MS
-from leaderlease.node.engine.member_changes import LEARNERS_MAX, STEP_MS, WATCH_MS, Wanted, next_members
+from leaderlease.node.engine.core.driver import ATTEMPT_TIMEOUT_MS
+from leaderlease.node.engine.members import changes
+from leaderlease.node.engine.members.changes import LEARNERS_MAX, STEP_MS, WATCH_MS, Wanted, next_members
 from leaderlease.paxos.membership import Member, first_configuration
 from leaderlease.paxos.messages import CopyPage, Following, FollowRequest, Prepare
-from leaderlease.wire.members import MemberInfo, Members, MembersRequest
+from leaderlease.wire.session.members import MemberInfo, Members, MembersRequest
 from node.traffic import Traffic, deliver_held
 from support.core import ALICE
 from support.nodes import CLUSTER, Cluster, holding, of_kind
@@ -100,8 +100,8 @@ def test_a_dry_run_accepts_a_learner_that_has_caught_up() -> None:
 
 def test_a_compaction_reports_each_step(monkeypatch: pytest.MonkeyPatch) -> None:
     """Other changes are refused meanwhile. A node that was not asked checks the members before it says "done"."""
-    monkeypatch.setattr("leaderlease.node.engine.compaction.DROPS_PER_TURN", 1)
-    monkeypatch.setattr("leaderlease.node.engine.compaction.REST_MIN_MS", 2 * STEP_MS)
+    monkeypatch.setattr("leaderlease.node.engine.members.compaction.DROPS_PER_TURN", 1)
+    monkeypatch.setattr("leaderlease.node.engine.members.compaction.REST_MIN_MS", 2 * STEP_MS)
     cluster = Cluster()
     cluster[1].client().acquire(ALICE)
     cluster.run(2_000)
@@ -148,7 +148,7 @@ def test_a_change_waits_a_bounded_time_for_the_slowest_learner(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     """It reports the progress of that learner, and then its name."""
-    monkeypatch.setattr(member_changes, "PREPARE_MAX_MS", 4 * STEP_MS)
+    monkeypatch.setattr(changes, "PREPARE_MAX_MS", 4 * STEP_MS)
     monkeypatch.setattr("leaderlease.paxos.reconfiguration.COPY_PAGE_MAX", 1)
     cluster = Cluster(1)
     holding(cluster)
@@ -165,7 +165,7 @@ def test_a_change_waits_a_bounded_time_for_the_slowest_learner(
 
 def test_a_proposal_is_repeated_for_a_bounded_time(monkeypatch: pytest.MonkeyPatch) -> None:
     """Its ballots time out after 500 and 1,000 ms, with a random pause in between. Then its outcome is unknown."""
-    monkeypatch.setattr(member_changes, "CHOOSE_MAX_MS", 1_000)
+    monkeypatch.setattr(changes, "CHOOSE_MAX_MS", 1_000)
     cluster = Cluster()
     sent = Traffic(cluster, of_kind(Prepare, target="2"), lost=of_kind(Prepare))
     assert cluster.change(1, remove="3", run_ms=1_600).step == "changing"
@@ -177,13 +177,13 @@ def test_a_proposal_is_repeated_for_a_bounded_time(monkeypatch: pytest.MonkeyPat
 
 def test_a_proposal_that_is_chosen_late_is_a_success(monkeypatch: pytest.MonkeyPatch) -> None:
     """The bound only ends the repeats."""
-    monkeypatch.setattr(member_changes, "CHOOSE_MAX_MS", 0)
+    monkeypatch.setattr(changes, "CHOOSE_MAX_MS", 0)
     assert Cluster().change(1, remove="3", run_ms=300).step == ""
 
 
 def test_a_change_whose_members_do_not_open_is_never_reported_as_done(monkeypatch: pytest.MonkeyPatch) -> None:
     """The caller must keep the disks of the removed members. These ask for reports only, which start no copy."""
-    monkeypatch.setattr(member_changes, "OPEN_MAX_MS", WATCH_MS)
+    monkeypatch.setattr(changes, "OPEN_MAX_MS", WATCH_MS)
     cluster = Cluster()
     sent = Traffic(cluster, of_kind(FollowRequest, source="3"), lambda _, to, page: getattr(page, "is_sealed", False))
     assert cluster.change(1, remove="3", run_ms=WATCH_MS).step == "opening"

@@ -7,12 +7,12 @@ from msgspec.structs import replace
 
 from leaderlease.errors import QuorumUnavailable
 from leaderlease.node.connection import Connection
-from leaderlease.node.engine.member_changes import INTRODUCE_MAX_MS, RECONNECT_MAX_MS, why_divided
+from leaderlease.node.engine.members.changes import INTRODUCE_MAX_MS, RECONNECT_MAX_MS, why_divided
 from leaderlease.node.server import Server
 from leaderlease.paxos.membership import first_configuration
 from leaderlease.paxos.messages import Following, Pong
-from leaderlease.wire.members import Endpoints, MemberEndpoint, Members, MembersRequest
 from leaderlease.wire.session import LEVEL, AcquireRequest, GoAway, own_hello
+from leaderlease.wire.session.members import Endpoints, MemberEndpoint, Members, MembersRequest
 from support.core import ALICE
 from support.nodes import CLUSTER, NAME, Cluster, between, nowhere
 

@@ -1,14 +1,14 @@
-"""How a node learns of the next epoch, copies its registers, and opens it (``node/engine/membership.py``)."""
+"""How a node learns of the next epoch, copies its registers, and opens it (``node/engine/members/epochs.py``)."""
 
 from typing import Any
 
 import pytest
 from msgspec.structs import replace
 
-from leaderlease.node.engine import compaction, membership
-from leaderlease.node.engine.driver import ATTEMPT_MAX_MS, MOVE_MAX_MS
-from leaderlease.node.engine.membership import CHECK_MS, CLOSE_MS, FOLLOW_MS, LEARNER_REST_FACTOR, LOOK_MS
-from leaderlease.node.engine.reads import READ_MAX_MS
+from leaderlease.node.engine.core.driver import ATTEMPT_MAX_MS, MOVE_MAX_MS
+from leaderlease.node.engine.core.reads import READ_MAX_MS
+from leaderlease.node.engine.members import compaction, epochs
+from leaderlease.node.engine.members.epochs import CHECK_MS, CLOSE_MS, FOLLOW_MS, LEARNER_REST_FACTOR, LOOK_MS
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.membership import MEMBER_KEY, Configuration, encode_configuration
@@ -228,7 +228,7 @@ def test_a_learner_rests_between_pages_but_a_sealed_member_does_not(
 
 def test_a_copy_is_compared_over_several_turns(monkeypatch: pytest.MonkeyPatch) -> None:
     """Keepalives are answered in between."""
-    monkeypatch.setattr(membership, "COMPARED_PER_TURN", 2)
+    monkeypatch.setattr(epochs, "COMPARED_PER_TURN", 2)
     cluster = _with_leases(2)
     cluster.holds = of_kind(CopyPage)
     cluster[1].membership.on_follow("2", FollowRequest(1))
@@ -239,7 +239,7 @@ def test_a_copy_is_compared_over_several_turns(monkeypatch: pytest.MonkeyPatch) 
 
 def test_a_bounded_number_of_early_requests_wait_for_the_epoch(monkeypatch: pytest.MonkeyPatch) -> None:
     """Each is answered once. Invalid ones are counted, and do not affect the others."""
-    monkeypatch.setattr(membership, "POSTPONED_MAX", 3)
+    monkeypatch.setattr(epochs, "POSTPONED_MAX", 3)
     cluster = Cluster()
     cluster.holds = of_kind(CopyPage, target="2")
     _propose(cluster)

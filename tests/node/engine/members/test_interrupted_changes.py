@@ -4,8 +4,8 @@ import pytest
 
 from leaderlease.errors import QuorumUnavailable
 from leaderlease.paxos.messages import CopyPage, Moved
-from leaderlease.wire.members import MembersRequest
 from leaderlease.wire.session import Transition, WatchRequest
+from leaderlease.wire.session.members import MembersRequest
 from support.nodes import KEY, NAME, Cluster, holding, nowhere, of_kind
 from support.refusals import raises
 

@@ -3,12 +3,12 @@
 import pytest
 
 from leaderlease.errors import ConfigError, LeaseRefused, QuorumUnavailable
-from leaderlease.node.engine.compaction import REST_MIN_MS
-from leaderlease.node.engine.membership import MEMBER_REST_FACTOR
+from leaderlease.node.engine.members.compaction import REST_MIN_MS
+from leaderlease.node.engine.members.epochs import MEMBER_REST_FACTOR
 from leaderlease.paxos.membership import Member
 from leaderlease.paxos.messages import Accepted, CopyPage, FollowRequest, Renewed
-from leaderlease.wire.members import MembersRequest
 from leaderlease.wire.session import Granted, KeptAlive, Lost
+from leaderlease.wire.session.members import MembersRequest
 from support.core import ALICE, BOB
 from support.nodes import KEY, Cluster, holding, of_kind
 from support.refusals import raises
@@ -256,7 +256,7 @@ def test_members_rest_between_the_pages_that_they_copy_in_advance(monkeypatch: p
 
 def test_a_compaction_rests_between_its_writes(monkeypatch: pytest.MonkeyPatch) -> None:
     """For the same reason."""
-    monkeypatch.setattr("leaderlease.node.engine.compaction.DROPS_PER_TURN", 1)
+    monkeypatch.setattr("leaderlease.node.engine.members.compaction.DROPS_PER_TURN", 1)
     cluster = Cluster(1)
     for number in range(3):
         cluster[1].client().acquire(ALICE, name=f"shop/lease-{number}")

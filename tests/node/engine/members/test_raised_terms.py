@@ -4,16 +4,16 @@ from typing import Any
 
 import pytest
 
-from leaderlease.client.greeting import unsendable
+from leaderlease.client.core.greeting import unsendable
 from leaderlease.errors import ConfigError, LeaseRefused
-from leaderlease.node.engine.driver import ATTEMPT_TIMEOUT_MS
-from leaderlease.node.engine.floor import RAISE_MAX
-from leaderlease.node.engine.member_changes import STEP_MS, WATCH_MS, Wanted, next_compaction
+from leaderlease.node.engine.core.driver import ATTEMPT_TIMEOUT_MS
+from leaderlease.node.engine.members.changes import STEP_MS, WATCH_MS, Wanted, next_compaction
+from leaderlease.node.engine.members.floor import RAISE_MAX
 from leaderlease.parsing.bounds import TERM_MAX
 from leaderlease.paxos.membership import ERA_BITS, ERA_MAX, Configuration, first_configuration
 from leaderlease.paxos.messages import Prepare
-from leaderlease.wire.members import MembersRequest
 from leaderlease.wire.session import Hello
+from leaderlease.wire.session.members import MembersRequest
 from node.traffic import Traffic
 from support.nodes import CLUSTER, Cluster, of_kind
 from support.refusals import raises, refused

@@ -22,7 +22,7 @@ from jwt.algorithms import ECAlgorithm, RSAAlgorithm
 import leaderlease
 from leaderlease.errors import ConfigError
 from leaderlease.local.quorum import LocalQuorum
-from leaderlease.node.engine.auth import (
+from leaderlease.node.engine.requests.auth import (
     ADMIN,
     ISSUER_OVERLAP_S,
     ISSUERS_MAX,

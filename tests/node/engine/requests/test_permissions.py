@@ -1,4 +1,4 @@
-"""Which client may send which request (``node/engine/permissions.py`` and the table in ``sessions.py``)."""
+"""Which client may send which request (``node/engine/requests/permissions.py`` and the table in ``sessions.py``)."""
 
 from typing import Any, get_args
 
@@ -6,11 +6,11 @@ import msgspec
 import pytest
 
 from leaderlease.errors import RemoteProtocolError
-from leaderlease.node.engine.auth import ADMIN, Principal
-from leaderlease.node.engine.carried_values import CARRIED_NONCE
+from leaderlease.node.engine.grants.carried_values import CARRIED_NONCE
+from leaderlease.node.engine.requests.auth import ADMIN, Principal
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire
-from leaderlease.wire.members import MembersRequest
+from leaderlease.wire.session.members import MembersRequest
 from support.messages import ADMINISTRATOR, OWN_NAMESPACE
 from support.nodes import Cluster
 

@@ -5,11 +5,11 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from leaderlease.node.engine.client_session import SETTLED_MS
-from leaderlease.node.engine.driver import STALL_MS
-from leaderlease.node.engine.reads import READ_MAX_MS
-from leaderlease.node.engine.sessions import VERIFY_PAUSE_MS, VERIFY_READS_MAX
-from leaderlease.node.engine.transfers import DELIVERY_MAX_MS
+from leaderlease.node.engine.core.client_session import SETTLED_MS
+from leaderlease.node.engine.core.driver import STALL_MS
+from leaderlease.node.engine.core.reads import READ_MAX_MS
+from leaderlease.node.engine.grants.transfers import DELIVERY_MAX_MS
+from leaderlease.node.engine.requests.sessions import VERIFY_PAUSE_MS, VERIFY_READS_MAX
 from leaderlease.paxos.lease import DURATION_DEFAULT_MS
 from leaderlease.paxos.messages import Accept, CandidateInfo, Peek, Peeked, Prepare
 from leaderlease.wire import session as wire

@@ -1,13 +1,13 @@
-"""What clients may ask and are told (``node/engine/sessions.py``, ``node/engine/declarations.py``)."""
+"""What clients may ask and are told (``node/engine/requests/sessions.py``, ``node/engine/grants/declarations.py``)."""
 
 from typing import Any
 
 import pytest
 
-from leaderlease.node.engine import declarations as specs
-from leaderlease.node.engine import sessions
-from leaderlease.node.engine.auth import Principal
-from leaderlease.node.engine.driver import ATTEMPT_TIMEOUT_MS
+from leaderlease.node.engine.core.driver import ATTEMPT_TIMEOUT_MS
+from leaderlease.node.engine.grants import declarations as specs
+from leaderlease.node.engine.requests import sessions
+from leaderlease.node.engine.requests.auth import Principal
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Holder, Value
 from leaderlease.paxos.messages import Accept, Peeked, Renew, Renewed, SyncPage

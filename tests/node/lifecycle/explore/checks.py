@@ -2,12 +2,12 @@
 
 from collections.abc import Iterator
 
-from leaderlease.controller.record import Record
+from leaderlease.controller.quorums.record import Record
 from leaderlease.paxos.membership import Configuration
 from leaderlease.wire.standing import NO_ERA, VOTING, WAITING
-from lifecycle.explore.network import contacts
-from lifecycle.explore.registers import DECLARATION_KEY, is_confirmed, is_locked, newest
-from lifecycle.explore.world import (
+from node.lifecycle.explore.network import contacts
+from node.lifecycle.explore.registers import DECLARATION_KEY, is_confirmed, is_locked, newest
+from node.lifecycle.explore.world import (
     API_SERVER,
     DOWN,
     GRANT_S,

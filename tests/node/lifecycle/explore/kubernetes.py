@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from leaderlease.controller.record import (
+from leaderlease.controller.quorums.record import (
     KEY_CLUSTERS,
     KEY_ERA,
     KEY_LOCKS_ENDED,
@@ -18,14 +18,14 @@ from leaderlease.controller.record import (
     Site,
     era_among,
 )
-from leaderlease.controller.recovery import Plan, fresh_value, plan_recovery
+from leaderlease.controller.quorums.recovery import Plan, fresh_value, plan_recovery
 from leaderlease.parsing.eras import cluster_of
 from leaderlease.wire.standing import WAITING
-from lifecycle.explore import checks
-from lifecycle.explore.network import standing
-from lifecycle.explore.node import started
-from lifecycle.explore.registers import confirmed, is_confirmed
-from lifecycle.explore.world import (
+from node.lifecycle.explore import checks
+from node.lifecycle.explore.network import standing
+from node.lifecycle.explore.node import started
+from node.lifecycle.explore.registers import confirmed, is_confirmed
+from node.lifecycle.explore.world import (
     API_SERVER,
     CLUSTER,
     GRANT_S,

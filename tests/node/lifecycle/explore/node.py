@@ -8,10 +8,10 @@ from leaderlease.node.lifecycle.evidence import confirms_locks, hear, note_own_d
 from leaderlease.node.lifecycle.facts import Answer, Facts
 from leaderlease.paxos.membership import Configuration
 from leaderlease.wire.standing import LEARNING, VOTING, WAITING
-from lifecycle.explore import checks
-from lifecycle.explore.network import contacts, expected_at, standing
-from lifecycle.explore.registers import confirmed, is_confirmed
-from lifecycle.explore.world import Host, Truth, World, name_at, quorums, remembered
+from node.lifecycle.explore import checks
+from node.lifecycle.explore.network import contacts, expected_at, standing
+from node.lifecycle.explore.registers import confirmed, is_confirmed
+from node.lifecycle.explore.world import Host, Truth, World, name_at, quorums, remembered
 
 
 @remembered

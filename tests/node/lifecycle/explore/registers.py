@@ -2,12 +2,12 @@
 
 from typing import Final
 
-from leaderlease.node.engine.carried_values import LOCKS_KEY, UNCONFIRMED, is_carried_lock
-from leaderlease.node.engine.client_session import LEASE, SPEC
+from leaderlease.node.engine.core.client_session import LEASE, SPEC
+from leaderlease.node.engine.grants.carried_values import LOCKS_KEY, UNCONFIRMED, is_carried_lock
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.register import Record
-from lifecycle.explore.world import Host, Quorum
+from node.lifecycle.explore.world import Host, Quorum
 
 LOCK_KEY: Final = f"{LEASE}lock"
 DECLARATION_KEY: Final = f"{SPEC}job"

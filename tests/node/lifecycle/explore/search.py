@@ -4,8 +4,8 @@ import gc
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from lifecycle.explore import administrator, checks, kubernetes, node
-from lifecycle.explore.world import DOWN, HOSTS, Violated, World, quorums, remembered, require
+from node.lifecycle.explore import administrator, checks, kubernetes, node
+from node.lifecycle.explore.world import DOWN, HOSTS, Violated, World, quorums, remembered, require
 
 STEPS_MAX: Final = 200
 """Steps of the nodes and the operator after one action."""

@@ -7,7 +7,7 @@ from typing import Any, Final, NamedTuple
 from msgspec import Struct
 from msgspec.structs import replace
 
-from leaderlease.controller.record import Record as StoredRecord
+from leaderlease.controller.quorums.record import Record as StoredRecord
 from leaderlease.node.config import NodeConfig
 from leaderlease.node.lifecycle.carried import Carried
 from leaderlease.node.lifecycle.facts import Disk, Facts

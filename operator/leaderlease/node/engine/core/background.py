@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import Final, TypeVar
 
-from leaderlease.node.engine.ports import Ports
+from leaderlease.node.engine.core.ports import Ports
 
 STEP_ITEMS: Final = 256
 """Leases or candidates in one step."""

@@ -9,11 +9,11 @@ from typing import Final
 
 import msgspec
 
-from leaderlease.node.engine.background import STEP_ITEMS, Job
-from leaderlease.node.engine.sorted_names import SortedNames
-from leaderlease.node.engine.stats import Stats
-from leaderlease.node.engine.watches import Watch as Watch
-from leaderlease.node.engine.watches import Watches
+from leaderlease.node.engine.core.background import STEP_ITEMS, Job
+from leaderlease.node.engine.core.sorted_names import SortedNames
+from leaderlease.node.engine.core.stats import Stats
+from leaderlease.node.engine.core.watches import Watch as Watch
+from leaderlease.node.engine.core.watches import Watches
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Holder, Value
 from leaderlease.wire.session import Transition

@@ -2,8 +2,8 @@
 
 from typing import Any, Final, Protocol
 
+from leaderlease.node.engine.core.relayed import plain_holder
 from leaderlease.node.engine.lease.state import Tenure
-from leaderlease.node.engine.relayed import plain_holder
 from leaderlease.paxos.lease import Holder
 from leaderlease.paxos.messages import RenewItem
 from leaderlease.paxos.register import LEASE as LEASE

@@ -17,12 +17,12 @@ from typing import Any, Final
 import msgspec
 
 from leaderlease.errors import RemoteProtocolError
-from leaderlease.node.engine.background import STEP_ITEMS, Background
-from leaderlease.node.engine.hooks import Hooks
-from leaderlease.node.engine.learner import Learner
-from leaderlease.node.engine.ports import Ports, Timer
-from leaderlease.node.engine.released import Released
-from leaderlease.node.engine.stats import Stats
+from leaderlease.node.engine.core.background import STEP_ITEMS, Background
+from leaderlease.node.engine.core.chosen import Learner
+from leaderlease.node.engine.core.hooks import Hooks
+from leaderlease.node.engine.core.ports import Ports, Timer
+from leaderlease.node.engine.core.release_writer import Released
+from leaderlease.node.engine.core.stats import Stats
 from leaderlease.paxos.acceptor import Acceptor, Ceiling, Effect, Persist, Record, Respond
 from leaderlease.paxos.ballot import ZERO
 from leaderlease.paxos.membership import SEAL_KEY, Configuration

@@ -15,7 +15,7 @@ from itertools import combinations
 from statistics import median
 from typing import Final, NamedTuple
 
-from leaderlease.node.engine.histogram import Durations
+from leaderlease.node.engine.core.histogram import Durations
 
 BUCKET_US: Final = 10_000_000
 """The quickest answer of each 10 s is kept."""

@@ -6,8 +6,8 @@ from typing import Final
 
 import msgspec
 
-from leaderlease.node.engine.driver import PER_BOOT_BITS, Driver
-from leaderlease.node.engine.ports import Timer
+from leaderlease.node.engine.core.driver import PER_BOOT_BITS, Driver
+from leaderlease.node.engine.core.ports import Timer
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.evidence import lifts_guard
 from leaderlease.paxos.lease import Value, digest

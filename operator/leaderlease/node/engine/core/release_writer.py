@@ -6,7 +6,7 @@ Rule 2: most leases have a new holder before their release is due to be written.
 
 from typing import Final
 
-from leaderlease.node.engine.ports import Ports
+from leaderlease.node.engine.core.ports import Ports
 from leaderlease.paxos.acceptor import Acceptor
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.messages import Release

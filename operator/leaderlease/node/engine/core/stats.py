@@ -3,8 +3,8 @@
 from collections import Counter, deque
 from typing import Final
 
-from leaderlease.node.engine.histogram import Durations
-from leaderlease.node.engine.peerstats import PeerStats
+from leaderlease.node.engine.core.histogram import Durations
+from leaderlease.node.engine.core.peerstats import PeerStats
 
 RECENT_MAX: Final = 1024
 """Latest commits that the percentile is taken over."""

@@ -17,11 +17,11 @@ from typing import Final, NamedTuple
 import msgspec
 
 from leaderlease.errors import ConfigError
-from leaderlease.node.engine.carried_values import is_carried_declaration
-from leaderlease.node.engine.client_session import SPEC
-from leaderlease.node.engine.driver import Driver
-from leaderlease.node.engine.reads import Reading, Reads, ReadState
-from leaderlease.node.engine.sorted_names import SortedNames
+from leaderlease.node.engine.core.client_session import SPEC
+from leaderlease.node.engine.core.driver import Driver
+from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
+from leaderlease.node.engine.core.sorted_names import SortedNames
+from leaderlease.node.engine.grants.carried_values import is_carried_declaration
 from leaderlease.parsing.names import plain_identity
 from leaderlease.parsing.times import format_duration
 from leaderlease.paxos.acceptor import Record

@@ -9,10 +9,10 @@ Rule 2: without a majority, this node cannot distinguish an expiry from its own 
 import heapq
 from typing import Final
 
-from leaderlease.node.engine.client_session import LEASE
-from leaderlease.node.engine.driver import Driver
-from leaderlease.node.engine.leases import Leases
-from leaderlease.node.engine.ports import Timer
+from leaderlease.node.engine.core.client_session import LEASE
+from leaderlease.node.engine.core.driver import Driver
+from leaderlease.node.engine.core.ports import Timer
+from leaderlease.node.engine.grants.leases import Leases
 from leaderlease.paxos.acceptor import NEVER, Record
 from leaderlease.paxos.register import expiry
 

@@ -10,20 +10,20 @@ from collections.abc import Callable, Collection
 from itertools import chain
 from typing import Any, Final
 
-from leaderlease.node.engine.background import STEP_ITEMS, Job, in_steps
-from leaderlease.node.engine.client_session import LEASE, Session
-from leaderlease.node.engine.driver import Driver
-from leaderlease.node.engine.learner import released_term
+from leaderlease.node.engine.core.background import STEP_ITEMS, Job, in_steps
+from leaderlease.node.engine.core.chosen import released_term
+from leaderlease.node.engine.core.client_session import LEASE, Session
+from leaderlease.node.engine.core.driver import Driver
+from leaderlease.node.engine.core.ports import Timer
+from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
+from leaderlease.node.engine.core.relayed import plain_name
+from leaderlease.node.engine.grants.prepared import PreparedLeases
 from leaderlease.node.engine.lease import effects, events, state
 from leaderlease.node.engine.lease.events import Event
 from leaderlease.node.engine.lease.holding import RANK_MS
 from leaderlease.node.engine.lease.machine import step
 from leaderlease.node.engine.lease.state import Around, Lease, Order, places
 from leaderlease.node.engine.lease.turn import key_of
-from leaderlease.node.engine.ports import Timer
-from leaderlease.node.engine.prepared import PreparedLeases
-from leaderlease.node.engine.reads import Reading, Reads, ReadState
-from leaderlease.node.engine.relayed import plain_name
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Value, digest
 from leaderlease.paxos.messages import Chosen, Release

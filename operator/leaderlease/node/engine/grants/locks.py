@@ -17,15 +17,15 @@ from typing import Final
 from msgspec.structs import replace
 
 from leaderlease.errors import ConfigError
-from leaderlease.node.engine.background import in_steps
-from leaderlease.node.engine.carried_values import CARRIED_NONCE, CONFIRMED, LOCKS_KEY, is_carried_lock
-from leaderlease.node.engine.client_session import LEASE
-from leaderlease.node.engine.declarations import Declarations
-from leaderlease.node.engine.driver import Driver
+from leaderlease.node.engine.core.background import in_steps
+from leaderlease.node.engine.core.client_session import LEASE
+from leaderlease.node.engine.core.driver import Driver
+from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
+from leaderlease.node.engine.grants.carried_values import CARRIED_NONCE, CONFIRMED, LOCKS_KEY, is_carried_lock
+from leaderlease.node.engine.grants.declarations import Declarations
+from leaderlease.node.engine.grants.leases import Leases, OnEnd
 from leaderlease.node.engine.lease.events import Owed, Redeclared
 from leaderlease.node.engine.lease.state import Candidate, Duty
-from leaderlease.node.engine.leases import Leases, OnEnd
-from leaderlease.node.engine.reads import Reading, Reads, ReadState
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.register import Record
 from leaderlease.wire.session import LOCKS_LEVEL, Waits

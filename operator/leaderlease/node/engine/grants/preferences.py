@@ -13,15 +13,15 @@ from collections.abc import Callable
 from itertools import islice
 from typing import Final
 
-from leaderlease.node.engine.client_session import LEASE
-from leaderlease.node.engine.driver import Driver
+from leaderlease.node.engine.core.client_session import LEASE
+from leaderlease.node.engine.core.driver import Driver
+from leaderlease.node.engine.core.ports import Timer
+from leaderlease.node.engine.core.reads import Reading, Reads
+from leaderlease.node.engine.core.relayed import plain_name
+from leaderlease.node.engine.grants.leases import Leases
+from leaderlease.node.engine.grants.presence import Presence
 from leaderlease.node.engine.lease.preference import better_than
 from leaderlease.node.engine.lease.state import Tenure
-from leaderlease.node.engine.leases import Leases
-from leaderlease.node.engine.ports import Timer
-from leaderlease.node.engine.presence import Presence
-from leaderlease.node.engine.reads import Reading, Reads
-from leaderlease.node.engine.relayed import plain_name
 from leaderlease.paxos.messages import CandidateInfo
 from leaderlease.wire.session import Spec, StepDownRequested
 

@@ -9,11 +9,11 @@ from collections.abc import Callable, Iterable
 from itertools import islice
 from typing import Final
 
-from leaderlease.node.engine.driver import Driver
+from leaderlease.node.engine.core.driver import Driver
+from leaderlease.node.engine.core.reads import Reading, Reads
+from leaderlease.node.engine.grants.leases import GONE_MS, SILENT_MS, Leases
 from leaderlease.node.engine.lease.queue import ANSWER_MAX_MS
 from leaderlease.node.engine.lease.state import Candidate
-from leaderlease.node.engine.leases import GONE_MS, SILENT_MS, Leases
-from leaderlease.node.engine.reads import Reading, Reads
 from leaderlease.paxos.messages import CandidateInfo, Peek
 
 WAITING_MAX: Final = 16

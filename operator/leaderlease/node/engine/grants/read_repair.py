@@ -11,8 +11,8 @@ from collections import deque
 from functools import partial
 from typing import Final
 
-from leaderlease.node.engine.driver import Driver
-from leaderlease.node.engine.reads import Reading, Reads, ReadState
+from leaderlease.node.engine.core.driver import Driver
+from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.messages import Accept
 from leaderlease.paxos.register import Learned

@@ -13,12 +13,12 @@ from typing import Final
 from msgspec.structs import replace
 
 from leaderlease.errors import ConfigError
-from leaderlease.node.engine.background import Job, in_steps
-from leaderlease.node.engine.driver import Driver
+from leaderlease.node.engine.core.background import Job, in_steps
+from leaderlease.node.engine.core.driver import Driver
+from leaderlease.node.engine.core.ports import Timer
+from leaderlease.node.engine.grants.leases import Leases
 from leaderlease.node.engine.lease.state import Candidate
 from leaderlease.node.engine.lease.turn import key_of
-from leaderlease.node.engine.leases import Leases
-from leaderlease.node.engine.ports import Timer
 from leaderlease.paxos.messages import Ping
 from leaderlease.wire.session import UNREADY_MAX
 

@@ -7,14 +7,14 @@ Rule 2: only the holder stops the timers of a lease with a duration. For anybody
 Rule 3: a durable write ends a permanent lock. Otherwise a restart would bring it back.
 """
 
-from leaderlease.node.engine.client_session import LEASE, Session
-from leaderlease.node.engine.driver import Driver
+from leaderlease.node.engine.core.client_session import LEASE, Session
+from leaderlease.node.engine.core.driver import Driver
+from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
+from leaderlease.node.engine.grants.leases import Leases, OnEnd, is_known_here
+from leaderlease.node.engine.grants.presence import Presence
 from leaderlease.node.engine.lease.effects import StopTimers
 from leaderlease.node.engine.lease.events import Owed, Released
 from leaderlease.node.engine.lease.state import Duty
-from leaderlease.node.engine.leases import Leases, OnEnd, is_known_here
-from leaderlease.node.engine.presence import Presence
-from leaderlease.node.engine.reads import Reading, Reads, ReadState
 from leaderlease.paxos.lease import NONCE_HEX
 from leaderlease.paxos.messages import StepDown
 

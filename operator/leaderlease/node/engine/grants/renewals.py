@@ -21,12 +21,12 @@ from collections.abc import Iterable
 from typing import Final
 
 from leaderlease.errors import ConfigError
-from leaderlease.node.engine.client_session import ANSWER_MAX_MS, LEASE, Session, answer_ms
-from leaderlease.node.engine.driver import PER_BOOT_BITS, Driver
+from leaderlease.node.engine.core.client_session import ANSWER_MAX_MS, LEASE, Session, answer_ms
+from leaderlease.node.engine.core.driver import PER_BOOT_BITS, Driver
+from leaderlease.node.engine.core.ports import Timer
+from leaderlease.node.engine.grants.leases import Leases, OnCount
 from leaderlease.node.engine.lease.events import Refused
 from leaderlease.node.engine.lease.state import Tenure, renew_item
-from leaderlease.node.engine.leases import Leases, OnCount
-from leaderlease.node.engine.ports import Timer
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.messages import Accept, Renew, Renewed, RenewItem

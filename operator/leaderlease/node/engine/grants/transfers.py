@@ -13,12 +13,12 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final, NamedTuple
 
-from leaderlease.node.engine.client_session import LEASE
-from leaderlease.node.engine.driver import Driver
-from leaderlease.node.engine.leases import Leases, OnEnd
-from leaderlease.node.engine.presence import Presence
-from leaderlease.node.engine.reads import Reading, Reads, ReadState
-from leaderlease.node.engine.relayed import plain_name
+from leaderlease.node.engine.core.client_session import LEASE
+from leaderlease.node.engine.core.driver import Driver
+from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
+from leaderlease.node.engine.core.relayed import plain_name
+from leaderlease.node.engine.grants.leases import Leases, OnEnd
+from leaderlease.node.engine.grants.presence import Presence
 from leaderlease.paxos.messages import StepDown
 from leaderlease.wire.session import Spec, StepDownRequested
 

@@ -8,9 +8,9 @@ Rule 2: watchers learn of that value only if a majority has accepted it.
 from functools import partial
 from typing import Final
 
-from leaderlease.node.engine.client_session import LEASE
-from leaderlease.node.engine.driver import Driver
-from leaderlease.node.engine.reads import Reading, Reads, ReadState
+from leaderlease.node.engine.core.client_session import LEASE
+from leaderlease.node.engine.core.driver import Driver
+from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
 from leaderlease.paxos.ballot import ZERO
 from leaderlease.paxos.register import Record, Register
 

@@ -10,7 +10,7 @@ Rule 4: pages come in the order of last change, so after a reconnect only the ch
 
 from typing import Final
 
-from leaderlease.node.engine.driver import Driver
+from leaderlease.node.engine.core.driver import Driver
 from leaderlease.paxos.acceptor import SYNC_PAGE_MAX
 from leaderlease.paxos.ballot import ZERO
 from leaderlease.paxos.lease import digest

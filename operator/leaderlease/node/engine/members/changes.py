@@ -16,15 +16,15 @@ from typing import Final
 import msgspec
 
 from leaderlease.errors import ConfigError, LeaderLeaseError, LeaseRefused, OutcomeUnknown, QuorumUnavailable
-from leaderlease.node.engine.client_session import Session
-from leaderlease.node.engine.driver import PER_BOOT_BITS, Driver
-from leaderlease.node.engine.floor import check_raise
-from leaderlease.node.engine.membership import Membership
+from leaderlease.node.engine.core.client_session import Session
+from leaderlease.node.engine.core.driver import PER_BOOT_BITS, Driver
+from leaderlease.node.engine.members.epochs import Membership
+from leaderlease.node.engine.members.floor import check_raise
 from leaderlease.paxos.membership import Configuration, Member, encode_configuration
 from leaderlease.paxos.messages import Following, FollowRequest
 from leaderlease.paxos.quorum import majority
-from leaderlease.wire.members import MemberInfo, Members, MembersRequest
 from leaderlease.wire.session import Failed, GoAway
+from leaderlease.wire.session.members import MemberInfo, Members, MembersRequest
 
 STEP_MS: Final = 50
 """Interval at which the state of a change is checked."""

@@ -5,7 +5,7 @@ A member may keep any register. So nothing waits for this, and the next compacti
 
 from typing import Final
 
-from leaderlease.node.engine.driver import Driver
+from leaderlease.node.engine.core.driver import Driver
 from leaderlease.paxos.register import LEASE, Garbage
 
 DROP_AFTER_MS: Final = 500

@@ -13,10 +13,10 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from leaderlease.errors import RemoteProtocolError
-from leaderlease.node.engine.compaction import Compaction
-from leaderlease.node.engine.driver import PER_BOOT_BITS, Driver
-from leaderlease.node.engine.ports import Timer
-from leaderlease.node.engine.reads import Reading, Reads, ReadState
+from leaderlease.node.engine.core.driver import PER_BOOT_BITS, Driver
+from leaderlease.node.engine.core.ports import Timer
+from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
+from leaderlease.node.engine.members.compaction import Compaction
 from leaderlease.paxos.membership import MEMBER_KEY, Configuration, read_configuration
 from leaderlease.paxos.messages import (
     Accept,

@@ -17,7 +17,7 @@ from typing import Any, Final
 import msgspec
 
 from leaderlease.errors import ConfigError
-from leaderlease.node.engine.driver import Driver
+from leaderlease.node.engine.core.driver import Driver
 from leaderlease.paxos.acceptor import Record
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Value

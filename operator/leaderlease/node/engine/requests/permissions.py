@@ -7,8 +7,8 @@ Each function is a permission: it returns why the pod may not send the request, 
 from collections.abc import Callable
 from typing import Any
 
-from leaderlease.node.engine.auth import Principal
-from leaderlease.node.engine.carried_values import CARRIED_NONCE
+from leaderlease.node.engine.grants.carried_values import CARRIED_NONCE
+from leaderlease.node.engine.requests.auth import Principal
 from leaderlease.wire import session as wire
 
 Permission = Callable[[Principal, Any], str]

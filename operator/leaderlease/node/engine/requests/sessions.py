@@ -14,8 +14,26 @@ from typing import Any, Final, NamedTuple, TypeVar
 import msgspec
 
 from leaderlease.errors import ConfigError, RemoteProtocolError
-from leaderlease.node.engine import permissions
-from leaderlease.node.engine.auth import (
+from leaderlease.node.engine.core.background import STEP_ITEMS
+from leaderlease.node.engine.core.chosen import Watch
+from leaderlease.node.engine.core.client_session import LEASE, Outbox, Session
+from leaderlease.node.engine.core.driver import Driver
+from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
+from leaderlease.node.engine.core.relayed import SENTENCE_CHARS_MAX, plain_holder, plain_name
+from leaderlease.node.engine.grants.carried_values import CARRIED_NONCE
+from leaderlease.node.engine.grants.declarations import AUTOMATIC, Declarations, check_spec
+from leaderlease.node.engine.grants.leases import Leases
+from leaderlease.node.engine.grants.locks import Locks
+from leaderlease.node.engine.grants.preferences import Preferences
+from leaderlease.node.engine.grants.readiness import Readiness
+from leaderlease.node.engine.grants.releases import Releases
+from leaderlease.node.engine.grants.renewals import Renewals
+from leaderlease.node.engine.grants.transfers import Transfers
+from leaderlease.node.engine.lease.events import Asked, Cancelled, Dropped, Redeclared
+from leaderlease.node.engine.lease.state import Candidate, ForCandidate
+from leaderlease.node.engine.lease.turn import key_of
+from leaderlease.node.engine.requests import permissions
+from leaderlease.node.engine.requests.auth import (
     ADMIN,
     KEYS_KEY,
     Principal,
@@ -23,25 +41,7 @@ from leaderlease.node.engine.auth import (
     encode_keys,
     with_previous_issuers,
 )
-from leaderlease.node.engine.background import STEP_ITEMS
-from leaderlease.node.engine.carried_values import CARRIED_NONCE
-from leaderlease.node.engine.client_session import LEASE, Outbox, Session
-from leaderlease.node.engine.declarations import AUTOMATIC, Declarations, check_spec
-from leaderlease.node.engine.driver import Driver
-from leaderlease.node.engine.learner import Watch
-from leaderlease.node.engine.lease.events import Asked, Cancelled, Dropped, Redeclared
-from leaderlease.node.engine.lease.state import Candidate, ForCandidate
-from leaderlease.node.engine.lease.turn import key_of
-from leaderlease.node.engine.leases import Leases
-from leaderlease.node.engine.locks import Locks
-from leaderlease.node.engine.preferences import Preferences
-from leaderlease.node.engine.readiness import Readiness
-from leaderlease.node.engine.reads import Reading, Reads, ReadState
-from leaderlease.node.engine.relayed import SENTENCE_CHARS_MAX, plain_holder, plain_name
-from leaderlease.node.engine.releases import Releases
-from leaderlease.node.engine.renewals import Renewals
-from leaderlease.node.engine.status import node_status
-from leaderlease.node.engine.transfers import Transfers
+from leaderlease.node.engine.requests.status import node_status
 from leaderlease.parsing.names import parse_identity, parse_name
 from leaderlease.parsing.values import plain_line
 from leaderlease.paxos.lease import (
@@ -54,7 +54,6 @@ from leaderlease.paxos.lease import (
     check_value,
 )
 from leaderlease.paxos.messages import CandidateInfo
-from leaderlease.wire.members import MembersRequest
 from leaderlease.wire.reasons import DISK_STALLED, NOT_DECLARED
 from leaderlease.wire.session import (
     CANDIDATES_SHOWN,
@@ -85,6 +84,7 @@ from leaderlease.wire.session import (
     WatchRequest,
 )
 from leaderlease.wire.session import Leases as LeasesAnswer
+from leaderlease.wire.session.members import MembersRequest
 
 WAITS_MAX: Final = 20_000
 """Maximum number of pending acquire requests per session."""

@@ -1,6 +1,6 @@
 """The status message of this node, for ``leaderlease status``, ``/v1/quorum`` and the metrics."""
 
-from leaderlease.node.engine.driver import Driver
+from leaderlease.node.engine.core.driver import Driver
 from leaderlease.wire.session import NodeStatus
 
 

@@ -1,0 +1,1 @@
+"""What a client may believe about its leases: one session, without sockets."""

@@ -1,0 +1,1 @@
+"""How a session reaches the nodes: endpoints, credentials, connections and failover."""

@@ -1,0 +1,1 @@
+"""Access to Kubernetes: requests, watches, the cache and the work queue."""

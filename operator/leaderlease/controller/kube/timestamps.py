@@ -1,0 +1,15 @@
+"""Timestamps in the format of Kubernetes."""
+
+import time
+from datetime import UTC, datetime
+
+
+def timestamp(at_ms: int) -> str:
+    """Write a wall clock reading as Kubernetes does: ``2026-01-01T00:00:00.123Z``."""
+    when = datetime.fromtimestamp(at_ms / 1000, UTC)
+    return when.strftime("%Y-%m-%dT%H:%M:%S.") + f"{at_ms % 1000:03d}Z"
+
+
+def now_text() -> str:
+    """Return the current time as a Kubernetes timestamp."""
+    return timestamp(time.time_ns() // 1_000_000)

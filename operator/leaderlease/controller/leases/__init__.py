@@ -1,0 +1,1 @@
+"""Observes one LeaderLease, and plans its writes."""

@@ -1,0 +1,1 @@
+"""The operator's sessions with quorums, and the election of its own leader."""

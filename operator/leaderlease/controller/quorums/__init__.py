@@ -1,0 +1,1 @@
+"""Plans the status of each LeaderQuorum, and manages the nodes of the operator's own quorum."""

@@ -1,0 +1,1 @@
+"""HTTP for nodes, sidecars and the operator."""

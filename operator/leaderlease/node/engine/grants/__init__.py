@@ -1,0 +1,1 @@
+"""Grants, renews and releases leases, and stores their declarations."""

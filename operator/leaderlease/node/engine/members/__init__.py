@@ -1,0 +1,1 @@
+"""Changes the members of the quorum, and copies registers between them."""

@@ -1,0 +1,1 @@
+"""Authenticates clients, checks their requests, and passes each to its handler."""

@@ -1,0 +1,62 @@
+"""Fixtures that the tests of the sidecar and of ``leaderlease run`` share."""
+
+from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
+
+import pytest
+
+from leaderlease.local.quorum import LocalQuorum
+from support.fakenode import FakeQuorum
+from support.sidecars import Sidecars
+from support.virtual_time import VirtualTime
+from support.wrappers import Runs
+
+
+@pytest.fixture(scope="session")
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
+    """Three nodes that nobody harms."""
+    with LocalQuorum(tmp_path_factory.mktemp("sidecar-quorum"), 3) as made:
+        yield made
+
+
+@pytest.fixture
+def sidecars(nodes: LocalQuorum, tmp_path: Path) -> Iterator[Sidecars]:
+    """Sidecars of one test."""
+    made = Sidecars(tmp_path, nodes.endpoints)
+    yield made
+    made.close()
+
+
+@pytest.fixture(scope="module")
+def own_nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
+    """Three nodes of one file of tests, which may pause them."""
+    with LocalQuorum(tmp_path_factory.mktemp("quorum"), 3) as made:
+        yield made
+
+
+@pytest.fixture
+def runs(own_nodes: LocalQuorum, request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Runs]:
+    """Wrappers of one test, with a lease of its name."""
+    name = "".join(c if c.isalnum() else "-" for c in request.node.name.removeprefix("test_"))[:60].strip("-").lower()
+    made = Runs(own_nodes, f"test/{name}", tmp_path)
+    try:
+        yield made
+    finally:
+        made.close()
+
+
+@pytest.fixture
+async def virtual_time(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[VirtualTime]:
+    """Run the test in virtual time. An exception in a callback or a background task fails it."""
+    made = VirtualTime(monkeypatch)
+    yield made
+    assert made.errors == []
+
+
+@pytest.fixture
+async def quorum(virtual_time: VirtualTime) -> AsyncIterator[FakeQuorum]:
+    """One scripted node, in virtual time."""
+    made = FakeQuorum()
+    await made.node()
+    yield made
+    await made.close()
