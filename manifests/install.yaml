@@ -24,7 +24,7 @@ spec:
   ingress:
     - from: [{podSelector: {"matchLabels":{"app.kubernetes.io/component":"node","app.kubernetes.io/instance":"leaderlease","app.kubernetes.io/name":"leaderlease"}}}]
       ports: [{port: peer}]
-    # Without peers no `from`: an empty selector of namespaces does not match pods on their host's network.
+    # Omit `from` if no peers are set: an empty namespace selector does not match pods on the host network.
     - ports: [{port: client}]
     - ports: [{port: http}]
 ---
@@ -50,7 +50,7 @@ spec:
       app.kubernetes.io/name: leaderlease
   policyTypes: [Ingress]
   ingress:
-    # The API server, which has no label and often no address of the cluster.
+    # Allow any source: the API server has no label, and its address is often outside the cluster.
     - ports: [{port: webhook}]
     - ports: [{port: http}]
 ---
@@ -93,7 +93,7 @@ metadata:
 spec:
   # 51% of the StatefulSet's replicas, rounded up, is the majority at every size.
   minAvailable: 51%
-  # A node that is not ready still holds promises.
+  # Protect unready nodes too, because they still hold Paxos promises.
   unhealthyPodEvictionPolicy: IfHealthyBudget
   selector:
     matchLabels:
@@ -202,10 +202,10 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: node
-# Not in the pod template, so that a resize restarts no node.
+# These variables are outside the pod template, so that a resize does not restart the nodes.
 data:
   LEADERLEASE_PEERS: "leaderlease-node-0=leaderlease-node-0.leaderlease-node.leaderlease-system.svc:7401,leaderlease-node-1=leaderlease-node-1.leaderlease-node.leaderlease-system.svc:7401,leaderlease-node-2=leaderlease-node-2.leaderlease-node.leaderlease-system.svc:7401"
-  # For commands that people run in the container.
+  # Used by commands that run through `kubectl exec`.
   LEADERLEASE_ENDPOINTS: "leaderlease-node-0.leaderlease-node.leaderlease-system.svc:7400,leaderlease-node-1.leaderlease-node.leaderlease-system.svc:7400,leaderlease-node-2.leaderlease-node.leaderlease-system.svc:7400"
 ---
 # Source: leaderlease/templates/operator-configmap.yaml
@@ -223,7 +223,7 @@ metadata:
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
 data:
-  # Applied by the operator: what is installed together with a definition cannot hold an object of it.
+  # The operator applies this object, because a release cannot contain both a CRD and an object of that kind.
   quorum.yaml: |
     apiVersion: leaderlease.dev/v1alpha1
     kind: LeaderQuorum
@@ -243,7 +243,7 @@ data:
         # The operator warns about a certificate only when its renewal is overdue.
         leaderlease.dev/tls-mode: job
         leaderlease.dev/renew-before: "2592000"
-      # Goes when the release is uninstalled.
+      # The owner reference deletes this object when the release is uninstalled.
       ownerReferences:
         - apiVersion: rbac.authorization.k8s.io/v1
           kind: ClusterRole
@@ -313,7 +313,7 @@ rules:
   - apiGroups: [leaderlease.dev]
     resources: [leaderquorums/status]
     verbs: [patch]
-  # Owns the LeaderQuorum, so its uid is read.
+  # This object owns the LeaderQuorum, so the operator reads its UID.
   - apiGroups: [rbac.authorization.k8s.io]
     resources: [clusterroles]
     resourceNames: [leaderlease-leaderlease-system-operator]
@@ -335,15 +335,15 @@ rules:
   - apiGroups: [leaderlease.dev]
     resources: [leaderleases/status]
     verbs: [patch]
-  # The role label, which is decoration.
+  # Sets the role label of pods, which is only informational.
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list, watch, patch]
-  # Pods that have missed their sidecar.
+  # Evicts pods that were created without their sidecar.
   - apiGroups: [""]
     resources: [pods/eviction]
     verbs: [create]
-  # The webhook fits the resources of a sidecar to them.
+  # The webhook adjusts the resources of a sidecar to these policies.
   - apiGroups: [""]
     resources: [limitranges, resourcequotas]
     verbs: [list]
@@ -357,7 +357,7 @@ rules:
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
     verbs: [get, list, watch, create, patch, delete]
-  # OpenShift asks for it where an EndpointSlice names addresses of pods.
+  # OpenShift requires this permission for an EndpointSlice that contains pod addresses.
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices/restricted]
     verbs: [create]
@@ -382,7 +382,7 @@ rules:
     verbs: [get, patch]
 ---
 # Source: leaderlease/templates/user-clusterroles.yaml
-# People who may view or edit a namespace may do so with its LeaderLeases.
+# Users who may view or edit a namespace get the same access to its LeaderLeases.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -506,7 +506,7 @@ rules:
     verbs: [get]
 ---
 # Source: leaderlease/templates/operator-rbac.yaml
-# The nodes of this installation: their number, their restarts, and what they are to know.
+# Lets the operator resize, restart and configure the nodes of this installation.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -565,7 +565,7 @@ rules:
       - leaderlease-operator-tls
       - leaderlease-webhook-tls
     verbs: [get, patch]
-  # Names cannot restrict what is created.
+  # RBAC cannot restrict `create` by resource name.
   - apiGroups: [""]
     resources: [secrets]
     verbs: [create]
@@ -663,7 +663,7 @@ metadata:
     app.kubernetes.io/component: node
 spec:
   clusterIP: None
-  # Nodes must find each other before they are ready: ready is who has found a majority.
+  # Publish unready addresses: a node must reach a majority to become ready.
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: leaderlease
@@ -715,7 +715,7 @@ metadata:
     app.kubernetes.io/component: rollout
 spec:
   replicas: 1
-  # A rollback must wait, too, so the pod of the earlier revision does not stay.
+  # Delete the pod of the previous revision first, so that a rollback also waits.
   strategy: {type: Recreate}
   revisionHistoryLimit: 0
   progressDeadlineSeconds: 1800
@@ -738,7 +738,7 @@ spec:
       serviceAccountName: leaderlease-rollout
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # The pod has nothing to finish, and must not delay a drain or the next update, also on a host that is down.
+      # The pod has nothing to finish, and must not delay a drain or the next update, even if its host is down.
       terminationGracePeriodSeconds: 0
       securityContext:
         fsGroup: 65532
@@ -834,7 +834,7 @@ spec:
           terminationMessagePolicy: FallbackToLogsOnError
           env:
             - {name: NODES, value: "leaderlease-node"}
-            - {name: ROLLOUT, value: "afc67cb29936e4b5"}
+            - {name: ROLLOUT, value: "d9409a34189eff75"}
           resources:
             limits:
               memory: 64Mi
@@ -900,7 +900,7 @@ spec:
   replicas: 2
   strategy:
     type: RollingUpdate
-    # On the hosts' network two pods of one host would want the same ports.
+    # On the host network, two pods on one host would need the same ports.
     rollingUpdate: {maxSurge: 1, maxUnavailable: 0}
   selector:
     matchLabels:
@@ -919,7 +919,7 @@ spec:
         app.kubernetes.io/component: operator
       annotations:
         kubectl.kubernetes.io/default-container: operator
-        leaderlease.dev/config: "1eb25ef6df1392aa"
+        leaderlease.dev/config: "82e59e5455ed89f3"
     spec:
       serviceAccountName: leaderlease-operator
       automountServiceAccountToken: false
@@ -967,11 +967,11 @@ spec:
           image: leaderlease/operator:0.6.5
           imagePullPolicy: IfNotPresent
           args: [operator]
-          # Why it ended, for `kubectl describe pod`.
+          # Show the reason for an exit in `kubectl describe pod`.
           terminationMessagePolicy: FallbackToLogsOnError
           env:
             - {name: LEADERLEASE_IDENTITY, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
-            # kopf's name for itself.
+            # kopf identifies this replica by this name.
             - {name: POD_ID, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: LEADERLEASE_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: LEADERLEASE_QUORUM, value: "default=leaderlease-node-0.leaderlease-node.leaderlease-system.svc:7400,leaderlease-node-1.leaderlease-node.leaderlease-system.svc:7400,leaderlease-node-2.leaderlease-node.leaderlease-system.svc:7400,leaderlease.leaderlease-system.svc:7400"}
@@ -1063,15 +1063,15 @@ metadata:
   annotations:
     # The operator moves a node away from a shared host, if another host is free and the volume can follow.
     leaderlease.dev/rebalance: "true"
-    # The operator restarts the nodes from this ordinal on, one at a time and never at the price of the majority.
-    # Kubernetes would not look at the others before it deletes the next one.
+    # The operator restarts the nodes from this ordinal on, one at a time, and only if a majority stays ready.
+    # Kubernetes would delete the next pod without checking the others.
     leaderlease.dev/update-from: "0"
     # Identifies this template for the rollout pod, which may start before the StatefulSet is applied.
-    leaderlease.dev/rollout: "afc67cb29936e4b5"
+    leaderlease.dev/rollout: "d9409a34189eff75"
 spec:
   replicas: 3
   serviceName: leaderlease-node
-  # After a common crash all must start at once: one alone is never ready.
+  # Start all pods at once: after a full outage, a single node cannot become ready.
   podManagementPolicy: Parallel
   minReadySeconds: 5
   updateStrategy:
@@ -1095,7 +1095,7 @@ spec:
         kubectl.kubernetes.io/default-container: node
     spec:
       serviceAccountName: leaderlease-node
-      # Nodes never ask the API server: leases live without it.
+      # Nodes never contact the API server, so they need no token.
       automountServiceAccountToken: false
       enableServiceLinks: false
       terminationGracePeriodSeconds: 15
@@ -1141,7 +1141,7 @@ spec:
           image: leaderlease/agent:0.6.5
           imagePullPolicy: IfNotPresent
           args: [node]
-          # Why it ended, for `kubectl describe pod`.
+          # Show the reason for an exit in `kubectl describe pod`.
           terminationMessagePolicy: FallbackToLogsOnError
           envFrom:
             - configMapRef: {name: leaderlease-node}
@@ -1213,7 +1213,7 @@ spec:
             - {name: tls, mountPath: /etc/leaderlease/tls, readOnly: true}
             - {name: known, mountPath: /etc/leaderlease/known, readOnly: true}
       volumes:
-        # Written by the operator when the quorum has run: blank disks start it no second time.
+        # The operator writes this once the quorum has run, so that blank disks cannot initialize it again.
         - name: known
           configMap: {name: leaderlease-node-clusters, optional: true}
         - name: tls
@@ -1237,8 +1237,8 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  # A Job cannot be changed, so another one gets another name.
-  name: leaderlease-certificates-da318509
+  # A Job is immutable, so its name changes with its content.
+  name: leaderlease-certificates-d374604a
   namespace: leaderlease-system
   labels:
     helm.sh/chart: leaderlease-0.6.5
@@ -1278,7 +1278,7 @@ spec:
           image: leaderlease/operator:0.6.5
           imagePullPolicy: IfNotPresent
           args: [certificates]
-          # Why it ended, for `kubectl describe pod`.
+          # Show the reason for an exit in `kubectl describe pod`.
           terminationMessagePolicy: FallbackToLogsOnError
           env:
             - {name: LEADERLEASE_NAMESPACE, value: "leaderlease-system"}
@@ -1323,7 +1323,7 @@ spec:
 apiVersion: batch/v1
 kind: CronJob
 metadata:
-  # Kubernetes allows 52 characters.
+  # The name of a CronJob has at most 52 characters.
   name: leaderlease-certificates
   namespace: leaderlease-system
   labels:
@@ -1372,7 +1372,7 @@ spec:
               image: leaderlease/operator:0.6.5
               imagePullPolicy: IfNotPresent
               args: [certificates]
-              # Why it ended, for `kubectl describe pod`.
+              # Show the reason for an exit in `kubectl describe pod`.
               terminationMessagePolicy: FallbackToLogsOnError
               env:
                 - {name: LEADERLEASE_NAMESPACE, value: "leaderlease-system"}
@@ -1430,11 +1430,11 @@ webhooks:
   - name: inject.leaderlease.dev
     admissionReviewVersions: [v1]
     sideEffects: None
-    # Ignore: a pod without its sidecar runs as a standby that never leads, and an Event tells; a pod that cannot
-    # start is an outage. Fail: for those who would rather have no pod than one without.
+    # If the webhook is down, Ignore avoids an outage: the pod starts without its sidecar and never leads,
+    # and an Event reports this. Fail rejects the pod instead.
     failurePolicy: Ignore
     timeoutSeconds: 5
-    # Another webhook may add containers afterwards; ours finds what it has done and changes nothing.
+    # Another webhook may add containers afterwards; injection is idempotent, so a second call is safe.
     reinvocationPolicy: IfNeeded
     matchPolicy: Equivalent
     objectSelector:

@@ -15,7 +15,7 @@ enough: the scheduler ignores all preferred constraints for a host that lacks th
 {{- with $found -}}{{- toYaml . -}}{{- end -}}
 {{- end -}}
 
-{{/* Not empty where a pod waits for the update of the nodes. */}}
+{{/* Not empty if the chart creates a pod that waits for the update of the nodes. */}}
 {{- define "leaderlease.hasRolloutPod" -}}
 {{- if and (include "leaderlease.ordersRestarts" .) .Values.node.updateStrategy.rolloutPod .Values.rbac.create -}}yes{{- end -}}
 {{- end -}}

@@ -17,7 +17,7 @@ spec:
     - port: http
       path: /metrics
       interval: {{ $.Values.metrics.podMonitor.interval }}
-      honorLabels: true  # namespace and lease are those of the lease
+      honorLabels: true  # keeps the metrics' own namespace and lease labels
       relabelings: [{targetLabel: quorum, replacement: {{ $.Values.quorum.name | quote }}}]
 {{- end }}
 {{- if .sidecars }}
@@ -73,7 +73,7 @@ spec:
     - port: http
       path: /metrics
       interval: {{ .interval }}
-      honorLabels: true  # namespace and lease are those of the lease
+      honorLabels: true  # keeps the metrics' own namespace and lease labels
       relabelings: [{targetLabel: quorum, replacement: {{ $.Values.quorum.name | quote }}}]
 {{- end }}
 {{- end }}

@@ -15,7 +15,7 @@ spec:
   ingress:
     - from: [{podSelector: {{ toJson $node }}}]
       ports: [{port: peer}]
-    # Without peers no `from`: an empty selector of namespaces does not match pods on their host's network.
+    # Omit `from` if no peers are set: an empty namespace selector does not match pods on the host network.
     - ports: [{port: client}]
       {{- with .Values.networkPolicy.clientsFrom }}
       from: {{- toYaml . | nindent 8 }}
@@ -48,7 +48,7 @@ spec:
   policyTypes: [Ingress{{ if .Values.networkPolicy.egress }}, Egress{{ end }}]
   ingress:
     {{- if .Values.webhook.enabled }}
-    # The API server, which has no label and often no address of the cluster.
+    # Allow any source: the API server has no label, and its address is often outside the cluster.
     - ports: [{port: webhook}]
     {{- end }}
     - ports: [{port: http}]

@@ -6,8 +6,8 @@ metadata:
   namespace: {{ .Release.Namespace }}
   labels: {{- include "leaderlease.labels" . | nindent 4 }}
     app.kubernetes.io/component: node
-# Not in the pod template, so that a resize restarts no node.
+# These variables are outside the pod template, so that a resize does not restart the nodes.
 data:
   LEADERLEASE_PEERS: {{ include "leaderlease.peers" . | quote }}
-  # For commands that people run in the container.
+  # Used by commands that run through `kubectl exec`.
   LEADERLEASE_ENDPOINTS: {{ include "leaderlease.endpoints" . | splitList "," | initial | join "," | quote }}

@@ -8,7 +8,7 @@ metadata:
     app.kubernetes.io/component: node
 spec:
   clusterIP: None
-  # Nodes must find each other before they are ready: ready is who has found a majority.
+  # Publish unready addresses: a node must reach a majority to become ready.
   publishNotReadyAddresses: true
   selector: {{- include "leaderlease.selectorLabels" . | nindent 4 }}
     app.kubernetes.io/component: node

@@ -18,7 +18,7 @@ metadata:
   labels: {{- $labels | nindent 4 }}
 spec:
   replicas: 1
-  # A rollback must wait, too, so the pod of the earlier revision does not stay.
+  # Delete the pod of the previous revision first, so that a rollback also waits.
   strategy: {type: Recreate}
   revisionHistoryLimit: 0
   progressDeadlineSeconds: 1800
@@ -35,7 +35,7 @@ spec:
       serviceAccountName: {{ $name }}
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # The pod has nothing to finish, and must not delay a drain or the next update, also on a host that is down.
+      # The pod has nothing to finish, and must not delay a drain or the next update, even if its host is down.
       terminationGracePeriodSeconds: 0
       securityContext: {{- include "leaderlease.podSecurity" . | nindent 8 }}
       {{- with .Values.images.pullSecrets }}

@@ -13,8 +13,8 @@ metadata:
     # The operator moves a node away from a shared host, if another host is free and the volume can follow.
     leaderlease.dev/rebalance: {{ and .rebalance (not (empty .topologySpread.host)) (eq .updateStrategy.type "RollingUpdate") | quote }}
     {{- if include "leaderlease.ordersRestarts" $ }}
-    # The operator restarts the nodes from this ordinal on, one at a time and never at the price of the majority.
-    # Kubernetes would not look at the others before it deletes the next one.
+    # The operator restarts the nodes from this ordinal on, one at a time, and only if a majority stays ready.
+    # Kubernetes would delete the next pod without checking the others.
     leaderlease.dev/update-from: {{ .updateStrategy.partition | quote }}
     # Identifies this template for the rollout pod, which may start before the StatefulSet is applied.
     leaderlease.dev/rollout: {{ include "leaderlease.rollout" $ | quote }}
@@ -23,7 +23,7 @@ metadata:
 spec:
   replicas: {{ (include "leaderlease.sizes" $ | fromYaml).pods }}
   serviceName: {{ include "leaderlease.node" $ }}
-  # After a common crash all must start at once: one alone is never ready.
+  # Start all pods at once: after a full outage, a single node cannot become ready.
   podManagementPolicy: Parallel
   minReadySeconds: {{ .minReadySeconds }}
   updateStrategy:
@@ -68,7 +68,7 @@ spec:
         {{- end }}
     spec:
       serviceAccountName: {{ include "leaderlease.node" $ }}
-      # Nodes never ask the API server: leases live without it.
+      # Nodes never contact the API server, so they need no token.
       automountServiceAccountToken: false
       enableServiceLinks: false
       terminationGracePeriodSeconds: {{ .terminationGracePeriodSeconds }}
@@ -115,7 +115,7 @@ spec:
           image: {{ include "leaderlease.image" (dict "image" $.Values.images.agent "root" $) }}
           imagePullPolicy: {{ $.Values.images.pullPolicy }}
           args: [node]
-          # Why it ended, for `kubectl describe pod`.
+          # Show the reason for an exit in `kubectl describe pod`.
           terminationMessagePolicy: FallbackToLogsOnError
           envFrom:
             - configMapRef: {name: {{ include "leaderlease.node" $ }}}
@@ -182,7 +182,7 @@ spec:
             - {name: tls, mountPath: /etc/leaderlease/tls, readOnly: true}
             - {name: known, mountPath: /etc/leaderlease/known, readOnly: true}
       volumes:
-        # Written by the operator when the quorum has run: blank disks start it no second time.
+        # The operator writes this once the quorum has run, so that blank disks cannot initialize it again.
         - name: known
           configMap: {name: {{ include "leaderlease.node" $ }}-clusters, optional: true}
         - name: tls

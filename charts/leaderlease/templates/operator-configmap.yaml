@@ -8,7 +8,7 @@ metadata:
   labels: {{- include "leaderlease.labels" . | nindent 4 }}
     app.kubernetes.io/component: operator
 data:
-  # Applied by the operator: what is installed together with a definition cannot hold an object of it.
+  # The operator applies this object, because a release cannot contain both a CRD and an object of that kind.
   quorum.yaml: |
     apiVersion: leaderlease.dev/v1alpha1
     kind: LeaderQuorum
@@ -23,7 +23,7 @@ data:
         leaderlease.dev/tls-mode: {{ .Values.tls.mode }}
         leaderlease.dev/renew-before: {{ include "leaderlease.renewBeforeSeconds" . | quote }}
       {{- if .Values.rbac.create }}
-      # Goes when the release is uninstalled.
+      # The owner reference deletes this object when the release is uninstalled.
       ownerReferences:
         - apiVersion: rbac.authorization.k8s.io/v1
           kind: ClusterRole

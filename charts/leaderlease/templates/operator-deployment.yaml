@@ -13,7 +13,7 @@ spec:
   replicas: {{ .replicas }}
   strategy:
     type: RollingUpdate
-    # On the hosts' network two pods of one host would want the same ports.
+    # On the host network, two pods on one host would need the same ports.
     rollingUpdate: {{ ternary "{maxSurge: 0, maxUnavailable: 1}" "{maxSurge: 1, maxUnavailable: 0}" .hostNetwork }}
   selector:
     matchLabels: {{- $labels | nindent 6 }}
@@ -62,11 +62,11 @@ spec:
           image: {{ include "leaderlease.image" (dict "image" $.Values.images.operator "root" $) }}
           imagePullPolicy: {{ $.Values.images.pullPolicy }}
           args: [operator]
-          # Why it ended, for `kubectl describe pod`.
+          # Show the reason for an exit in `kubectl describe pod`.
           terminationMessagePolicy: FallbackToLogsOnError
           env:
             - {name: LEADERLEASE_IDENTITY, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
-            # kopf's name for itself.
+            # kopf identifies this replica by this name.
             - {name: POD_ID, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: LEADERLEASE_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: LEADERLEASE_QUORUM, value: {{ printf "%s=%s" $.Values.quorum.name (include "leaderlease.endpoints" $) | quote }}}

@@ -15,7 +15,7 @@ rules:
   - apiGroups: [leaderlease.dev]
     resources: [leaderquorums/status]
     verbs: [patch]
-  # Owns the LeaderQuorum, so its uid is read.
+  # This object owns the LeaderQuorum, so the operator reads its UID.
   - apiGroups: [rbac.authorization.k8s.io]
     resources: [clusterroles]
     resourceNames: [{{ $name }}]
@@ -44,7 +44,7 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $name
 subjects:
   - {kind: ServiceAccount, name: {{ $operator }}, namespace: {{ .Release.Namespace }}}
 ---
-# The nodes of this installation: their number, their restarts, and what they are to know.
+# Lets the operator resize, restart and configure the nodes of this installation.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -109,17 +109,17 @@ subjects:
 - apiGroups: [leaderlease.dev]
   resources: [leaderleases/status]
   verbs: [patch]
-# The role label, which is decoration.
+# Sets the role label of pods, which is only informational.
 - apiGroups: [""]
   resources: [pods]
   verbs: [get, list, watch, patch]
 {{- if and .Values.webhook.enabled .Values.webhook.evictMissed }}
-# Pods that have missed their sidecar.
+# Evicts pods that were created without their sidecar.
 - apiGroups: [""]
   resources: [pods/eviction]
   verbs: [create]
 {{- end }}
-# The webhook fits the resources of a sidecar to them.
+# The webhook adjusts the resources of a sidecar to these policies.
 - apiGroups: [""]
   resources: [limitranges, resourcequotas]
   verbs: [list]
@@ -133,7 +133,7 @@ subjects:
 - apiGroups: [discovery.k8s.io]
   resources: [endpointslices]
   verbs: [get, list, watch, create, patch, delete]
-# OpenShift asks for it where an EndpointSlice names addresses of pods.
+# OpenShift requires this permission for an EndpointSlice that contains pod addresses.
 - apiGroups: [discovery.k8s.io]
   resources: [endpointslices/restricted]
   verbs: [create]

@@ -9,7 +9,7 @@ metadata:
   labels: {{- include "leaderlease.labelsWith" (dict "root" $ "more" .labels) | nindent 4 }}
 spec:
   {{- $rules := $.Files.Get "files/rules.yaml" }}
-  {{- /* "docs/runbooks" was the default of 0.1.0, which --reuse-values keeps. Nobody can open it. */}}
+  {{- /* "docs/runbooks" was the default of 0.1.0, which --reuse-values keeps. It is not a valid URL. */}}
   {{- if has .runbookURL (list "" "docs/runbooks") }}
   {{- $rules = regexReplaceAll "\n *runbook_url: .*" $rules "" }}
   {{- end }}

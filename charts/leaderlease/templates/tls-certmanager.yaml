@@ -25,7 +25,7 @@ spec:
   commonName: leaderlease-{{ $kind }}-ca
   secretName: {{ $prefix }}-{{ $kind }}-ca
   duration: 87600h
-  # Keep the key: certificates of the renewed CA are then valid for those that trust the old one, and vice versa.
+  # Keep the key: certificates of the renewed CA are then valid for clients that trust the old one, and vice versa.
   privateKey: {algorithm: ECDSA, size: 256, rotationPolicy: Never}
   issuerRef: {kind: Issuer, name: {{ $prefix }}-self-signed}
 ---

@@ -31,7 +31,7 @@ rules:
     resources: [secrets]
     resourceNames: {{- toYaml $secrets | nindent 6 }}
     verbs: [get, patch]
-  # Names cannot restrict what is created.
+  # RBAC cannot restrict `create` by resource name.
   - apiGroups: [""]
     resources: [secrets]
     verbs: [create]
@@ -68,7 +68,7 @@ subjects:
   - {kind: ServiceAccount, name: {{ $name }}, namespace: {{ .Release.Namespace }}}
 {{- end }}
 {{- end }}
-{{- /* Helm fails with a hook, and mode selfSigned must work without the permissions of the Job. */}}
+{{- /* A failed hook fails the release, and mode selfSigned must work without the permissions of the Job. */}}
 {{- if or .Values.rbac.create (not $isSelfSigned) }}
 ---
 apiVersion: batch/v1
@@ -81,7 +81,7 @@ metadata:
     helm.sh/hook: post-rollback
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
   {{- else }}
-  # A Job cannot be changed, so another one gets another name.
+  # A Job is immutable, so its name changes with its content.
   name: {{ $name }}-{{ $pod | sha256sum | trunc 8 }}
   {{- end }}
   namespace: {{ .Release.Namespace }}
@@ -97,7 +97,7 @@ spec:
 apiVersion: batch/v1
 kind: CronJob
 metadata:
-  # Kubernetes allows 52 characters.
+  # The name of a CronJob has at most 52 characters.
   name: {{ $name | trunc 52 }}
   namespace: {{ .Release.Namespace }}
   labels: {{- $labels | nindent 4 }}
@@ -142,7 +142,7 @@ spec:
       image: {{ include "leaderlease.image" (dict "image" $root.Values.images.operator "root" $root) }}
       imagePullPolicy: {{ $root.Values.images.pullPolicy }}
       args: [certificates]
-      # Why it ended, for `kubectl describe pod`.
+      # Show the reason for an exit in `kubectl describe pod`.
       terminationMessagePolicy: FallbackToLogsOnError
       env:
         - {name: LEADERLEASE_NAMESPACE, value: {{ $root.Release.Namespace | quote }}}

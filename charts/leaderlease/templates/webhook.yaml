@@ -29,11 +29,11 @@ webhooks:
   - name: inject.leaderlease.dev
     admissionReviewVersions: [v1]
     sideEffects: None
-    # Ignore: a pod without its sidecar runs as a standby that never leads, and an Event tells; a pod that cannot
-    # start is an outage. Fail: for those who would rather have no pod than one without.
+    # If the webhook is down, Ignore avoids an outage: the pod starts without its sidecar and never leads,
+    # and an Event reports this. Fail rejects the pod instead.
     failurePolicy: {{ .Values.webhook.failurePolicy }}
     timeoutSeconds: {{ .Values.webhook.timeoutSeconds }}
-    # Another webhook may add containers afterwards; ours finds what it has done and changes nothing.
+    # Another webhook may add containers afterwards; injection is idempotent, so a second call is safe.
     reinvocationPolicy: IfNeeded
     matchPolicy: Equivalent
     objectSelector:
@@ -69,7 +69,7 @@ webhooks:
       - {apiGroups: [apps], apiVersions: [v1], resources: [statefulsets], operations: [UPDATE], scope: Namespaced}
     clientConfig: {{- include "leaderlease.webhookClient" . | nindent 6 }}
   {{- if .Values.operator.watchNamespaces }}
-  # Warns about a LeaderLease in a namespace that the operator does not serve. It changes and refuses nothing.
+  # Warns about a LeaderLease in a namespace that the operator does not serve. It never changes or rejects an object.
   - name: namespaces.leaderlease.dev
     admissionReviewVersions: [v1]
     sideEffects: None
