@@ -23,14 +23,14 @@ HOW_TO_ENABLE: Mapping[str, str] = {
     "process": "run as root, with iproute2, iptables, util-linux, strace, faketime, systemd, prometheus, postgresql",
     "chart": "needs Helm on PATH, which make chart installs with micromamba, mamba or conda",
     "apiserver": "needs Helm, kube-apiserver and etcd on PATH, which make apiserver installs with micromamba",
-    "e2e": "needs a Kubernetes cluster that may be broken, which make e2e starts as root",
+    "e2e": "needs a disposable Kubernetes cluster, which make e2e starts as root",
     "certmanager": "needs a kube-apiserver and cert-manager's controllers, which make certmanager builds with Go",
     "model": "needs the TLA+ model checker: install a Java runtime and run spec/fetch-tla2tools",
     "compat": "needs git and the commits of the earlier releases: use a full clone, or run git fetch --unshallow",
-    "thorough": "needs nothing but minutes",
-    "fuzz": "needs nothing but a minute",
-    "mutants": "needs nothing but minutes",
-    "nightly": "needs nothing but time",
+    "thorough": "needs only Python; takes several minutes",
+    "fuzz": "needs only Python; takes a minute",
+    "mutants": "needs only Python; takes several minutes",
+    "nightly": "takes several hours",
 }
 """Every level that a machine may lack, with the sentence that says how to enable it."""
 
