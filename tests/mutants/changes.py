@@ -108,6 +108,12 @@ def variants(module: str) -> Iterator[Variant]:
                 yield Variant(name, module, place, lines, original, partial(changed, mutation), lines in logging)
 
 
+@cache
+def functions_of(module: str) -> dict[str, Any]:
+    """Return the functions and methods of a module by their qualified names."""
+    return dict(_functions(ast.parse((SOURCE / f"{module}.py").read_text())))
+
+
 def _is_logging(node: ast.Expr) -> bool:
     return ast.unparse(node).startswith(("log.debug(", "log.info(", "log.warning(", "log.error("))
 

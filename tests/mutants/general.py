@@ -21,88 +21,17 @@ RESULTS = ROOT / "build" / "mutation.txt"
 MINUTES = 40.0
 
 sys.path.insert(0, str(TESTS))
-from mutants.changes import SOURCE, Change, Variant, rewords, stays_false, variants  # noqa: E402
+from mutants.changes import Change, Variant, rewords, stays_false, variants  # noqa: E402
 from mutants.equivalent import EQUIVALENT  # noqa: E402
+from mutants.groups import LEFT_OUT, TESTS_OF, selected  # noqa: E402
 from mutants.trials import ENDLESS, FAILED, SURVIVED, Trials  # noqa: E402
 
-
-def _each(prefix: str, names: str) -> list[str]:
-    return [prefix + name for name in names.split()]
-
-
-GROUPS = {
-    "paxos": [f"paxos/{path.stem}" for path in sorted(SOURCE.glob("paxos/[a-z]*.py"))],
-    # What decides who holds a lease, between the clients and paxos/.
-    "sessions": [
-        *_each("node/engine/lease/", "turn holding queue standby machine state preference"),
-        *_each("node/engine/", "renewals releases released leases expiry client_session"),
-        *_each("client/", "keepalive tenures resumes campaign clock"),
-        *_each(
-            "client/core.",
-            "open close tick due_ms campaign abandon release speaks_for give_up _granted _refused",
-        ),
-        *_each("client/core.", "receive _kept_alive _vouched_for _kept _extend _carry_out _ask _leave"),
-        *_each("client/core.", "_begin count _greeted"),
-        *_each("client/exchange.", "_release_at_node _release_once ask drop _send _replied"),
-        *_each("node/engine/", "reads transfers prepared"),
-        *_each("node/engine/sessions.", "_on_keepalive _hear _admit _enter admit_again _is_held_by _on_cancel"),
-        *_each("node/engine/sessions.", "_on_release _on_revoke _verify _refusal"),
-    ],
-    # The rest of a node's decisions.
-    "node": [
-        *_each("node/engine/", "driver declarations membership learner member_changes preferences"),
-        *_each("node/engine/", "compaction catchup read_repair readiness views"),
-    ],
-    # What tells an application that it leads, and when its work must end. Never add a function that sends signals, or
-    # a test that starts a guard: changed code could hit any process.
-    "holders": [
-        *_each("client/", "lease alarms"),
-        *_each("sidecar/", "candidate releases lease/machine identity view file successor"),
-        *_each("run/", "deadlines status_file"),
-        *_each("run/wrapper.", "kill_margin_ms _post_s _campaigns _elected _under _start _post _tell _write_deadline"),
-        *_each("run/wrapper.", "_end_what_is_overdue _times _grace_ms _hold _release _exit_code _signalled _heard"),
-    ],
-}
-TESTS_OF = {
-    "paxos": ["rules", "paxos", "node"],
-    "node": ["rules", "node", "client/test_declarations.py"],
-    "client": [
-        "rules/test_r6.py",
-        *(f"client/test_{name}.py" for name in _each("", "core core_nonces core_steps vouched ends clocks")),
-        *_each("client/test_", "alarms.py lease.py"),
-    ],
-    "sidecar": _each("sidecar/test_", "candidate.py candidate_times.py identity.py told.py parts.py"),
-    "run": _each("sidecar/test_", "deadlines.py wrapper_times.py"),
-}
-LEFT_OUT = [
-    *_each("rules/test_", "table one_process"),
-    "paxos/test_machine",
-    *_each("node/test_", "asyncio_ports auth bootstrap crowds disk era hellos leaving node peers server web"),
-]
-"""Tests that are slow or random, or run in real time and could fail because the machine is busy."""
 PYTEST = [
     *("-qq", "-s", "-m", "fast", "-o", "timeout=0", "-p", "no:cacheprovider", "-p", "no:cov"),
-    *(f"--ignore={TESTS / name}.py" for name in LEFT_OUT),
+    *(f"--ignore={TESTS / name}" for name in LEFT_OUT),
 ]
 KNOWN = {Change(place, old, new) for _, entries in EQUIVALENT for place, old, *news in entries for new in news}
 COLUMNS = ("changes", "noticed", "wording", "false", "listed", "survived", "untried")
-
-
-def selected(names: list[str]) -> list[Variant]:
-    """Return the changes of these groups, files and functions; a file without a folder is in ``paxos/``."""
-    functions: dict[str, set[str]] = defaultdict(set)
-    for part in (part for name in names for part in GROUPS.get(name, [name])):
-        path, _, function = part.partition(".")
-        functions[path if "/" in path else f"paxos/{path}"].add(function)
-    found = []
-    for module, wanted in functions.items():
-        if module.partition("/")[0] not in TESTS_OF or not (SOURCE / f"{module}.py").is_file():
-            raise SystemExit(f"{module}: must be a file in {', '.join(TESTS_OF)}, or one of {', '.join(GROUPS)}")
-        named = [(variant.place.rpartition(".")[2], variant) for variant in variants(module)]
-        if missing := wanted - {"", *(name for name, _ in named)}:
-            raise SystemExit(f"{module}: no function to change is called {', '.join(sorted(missing))}")
-        found += [variant for name, variant in named if wanted & {"", name}]
-    return found
 
 
 def verdicts() -> dict[str, str]:
@@ -146,7 +75,11 @@ def main() -> int:
     asked = parser.parse_args()
     os.chdir(ROOT)
     until = time.monotonic() + asked.minutes * 60
-    changes = selected(asked.files)
+    try:
+        places = selected(asked.files)
+    except LookupError as error:
+        parser.error(str(error))
+    changes = [variant for module in places for variant in variants(module) if variant.place in places[module]]
     RESULTS.parent.mkdir(exist_ok=True)
     with RESULTS.open("a" if asked.again else "w", buffering=1) as results:
         found = verdicts()

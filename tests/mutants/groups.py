@@ -1,0 +1,84 @@
+"""The code that ``make mutation`` changes, and the tests that it runs."""
+
+from collections import defaultdict
+
+from mutants.changes import SOURCE, functions_of
+
+
+def _each(prefix: str, names: str) -> list[str]:
+    return [prefix + name for name in names.split()]
+
+
+GROUPS = {
+    "paxos": ["paxos/"],
+    # The code between the clients and paxos/ that decides who holds a lease.
+    "sessions": [
+        "node/engine/lease/",
+        *_each("node/engine/core/", "client_session reads release_writer"),
+        *_each("node/engine/grants/", "expiry leases prepared releases renewals transfers"),
+        *_each("node/engine/requests/sessions.", "_on_keepalive _hear _admit _enter admit_again _is_held_by"),
+        *_each("node/engine/requests/sessions.", "_on_cancel _on_release _on_revoke _verify _refusal"),
+        *_each("client/core/", "campaign clock keepalive resumes tenures"),
+        *_each("client/core/session.", "open close tick due_ms campaign abandon release speaks_for give_up"),
+        *_each("client/core/session.", "receive _granted _refused _kept_alive _vouched_for _kept _extend"),
+        *_each("client/core/session.", "_carry_out _ask _leave _begin count _greeted"),
+        *_each("client/core/exchange.", "_release_at_node _release_once ask drop _send _replied"),
+    ],
+    # The other decisions of a node.
+    "node": [
+        "node/engine/members/",
+        *_each("node/engine/core/", "chosen driver"),
+        *_each("node/engine/grants/", "declarations preferences read_repair readiness views"),
+    ],
+    # The code that tells an application that it leads, and when its work must end. Never add a function that sends
+    # signals, or a test that starts a watchdog: changed code could hit any process.
+    "holders": [
+        *_each("client/", "lease core/alarms"),
+        *_each("sidecar/", "lease/ candidate file identity releases successor view"),
+        *_each("run/", "deadlines status_file"),
+        *_each("run/wrapper.", "kill_margin_ms _post_s _campaigns _elected _under _start _post _tell _write_deadline"),
+        *_each("run/wrapper.", "_end_what_is_overdue _times _grace_ms _hold _release _exit_code _signalled _heard"),
+    ],
+}
+"""Each entry is ``folder/``, ``file`` or ``file.function``, below ``leaderlease``."""
+TESTS_OF = {
+    "paxos": ["rules", "paxos", "node"],
+    "node": ["rules", "node", "client/test_declarations.py"],
+    "client": ["rules/test_r6.py", "client/core", "client/test_lease.py"],
+    "sidecar": _each("sidecar/test_", "candidate.py candidate_times.py identity.py parts.py view.py"),
+    "run": _each("run/test_", "deadlines.py wrapper_times.py"),
+}
+"""The tests for each package."""
+LEFT_OUT = [
+    *_each("rules/test_", "one_process.py table.py"),
+    "paxos/test_machine.py",
+    "node/lifecycle",
+    "node/engine/requests/test_auth.py",
+    *_each("node/test_", "asyncio_ports.py crowds.py hellos.py leaving.py node.py peers.py server.py web.py"),
+]
+"""Tests that are slow or random, or run in real time and could fail because the machine is busy."""
+
+
+def selected(names: list[str]) -> dict[str, set[str]]:
+    """Return the functions of these groups, folders, files and functions, by module.
+
+    Raises:
+        LookupError: A name matches nothing that may be changed.
+    """
+    places: dict[str, set[str]] = defaultdict(set)
+    for part in (part for name in names for part in GROUPS.get(name, [name])):
+        path, _, function = part.partition(".")
+        for module in _modules(path if "/" in path else f"paxos/{path}"):
+            found = {place for place in functions_of(module) if function in ("", place.rpartition(".")[2])}
+            if function and not found:
+                raise LookupError(f"{module}: no function is called {function}")
+            places[module] |= found
+    return places
+
+
+def _modules(path: str) -> list[str]:
+    is_tested = path.partition("/")[0] in TESTS_OF
+    files = sorted(SOURCE.glob(f"{path}[a-z]*.py" if path.endswith("/") else f"{path}.py")) if is_tested else []
+    if not files:
+        raise LookupError(f"{path}: must be a file or folder/ in {', '.join(TESTS_OF)}, or one of {', '.join(GROUPS)}")
+    return [str(file.relative_to(SOURCE).with_suffix("")) for file in files]
