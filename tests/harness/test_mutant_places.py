@@ -10,6 +10,8 @@ OLD = "if a and (b, c):\n    refuse()"
 NEW = "if a:\n    pass\n    refuse()"
 MUTANT = Mutant("no guard", "R1a", "Acceptor.prepare", OLD, NEW, ())
 CODE = """
+from somewhere import a, b, c, lock, refuse
+
 class Acceptor:
     def other(self):
         if a and (b, c):

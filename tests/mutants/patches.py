@@ -23,6 +23,7 @@ from mutants.other_work import OTHER_WORK
 from mutants.places import occurrences, replaced
 from mutants.reaching import REACHING
 from mutants.recovery import RECOVERY
+from mutants.stale import undefined_names
 from mutants.standby import STANDBY
 
 
@@ -49,12 +50,19 @@ class Mutant(NamedTuple):
         """Return which file of a package it changes, and the text of that file then.
 
         Raises:
-            ValueError: The code is not there, or more than once.
+            ValueError: The code does not occur exactly once, or the replacement cannot run there.
         """
         found = occurrences(source, self.place, self.old)
         if len(found) != 1:
             raise ValueError(f"its code occurs {len(found)} times in {self.place}")
-        return found[0].path, replaced(found[0], self.old, self.new)
+        text = replaced(found[0], self.old, self.new)
+        try:
+            undefined = undefined_names(text)
+        except SyntaxError as error:
+            raise ValueError(f"its replacement in {self.place} has a syntax error: {error.msg}") from None
+        if undefined:
+            raise ValueError(f"its replacement in {self.place} uses undefined names: {', '.join(sorted(undefined))}")
+        return found[0].path, text
 
 
 R1, R2, R3, R4, R5, R6, R7, R8, R9 = (f"rules/test_r{number}.py" for number in range(1, 10))

@@ -44,6 +44,7 @@ OPTIONS = (
 
 sys.path.insert(0, str(TESTS))
 from mutants.patches import MUTANTS, Mutant  # noqa: E402  (after the path is set)
+from mutants.stale import stale_error  # noqa: E402
 
 
 class Trial(NamedTuple):
@@ -107,6 +108,17 @@ def start(mutant: Mutant | None, tests: tuple[str, ...], base: Path, folder: Pat
     return process, trial
 
 
+def verdict_of(code: int, output: str, *, is_overdue: bool) -> str:
+    """Return the result of a trial from pytest's exit code and output."""
+    if code == 0:
+        return "SURVIVED"
+    if error := stale_error(output):
+        return f"BROKEN: {error}"
+    if code == 1 or (code < 0 and is_overdue):
+        return "killed"
+    return f"BROKEN: its tests ended with {code}"
+
+
 def ended(running: dict[int, Trial]) -> tuple[Trial, str]:
     """Wait for the next trial to end, or its time; return it and what became of it."""
     while True:
@@ -114,9 +126,8 @@ def ended(running: dict[int, Trial]) -> tuple[Trial, str]:
         if process:
             code = os.waitstatus_to_exitcode(status)
             trial = running.pop(process)
-            if code == 1 or (code < 0 and time.monotonic() > trial.until):
-                return trial, "killed"
-            return trial, "SURVIVED" if code == 0 else f"BROKEN: its tests ended with {code}"
+            output = (trial.folder / "output").read_text(errors="replace")
+            return trial, verdict_of(code, output, is_overdue=time.monotonic() > trial.until)
         for process, trial in running.items():
             if time.monotonic() > trial.until:
                 os.killpg(process, signal.SIGKILL)

@@ -63,8 +63,13 @@ def test_the_tests_of_the_mutants_exist_and_their_texts_are_in_the_code() -> Non
     """Only the run of them tells whether they are killed; this keeps them from rotting in between."""
     assert _missing([test for mutant in MUTANTS for test in mutant.tests]) == []
     source = TESTS.parent / "operator" / "leaderlease"
-    found = {mutant.name: len(occurrences(source, mutant.place, mutant.old)) for mutant in MUTANTS}
-    assert {name: times for name, times in found.items() if times != 1} == {}
+    stale = {}
+    for mutant in MUTANTS:
+        try:
+            mutant.applied(source)
+        except ValueError as error:
+            stale[mutant.name] = str(error)
+    assert stale == {}
     assert len({mutant.name for mutant in MUTANTS}) == len(MUTANTS) >= 100
 
 

@@ -1,0 +1,49 @@
+"""A mutant that crashes on an outdated name counts as broken, not as killed."""
+
+from pathlib import Path
+
+import pytest
+
+from mutants.patches import Mutant
+from mutants.run import verdict_of
+from mutants.stale import undefined_names
+
+
+@pytest.mark.parametrize(
+    "output",
+    [
+        "E   NameError: name 'lease' is not defined",
+        "E   AttributeError: 'Queue' object has no attribute 'go_on'",
+        "E   TypeError: start() takes 2 positional arguments but 4 were given",
+        "E   TypeError: start() got an unexpected keyword argument 'how'",
+        "E   TypeError: Missing required argument 'nonce'",
+        "E   assert 1 == 2\n--- Captured log call ---\nNameError: name 'lease' is not defined",
+    ],
+)
+def test_an_error_about_a_name_or_signature_marks_the_mutant_as_broken(output: str) -> None:
+    assert verdict_of(1, output, is_overdue=False).startswith("BROKEN: ")
+
+
+@pytest.mark.parametrize(
+    "output",
+    [
+        "E   assert 1 == 2",
+        "E   KeyError: 'shop/billing'",
+        "E   AttributeError: 'NoneType' object has no attribute 'nonce'",
+        "E   TypeError: '<' not supported between instances of 'NoneType' and 'int'",
+    ],
+)
+def test_any_other_failure_kills_the_mutant(output: str) -> None:
+    assert verdict_of(1, output, is_overdue=False) == "killed"
+
+
+def test_imports_builtins_and_enclosing_variables_count_as_defined() -> None:
+    text = "import os\nLIMIT = 1\ndef f(a):\n    return lambda: [os, LIMIT, f, a, len, __file__, renamed]"
+    assert undefined_names(text) == {"renamed"}
+
+
+@pytest.mark.parametrize(("new", "problem"), [("return renamed", "undefined names: renamed"), ("return (", "syntax")])
+def test_a_replacement_that_cannot_run_is_not_applied(tmp_path: Path, new: str, problem: str) -> None:
+    (tmp_path / "one.py").write_text("def f(a):\n    return a\n")
+    with pytest.raises(ValueError, match=problem):
+        Mutant("stale", "R1a", "f", "return a", new, ()).applied(tmp_path)

@@ -1,0 +1,40 @@
+"""Recognise a mutant whose replacement no longer fits the code around it.
+
+Such a mutant crashes, so its tests fail even if they do not check the rule that it removes.
+"""
+
+import builtins
+import re
+import symtable
+from collections.abc import Iterator
+
+STALE_ERROR = re.compile(
+    r"""\b(?:NameError|UnboundLocalError|ImportError|ModuleNotFoundError|SyntaxError|IndentationError)[:(].*
+    # A missing attribute of None is the usual result of a removed check.
+    | \bAttributeError[:(](?!.*'NoneType').*has\ no\ attribute.*
+    | \bTypeError[:(].*(?:positional|keyword|keyword-only|required|values\ for)\ argument.*""",
+    re.VERBOSE,
+)
+
+
+def stale_error(output: str) -> str:
+    """Return the first error about a name or a signature in pytest's output, which includes the captured logs."""
+    found = STALE_ERROR.search(output)
+    return found[0] if found else ""
+
+
+def undefined_names(text: str) -> set[str]:
+    """Return the names that a module uses but does not define. At run time, a handler could hide their NameError.
+
+    Raises:
+        SyntaxError: The text is not Python.
+    """
+    module = symtable.symtable(text, "mutant", "exec")
+    defined = {symbol.get_name() for symbol in module.get_symbols() if symbol.is_assigned() or symbol.is_imported()}
+    return {name for name in _global_names(module) if not name.startswith("__")} - defined - vars(builtins).keys()
+
+
+def _global_names(scope: symtable.SymbolTable) -> Iterator[str]:
+    yield from (symbol.get_name() for symbol in scope.get_symbols() if symbol.is_global())
+    for child in scope.get_children():
+        yield from _global_names(child)
