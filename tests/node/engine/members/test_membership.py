@@ -223,8 +223,8 @@ def test_a_member_of_an_earlier_version_prevents_changes_also_while_it_is_down()
 def test_a_compaction_in_many_small_steps_drops_everything(monkeypatch: pytest.MonkeyPatch) -> None:
     """Copying, comparing, dropping and freeing each take several turns."""
     monkeypatch.setattr("leaderlease.paxos.reconfiguration.COPY_PAGE_MAX", 2)
-    for bound in ("membership.COMPARED_PER_TURN", "compaction.DROPS_PER_TURN", "compaction.FREES_PER_TURN"):
-        monkeypatch.setattr(f"leaderlease.node.engine.{bound}", 2)
+    for bound in ("epochs.COMPARED_PER_TURN", "compaction.DROPS_PER_TURN", "compaction.FREES_PER_TURN"):
+        monkeypatch.setattr(f"leaderlease.node.engine.members.{bound}", 2)
     cluster = Cluster()
     holding(cluster, 1)
     bob = cluster[2].client("bob")
