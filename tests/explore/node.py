@@ -369,7 +369,7 @@ class Turn:
         self.events.append(events.Heard(is_available, reading.value, reading.is_vacant, reading.remaining_ms))
 
     def end_admit(self, poll: Poll, reading: Any) -> None:
-        """Only a holder goes on where nobody new is admitted (``Sessions._admit``)."""
+        """Only a holder goes on where nobody new is admitted (``Admission._admit``)."""
         session, said = poll.told
         if reading.value is not None and reading.value.nonce == said.nonce:
             self.hear_ask(session, said)

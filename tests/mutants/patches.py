@@ -424,7 +424,7 @@ MUTANTS = (
            "        if register.value is not None:\n"
            "            register.expires_ms = max(register.expires_ms, expiry(register.value, now_ms))\n",
            (f"{READS}::test_h21_a_peek_changes_neither_ballots_nor_timers_nor_the_disk",)),
-    Mutant("a token of a lease that has run out is verified", "H21 H32", "Sessions._verify.on_read",
+    Mutant("a token of a lease that has run out is verified", "H21 H32", "Queries._verify.on_read",
            "is_current = is_held and not reading.is_vacant and", "is_current = is_held and",
            (f"{READS}::test_h21_a_token_is_verified_by_a_majority_and_fails_once_the_lease_has_run_out",)),
     Mutant("a late read undoes a newer declaration", "H21", "Declarations._take",

@@ -310,7 +310,7 @@ def test_k7_answers_of_the_epoch_before_count_for_nothing() -> None:
     before = cluster[1].driver.attempts[KEY].attempt
     cluster.loses = of_kind(Promise, Peeked)
     read: list[object] = []
-    cluster[1].sessions.read_lease("shop/lock", read.append)
+    cluster[1].sessions.queries.read_lease("shop/lock", read.append)
     number = max(cluster[1].sessions.reads._reads)
     cluster.loses = nowhere
     cluster[1].driver.open(SECOND, Plan({}))

@@ -97,14 +97,14 @@ def test_lists_follow_the_names_that_come_and_go_after_the_first_page(monkeypatc
     monkeypatch.setattr("leaderlease.node.engine.grants.declarations.PAGE_ITEMS_MAX", 2)
     cluster = Cluster(1)
     declarations = cluster[1].sessions.declarations
-    assert (declarations.page("", ""), cluster[1].sessions.local_view()) == (((), ""), [])
+    assert (declarations.page("", ""), cluster[1].sessions.queries.local_view()) == (((), ""), [])
     for name, spec in [*((f"shop/{name}", wire.Spec(1_000)) for name in "dbca"), ("shop/b", None)]:
         declarations.declare(name, spec, lambda *end: None)
         cluster[1].client().acquire(ALICE, name=name)
         cluster.run()
     pages = [declarations.page("shop/", after) for after in ("", "shop/c")]
     assert [([name[-1] for name, _ in items], after) for items, after in pages] == [(["a", "c"], "shop/c"), (["d"], "")]
-    assert [info.name[-1] for info in cluster[1].sessions.local_view()] == list("abcd")
+    assert [info.name[-1] for info in cluster[1].sessions.queries.local_view()] == list("abcd")
 
 
 def test_s10_ballots_that_time_out_together_end_in_steps() -> None:

@@ -333,7 +333,7 @@ def test_confirmation_is_answered_when_all_carried_locks_have_ended() -> None:
     assert cluster[2].sessions.status().leases_held == 2 * ENDING_MAX + 1
     holding(cluster, 1)
     assert confirm(cluster, run_ms=0) == DONE
-    assert [info.name for info in cluster[2].sessions.local_view() if info.state == "held"] == [NAME]
+    assert [info.name for info in cluster[2].sessions.queries.local_view() if info.state == "held"] == [NAME]
 
 
 def test_confirmation_reports_a_carried_lock_that_could_not_be_ended() -> None:

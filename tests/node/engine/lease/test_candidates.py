@@ -185,9 +185,9 @@ def test_a_long_queue_gets_a_new_duration_in_steps_but_is_refused_at_once() -> N
     crowd.ask()
     sessions = crowd.cluster[1].sessions
     sessions.declarations.declared[NAME] = wire.Spec(5_000)
-    sessions.admit_again(NAME)
+    sessions.admission.admit_again(NAME)
     durations = [who.duration_ms for who in lease_at(crowd.cluster).queue]
     assert durations == [5_000] * 2 * STEP_ITEMS + [HOUR_MS] * STEP_ITEMS
     sessions.declarations.declared[NAME] = wire.Spec(5_000, mode="Paused")
-    sessions.admit_again(NAME)
+    sessions.admission.admit_again(NAME)
     assert not lease_at(crowd.cluster).queue

@@ -9,7 +9,7 @@ from leaderlease.node.engine.core.client_session import SETTLED_MS
 from leaderlease.node.engine.core.driver import STALL_MS
 from leaderlease.node.engine.core.reads import READ_MAX_MS
 from leaderlease.node.engine.grants.transfers import DELIVERY_MAX_MS
-from leaderlease.node.engine.requests.sessions import VERIFY_PAUSE_MS, VERIFY_READS_MAX
+from leaderlease.node.engine.requests.queries import VERIFY_PAUSE_MS, VERIFY_READS_MAX
 from leaderlease.paxos.lease import DURATION_DEFAULT_MS
 from leaderlease.paxos.messages import Accept, CandidateInfo, Peek, Peeked, Prepare
 from leaderlease.wire import session as wire

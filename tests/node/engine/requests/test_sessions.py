@@ -6,7 +6,7 @@ import pytest
 
 from leaderlease.node.engine.core.driver import ATTEMPT_TIMEOUT_MS
 from leaderlease.node.engine.grants import declarations as specs
-from leaderlease.node.engine.requests import sessions
+from leaderlease.node.engine.requests import admission, queries
 from leaderlease.node.engine.requests.auth import Principal
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Holder, Value
@@ -377,8 +377,9 @@ def test_a_declaration_that_cannot_work_is_refused(spec: Spec) -> None:
 
 def test_what_one_session_keeps_open_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     """One more is refused, never queued; and a request number that is open already is no second request."""
-    for bound, value in (("WAITS_MAX", 2), ("WATCHES_MAX", 1), ("PAGE_MAX", 2)):
-        monkeypatch.setattr(sessions, bound, value)
+    monkeypatch.setattr(admission, "WAITS_MAX", 2)
+    monkeypatch.setattr(queries, "WATCHES_MAX", 1)
+    monkeypatch.setattr(queries, "PAGE_MAX", 2)
     cluster = Cluster()
     holding(cluster)
     client = cluster[1].client()

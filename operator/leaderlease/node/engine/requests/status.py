@@ -1,10 +1,21 @@
 """The status message of this node, for ``leaderlease status``, ``/v1/quorum`` and the metrics."""
 
 from leaderlease.node.engine.core.driver import Driver
+from leaderlease.node.engine.grants.declarations import Declarations
 from leaderlease.wire.session import NodeStatus
 
 
-def node_status(driver: Driver, name: str, version: str, sessions: int, unready: int, learners: int) -> NodeStatus:
+def node_status(
+    driver: Driver,
+    declarations: Declarations,
+    *,
+    name: str,
+    version: str,
+    sessions: int,
+    unready: int,
+    learners: int,
+    locks_wait: bool,
+) -> NodeStatus:
     """Describe this node and how it sees its peers."""
     driver.stats.committed(driver.storage.fsync_seconds())
     identity = driver.storage.identity
@@ -32,5 +43,8 @@ def node_status(driver: Driver, name: str, version: str, sessions: int, unready:
         unready=unready,
         learners=learners,
         era=driver.configuration.era,
+        locks_wait=locks_wait,
+        carried=len(declarations.carried),
+        longest_grant_ms=declarations.longest_grant_ms,
         is_disk_stalled=driver.is_disk_stalled(),
     )

@@ -1,0 +1,238 @@
+"""Admission: checks a request for a lease against the declaration, and passes the candidate to the lease."""
+
+from functools import partial
+from typing import Final
+
+import msgspec
+
+from leaderlease.errors import ConfigError
+from leaderlease.node.engine.core.background import STEP_ITEMS
+from leaderlease.node.engine.core.client_session import LEASE, Session
+from leaderlease.node.engine.core.driver import Driver
+from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
+from leaderlease.node.engine.core.relayed import plain_holder
+from leaderlease.node.engine.grants.carried_values import CARRIED_NONCE
+from leaderlease.node.engine.grants.declarations import AUTOMATIC, Declarations
+from leaderlease.node.engine.grants.leases import Leases
+from leaderlease.node.engine.grants.locks import Locks
+from leaderlease.node.engine.grants.preferences import Preferences
+from leaderlease.node.engine.grants.readiness import Readiness
+from leaderlease.node.engine.lease.events import Asked, Redeclared
+from leaderlease.node.engine.lease.state import Candidate, ForCandidate
+from leaderlease.node.engine.lease.turn import key_of
+from leaderlease.node.engine.requests.auth import Principal, admission_refusal
+from leaderlease.parsing.names import parse_identity, parse_name
+from leaderlease.parsing.values import plain_line
+from leaderlease.paxos.lease import DURATION_DEFAULT_MS, NONCE_HEX, PRIORITY_MAX, Holder, Value, check_value
+from leaderlease.paxos.messages import CandidateInfo
+from leaderlease.wire.reasons import NOT_DECLARED
+from leaderlease.wire.session import AcquireRequest, Failed, Spec
+
+WAITS_MAX: Final = 20_000
+"""Maximum number of pending acquire requests per session."""
+LEASES_MAX: Final = 50_000
+"""Maximum number of leases per session."""
+
+
+class Admission:
+    """Decides which clients become candidates, and which stay candidates when a declaration changes."""
+
+    def __init__(
+        self,
+        *,
+        driver: Driver,
+        reads: Reads,
+        leases: Leases,
+        declarations: Declarations,
+        locks: Locks,
+        readiness: Readiness,
+        preferences: Preferences,
+    ) -> None:
+        self._driver = driver
+        self._reads = reads
+        self._leases = leases
+        self._declarations = declarations
+        self._locks = locks
+        self._readiness = readiness
+        self._preferences = preferences
+
+    def on_acquire(self, session: Session, message: AcquireRequest) -> None:
+        """Admit or refuse a candidate.
+
+        Raises:
+            ConfigError: The request is invalid, or the session has too many leases or requests.
+        """
+        parse_name(message.name)
+        holder = message.holder
+        if len(holder.nonce) != NONCE_HEX or not 0 < len(holder.name) <= 253 or len(holder.pod_uid) > 64:
+            raise ConfigError(f"identity {holder.name!r}: must have a name of 1 to 253 characters and a nonce")
+        if holder.nonce == CARRIED_NONCE:
+            raise ConfigError(f"nonce: {holder.nonce} marks the locks of an earlier era, which nobody can continue")
+        if not (holder.name.isprintable() and holder.pod_uid.isprintable()):
+            message = msgspec.structs.replace(message, holder=plain_holder(holder))
+            parse_identity(message.holder.name)
+        if abs(message.priority) > PRIORITY_MAX:
+            raise ConfigError(f"priority: {message.priority} must be from -{PRIORITY_MAX} to {PRIORITY_MAX}")
+        if message.duration_ms != 0:
+            check_value(Value(1, None, message.duration_ms))
+        if len(session.waits) >= WAITS_MAX or len(session.tenures) >= LEASES_MAX:
+            raise ConfigError(
+                f"{message.name}: a session can hold {LEASES_MAX} leases and wait for {WAITS_MAX}; open another one"
+            )
+        if message.request in session.waits:
+            raise ConfigError(f"request {message.request} is already open")
+        # From here on, the client can cancel the request, even during the lookup of the declaration.
+        session.waits[message.request] = LEASE + message.name
+        if message.term:
+            # A current holder continues regardless of the declaration, or learns that its term has ended.
+            self._add_candidate(session, message, self._declarations.declared.get(message.name, AUTOMATIC))
+            return
+        self._declarations.look_up(message.name, partial(self._admit, session, message))
+
+    def _admit(self, session: Session, message: AcquireRequest, spec: Spec | None, text: str) -> None:
+        why_not = _refusal_reason(session.principal, message.name, message.holder, spec)
+        if text:
+            self._refuse_without_quorum(session, message, text)
+            return
+        if spec is not None and not why_not:
+            self._add_candidate(session, message, spec)
+            return
+
+        # A refusal is final for the client, and this node's copies may be stale. Read the declaration from a majority,
+        # and also the lease, because a holder continues regardless of the declaration.
+        def on_read(reading: Reading) -> None:
+            spec = self._declarations.declared.get(message.name) or (
+                AUTOMATIC if self._declarations.is_automatic else None
+            )
+            if reading.value is not None and reading.value.nonce == message.holder.nonce:
+                self._add_candidate(session, message, spec or AUTOMATIC)
+            elif reading.state is ReadState.UNAVAILABLE:
+                self._refuse_without_quorum(session, message, self._driver.quorum.missing(reading.answered))
+            elif why_not := _refusal_reason(session.principal, message.name, message.holder, spec):
+                self._refuse(session, message, "refused", why_not)
+            else:
+                self._add_candidate(session, message, spec or AUTOMATIC)
+
+        self._declarations.look_up(
+            message.name, lambda *_: self._reads.read(LEASE + message.name, on_read), is_sure=True
+        )
+
+    def _refuse(self, session: Session, message: AcquireRequest, code: str, text: str) -> None:
+        if session.waits.pop(message.request, ""):
+            session.push(Failed(message.request, code, text))
+
+    def _refuse_without_quorum(self, session: Session, message: AcquireRequest, text: str) -> None:
+        self._refuse(session, message, "quorum", text)
+        if message.is_waiting:
+            session.send_away(self._driver.ports.now_ms())
+
+    def _add_candidate(self, session: Session, message: AcquireRequest, spec: Spec) -> None:
+        if message.request not in session.waits:
+            return
+        is_declared = message.name in self._declarations.declared
+        duration_ms = message.duration_ms
+        if is_declared or duration_ms == 0:
+            duration_ms = spec.duration_ms if is_declared else DURATION_DEFAULT_MS
+        who = Candidate(
+            session=session.number,
+            request=message.request,
+            holder=message.holder,
+            is_waiting=message.is_waiting,
+            duration_ms=duration_ms,
+            lock_delay_ms=spec.lock_delay_ms,
+            held_term=message.term,
+            info=CandidateInfo(message.holder.name, message.priority, message.since_ms),
+            renew_deadline_ms=spec.renew_deadline_ms,
+            retry_period_ms=spec.retry_period_ms,
+            says_unready=message.is_unready,
+        )
+        who = self._locks.marked(who)
+        if who.is_barred and not (who.is_waiting or who.held_term):
+            self._locks.look_up(lambda missing: self._admit_lock(session, message, missing))
+            return
+        self._locks.explain(LEASE + message.name, who)
+        learner = self._driver.learner
+        is_known = learner.has_heard_of(message.name, message.holder)
+        has_released = learner.has_released(message.name, message.holder)
+        self._leases.take(LEASE + message.name, Asked(self._readiness.marked(who), is_known, has_released))
+
+    def _admit_lock(self, session: Session, message: AcquireRequest, missing: str) -> None:
+        """Answer a request for a permanent lock, now that a majority has said whether the era is confirmed (F8)."""
+        if missing:
+            self._refuse_without_quorum(session, message, missing)
+        elif self._locks.may_be_granted:
+            # The declaration may have changed during the read.
+            self._declarations.look_up(message.name, partial(self._admit, session, message))
+        else:
+            self._refuse(session, message, "refused", self._locks.refusal(message.name))
+
+    def admit_again(self, name: str) -> None:
+        """Check the candidates of a lease against its changed declaration, and update or refuse each one."""
+        lease, spec = self._leases.states.get(LEASE + name), self._declarations.declared.get(name)
+        if lease is None or (spec is None and self._declarations.is_automatic):
+            return
+        waiting = {key_of(who): who for who in lease.queue}
+        if isinstance(lease.attempt, ForCandidate):
+            waiting.setdefault(key_of(lease.attempt.candidate), lease.attempt.candidate)
+        # Refusals and bars hold at once, so that no lease is granted against the declaration.
+        is_barred = spec is not None and spec.duration_ms is None and not self._locks.may_be_granted
+        admitted, refused = [], []
+        for who in waiting.values():
+            session = self._leases.sessions.get(who.session)
+            # S4: a candidate that names a term can only continue it, and this member may have missed its grant.
+            if session is None or who.held_term or self._is_held_by(name, who.holder):
+                continue
+            if why_not := _refusal_reason(session.principal, name, who.holder, spec):
+                refused.append((who, why_not))
+            elif is_barred and not who.is_waiting:
+                refused.append((who, self._locks.refusal(name)))
+            else:
+                admitted.append(who)
+        is_small = is_barred or len(admitted) <= STEP_ITEMS
+        changed = self._apply_declaration(name, admitted if is_small else admitted[:STEP_ITEMS])
+        self._leases.take(LEASE + name, Redeclared(changed, tuple(refused)))
+        if not is_small:
+            later = {key_of(who) for who in admitted[STEP_ITEMS:]}
+            self._driver.background.run(
+                self._leases.update(LEASE + name, later, partial(self._apply_declaration, name))
+            )
+        if lease.tenure is not None:
+            self._preferences.look_for_better(LEASE + name)
+
+    def _apply_declaration(self, name: str, candidates: list[Candidate]) -> tuple[Candidate, ...]:
+        """Return these candidates with the times of the present declaration."""
+        spec = self._declarations.declared.get(name)
+        if spec is None:
+            return ()
+        changed = []
+        for who in candidates:
+            redeclared = msgspec.structs.replace(
+                who,
+                duration_ms=spec.duration_ms,
+                lock_delay_ms=spec.lock_delay_ms,
+                renew_deadline_ms=spec.renew_deadline_ms,
+                retry_period_ms=spec.retry_period_ms,
+                is_silent=False,
+            )
+            redeclared = self._locks.marked(redeclared)
+            self._locks.explain(LEASE + name, redeclared)
+            changed.append(self._readiness.marked(redeclared))
+        return tuple(changed)
+
+    def _is_held_by(self, name: str, holder: Holder) -> bool:
+        register = self._driver.acceptor.registers.get(LEASE + name)
+        value = register.value if register is not None else None
+        return value is not None and value.nonce == holder.nonce
+
+
+def _refusal_reason(principal: Principal, name: str, holder: Holder, spec: Spec | None) -> str:
+    """Return why this candidate is not admitted; empty if it is."""
+    if spec is None:
+        return f"{name} {NOT_DECLARED}; declare it first: leaderlease declare {name} --duration 3s"
+    if spec.mode != "Active":
+        return f"{name} is {spec.mode}: the lease is not granted to a new holder"
+    if spec.identities and holder.name not in spec.identities:
+        identities = [plain_line(identity) for identity in spec.identities]
+        if holder.name not in identities:
+            return f"{name} does not admit {holder.name}: its declaration allows only {', '.join(identities)}"
+    return admission_refusal(principal, name, spec)

@@ -1,0 +1,222 @@
+"""The requests that only read: get, list, watch and verify leases, and read declarations."""
+
+from collections.abc import Callable, Mapping
+from functools import partial
+from itertools import islice
+from typing import Final, TypeVar
+
+import msgspec
+
+from leaderlease.errors import ConfigError
+from leaderlease.node.engine.core.chosen import Watch
+from leaderlease.node.engine.core.client_session import LEASE, Session
+from leaderlease.node.engine.core.driver import Driver
+from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
+from leaderlease.node.engine.core.relayed import plain_holder
+from leaderlease.node.engine.grants.declarations import Declarations
+from leaderlease.node.engine.grants.leases import Leases
+from leaderlease.node.engine.grants.preferences import Preferences
+from leaderlease.parsing.names import parse_name
+from leaderlease.paxos.lease import PREFERENCES, Value
+from leaderlease.wire.session import (
+    CANDIDATES_SHOWN,
+    DeclaredSpecs,
+    Failed,
+    GetRequest,
+    LeaseInfo,
+    ListRequest,
+    Spec,
+    SpecsRequest,
+    Transition,
+    UnwatchRequest,
+    Verified,
+    VerifyRequest,
+    WatchRequest,
+)
+from leaderlease.wire.session import Leases as LeasesAnswer
+
+WATCHES_MAX: Final = 64
+"""Maximum number of watches per session."""
+PAGE_MAX: Final = 1_000
+"""Maximum number of leases on one page of a list."""
+VERIFY_READS_MAX: Final = 3
+"""Reads for one verification while a lease is in transition."""
+VERIFY_PAUSE_MS: Final = 20
+"""Pause between two such reads."""
+
+WithHolder = TypeVar("WithHolder", LeaseInfo, Transition)
+
+
+class Queries:
+    """Answers the read requests of sessions and of the HTTP API.
+
+    Args:
+        open_sessions: For each session, a function that returns whether its client is behind with reading.
+    """
+
+    def __init__(
+        self,
+        *,
+        driver: Driver,
+        reads: Reads,
+        leases: Leases,
+        declarations: Declarations,
+        preferences: Preferences,
+        open_sessions: Mapping[Session, Callable[[], bool]],
+    ) -> None:
+        self._driver = driver
+        self._reads = reads
+        self._leases = leases
+        self._declarations = declarations
+        self._preferences = preferences
+        self._open_sessions = open_sessions
+
+    def on_get(self, session: Session, message: GetRequest) -> None:
+        """Answer with one lease, read from a majority."""
+        parse_name(message.name)
+
+        def on_read(reading: Reading) -> None:
+            if reading.state is ReadState.UNAVAILABLE:
+                text = self._driver.quorum.missing(reading.answered)
+                session.push(Failed(message.request, "quorum", text))
+                return
+            info = self.info_from(message.name, reading)
+            session.push(LeasesAnswer(message.request, () if info is None else (_hide_nonce(session, info),)))
+
+        self._reads.read_vacancy(LEASE + message.name, on_read)
+
+    def read_lease(self, name: str, on_read: Callable[[Reading], object]) -> None:
+        """Read one lease from a majority."""
+        self._reads.read(LEASE + name, on_read)
+
+    def info_from(self, name: str, reading: Reading) -> LeaseInfo | None:
+        """Describe a lease from the answers of a majority; None if nobody has ever held it."""
+        value = reading.value
+        if value is None:
+            return None
+        state = "vacant" if reading.is_vacant else "held"
+        if reading.state is ReadState.IN_TRANSITION and not reading.is_vacant:
+            state = "in transition"
+        return self._describe_lease(name, state, value, reading.remaining_ms)
+
+    def _describe_lease(self, name: str, state: str, value: Value, remaining_ms: int | None) -> LeaseInfo:
+        lease = self._leases.states.get(LEASE + name)
+        shown = tuple(islice(lease.queue, CANDIDATES_SHOWN)) if lease is not None and lease.queue else ()
+        candidates = tuple(who.holder.name for who in shown)
+        unready = tuple(who.holder.name for who in shown if who.info.is_unready)
+        holder = plain_holder(value.holder) if value.holder is not None and state != "vacant" else None
+        return LeaseInfo(
+            name=name,
+            state=state,
+            holder=holder,
+            term=value.term,
+            duration_ms=value.duration_ms,
+            remaining_ms=remaining_ms,
+            acquired_at_ms=value.acquired_at_ms,
+            candidates=candidates,
+            preference=self._preferences.of(name) or PREFERENCES[0],
+            unready=unready,
+        )
+
+    def local_view(self, prefix: str = "", after: str = "", limit: int = 0) -> list[LeaseInfo]:
+        """Return the leases after ``after`` that this node's own acceptor knows, by name; limit 0 returns all."""
+        registers = self._driver.acceptor.registers
+        now_ms = self._driver.ports.now_ms()
+        first = LEASE + prefix
+        found: list[LeaseInfo] = []
+        for key in self._driver.acceptor.keys_after(LEASE + after, first):
+            # Keys with the same prefix are adjacent.
+            if not key.startswith(first) or (limit and len(found) == limit):
+                break
+            register = registers[key]
+            if register.value is not None:
+                state = "held" if register.is_live(now_ms) else "vacant"
+                name = key.removeprefix(LEASE)
+                found.append(self._describe_lease(name, state, register.value, register.remaining_ms(now_ms)))
+        return found
+
+    def on_list(self, session: Session, message: ListRequest) -> None:
+        """Answer with one page of the leases that this node knows."""
+        limit = max(1, min(message.limit, PAGE_MAX))
+        found = self.local_view(message.prefix, message.after, limit + 1)
+        after = found[limit - 1].name if len(found) > limit else ""
+        page = tuple(_hide_nonce(session, info) for info in found[:limit])
+        session.push(LeasesAnswer(message.request, page, after))
+
+    def on_specs(self, session: Session, message: SpecsRequest) -> None:
+        """Answer with one page of the declarations that this node knows, or with one read from a majority."""
+        if message.is_exact:
+            self._read_declaration(session, message.request, message.prefix)
+            return
+        items, after = self._declarations.page(message.prefix, message.after)
+        generations = tuple(self._declarations.generation(name) for name, _ in items)
+        carried = self._carried_names(items)
+        session.push(DeclaredSpecs(message.request, items, after=after, generations=generations, carried=carried))
+
+    def _carried_names(self, items: tuple[tuple[str, Spec], ...]) -> tuple[str, ...]:
+        return tuple(name for name, _ in items if name in self._declarations.carried)
+
+    def _read_declaration(self, session: Session, request: int, name: str) -> None:
+        parse_name(name)
+
+        def on_spec(_: Spec | None, text: str) -> None:
+            if text:
+                session.push(Failed(request, "quorum", text))
+                return
+            spec = self._declarations.declared.get(name)
+            items = ((name, spec),) if spec is not None else ()
+            generations = (self._declarations.generation(name),)
+            session.push(DeclaredSpecs(request, items, generations=generations, carried=self._carried_names(items)))
+
+        self._declarations.look_up(name, on_spec, is_sure=True)
+
+    def on_watch(self, session: Session, message: WatchRequest) -> None:
+        """Start a watch. It replaces a watch with the same request number."""
+        if len(session.watches) >= WATCHES_MAX:
+            raise ConfigError(f"watch: a session can have at most {WATCHES_MAX}; open another one")
+        if message.is_exact:
+            parse_name(message.prefix)
+
+        def push(transition: Transition) -> None:
+            session.push(_hide_nonce(session, transition))
+
+        watch = Watch(message.request, message.prefix, message.is_exact, push)
+        learner = self._driver.learner
+        if (replaced := session.watches.get(message.request)) is not None:
+            learner.unsubscribe(replaced)
+        session.watches[message.request] = watch
+        learner.subscribe(watch, message.since)
+        if not watch.is_exact:
+            self._driver.background.run(learner.replay(watch, message.since, self._open_sessions[session]))
+
+    def on_unwatch(self, session: Session, message: UnwatchRequest) -> None:
+        """End a watch."""
+        watch = session.watches.pop(message.request, None)
+        if watch is not None:
+            self._driver.learner.unsubscribe(watch)
+
+    def on_verify(self, session: Session, message: VerifyRequest) -> None:
+        """Answer whether a majority confirms that the term is current."""
+        parse_name(message.name)
+        self._verify(session, message, VERIFY_READS_MAX - 1)
+
+    def _verify(self, session: Session, message: VerifyRequest, reads_left: int) -> None:
+        def on_read(reading: Reading) -> None:
+            value = reading.value
+            if reading.state is ReadState.UNAVAILABLE:
+                text = self._driver.quorum.missing(reading.answered)
+                session.push(Failed(message.request, "quorum", text))
+            elif reading.state is ReadState.IN_TRANSITION and reads_left and not reading.is_vacant:
+                self._driver.ports.call_later(VERIFY_PAUSE_MS, partial(self._verify, session, message, reads_left - 1))
+            else:
+                is_held = reading.state is ReadState.CHOSEN and value is not None and value.holder is not None
+                term = value.term if value is not None else 0
+                is_current = is_held and not reading.is_vacant and term == message.term
+                session.push(Verified(message.request, is_current, term))
+
+        self.read_lease(message.name, on_read)
+
+
+def _hide_nonce(session: Session, message: WithHolder) -> WithHolder:
+    holder = session.shown(message.holder)
+    return message if holder is message.holder else msgspec.structs.replace(message, holder=holder)
