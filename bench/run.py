@@ -30,7 +30,7 @@ def pss_mib(pid: int) -> float:
 
 
 async def kill_once(endpoints: list[str], name: str, flags: list[str]) -> tuple[float, float]:
-    """Return the milliseconds from the kill to the next grant, and the MiB of wrapper and guard before it."""
+    """Return the milliseconds from the kill to the next grant, and the MiB of wrapper and watchdog before it."""
     command = [sys.executable, "-m", "leaderlease", "run", "-q", "--lease", name, "--duration", "3s", *flags]
     command += ["--endpoints", ",".join(endpoints), "--", "sh", "-c", "echo; exec sleep 600"]
     wrapper = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE)

@@ -131,21 +131,21 @@ def test_missed_pods_are_evicted_one_at_a_time_and_others_stay(shop: Shop) -> No
     for name, kind in (("web-0", "ReplicaSet"), ("web-1", "ReplicaSet"), ("job", "Job"), ("bare", "")):
         shop.create(name, kind)
     shop.create("invalid", port="none")
-    shop.create("guarded")
+    shop.create("covered")
     running = {"status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}}
-    shop.api.request("PATCH", f"{shop.path}/guarded/status", running, content=MERGE)
+    shop.api.request("PATCH", f"{shop.path}/covered/status", running, content=MERGE)
     budgets = f"/apis/policy/v1/namespaces/{shop.namespace}/poddisruptionbudgets"
-    spec = {"minAvailable": 1, "selector": {"matchLabels": {"app": "guarded"}}}
-    budget = {"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "guarded"}, "spec": spec}
+    spec = {"minAvailable": 1, "selector": {"matchLabels": {"app": "covered"}}}
+    budget = {"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "covered"}, "spec": spec}
     shop.api.apply(budget, budgets)
     shop.select()
     shop.apply()
     shop.wait_skipped("invalid", "would refuse its replacement")
-    shop.wait_skipped("guarded", "PodDisruptionBudget")
-    assert shop.names() == {"web-1", "job", "bare", "invalid", "guarded"}
+    shop.wait_skipped("covered", "PodDisruptionBudget")
+    assert shop.names() == {"web-1", "job", "bare", "invalid", "covered"}
     assert "initContainers" in shop.create("web-2")["spec"]
-    shop.api.request("DELETE", f"{budgets}/guarded")
-    until("the others follow", lambda: shop.notes("EvictedForInjection").keys() == {"web-0", "web-1", "guarded"})
+    shop.api.request("DELETE", f"{budgets}/covered")
+    until("the others follow", lambda: shop.notes("EvictedForInjection").keys() == {"web-0", "web-1", "covered"})
     assert shop.names() == {"web-2", "job", "bare", "invalid"}
 
 

@@ -43,17 +43,17 @@ def test_bad_option_is_one_sentence(
     capsys: pytest.CaptureFixture[str],
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Exit code 2, and the guard was never forked."""
+    """Exit code 2, and the watchdog was never forked."""
     empty = tmp_path / "empty"
     empty.touch()
-    monkeypatch.setattr(watchdog, "fork_guard", lambda *_: pytest.fail("the guard was forked"))
+    monkeypatch.setattr(watchdog, "fork_watchdog", lambda *_: pytest.fail("the watchdog was forked"))
     asked = [option.format(empty=empty) for option in options]
     code = main(["run", "--lease", "a/b", *asked, "--", "true"])
     refused(Ran(code, *capsys.readouterr()), 2, what)
 
 
 def test_the_guard_is_a_fork_of_a_small_process() -> None:
-    """What is large is imported after the fork: the guard would be as large for as long as CMD runs."""
+    """What is large is imported after the fork: the watchdog would be as large for as long as CMD runs."""
     program = "import sys, leaderlease.cli.run, leaderlease.run.watchdog; print(*sys.modules)"
     loaded = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout.split()
     assert "leaderlease.run.watchdog" in loaded

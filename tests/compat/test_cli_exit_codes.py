@@ -75,7 +75,7 @@ def test_run_with_once_exits_with_76_when_its_lease_is_transferred(shell: Shell)
 
 
 def test_run_exits_with_70_when_its_guard_is_killed(shell: Shell) -> None:
-    holder = shell.campaign("code/guard", command=("sh", "-c", "echo working; exec sleep 600"))
+    holder = shell.campaign("code/watchdog", command=("sh", "-c", "echo working; exec sleep 600"))
     until_printed(holder, "working")
     os.kill(children(holder.process.pid)[0], signal.SIGKILL)
     assert holder.exit_code() == 70

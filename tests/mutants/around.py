@@ -1,7 +1,7 @@
 """Mutants of what stands around the core: driver, node, storage, client, sidecar, operator. The fields are those of
 ``Mutant``.
 
-Found by deleting every guard there, one by one, and looking for those that no directed test missed.
+Found by deleting every check there, one by one, and looking for those that no directed test missed.
 """
 
 from typing import Final
@@ -286,14 +286,15 @@ AROUND: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     ("an inherited nonce goes on after its end", "R6e H18", "Client._resume",
      "if await ask() <= 0:", "if False:",
      (f"{T_CANDIDATE}::test_h18_a_nonce_that_was_inherited_does_not_go_on_after_its_end",)),
-    ("a command starts after its time", "R6d H32", "_Guard._obey",
+    ("a command starts after its time", "R6d H32", "_Watchdog._obey",
      "if self._deadlines.is_late(boot_ms()):", "if False:",
      ("run/test_watchdog.py::test_command_does_not_start_after_its_time",)),
-    ("a command starts without its guard", "R6d H32", "_Guard._become", "if os.getppid() == self._pid:", "if True:",
+    ("a command starts without its watchdog", "R6d H32", "_Watchdog._become", "if os.getppid() == self._pid:",
+     "if True:",
      ("run/test_watchdog.py::test_command_does_not_start_without_its_guard",)),
     ("a pause makes a deadline later", "R6d H31", "Wrapper._write_deadline",
      "boot_ms() + lease.remaining() * 1000", "lease.remaining() * 1000 + boot_ms()",
      ("run/test_watchdog.py::test_a_pause_makes_no_deadline_later",)),
-    ("nobody watches the guard", "R6d H32", "Wrapper._end_what_is_overdue", "self._guard.kill_command()", "pass",
+    ("nobody watches the watchdog", "R6d H32", "Wrapper._end_what_is_overdue", "self._watchdog.kill_command()", "pass",
      ("run/test_wrapper_watchdog.py::test_guard_in_a_debugger_costs_no_safety",)),
 )  # fmt: skip

@@ -53,7 +53,7 @@ def test_every_rule_and_every_hole_has_a_sentence_in_the_manual() -> None:
 
 
 def test_the_tests_of_the_table_exist() -> None:
-    """A renamed test must not leave a hole behind that looks guarded."""
+    """A renamed test must not leave a hole behind that looks covered."""
     names = [name for row in ROWS.values() for name in re.findall(r"`([a-z]+/test_\w+\.py(?:::\w+)?)`", row)]
     assert len(names) > 60
     assert _missing(names) == []

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from leaderlease.run import check_watchdog
-from leaderlease.run.check_watchdog import CheckGuard
+from leaderlease.run.check_watchdog import CheckWatchdog
 from leaderlease.sidecar import health
 from leaderlease.sidecar.config import parse_gate
 from support.hanging import HangingFile
@@ -18,7 +18,7 @@ from support.sidecars import Sidecars
 from support.waiting import PATIENCE_S, until, until_async
 from support.wrappers import descendants, is_alive
 
-Guards = Callable[..., CheckGuard]
+Watchdogs = Callable[..., CheckWatchdog]
 
 
 def _script(pids: Path, then: str) -> str:
@@ -33,19 +33,21 @@ def _left(pids: Path) -> list[str]:
 
 
 @pytest.fixture
-async def guards() -> AsyncIterator[Guards]:
-    made: list[CheckGuard] = []
-    yield lambda *argv: made.append(CheckGuard(argv)) or made[-1]
-    for guard in made:
-        await guard.close()
+async def watchdogs() -> AsyncIterator[Watchdogs]:
+    made: list[CheckWatchdog] = []
+    yield lambda *argv: made.append(CheckWatchdog(argv)) or made[-1]
+    for watchdog in made:
+        await watchdog.close()
 
 
 @pytest.mark.parametrize("code", [0, 3])
-async def test_a_daemon_of_a_check_has_ended_when_the_result_comes(guards: Guards, tmp_path: Path, code: int) -> None:
+async def test_a_daemon_of_a_check_has_ended_when_the_result_comes(
+    watchdogs: Watchdogs, tmp_path: Path, code: int
+) -> None:
     pids = tmp_path / "pids"
-    guard = guards("sh", "-c", _script(pids, f"exit {code}"))
+    watchdog = watchdogs("sh", "-c", _script(pids, f"exit {code}"))
     for _ in range(3):
-        assert await guard.run(PATIENCE_S) == code
+        assert await watchdog.run(PATIENCE_S) == code
         assert _left(pids) == []
 
 
@@ -66,44 +68,48 @@ def test_a_check_that_hangs_leaves_no_daemon(sidecars: Sidecars, tmp_path: Path,
     assert _left(pids) == []
 
 
-async def test_a_check_that_was_cancelled_does_not_give_its_result_to_the_next(guards: Guards, tmp_path: Path) -> None:
+async def test_a_check_that_was_cancelled_does_not_give_its_result_to_the_next(
+    watchdogs: Watchdogs, tmp_path: Path
+) -> None:
     begun, go = tmp_path / "begun", tmp_path / "go"
-    guard = guards("sh", "-c", f"mkdir {begun} || exit 7; until [ -e {go} ]; do sleep 0.01; done")
-    first = asyncio.create_task(guard.run(PATIENCE_S))
+    watchdog = watchdogs("sh", "-c", f"mkdir {begun} || exit 7; until [ -e {go} ]; do sleep 0.01; done")
+    first = asyncio.create_task(watchdog.run(PATIENCE_S))
     await until_async(begun.exists)
     first.cancel()
     with pytest.raises(TimeoutError):
-        await guard.run(0.05)
+        await watchdog.run(0.05)
     go.touch()
-    assert await guard.run(PATIENCE_S) == 7
+    assert await watchdog.run(PATIENCE_S) == 7
 
 
-async def test_a_guard_that_was_killed_costs_one_check(guards: Guards) -> None:
-    guard = guards("true")
-    assert await guard.run(PATIENCE_S) == 0
-    os.kill(guard._process.pid, signal.SIGKILL)
+async def test_a_guard_that_was_killed_costs_one_check(watchdogs: Watchdogs) -> None:
+    watchdog = watchdogs("true")
+    assert await watchdog.run(PATIENCE_S) == 0
+    os.kill(watchdog._process.pid, signal.SIGKILL)
     with pytest.raises(ChildProcessError):
-        await guard.run(PATIENCE_S)
-    assert await guard.run(PATIENCE_S) == 0
+        await watchdog.run(PATIENCE_S)
+    assert await watchdog.run(PATIENCE_S) == 0
 
 
-async def test_a_guard_that_is_stopped_fails_the_check(guards: Guards, monkeypatch: pytest.MonkeyPatch) -> None:
-    guard = guards("true")
-    assert await guard.run(PATIENCE_S) == 0
-    os.kill(guard._process.pid, signal.SIGSTOP)
+async def test_a_guard_that_is_stopped_fails_the_check(watchdogs: Watchdogs, monkeypatch: pytest.MonkeyPatch) -> None:
+    watchdog = watchdogs("true")
+    assert await watchdog.run(PATIENCE_S) == 0
+    os.kill(watchdog._process.pid, signal.SIGSTOP)
     with monkeypatch.context() as patch, pytest.raises(TimeoutError):  # noqa: PT012
         patch.setattr(check_watchdog, "KILL_TIMEOUT_S", 0)
-        await guard.run(0.05)
-    os.kill(guard._process.pid, signal.SIGCONT)
-    assert await guard.run(PATIENCE_S) == 0
+        await watchdog.run(0.05)
+    os.kill(watchdog._process.pid, signal.SIGCONT)
+    assert await watchdog.run(PATIENCE_S) == 0
 
 
-async def test_a_command_whose_start_hangs_in_the_kernel_runs_into_its_timeout(guards: Guards, tmp_path: Path) -> None:
+async def test_a_command_whose_start_hangs_in_the_kernel_runs_into_its_timeout(
+    watchdogs: Watchdogs, tmp_path: Path
+) -> None:
     program = tmp_path / "program"
     with contextlib.closing(HangingFile(program, also_readers=True)):
         program.chmod(0o755)
         with pytest.raises(TimeoutError):
-            await guards(str(program)).run(0.2)
+            await watchdogs(str(program)).run(0.2)
 
 
 async def test_without_proc_a_check_still_ends_with_its_group(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,4 +1,4 @@
-"""When the guard of ``leaderlease run`` sends SIGTERM and SIGKILL (``run/deadlines.py``)."""
+"""When the watchdog of ``leaderlease run`` sends SIGTERM and SIGKILL (``run/deadlines.py``)."""
 
 import math
 

@@ -1,4 +1,4 @@
-"""What the guard of ``leaderlease run`` refuses by itself: moments that no wrapper can bring about on purpose."""
+"""What the watchdog of ``leaderlease run`` refuses by itself: moments that no wrapper can bring about on purpose."""
 
 import subprocess
 import sys
@@ -10,30 +10,30 @@ import pytest
 from leaderlease.client.lease import Lease
 from leaderlease.client.sdk import Client
 from leaderlease.run import wrapper as command
-from leaderlease.run.watchdog import GuardLink
+from leaderlease.run.watchdog import WatchdogLink
 from leaderlease.run.wrapper import RunConfig, Wrapper
 
 STARTS_LATE = """
 import signal, sys
-from leaderlease.run.watchdog import boot_ms, fork_guard
+from leaderlease.run.watchdog import boot_ms, fork_watchdog
 signal.signal(signal.SIGTERM, signal.SIG_IGN)  # CMD would inherit that, and could not be ended before it has run
-link = fork_guard(sys.argv[1:])
+link = fork_watchdog(sys.argv[1:])
 link.socket.setblocking(True)
 link.send("start", boot_ms() - 1, boot_ms() + 60_000)
 print(link.receive(), link.receive())
 link.close()
 """
-GUARD_DIES_FIRST = """
+WATCHDOG_DIES_FIRST = """
 import os, socket, sys, time
-from leaderlease.run.watchdog import _Guard
+from leaderlease.run.watchdog import _Watchdog
 read, write = os.pipe()
 os.set_inheritable(write, True)
 if os.fork() == 0:
-    guard = _Guard(socket.socketpair()[0], sys.argv[1:])
+    watchdog = _Watchdog(socket.socketpair()[0], sys.argv[1:])
     if os.fork() == 0:
-        while os.getppid() == guard._pid:
+        while os.getppid() == watchdog._pid:
             time.sleep(0.001)
-        guard._become(write, dict(os.environ))
+        watchdog._become(write, dict(os.environ))
     os._exit(0)
 os.close(write)
 os.read(read, 1)
@@ -55,9 +55,9 @@ def test_command_does_not_start_after_its_time(tmp_path: Path) -> None:
 
 
 def test_command_does_not_start_without_its_guard(tmp_path: Path) -> None:
-    """A guard that is killed between the fork and the request to die with it leaves a child that nobody would end."""
+    """If the watchdog is killed before its child has asked to die with it, nothing would end the child."""
     file = tmp_path / "ran"
-    _run(GUARD_DIES_FIRST, file)
+    _run(WATCHDOG_DIES_FIRST, file)
     assert not file.exists()
 
 
@@ -75,5 +75,7 @@ def test_a_pause_makes_no_deadline_later(monkeypatch: pytest.MonkeyPatch) -> Non
             return left_s
 
     monkeypatch.setattr(command, "boot_ms", lambda: now_ms)
-    wrapper = Wrapper(lambda: cast(Client, None), cast(GuardLink, None), RunConfig(("true",), "shop/billing", "alice"))
+    wrapper = Wrapper(
+        lambda: cast(Client, None), cast(WatchdogLink, None), RunConfig(("true",), "shop/billing", "alice")
+    )
     assert wrapper._write_deadline(cast(Lease, Paused())) == end_ms

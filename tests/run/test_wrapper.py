@@ -245,8 +245,8 @@ def test_campaign_ends(runs: Runs) -> None:
     assert (code, out) == (75, ""), err
     names(err, runs.lease, "holds it")
     waiting = runs.start("echo", "ran", options=("--identity", "bob"))
-    # Signals are caught before the first request, so wait for the guard and for its wrapper's session.
-    until("a guard", lambda: children(waiting.pid))
+    # Signals are caught before the first request, so wait for the watchdog and for its wrapper's session.
+    until("a watchdog", lambda: children(waiting.pid))
     until("a session", lambda: sockets(waiting.pid))
     waiting.terminate()
     assert end(waiting)[:2] == (143, "")

@@ -34,7 +34,7 @@ def working(runs: Runs, *options: str) -> subprocess.Popen[str]:
 
 
 def kill(process: subprocess.Popen[str]) -> str:
-    """Kill a wrapper, wait for the end of its guard, which shares its pipes, and return their standard error."""
+    """Kill a wrapper, wait for the end of its watchdog, which shares its pipes, and return their standard error."""
     process.kill()
     return end(process)[2]
 
@@ -51,10 +51,10 @@ def test_next_holder_begins_when_every_process_and_the_status_file_are_gone(runs
     path, file = runs.directory / "work", runs.directory / "status.json"
     process = runs.worker(path, "ignore-term", "daemon", options=(FLAG, *HOUR, "--status-file", str(file)))
     until("work", lambda: worked(path))
-    guard, *below = descendants(process.pid)
+    watchdog, *below = descendants(process.pid)
     nonce = runs.ask(lambda client: client.get(runs.lease)).holder.nonce
     for part in ("cmdline", "environ"):
-        assert nonce.encode() not in Path(f"/proc/{guard}/{part}").read_bytes()
+        assert nonce.encode() not in Path(f"/proc/{watchdog}/{part}").read_bytes()
     process.kill()
     assert next_term(runs) == 2
     assert not any(map(is_alive, below))
@@ -97,9 +97,9 @@ def test_process_that_the_guard_may_not_kill_prevents_the_release(runs: Runs) ->
     process = runs.start("sh", "-c", f'"$0" -c "{daemon}" & wait', sys.executable, options=(FLAG, *HOUR))
     pid = int(next_line(process))
     try:
-        (guard,) = children(process.pid)
+        (watchdog,) = children(process.pid)
         process.kill()
-        until("the end of the guard", lambda: not is_alive(guard))
+        until("the end of the watchdog", lambda: not is_alive(watchdog))
         assert not is_free(runs)
     finally:
         os.kill(pid, signal.SIGKILL)
@@ -125,4 +125,4 @@ def test_without_a_quorum_the_guard_kills_says_why_and_ends(runs: Runs, paused: 
     below = descendants(process.pid)
     paused()
     names(kill(process), FLAG, runs.lease, "expire")
-    until("the end of the guard and CMD", lambda: not any(map(is_alive, below)))
+    until("the end of the watchdog and CMD", lambda: not any(map(is_alive, below)))

@@ -15,30 +15,30 @@ from support.waiting import until
 from support.wrappers import SHELL, Runs, children, end, is_alive, next_line, signal_nodes, worked
 
 
-@pytest.mark.parametrize("pauses", ["nodes", "wrapper", "guard", "everything"])
+@pytest.mark.parametrize("pauses", ["nodes", "wrapper", "watchdog", "everything"])
 def test_command_is_killed_before_the_lease_ends(runs: Runs, paused: Callable[[], None], pauses: str) -> None:
     """CMD that ignores SIGTERM works until shortly before its deadline, and not longer.
 
-    That holds when no node answers, and also when the wrapper or the guard is stopped: the guard needs neither nodes
-    nor wrapper, and the wrapper wakes it. When everything was paused, CMD is killed before it does anything else.
+    That holds when no node answers, and also when the wrapper or the watchdog is stopped: the watchdog needs neither
+    nodes nor wrapper, and the wrapper wakes it. When everything was paused, CMD is killed before it does anything else.
     """
     path, file = runs.directory / "work", runs.directory / "status.json"
     options = ("--duration", "1s", "--once", "--status-file", str(file))
     process = runs.worker(path, "ignore-term", options=options)
-    (guard,) = until("a guard", lambda: children(process.pid))
+    (watchdog,) = until("a watchdog", lambda: children(process.pid))
     until("work", lambda: worked(path))
-    (command,) = children(guard)
-    if pauses == "guard":
-        os.kill(guard, signal.SIGSTOP)
-    if pauses in ("nodes", "guard"):
+    (command,) = children(watchdog)
+    if pauses == "watchdog":
+        os.kill(watchdog, signal.SIGSTOP)
+    if pauses in ("nodes", "watchdog"):
         paused()
     else:
         process.send_signal(signal.SIGSTOP)
     if pauses == "everything":
-        os.kill(guard, signal.SIGSTOP)
+        os.kill(watchdog, signal.SIGSTOP)
         os.kill(command, signal.SIGSTOP)
         until("the end of the lease", lambda: boot_ms() > json.loads(file.read_text())["deadline_ms"])
-        os.kill(guard, signal.SIGCONT)
+        os.kill(watchdog, signal.SIGCONT)
     status = file.read_text()
 
     def _has_ended() -> bool:
@@ -73,7 +73,7 @@ def test_command_gets_sigterm_first(runs: Runs, paused: Callable[[], None]) -> N
 
 
 def test_stopped_wrapper_does_not_keep_sigterm_back(runs: Runs) -> None:
-    """The guard sends it by its own clock; what CMD ends with then is a loss, not an exit of its own."""
+    """The watchdog sends it by its own clock; what CMD ends with then is a loss, not an exit of its own."""
     script = "trap 'echo ended; exit 0' TERM; echo ready; while :; do sleep 0.01; done"
     process = runs.start(*SHELL, script, options=("--duration", "1s", "--once"))
     assert next_line(process) == "ready"
@@ -116,16 +116,16 @@ def test_killed_guard_takes_the_command_with_it(runs: Runs) -> None:
     path = runs.directory / "work"
     process = runs.worker(path, options=("--duration", "1s"))
     until("work", lambda: worked(path))
-    (guard,) = children(process.pid)
-    (command,) = children(guard)
+    (watchdog,) = children(process.pid)
+    (command,) = children(watchdog)
     # Stopped, so that it is the kernel that ends CMD.
     process.send_signal(signal.SIGSTOP)
-    os.kill(guard, signal.SIGKILL)
+    os.kill(watchdog, signal.SIGKILL)
     until("the end of CMD", lambda: not is_alive(command))
     process.send_signal(signal.SIGCONT)
     code, _, err = end(process)
     assert code == 70
-    names(err, "guard", "CMD")
+    names(err, "watchdog", "CMD")
 
 
 @pytest.mark.parametrize(

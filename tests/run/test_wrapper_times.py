@@ -1,6 +1,6 @@
-"""What the wrapper of ``leaderlease run`` tells its guard, and when it releases, in virtual time.
+"""What the wrapper of ``leaderlease run`` tells its watchdog, and when it releases, in virtual time.
 
-The test answers in place of the guard, so no process starts and no signal is sent.
+The test answers in place of the watchdog, so no process starts and no signal is sent.
 """
 
 import asyncio
@@ -20,8 +20,8 @@ import leaderlease
 from leaderlease.errors import LeaseLost, OutcomeUnknown
 from leaderlease.paxos.lease import Holder, validity_ms
 from leaderlease.run import wrapper
-from leaderlease.run.watchdog import GuardLink
-from leaderlease.run.wrapper import CommandNotFound, GuardGone, RunConfig, Wrapper
+from leaderlease.run.watchdog import WatchdogLink
+from leaderlease.run.wrapper import CommandNotFound, RunConfig, WatchdogGone, Wrapper
 from leaderlease.wire import session as wire
 from leaderlease.wire.session import lease_mark
 from support.fakenode import FakeQuorum
@@ -34,21 +34,21 @@ END_MS = START_S * 1000 + validity_ms(3_000)
 near = partial(pytest.approx, abs=0.1)
 
 
-class Run(GuardLink):
-    """A wrapper, seen from its guard.
+class Run(WatchdogLink):
+    """A wrapper, seen from its watchdog.
 
     Attributes:
-        orders: The messages to the guard.
-        kills: When the wrapper killed CMD or the guard itself.
+        orders: The messages to the watchdog.
+        kills: When the wrapper killed CMD or the watchdog itself.
     """
 
     def __init__(self, quorum: FakeQuorum) -> None:
-        ours, self.guard = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        ours, self.watchdog = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         ours.setblocking(False)
         super().__init__(ours, 0)
         self.quorum, self.node = quorum, quorum.nodes[0]
         self.orders: list[tuple[Any, ...]] = []
-        self.kills: dict[str, list[float]] = {"command": [], "guard": []}
+        self.kills: dict[str, list[float]] = {"command": [], "watchdog": []}
         self.messages: list[str] = []
         self.handlers: dict[int, Callable[[], None]] = {}
 
@@ -59,8 +59,8 @@ class Run(GuardLink):
         self.kills["command"].append(clock().boot_ms)
 
     def kill(self) -> None:
-        self.kills["guard"].append(clock().boot_ms)
-        self.guard.close()
+        self.kills["watchdog"].append(clock().boot_ms)
+        self.watchdog.close()
 
     def reap_others(self) -> None:
         """Leave the children of the test process alone."""
@@ -75,7 +75,7 @@ class Run(GuardLink):
 
     async def report(self, *messages: str) -> None:
         for message in messages:
-            self.guard.send(message.replace(" ", "\0").encode())
+            self.watchdog.send(message.replace(" ", "\0").encode())
         await settle()
 
     async def push(self, kind: type[wire.Lost | wire.StepDownRequested], text: str) -> None:
@@ -103,7 +103,7 @@ async def run(quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch) -> AsyncItera
     yield made
     made.task.cancel()
     await asyncio.wait({made.task})
-    made.guard.close()
+    made.watchdog.close()
 
 
 @pytest.mark.parametrize(
@@ -184,7 +184,7 @@ async def test_h23_the_release_follows_the_exit_of_the_command(run: Run, reporte
 async def test_h32_a_lost_lease_stops_the_command_at_once(
     run: Run, duration: str, grace_ms: int, overdue_ms: int
 ) -> None:
-    """R6: if the guard does not kill after the grace period, the wrapper does."""
+    """R6: if the watchdog does not kill after the grace period, the wrapper does."""
     await run.start(duration, is_once=True)
     kill_ms = clock().boot_ms + grace_ms
     await run.push(wire.Lost, "revoked")
@@ -197,7 +197,7 @@ async def test_h32_a_lost_lease_stops_the_command_at_once(
 
 
 async def test_a_permanent_lock_has_no_deadline(run: Run, tmp_path: Path) -> None:
-    """The guard gets no further message."""
+    """The watchdog gets no further message."""
     await run.start("never", status_file=tmp_path / "status")
     await asyncio.sleep(10)
     assert run.orders[0][:3] == ("start", math.inf, math.inf)
@@ -206,7 +206,7 @@ async def test_a_permanent_lock_has_no_deadline(run: Run, tmp_path: Path) -> Non
 
 
 async def test_h32_a_pause_does_not_add_to_the_grace_period(run: Run, virtual_time: VirtualTime) -> None:
-    """R6: the wrapper sees the loss late, and keeps the deadline that the guard already has."""
+    """R6: the wrapper sees the loss late, and keeps the deadline that the watchdog already has."""
     await run.start()
     run.stop_renewing()
     virtual_time.now_s += 2.7
@@ -218,10 +218,10 @@ async def test_h23_a_guard_that_hangs_is_killed_and_the_lease_expires(run: Run) 
     """R6: the command is killed within the validity, but nothing proves that it has ended."""
     await run.start()
     run.stop_renewing()
-    with pytest.raises(GuardGone):
+    with pytest.raises(WatchdogGone):
         await run.task
     assert run.kills["command"][0] == near(END_MS - 100)
-    assert run.kills["guard"][0] == pytest.approx(END_MS - 100 + wrapper.GUARD_TIMEOUT_MS, abs=11)
+    assert run.kills["watchdog"][0] == pytest.approx(END_MS - 100 + wrapper.WATCHDOG_TIMEOUT_MS, abs=11)
     assert run.releases() == []
 
 
@@ -231,10 +231,10 @@ async def test_h23_a_wrapper_without_its_guard_exits_and_releases_nothing(run: R
     if not is_elected:
         run.quorum.take(NAME, Holder("bob", "", "b" * 32))
     await run.start()
-    run.guard.close()
-    with pytest.raises(GuardGone):
+    run.watchdog.close()
+    with pytest.raises(WatchdogGone):
         await run.task
-    assert (run.releases(), bool(run.kills["guard"]), elapsed_ms()) == ([], is_elected, 0)
+    assert (run.releases(), bool(run.kills["watchdog"]), elapsed_ms()) == ([], is_elected, 0)
 
 
 async def test_a_term_that_the_guard_has_ended_is_followed_by_a_new_one(run: Run) -> None:

@@ -1,4 +1,4 @@
-"""`leaderlease run` whose guard is stopped, traced or killed, or was started in a strange way."""
+"""`leaderlease run` whose watchdog is stopped, traced or killed, or was started in a strange way."""
 
 import contextlib
 import ctypes
@@ -36,7 +36,7 @@ def traced(pid: int) -> Iterator[None]:
     for request in (PTRACE_SEIZE, PTRACE_INTERRUPT):
         if libc.ptrace(request, pid, None, None) != 0:
             pytest.skip(f"ptrace is not allowed here: {os.strerror(ctypes.get_errno())}")
-    until("a traced guard", lambda: Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] == "t")
+    until("a traced watchdog", lambda: Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] == "t")
     try:
         yield
     finally:
@@ -44,13 +44,13 @@ def traced(pid: int) -> Iterator[None]:
 
 
 def test_guard_in_a_debugger_costs_no_safety(runs: Runs, paused: Callable[[], None]) -> None:
-    """What the guard cannot do in time, the wrapper does; then it ends a guard that does not react."""
+    """What the watchdog cannot do in time, the wrapper does; then it ends a watchdog that does not react."""
     path, file = runs.directory / "work", runs.directory / "status.json"
     process = runs.worker(path, "ignore-term", "daemon", options=("--duration", "2s", "--status-file", str(file)))
-    (guard,) = until("a guard", lambda: children(process.pid))
+    (watchdog,) = until("a watchdog", lambda: children(process.pid))
     until("work", lambda: worked(path))
-    below = descendants(guard)
-    with traced(guard):
+    below = descendants(watchdog)
+    with traced(watchdog):
         paused()
         status = file.read_text()
 
@@ -64,7 +64,7 @@ def test_guard_in_a_debugger_costs_no_safety(runs: Runs, paused: Callable[[], No
         # A node that stands still for longer leaves its quorum.
         signal_nodes(runs.quorum, signal.SIGCONT)
         assert worked(path)[-1][1] < json.loads(status)["deadline_ms"]
-        until("the end of the guard", lambda: not is_alive(guard))
+        until("the end of the watchdog", lambda: not is_alive(watchdog))
     assert end(process)[0] == 70
 
 
@@ -85,7 +85,7 @@ def test_stopped_guard_learns_of_the_end_of_the_wrapper(runs: Runs) -> None:
     process = runs.worker(path, "daemon", options=("--duration", "30s"))
     until("work", lambda: worked(path))
     below = descendants(process.pid)
-    # Stopped first, so that it does not wake the guard itself.
+    # Stopped first, so that it does not wake the watchdog itself.
     process.send_signal(signal.SIGSTOP)
     os.kill(below[0], signal.SIGSTOP)
     process.kill()
@@ -93,12 +93,12 @@ def test_stopped_guard_learns_of_the_end_of_the_wrapper(runs: Runs) -> None:
 
 
 def test_killed_guard_leaves_no_daemon(runs: Runs) -> None:
-    """What the kernel does not end with the guard, the wrapper ends before it does."""
+    """What the kernel does not end with the watchdog, the wrapper ends before it does."""
     path = runs.directory / "work"
     process = runs.worker(path, "daemon", options=("--duration", "30s"))
     until("work", lambda: worked(path))
-    guard, *below = descendants(process.pid)
-    os.kill(guard, signal.SIGKILL)
+    watchdog, *below = descendants(process.pid)
+    os.kill(watchdog, signal.SIGKILL)
     assert end(process)[0] == 70
     assert not any(map(is_alive, below))
 

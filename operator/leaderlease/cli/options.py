@@ -1,6 +1,6 @@
 """The options of every command that is a client of the nodes, ``leaderlease run`` included.
 
-This module imports little: ``run`` forks its guard early, and the guard keeps everything imported by then.
+This module imports little: ``run`` forks its watchdog early, and the watchdog keeps everything imported by then.
 """
 
 from collections.abc import Callable

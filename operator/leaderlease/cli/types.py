@@ -1,6 +1,6 @@
 """Option types for click, based on ``leaderlease.parsing``.
 
-It imports little: ``run`` forks its guard before it imports the rest.
+It imports little: ``run`` forks its watchdog before it imports the rest.
 """
 
 import contextlib
@@ -43,7 +43,7 @@ class _Restriction(Parsed):
         return [rv]
 
 
-class _GuardSwitch(click.types.BoolParamType):
+class _SecuritySwitch(click.types.BoolParamType):
     """A switch that turns a check on. A blank value is refused, where click would read it as false."""
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
@@ -107,7 +107,7 @@ def restriction(item: str) -> Parsed:
     return _Restriction("text", lambda value, field: parse_restriction(value, field, item))
 
 
-GUARD_SWITCH = _GuardSwitch()
+SECURITY_SWITCH = _SecuritySwitch()
 DURATION = Parsed("duration", lambda value, field: format_duration(parse_duration(value, field)))
 """How long a lease lasts; a command gets it as a text."""
 LEASE = Parsed("lease", lambda value, field: parse_lease(value))

@@ -10,7 +10,7 @@ from leaderlease.client.lease import Lease
 from leaderlease.client.origin import elsewhere
 from leaderlease.errors import LeaseLost
 
-UNGUARDED: Final = (
+WORK_NOT_STOPPED: Final = (
     "the task that entered the `async with` block has ended inside it, so nothing can stop the work when the lease "
     "is lost: enter the block in the task that works, or use acquire() and check `lost`"
 )
@@ -102,8 +102,8 @@ class _Block:
     def _worker_ended(self, ended: "asyncio.Task[Any]") -> None:
         lease, caller = self._lease, self._caller
         if caller is None or caller.done():
-            logger.error("%s: %s", lease.name, UNGUARDED)
-            lease.disown(UNGUARDED)
+            logger.error("%s: %s", lease.name, WORK_NOT_STOPPED)
+            lease.disown(WORK_NOT_STOPPED)
             return
         self.worker, self._cancelling, self._is_cancelled = caller, caller.cancelling(), False
         if lease.lost.is_set() or lease.step_down_requested.is_set():

@@ -1,1 +1,1 @@
-"""``leaderlease run``: a command that runs while its lease is held, and the guard that ends it in time."""
+"""``leaderlease run``: a command that runs while its lease is held, and the watchdog that ends it in time."""

@@ -1,8 +1,8 @@
-"""Runs the command of a health check under a guard, so that nothing that it started outlives it or its timeout.
+"""Runs the command of a health check under a watchdog, so that nothing that it started outlives it or its timeout.
 
-Rule 1: one guard serves all checks, one after the other. It ends with the sidecar, and is replaced if it dies.
+Rule 1: one watchdog serves all checks, one after the other. It ends with the sidecar, and is replaced if it dies.
 Rule 2: a check does not start while a process of the previous one is left, so processes cannot pile up.
-Rule 3: the guard starts the command and enforces the timeout, so the event loop waits for neither.
+Rule 3: the watchdog starts the command and enforces the timeout, so the event loop waits for neither.
 """
 
 import asyncio
@@ -19,7 +19,7 @@ from leaderlease.background.worker import Worker
 from leaderlease.run.watchdog import MESSAGE_BYTES_MAX, boot_ms
 
 START_TIMEOUT_S: Final = 10.0
-"""How long the start of a guard may take. It does not count as time of the check."""
+"""How long the start of a watchdog may take. It does not count as time of the check."""
 KILL_TIMEOUT_S: Final = 1.0
 """How long after the timeout a check waits for the report that its processes have ended."""
 _PROGRAM: Final = (
@@ -28,8 +28,8 @@ _PROGRAM: Final = (
 )
 
 
-class CheckGuard:
-    """The sidecar's end of the connection to the guard, which starts with the first check."""
+class CheckWatchdog:
+    """The sidecar's end of the connection to the watchdog, which starts with the first check."""
 
     def __init__(self, argv: Sequence[str]) -> None:
         self._argv = tuple(argv)
@@ -38,7 +38,7 @@ class CheckGuard:
         self._link: socket.socket | None = None
         self._process: subprocess.Popen[bytes] | None = None
         self._is_busy = False
-        """The guard has yet to report its start, or the end of a check."""
+        """The watchdog has yet to report its start, or the end of a check."""
 
     async def run(self, timeout_s: float) -> int:
         """Run the command once, and return its exit code; it is negative after a signal.
@@ -54,7 +54,7 @@ class CheckGuard:
                 await self._report(timeout_s)
             assert self._link is not None
             kill_ms = boot_ms() + timeout_s * 1000
-            with contextlib.suppress(ConnectionError):  # The report says that the guard has ended.
+            with contextlib.suppress(ConnectionError):  # The report says that the watchdog has ended.
                 self._link.send(f"start\0{kill_ms}\0{kill_ms}".encode())
             self._is_busy = True
             match await self._report(timeout_s + KILL_TIMEOUT_S):
@@ -65,7 +65,7 @@ class CheckGuard:
             raise TimeoutError
 
     async def close(self) -> None:
-        """End the guard, and with it a check that still runs."""
+        """End the watchdog, and with it a check that still runs."""
         self._hang_up()
         self._worker.submit(self._reap, "reap")
         await self._worker.catch_up(KILL_TIMEOUT_S)
@@ -78,7 +78,7 @@ class CheckGuard:
 
     def _spawn(self, theirs: socket.socket) -> None:
         self._reap()
-        # Without site packages, the guard takes little memory. A failure closes the link.
+        # Without site packages, the watchdog takes little memory. A failure closes the link.
         words = [sys.executable, "-P", "-S", "-c", _PROGRAM, str(Path(__file__).parents[2]), *self._argv]
         with theirs, contextlib.suppress(OSError):
             self._process = subprocess.Popen(
@@ -99,7 +99,7 @@ class CheckGuard:
             self._link = None
 
     async def _report(self, timeout_s: float) -> list[str]:
-        """Wait until the guard is free. Return its last message, or ``late`` if it has ended the command."""
+        """Wait until the watchdog is free. Return its last message, or ``late`` if it has ended the command."""
         assert self._link is not None
         late: list[str] = []
         async with asyncio.timeout(timeout_s):

@@ -1,4 +1,4 @@
-"""When the guard ends CMD. All times are CLOCK_BOOTTIME milliseconds."""
+"""When the watchdog ends CMD. All times are CLOCK_BOOTTIME milliseconds."""
 
 from typing import NamedTuple
 
@@ -25,7 +25,7 @@ class Deadlines(NamedTuple):
         return self._replace(hard_ms=min(self.hard_ms, hard_ms), is_stopping=True)
 
     def due_ms(self) -> float:
-        """Return when the guard must act next."""
+        """Return when the watchdog must act next."""
         return self.hard_ms if self.is_stopping else min(self.soft_ms, self.hard_ms)
 
     def is_late(self, now_ms: float) -> bool:

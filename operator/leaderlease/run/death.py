@@ -1,4 +1,4 @@
-"""``--release-on-death``: the guard releases the lease of a wrapper that was killed.
+"""``--release-on-death``: the watchdog releases the lease of a wrapper that was killed.
 
 Rule 1: death never releases a permanent lock, or a lease whose lock delay is not known to be 0.
 Rule 2: the release comes after ``--hold-at-least``. Nobody renews meanwhile, so the lease may expire first.
@@ -19,13 +19,13 @@ from leaderlease.client.lease import Lease
 from leaderlease.client.sdk import Client
 from leaderlease.errors import LeaderLeaseError, NotHolder
 from leaderlease.run.status_file import StatusFile
-from leaderlease.run.watchdog import GuardLink, boot_ms
+from leaderlease.run.watchdog import WatchdogLink, boot_ms
 from leaderlease.wire.session.members import Endpoints, MemberEndpoint
 
 RELEASE_LIMIT_S: Final = 3.0
-"""How long the guard tries to reach a node and to get its answer. After that, the lease expires."""
+"""How long the watchdog tries to reach a node and to get its answer. After that, the lease expires."""
 EXIT_LIMIT_S: Final = 5
-"""The kernel ends the guard this long after it began to release, even if a file, the log or a name server blocks."""
+"""The kernel ends the watchdog this long after it began to release, even if a file, the log or a name server blocks."""
 
 
 def why_not_released(duration_s: float | None, lock_delay_s: float | None) -> str:
@@ -37,7 +37,7 @@ def why_not_released(duration_s: float | None, lock_delay_s: float | None) -> st
     return "it has a lock delay" if lock_delay_s else ""
 
 
-def leave_will(guard: GuardLink, client: Client, lease: Lease, hold_until_ms: float) -> None:
+def leave_will(watchdog: WatchdogLink, client: Client, lease: Lease, hold_until_ms: float) -> None:
     """Send the fields that :class:`ReleaseOnDeath` needs, now and whenever the members change (rule 4).
 
     Args:
@@ -47,23 +47,23 @@ def leave_will(guard: GuardLink, client: Client, lease: Lease, hold_until_ms: fl
 
     def send() -> None:
         members = (msgspec.json.encode(member).decode() for member in session.routes.members)
-        guard.send("will", lease.name, lease.nonce, lease.duration, hold_until_ms, *members)
+        watchdog.send("will", lease.name, lease.nonce, lease.duration, hold_until_ms, *members)
 
     session.on_learned = send
     send()
 
 
-def withdraw_will(guard: GuardLink, client: Client) -> None:
-    """Tell the guard that there is nothing to release."""
+def withdraw_will(watchdog: WatchdogLink, client: Client) -> None:
+    """Tell the watchdog that there is nothing to release."""
     client._session.on_learned = lambda: None
-    guard.send("will")
+    watchdog.send("will")
 
 
 class ReleaseOnDeath:
-    """The guard's ``OnDeath``. Made before the fork, so that only the connection is left to do after the death.
+    """The watchdog's ``OnDeath``. Made before the fork, so that only the connection is left to do after the death.
 
     Args:
-        client: Not entered. Only the guard uses it.
+        client: Not entered. Only the watchdog uses it.
         complain: Called with the reason if the lease has to expire.
     """
 

@@ -62,7 +62,7 @@ def find_outer_runs() -> OuterRuns:
     """Return the wrappers around this process, as far as this user can see them."""
     marks, identities = set(os.environ.get(VARIABLE, "").split()), set()
     for pid, name, parent in _ancestors():
-        if name == processes.GUARD_NAME:
+        if name == processes.WATCHDOG_NAME:
             identities.add(default_identity(parent))
         with contextlib.suppress(OSError):
             for entry in (processes.PROC / f"{pid}/environ").read_text(errors="replace").split("\0"):

@@ -14,8 +14,8 @@ from leaderlease.errors import ConfigError
 PROC = Path("/proc")
 CHILDREN = "children"
 """The file that lists a thread's children. Kernels without CONFIG_PROC_CHILDREN, as in some small VMs, lack it."""
-GUARD_NAME = "ll-guard"
-"""The name of the guard process, as ``ps`` shows it."""
+WATCHDOG_NAME = "ll-guard"
+"""The name of the watchdog process, as ``ps`` shows it."""
 
 
 def has_proc() -> bool:

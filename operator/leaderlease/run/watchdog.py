@@ -1,10 +1,10 @@
-"""The guard of ``leaderlease run``: a small process between the wrapper and CMD that ends CMD in time.
+"""The watchdog of ``leaderlease run``: a small process between the wrapper and CMD that ends CMD in time.
 
-Rule 1: a deadline applies until it is replaced. The guard can kill in time even if the wrapper is blocked, paused or
+Rule 1: a deadline applies until it is replaced. The watchdog can kill in time even if the wrapper is blocked, paused or
         dead.
 Rule 2: no process that CMD started outlives CMD, the lease or the wrapper.
 Rule 3: the end of CMD is reported when none of its processes is left, so the release always comes later.
-Rule 4: the guard talks to no node while a process of CMD is left, so no connection can delay a signal.
+Rule 4: the watchdog talks to no node while a process of CMD is left, so no connection can delay a signal.
 
 All times are CLOCK_BOOTTIME milliseconds: every process of the machine can compare them, and they continue in a
 suspend.
@@ -26,19 +26,19 @@ from typing import Final, NoReturn
 
 from leaderlease.errors import ConfigError
 from leaderlease.run.deadlines import Deadlines
-from leaderlease.run.processes import GUARD_NAME, check_proc, children, kill_below
+from leaderlease.run.processes import WATCHDOG_NAME, check_proc, children, kill_below
 
 MESSAGE_BYTES_MAX: Final = 65_536
-"""Maximum size of a message between wrapper and guard. CMD's environment variables are the largest part."""
+"""Maximum size of a message between wrapper and watchdog. CMD's environment variables are the largest part."""
 REAP_POLL_S: Final = 0.002
 """Pause between two checks for processes that SIGKILL has not ended yet."""
 END_TIMEOUT_S: Final = 5.0
-"""How long the guard and its descendants may take to exit before the wrapper kills them."""
+"""How long the watchdog and its descendants may take to exit before the wrapper kills them."""
 IGNORED: Final = (
     *(signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM, signal.SIGUSR1, signal.SIGUSR2),
     *(signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU, signal.SIGPIPE),
 )
-"""Signals that a terminal or supervisor may send to all processes. The guard exits only when the wrapper does."""
+"""Signals that a terminal or supervisor may send to all processes. The watchdog exits only when the wrapper does."""
 FOR_CMD_ALONE: Final = frozenset({signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2})
 """Signals that ask a service to reload or to reopen its log. They would kill its workers."""
 CHANGED_BY_PYTHON: Final = (signal.SIGPIPE, signal.SIGXFSZ)
@@ -52,7 +52,10 @@ _TFD_TIMER_ABSTIME: Final = 1
 _TFD_CLOEXEC: Final = os.O_CLOEXEC if hasattr(os, "O_CLOEXEC") else 0
 
 OnDeath = Callable[[list[str]], None]
-"""Runs in the guard when the wrapper and all of CMD's processes have ended. It gets the fields of the last ``will``."""
+"""Runs in the watchdog when the wrapper and all processes of CMD have ended.
+
+It gets the fields of the last ``will``.
+"""
 
 
 def boot_ms() -> float:
@@ -68,12 +71,12 @@ class _TimerSpec(ctypes.Structure):
     _fields_ = (("interval", _TimeSpec), ("value", _TimeSpec))
 
 
-class GuardLink:
-    """The wrapper's end of the connection to the guard. Messages in both directions are lists of text fields.
+class WatchdogLink:
+    """The wrapper's end of the connection to the watchdog. Messages in both directions are lists of text fields.
 
-    To the guard: ``start soft hard K=V...``, ``deadline soft hard``, ``stop hard``, ``signal n``,
+    To the watchdog: ``start soft hard K=V...``, ``deadline soft hard``, ``stop hard``, ``signal n``,
     ``will field...`` (for ``OnDeath``; without fields it is withdrawn).
-    From the guard: ``failed errno``, ``late`` (by its own clock CMD must end now), ``exited code``;
+    From the watchdog: ``failed errno``, ``late`` (by its own clock CMD must end now), ``exited code``;
     a code is negative after a signal.
     """
 
@@ -82,16 +85,16 @@ class GuardLink:
         self.pid = pid
 
     def send(self, *fields: object) -> None:
-        """Send a message to the guard, and wake it if it was stopped.
+        """Send a message to the watchdog, and wake it if it was stopped.
 
-        A guard that accepts no more messages keeps its deadlines (rule 1).
+        A watchdog that accepts no more messages keeps its deadlines (rule 1).
         """
         with contextlib.suppress(BlockingIOError, BrokenPipeError, ConnectionResetError):
             self.socket.send("\0".join(map(str, fields)).encode(errors="surrogateescape"))
         self._signal(signal.SIGCONT)
 
     def receive(self) -> list[str] | None:
-        """Return the fields of the next message; an empty list if there is none yet, None if the guard has ended."""
+        """Return the fields of the next message; an empty list if there is none yet, None if the watchdog has ended."""
         try:
             data = self.socket.recv(MESSAGE_BYTES_MAX)
         except BlockingIOError:
@@ -101,12 +104,12 @@ class GuardLink:
         return data.decode(errors="surrogateescape").split("\0") if data else None
 
     def kill_command(self) -> None:
-        """Send SIGKILL to all descendants of a guard that has missed its deadline."""
+        """Send SIGKILL to all descendants of a watchdog that has missed its deadline."""
         if self.pid:
             kill_below(self.pid)
 
     def kill(self) -> None:
-        """Kill the guard and all of CMD's processes, which this process inherits when the guard dies."""
+        """Kill the watchdog and all of CMD's processes, which this process inherits when the watchdog dies."""
         give_up_at = time.monotonic() + END_TIMEOUT_S
         while self.pid and time.monotonic() < give_up_at:
             kill_below(os.getpid())
@@ -124,9 +127,9 @@ class GuardLink:
                 os.waitpid(ended.si_pid, 0)
 
     def close(self) -> None:
-        """End the guard, and wait until it and all its descendants have ended. Can be called again.
+        """End the watchdog, and wait until it and all its descendants have ended. Can be called again.
 
-        A guard that does not end in time is killed. Processes that the kernel cannot end are left alone.
+        A watchdog that does not end in time is killed. Processes that the kernel cannot end are left alone.
         """
         self.socket.close()
         self._signal(signal.SIGCONT)
@@ -142,8 +145,8 @@ class GuardLink:
             os.kill(self.pid, number)
 
 
-def fork_guard(argv: Sequence[str], on_death: OnDeath | None = None) -> GuardLink:
-    """Start the guard. Call this early, while this process is small and has no other thread or child.
+def fork_watchdog(argv: Sequence[str], on_death: OnDeath | None = None) -> WatchdogLink:
+    """Start the watchdog. Call this early, while this process is small and has no other thread or child.
 
     Args:
         argv: CMD and its arguments.
@@ -155,7 +158,7 @@ def fork_guard(argv: Sequence[str], on_death: OnDeath | None = None) -> GuardLin
     if sys.platform != "linux":
         raise ConfigError("run: needs Linux, whose kernel ends CMD when this process is killed")
     check_proc()
-    # If the guard is killed, this process inherits CMD's descendants.
+    # If the watchdog is killed, this process inherits CMD's descendants.
     ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
     mine, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     sys.stdout.flush()
@@ -168,7 +171,7 @@ def fork_guard(argv: Sequence[str], on_death: OnDeath | None = None) -> GuardLin
         try:
             gc.disable()
             mine.close()
-            will = _Guard(theirs, argv).serve()
+            will = _Watchdog(theirs, argv).serve()
             if will and on_death is not None and _has_reaped_all():
                 on_death(will)
             code = 0
@@ -176,20 +179,20 @@ def fork_guard(argv: Sequence[str], on_death: OnDeath | None = None) -> GuardLin
             os._exit(code)
     theirs.close()
     mine.setblocking(False)
-    return GuardLink(mine, pid)
+    return WatchdogLink(mine, pid)
 
 
 def serve_checks(argv: Sequence[str]) -> None:
-    """Be the guard of a sidecar's health checks (``check_guard``). The connection is standard input."""
+    """Be the watchdog of a sidecar's health checks (``check_watchdog``). The connection is standard input."""
     link = socket.socket(fileno=os.dup(0))
     os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
-    guard = _Guard(link, argv)
+    watchdog = _Watchdog(link, argv)
     link.send(b"ready")
-    guard.serve()
+    watchdog.serve()
 
 
 def _has_reaped_all() -> bool:
-    """Return whether the guard has no child left. It may not be allowed to kill the processes of another user."""
+    """Return whether the watchdog has no child left. It may not be allowed to kill the processes of another user."""
     try:
         while os.waitpid(-1, os.WNOHANG) != (0, 0):
             pass
@@ -198,7 +201,7 @@ def _has_reaped_all() -> bool:
     return False
 
 
-class _Guard:
+class _Watchdog:
     def __init__(self, link: socket.socket, argv: Sequence[str]) -> None:
         self._link = link
         self._argv = list(argv)
@@ -214,9 +217,9 @@ class _Guard:
         # A separate process group: signals to the wrapper's group must not end the process that cleans up.
         if self._wrapper_group != self._pid:
             os.setpgid(0, 0)
-        # If the guard is stopped, the wrapper's exit resumes it.
+        # If the watchdog is stopped, the wrapper's exit resumes it.
         self._libc.prctl(_PR_SET_PDEATHSIG, signal.SIGCONT, 0, 0, 0)
-        self._libc.prctl(_PR_SET_NAME, GUARD_NAME.encode(), 0, 0, 0)
+        self._libc.prctl(_PR_SET_NAME, WATCHDOG_NAME.encode(), 0, 0, 0)
         self._libc.prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
         self._kept = [sig for sig in IGNORED if signal.getsignal(sig) is signal.SIG_IGN and sig != signal.SIGPIPE]
         for sig in IGNORED:
@@ -426,7 +429,7 @@ class _Guard:
                     if ended[0] == self._child:
                         code = os.waitstatus_to_exitcode(ended[1])
                 if code is not None and not killable:
-                    # The remaining processes belong to another user, and the guard may not kill them.
+                    # The remaining processes belong to another user, and the watchdog may not kill them.
                     break
                 time.sleep(REAP_POLL_S)
         self._child = 0

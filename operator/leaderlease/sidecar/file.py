@@ -71,7 +71,7 @@ class LeaderFile:
         self._boot_id = boot_id()
         self._is_failing = False
         self._lock = threading.Lock()
-        """Guards the next two attributes. It is never held during a system call."""
+        """Protects the next two attributes. It is never held during a system call."""
         self._next: _Change | None = None
         self._claims = [] if path is None else _read_claims(path)
         """The terms that lead according to the file on the disk, or to the write that is under way."""

@@ -53,6 +53,6 @@ def test_an_era_bars_all_earlier_ones(tmp_path: Path, era: int) -> None:
 
 
 def test_a_file_in_a_missing_folder_is_an_error(tmp_path: Path) -> None:
-    """The guard would never work."""
+    """The check would never work."""
     with raises(ConfigError, "does not exist"):
         is_known(tmp_path / "missing" / "known", CLUSTER)

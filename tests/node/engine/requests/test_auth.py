@@ -251,7 +251,7 @@ def test_the_register_has_no_new_field_while_the_issuer_stays() -> None:
 # --- with real nodes -----------------------------------------------------------------------------------------
 
 
-class Guarded:
+class Secured:
     """A quorum that verifies tokens, and what an administrator needs."""
 
     def __init__(self, directory: Path) -> None:
@@ -275,23 +275,23 @@ class Guarded:
 
 
 @pytest.fixture(scope="module")
-def guarded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Guarded]:
-    made = Guarded(tmp_path_factory.mktemp("guarded"))
+def secured(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Secured]:
+    made = Secured(tmp_path_factory.mktemp("secured"))
     with made.quorum:
         yield made
 
 
-async def test_pods_hold_what_admits_them_and_nothing_else(guarded: Guarded) -> None:
+async def test_pods_hold_what_admits_them_and_nothing_else(secured: Secured) -> None:
     """From the keys that the operator wrote to a lease that a pod holds, over TLS, with no API server anywhere."""
     good = token(now_s=time.time())
     with pytest.raises(leaderlease.ConnectionFailed, match=said.NO_KEYS):
-        async with guarded.pod(good):
+        async with secured.pod(good):
             pass
-    async with guarded.admin() as admin:
+    async with secured.admin() as admin:
         await admin.set_keys(ISSUER, "leaderlease", jwks(k1=KEY))
         await admin.declare("shop/billing", duration="1s", service_accounts=["billing"], pods=["uid-1"])
         await admin.declare("shop/others", duration="1s", service_accounts=["others"])
-        async with guarded.pod(good) as pod:
+        async with secured.pod(good) as pod:
             lease = await pod.acquire("shop/billing", "billing-1", timeout=10)
             assert await pod.verify("shop/billing", lease.term)
             with raises(leaderlease.LeaseRefused, "shop/others", "billing"):
@@ -309,18 +309,18 @@ async def test_pods_hold_what_admits_them_and_nothing_else(guarded: Guarded) -> 
             assert known.holder is not None
             assert known.holder.nonce == lease.nonce
         with pytest.raises(leaderlease.ConnectionFailed, match="Signature verification failed"):
-            async with guarded.pod(token(OTHER, now_s=time.time())):
+            async with secured.pod(token(OTHER, now_s=time.time())):
                 pass
         with pytest.raises(leaderlease.ConnectionFailed, match=said.WANTS_TOKEN):
-            async with guarded.pod(""):
+            async with secured.pod(""):
                 pass
 
 
-async def test_guard_of_a_killed_wrapper_releases_with_the_token_of_its_pod(guarded: Guarded, tmp_path: Path) -> None:
+async def test_guard_of_a_killed_wrapper_releases_with_the_token_of_its_pod(secured: Secured, tmp_path: Path) -> None:
     (tmp_path / "token").write_text(token(now_s=time.time()))
-    runs = Runs(guarded.quorum, "shop/wrapped", tmp_path)
-    options = ("--tls-ca", str(guarded.ca), "--token-file", str(tmp_path / "token"), "--pod-uid", "uid-1")
-    async with guarded.admin() as admin:
+    runs = Runs(secured.quorum, "shop/wrapped", tmp_path)
+    options = ("--tls-ca", str(secured.ca), "--token-file", str(tmp_path / "token"), "--pod-uid", "uid-1")
+    async with secured.admin() as admin:
         await admin.set_keys(ISSUER, "leaderlease", jwks(k1=KEY))
         await admin.declare(runs.lease, duration="1h")
         with contextlib.closing(runs):
@@ -330,33 +330,33 @@ async def test_guard_of_a_killed_wrapper_releases_with_the_token_of_its_pod(guar
             assert (await admin.acquire(runs.lease, "bob", timeout=PATIENCE_S)).term == 2
 
 
-async def test_keys_survive_a_restart_of_every_node(guarded: Guarded) -> None:
+async def test_keys_survive_a_restart_of_every_node(secured: Secured) -> None:
     """They are in a register like everything else."""
-    async with guarded.admin() as admin:
+    async with secured.admin() as admin:
         await admin.set_keys(ISSUER, "leaderlease", jwks(k1=KEY))
         await admin.declare("shop/again", duration="1s")
-    for node in guarded.quorum.nodes:
-        guarded.quorum.kill(node)
-    for node in guarded.quorum.nodes:
-        guarded.quorum.start_node(node)
-    guarded.quorum.wait_ready()
-    async with guarded.pod(token(now_s=time.time())) as pod:
+    for node in secured.quorum.nodes:
+        secured.quorum.kill(node)
+    for node in secured.quorum.nodes:
+        secured.quorum.start_node(node)
+    secured.quorum.wait_ready()
+    async with secured.pod(token(now_s=time.time())) as pod:
         assert await pod.acquire("shop/again", "billing-1", timeout=10)
 
 
-async def test_tokens_of_both_issuers_work_after_the_issuer_has_changed(guarded: Guarded) -> None:
-    async with guarded.admin() as admin:
+async def test_tokens_of_both_issuers_work_after_the_issuer_has_changed(secured: Secured) -> None:
+    async with secured.admin() as admin:
         for issuer in (ISSUER, NEW_ISSUER, NEW_ISSUER):
             await admin.set_keys(issuer, "leaderlease", jwks(k1=KEY))
     for issuer in (ISSUER, NEW_ISSUER):
-        async with guarded.pod(token(now_s=time.time(), iss=issuer)) as pod:
+        async with secured.pod(token(now_s=time.time(), iss=issuer)) as pod:
             assert (await pod.status()).is_quorum_available
 
 
-def test_members_hear_nobody_without_a_certificate(guarded: Guarded) -> None:
+def test_members_hear_nobody_without_a_certificate(secured: Secured) -> None:
     """R8: who shows none of the authority gets no answer, where others are told what is wrong with their hello."""
-    context = ssl.create_default_context(cafile=guarded.ca)
-    where = ("127.0.0.1", guarded.quorum.nodes[0].peer_port)
+    context = ssl.create_default_context(cafile=secured.ca)
+    where = ("127.0.0.1", secured.quorum.nodes[0].peer_port)
 
     def answer() -> bytes:
         with socket.create_connection(where, 10) as raw, context.wrap_socket(raw, server_hostname="127.0.0.1") as peer:
@@ -367,5 +367,5 @@ def test_members_hear_nobody_without_a_certificate(guarded: Guarded) -> None:
                 return b""
 
     assert answer() == b""
-    context.load_cert_chain(guarded.cert, guarded.key)
+    context.load_cert_chain(secured.cert, secured.key)
     assert b"for members of the quorum" in answer()
