@@ -30,7 +30,7 @@ ADDRESSES: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = 
     ("a redial waits for the last attempt", BESIDES, "PeerLink._until_next_round",
      "ROUND_MAX_S if self._calls", "SILENCE_MAX_S + ROUND_MAX_S if self._calls", REDIAL),
     ("the pause between redials has no limit", BESIDES, "pause_s",
-     "min(BACKOFF_MAX_S, ", "min(60.0, ", REDIAL),
+     "longest=BACKOFF_MAX_S", "longest=60.0", REDIAL),
     ("a redial waits for the name server", BESIDES, "Names.connect",
      "for one in found if", "for one in () if", REDIAL),
     ("a node announces every address", BESIDES, "own_endpoint",

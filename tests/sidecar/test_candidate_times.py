@@ -372,12 +372,12 @@ async def test_a_sidecar_names_a_ready_successor_unless_the_lease_has_a_preferen
 # --- campaigning -----------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize(("jitter", "first_ms"), [(min, 125), (max, 250)])
+@pytest.mark.parametrize(("chance", "first_ms"), [(0.0, 125), (1.0, 250)])
 async def test_pauses_after_refusals_double_up_to_a_limit(
-    quorum: FakeQuorum, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, jitter: Any, first_ms: int
+    quorum: FakeQuorum, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, chance: float, first_ms: int
 ) -> None:
     """After an election they start again with the shortest."""
-    monkeypatch.setattr(random, "uniform", jitter)
+    monkeypatch.setattr(random, "random", lambda: chance)
     asks = _times(quorum, wire.AcquireRequest, refusals=6)
     async with living(quorum, tmp_path) as life:
         await settle()

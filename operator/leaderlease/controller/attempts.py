@@ -12,6 +12,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from leaderlease.backoff import doubled
 from leaderlease.controller.actions import (
     Action,
     Annotate,
@@ -29,7 +30,6 @@ from leaderlease.controller.actions import (
     Withdraw,
     without,
 )
-from leaderlease.controller.kube.backoff import doubled_s
 from leaderlease.controller.kube.resource import EVENT, LEADER_QUORUM, POD
 
 PAUSE_FIRST_S: Final = 0.25
@@ -184,4 +184,4 @@ def calm_at_s(known: Attempts) -> float:
 
 
 def _pause_s(failures: int) -> float:
-    return doubled_s(PAUSE_FIRST_S, PAUSE_MAX_S, failures - 1)
+    return doubled(failures - 1, first=PAUSE_FIRST_S, longest=PAUSE_MAX_S)

@@ -11,6 +11,7 @@ from typing import Any, Final
 
 import kopf
 
+from leaderlease.backoff import grown
 from leaderlease.controller.kube.resource import API_VERSION
 from leaderlease.controller.kube.watches import KINDS, REQUEST_TIMEOUT_S, selector_of, session
 from leaderlease.controller.manager import Manager
@@ -110,4 +111,4 @@ class _Backoffs:
         pause_s = RECONNECT_FIRST_S
         while True:
             yield pause_s
-            pause_s = min(RECONNECT_MAX_S, pause_s * 1.5)
+            pause_s = grown(pause_s, first=RECONNECT_FIRST_S, longest=RECONNECT_MAX_S, factor=1.5)

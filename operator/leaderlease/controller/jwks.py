@@ -14,6 +14,7 @@ from typing import Final
 
 import msgspec
 
+from leaderlease.backoff import grown
 from leaderlease.controller.kube.apiserver import Api, ApiError
 from leaderlease.controller.kube.conditions import TRUE, Condition
 from leaderlease.controller.link.quorum_link import QuorumLink
@@ -128,7 +129,7 @@ class KeyCourier:
             served = current
             if links and is_due:
                 is_done = await self._hand_over(links)
-                retry_s = 0.0 if is_done else min(KEYS_EVERY_S, max(RETRY_FIRST_S, 2 * retry_s))
+                retry_s = 0.0 if is_done else grown(retry_s, first=RETRY_FIRST_S, longest=KEYS_EVERY_S)
                 due_s = time.monotonic() + max(retry_s or KEYS_EVERY_S, self._api.pause_s)
 
     def _reachable(self) -> list[QuorumLink]:

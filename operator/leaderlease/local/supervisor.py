@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable
 from typing import Final
 
+from leaderlease.backoff import grown
 from leaderlease.local.quorum import LocalNode, LocalQuorum
 
 POLL_S: Final = 0.1
@@ -45,7 +46,8 @@ class Supervisor:
                 pause_s = PAUSE_FIRST_S
             self._say(f"{node.name} {how_it_ended(node)}; restarting in {pause_s:g} s")
             await asyncio.sleep(pause_s)
-            pause_s, began_s = min(2 * pause_s, PAUSE_MAX_S), time.monotonic()
+            pause_s = grown(pause_s, first=PAUSE_FIRST_S, longest=PAUSE_MAX_S)
+            began_s = time.monotonic()
             self._quorum.start_node(node)
             assert node.process is not None
             self._say(f"{node.name} was restarted as process {node.process.pid}")

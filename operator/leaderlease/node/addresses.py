@@ -4,6 +4,7 @@ import ipaddress
 from collections.abc import Collection
 from typing import Final
 
+from leaderlease.backoff import doubled, jittered
 from leaderlease.parsing.hosts import is_loopback, parse_listen
 from leaderlease.wire.session.members import MemberEndpoint
 
@@ -22,8 +23,8 @@ def pause_s(failures: int, chance: float) -> float:
     Args:
         chance: From 0 to 1; 0 halves the time.
     """
-    limit_s = min(BACKOFF_MAX_S, BACKOFF_FIRST_S * (2 << min(failures, 10)))
-    return PAUSE_SHARE * limit_s * (1 + chance) / 2
+    limit_s = doubled(failures + 1, first=BACKOFF_FIRST_S, longest=BACKOFF_MAX_S)
+    return jittered(PAUSE_SHARE * limit_s, chance=chance)
 
 
 def addresses_to_dial(

@@ -5,6 +5,7 @@ import logging
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Final, NamedTuple, TypeVar
 
+from leaderlease.backoff import grown
 from leaderlease.client.lease import Lease
 from leaderlease.client.sdk import Client
 from leaderlease.errors import LeaderLeaseError, NotHolder
@@ -153,7 +154,7 @@ class Releases:
             await asyncio.sleep(retry_s)
             if not await self._try(term, None, successor):
                 return
-            retry_s = min(RETRY_MAX_S, retry_s * 2)
+            retry_s = grown(retry_s, first=RETRY_FIRST_S, longest=RETRY_MAX_S)
 
     async def _try(self, term: Term, lease: Lease | None, successor: str) -> str:
         name, problem = self._view.name, ""

@@ -24,6 +24,7 @@ from typing import Any, ClassVar, Final
 
 from aiohappyeyeballs import start_connection
 
+from leaderlease.backoff import doubled, jittered
 from leaderlease.wire.reasons import UNANSWERED
 
 LOOKUP_MAX_S: Final = 15.0
@@ -72,8 +73,8 @@ def after(known: Known, answer: Answer, now_s: float) -> Known:
 
 def refresh_in_s(failures: int, chance: float) -> float:
     """Return the pause before the next lookup. A chance of 0 shortens it by a quarter, and 1 leaves it whole."""
-    pause_s = min(REFRESH_S, RETRY_FIRST_S * (1 << min(failures - 1, 10))) if failures else REFRESH_S
-    return pause_s * (3 + chance) / 4
+    pause_s = doubled(failures - 1, first=RETRY_FIRST_S, longest=REFRESH_S) if failures else REFRESH_S
+    return jittered(pause_s, chance=chance, least_share=0.75)
 
 
 @dataclass

@@ -19,6 +19,7 @@ from typing import Any, Final
 
 import msgspec
 
+from leaderlease.backoff import doubled
 from leaderlease.client.core.clock import Instant, elapsed_ms
 from leaderlease.client.core.keepalive import PACES_KEPT, Pace, pace_of
 from leaderlease.paxos.lease import DURATION_DEFAULT_MS, Holder, validity_ms
@@ -322,4 +323,4 @@ class Campaign:
 
 def pause_ms(failures: int, most_ms: int) -> float:
     """Return the pause before something is tried again: none after the first failure, then doubling."""
-    return float(min(RETRY_FIRST_MS << min(failures, 10), most_ms)) if failures else 0.0
+    return doubled(failures, first=RETRY_FIRST_MS, longest=most_ms) if failures else 0.0

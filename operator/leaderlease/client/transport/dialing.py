@@ -12,6 +12,7 @@ import math
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from leaderlease.backoff import doubled, jittered
 from leaderlease.client.core.clock import Instant, elapsed_ms
 from leaderlease.client.transport.routes import Route, Routes
 
@@ -107,8 +108,9 @@ class Dialing:
 
     def _pause(self, now: Instant, most_ms: float) -> None:
         self._turn += 1
-        pause_ms = min(most_ms, BACKOFF_FIRST_MS << min(self._turn, 10))
-        self._wait, self._is_pausing = (now, pause_ms * (1 + self._chance()) / 2), True
+        pause_ms = doubled(self._turn, first=BACKOFF_FIRST_MS, longest=most_ms)
+        self._wait = (now, jittered(pause_ms, chance=self._chance()))
+        self._is_pausing = True
 
 
 def _holders(head_start_ms: float) -> float:

@@ -10,6 +10,7 @@ import math
 from collections.abc import Callable
 from typing import Final
 
+from leaderlease.backoff import doubled
 from leaderlease.client.core.clock import Instant, elapsed_ms
 from leaderlease.client.transport.routes import Route, Routes
 
@@ -63,7 +64,7 @@ class Reserve:
     def next(self, current: Route, now: Instant) -> Route | None:
         """Plan an attempt, and return its route when it is due. Each attempt takes the next route."""
         if self._wait is None:
-            pause_ms = min(PAUSE_MAX_MS, PAUSE_FIRST_MS << min(self._attempts, 10))
+            pause_ms = doubled(self._attempts, first=PAUSE_FIRST_MS, longest=PAUSE_MAX_MS)
             self._wait = (now, pause_ms * (1 + 2 * self._chance()) / 3)
         if self.due_ms(now) <= 0 and not self._has_turn:
             self._wait, self._has_turn = (now, self._turns.take(now)), True

@@ -15,6 +15,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from leaderlease.backoff import grown
 from leaderlease.controller.injection.inject import VOLUME_STATE
 from leaderlease.controller.kube.resource import ANNOTATION_STATUS, INJECTED, LABEL_INJECT, Json, Pod
 from leaderlease.parsing.workloads import value_at
@@ -117,5 +118,5 @@ def evicted(pods: Sequence[Pod], progress: Progress, now_s: float) -> Progress:
 
 def postponed(progress: Progress, now_s: float) -> Progress:
     """Return the progress after an eviction that was not possible (rule 5)."""
-    retry_s = min(RETRY_MAX_S, max(RETRY_FIRST_S, progress.retry_s * RETRY_GROWTH))
+    retry_s = grown(progress.retry_s, first=RETRY_FIRST_S, longest=RETRY_MAX_S, factor=RETRY_GROWTH)
     return replace(progress, retry_s=retry_s, due_s=now_s + retry_s)

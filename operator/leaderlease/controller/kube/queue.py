@@ -13,7 +13,7 @@ import time
 from collections.abc import Awaitable, Callable, Hashable
 from typing import Final, Generic, TypeVar
 
-from leaderlease.controller.kube.backoff import doubled_s
+from leaderlease.backoff import doubled, jittered
 
 BACKOFF_FIRST_S: Final = 0.2
 BACKOFF_MAX_S: Final = 30.0
@@ -158,8 +158,8 @@ class Queue(Generic[Key]):
     def _backoff_s(self, key: Key) -> float:
         failures = self._failures.get(key, 0)
         self._failures[key] = failures + 1
-        limit_s = doubled_s(BACKOFF_FIRST_S, BACKOFF_MAX_S, failures)
-        return float(limit_s * random.uniform(0.5, 1.0))
+        limit_s = doubled(failures, first=BACKOFF_FIRST_S, longest=BACKOFF_MAX_S)
+        return jittered(limit_s, chance=random.random())
 
     def stop(self) -> None:
         """Forget all keys that wait."""

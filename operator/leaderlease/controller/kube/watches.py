@@ -28,8 +28,8 @@ import kopf
 import msgspec
 from kubernetes.aio import client
 
+from leaderlease.backoff import doubled
 from leaderlease.controller.kube.apiserver import connection_problem, items_of, message_of, tls_context
-from leaderlease.controller.kube.backoff import doubled_s
 from leaderlease.controller.kube.cache import WATCHED
 from leaderlease.controller.kube.conditions import TRUE, Condition
 from leaderlease.controller.kube.resource import (
@@ -77,7 +77,7 @@ def selector_of(kind: Kind, pod_selector: str) -> str:
 
 def backoff_s(failures: int, longest_s: float = BACKOFF_MAX_S) -> float:
     """Return the pause after a number of consecutive failures, at least 1."""
-    return doubled_s(BACKOFF_FIRST_S, longest_s, failures - 1)
+    return doubled(failures - 1, first=BACKOFF_FIRST_S, longest=longest_s)
 
 
 async def session(configuration: client.Configuration, *outer: aiohttp.ClientMiddlewareType) -> kopf.AiohttpSession:

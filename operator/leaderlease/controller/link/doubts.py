@@ -12,7 +12,7 @@ from typing import Final
 
 import msgspec
 
-from leaderlease.controller.kube.backoff import doubled_s
+from leaderlease.backoff import doubled
 from leaderlease.controller.link.quorum_view import LeaseHistory, apply_info, apply_transition, end_term
 from leaderlease.wire.session import LeaseInfo, Transition
 
@@ -76,4 +76,4 @@ def again_in_s(info: LeaseInfo | None, attempts: int) -> float:
     """Return the pause before the next read: until the term would expire, or a growing one without a clear answer."""
     if info is not None and info.state == "held":
         return min(AGAIN_MAX_S, max(AGAIN_MIN_S, (info.remaining_ms or 0) / 1000))
-    return doubled_s(AGAIN_MIN_S, AGAIN_MAX_S, attempts)
+    return doubled(attempts, first=AGAIN_MIN_S, longest=AGAIN_MAX_S)

@@ -25,6 +25,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from leaderlease.backoff import grown
 from leaderlease.controller.kube.apiserver import CONFLICT, TOO_MANY, Api, ApiError
 from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.resource import GROUP, LEADER_QUORUM, Json
@@ -91,7 +92,7 @@ def decide(
     is_first_in_line = standing.role is Role.SILENT and (standing.pause_s or not found.endswith(CLAIMS))
     if not is_first_in_line:
         # This replica was rejected, or another one has claimed first.
-        pause_s = min(PAUSE_MAX_S, max(PAUSE_FIRST_S, 2 * standing.pause_s))
+        pause_s = grown(standing.pause_s, first=PAUSE_FIRST_S, longest=PAUSE_MAX_S)
         return Standing(due_s=now_s + pause_s, pause_s=pause_s), found
     if now_s < standing.due_s:
         return standing, found

@@ -16,6 +16,7 @@ from typing import Any, Final
 
 import msgspec
 
+from leaderlease.backoff import doubled
 from leaderlease.errors import RemoteProtocolError
 from leaderlease.node.engine.core.background import STEP_ITEMS, Background
 from leaderlease.node.engine.core.chosen import Learner
@@ -411,7 +412,7 @@ class Driver(Hooks):
     def _run(self, attempt: Attempt, on_end: AttemptEnd, on_accept: Callable[[], None], sends: list[Send]) -> None:
         slowest_ms = max(self.round_trip_ms.values(), default=0.0)
         limit_ms = max(ATTEMPT_TIMEOUT_MS, ROUND_TRIPS_MAX * slowest_ms)
-        limit_ms = min(ATTEMPT_MAX_MS, limit_ms * 2 ** min(8, self._failures.get(attempt.key, 0)))
+        limit_ms = doubled(self._failures.get(attempt.key, 0), first=limit_ms, longest=ATTEMPT_MAX_MS)
         running = Running(attempt, on_end, on_accept, self.ports.now_us(), int(limit_ms * 1_000))
         self.attempts[attempt.key] = running
         if attempt.phase is Phase.ACCEPTING:

@@ -11,6 +11,7 @@ from collections import deque
 from functools import partial
 from typing import Final
 
+from leaderlease.backoff import doubled
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
 from leaderlease.paxos.ballot import Ballot
@@ -19,6 +20,7 @@ from leaderlease.paxos.register import Learned
 
 READ_AFTER_MS: Final = 500
 """Time from a refusal to the read of the register, when the value should be chosen. Doubles with each read."""
+READ_AFTER_MAX_MS: Final = 32_000
 READS_MAX: Final = 6
 """Maximum number of reads of one register. The next refused copy starts a new series."""
 READING_MAX: Final = 32
@@ -60,7 +62,8 @@ class ReadRepair:
         missed.ballot = max(missed.ballot, message.ballot)
 
     def _look_again(self, missed: _Missed) -> None:
-        self._driver.ports.call_later(READ_AFTER_MS << missed.reads, partial(self._queue, missed))
+        pause_ms = doubled(missed.reads, first=READ_AFTER_MS, longest=READ_AFTER_MAX_MS)
+        self._driver.ports.call_later(pause_ms, partial(self._queue, missed))
 
     def _queue(self, missed: _Missed) -> None:
         (self._due.appendleft if missed.is_lasting else self._due.append)(missed)

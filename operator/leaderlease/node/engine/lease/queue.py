@@ -12,6 +12,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from leaderlease.backoff import doubled
 from leaderlease.node.engine.lease.effects import (
     Announce,
     Answer,
@@ -110,7 +111,7 @@ class Queue(Holding):
 
     def _back_off(self) -> None:
         self.lease.failures += 1
-        limit_ms = min(BACKOFF_MAX_MS, BACKOFF_FIRST_MS << min(self.lease.failures, 10))
+        limit_ms = doubled(self.lease.failures, first=BACKOFF_FIRST_MS, longest=BACKOFF_MAX_MS)
         self._pause(1 + self.around.chance * limit_ms, "later")
 
     def asked(self, event: Asked) -> None:
