@@ -36,7 +36,7 @@ AROUND: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      "        self.begin()\n", "        pass\n",
      ("node/engine/grants/test_expiry.py::test_h6_a_node_that_was_restarted_notices_the_end_of_what_its_disk_held",)),
     ("what the ceiling refuses is never known", "R5c", "_subscribe",
-     "    driver.on_accept_rejected += [repair.on_accept_rejected]", "    pass",
+     "    hooks.on_accept_rejected += [repair.on_accept_rejected]", "    pass",
      ("node/engine/grants/test_read_repair.py::test_a_node_that_was_away_admits_by_what_was_declared_meanwhile",)),
     ("old keys are believed for ever", "R5c", "_subscribe",
      "[declarations.on_learned, authenticator.on_learned]", "[declarations.on_learned]",

@@ -51,7 +51,7 @@ EPOCHS: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      "sessions.declarations.begin()", "pass", (f"{F10}a_declaration_or_withdrawal_that_nobody_chose_stops_applying",)),
     ("keys that nobody chose outlive their epoch", "K3", "_begin_epoch",
      "engine.authenticator.begin()", "pass", (f"{F10}token_keys_that_nobody_chose_stop_applying",)),
-    ("a holder that nobody chose outlives its epoch", "K3", "Learner.replace",
+    ("a holder that nobody chose outlives its epoch", "K3", "ChosenValues.replace",
      "view.term, view.holder, view.history = term, holder, None", "return",
      (f"{F10}a_holder_that_nobody_chose_does_not_hide_the_next_one_from_watchers",)),
     ("a missed value is not stored", "R5c", "ReadRepair._found",

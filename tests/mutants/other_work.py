@@ -35,7 +35,7 @@ _OTHER_WORK: Final = (
      f"{N}s10_a_renewal_passes_bulk_data_that_a_member_has_not_read"),
     ("a job runs in one step", "in_steps", "done >= STEP_ITEMS", "False",
      f"{B}s10_the_longest_turn_does_not_grow_with_the_leases[close]"),
-    ("a prefix watch ignores a slow reader", "Learner.replay", "if is_congested():", "if False:",
+    ("a prefix watch ignores a slow reader", "ChosenValues.replay", "if is_congested():", "if False:",
      f"{B}a_prefix_watch_gets_every_lease_at_the_pace_of_its_client"),
     ("all overdue ballots end in one turn", "Driver._expire_old", "islice(overdue, STEP_ITEMS)", "overdue",
      f"{B}s10_ballots_that_time_out_together_end_in_steps"),

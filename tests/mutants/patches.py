@@ -433,7 +433,7 @@ MUTANTS = (
     Mutant("a late read brings old keys back", "H21", "Authenticator._take",
            "        if ballot < self._ballot:\n", "        if False:\n",
            ("node/engine/grants/test_read_repair.py::test_a_read_that_began_before_newer_keys_came_brings_the_old_ones_not_back",)),
-    Mutant("a watch hides what it missed", "H21", "Learner.chosen",
+    Mutant("a watch hides what it missed", "H21", "ChosenValues.record",
            "if value.term not in (before + 1, self.floor + 1) else", "if False else",
            (f"{NODES}::test_a_watch_says_where_it_has_missed_a_term",)),
     Mutant("the mirror is no hint", "H37", "_mirror",

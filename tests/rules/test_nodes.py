@@ -327,7 +327,7 @@ def test_a_watch_says_where_it_has_missed_a_term() -> None:
     cluster = Cluster()
     alice = _holding(cluster)
     seen: list[Transition] = []
-    cluster[3].driver.learner.subscribe(Watch(1, NAME, True, seen.append), 0)
+    cluster[3].driver.chosen.subscribe(Watch(1, NAME, True, seen.append), 0)
     cluster.loses = lambda source, target, message: target == "3"
     alice.release(ALICE)
     cluster.run()

@@ -97,7 +97,7 @@ def test_h28_hints_of_another_epoch_are_not_learned() -> None:
     """A node of an old configuration cannot tell this one who leads."""
     cluster = Cluster()
     cluster[1].driver.on_message("2", Chosen(2, KEY, ballot_of(12), VALUE, "acquired"))
-    assert not cluster[1].driver.learner.views
+    assert not cluster[1].driver.chosen.views
 
 
 def test_every_request_that_an_acceptor_weighs_has_a_field_for_the_epoch() -> None:

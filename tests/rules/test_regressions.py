@@ -120,7 +120,7 @@ def test_a_watch_says_where_it_has_missed_the_term_whose_end_it_hears_of() -> No
     alice.acquire(ALICE, duration_ms=None)
     cluster.run(100)
     seen: list[Transition] = []
-    cluster[3].driver.learner.subscribe(Watch(1, NAME, True, seen.append), 0)
+    cluster[3].driver.chosen.subscribe(Watch(1, NAME, True, seen.append), 0)
     cluster.loses = lambda source, target, message: target == "3"
     alice.release(ALICE)
     cluster.run()
@@ -136,11 +136,11 @@ def test_a_watch_says_where_it_has_missed_the_term_whose_end_it_hears_of() -> No
 def test_a_watch_that_goes_on_at_a_restarted_node_says_where_it_has_missed_a_term() -> None:
     """A node that starts knows the term on its disk, and not when it began: of term 2 it can only tell the end."""
     cluster = Cluster()
-    learner = cluster[3].driver.learner
-    learner.restore(NAME, Ballot(5, "1", 1), Value(2, BOB, 1_000))
-    learner.ended(NAME, 2, "expired")
+    chosen = cluster[3].driver.chosen
+    chosen.restore(NAME, Ballot(5, "1", 1), Value(2, BOB, 1_000))
+    chosen.ended(NAME, 2, "expired")
     seen: list[Transition] = []
-    learner.subscribe(Watch(1, NAME, True, seen.append), 1)
+    chosen.subscribe(Watch(1, NAME, True, seen.append), 1)
     assert [(transition.kind, transition.term, transition.holder) for transition in seen] == [("resync", 2, None)]
 
 

@@ -216,7 +216,7 @@ class Node:
         self.storage.on_step = lambda step: self.world.interruptions.reached(self, step)
         self._judge_promises(self.driver.acceptor)
         self._judge_when_alone()
-        self.driver.on_accepted.append(self._on_accepted)
+        self.driver.hooks.on_accepted.append(self._on_accepted)
         self.referee.restarted(self)
         engine = connect_parts(self.driver, name=self.name, auto_declare=self.world.plan.auto_declare)
         self.engine_parts = engine
@@ -246,7 +246,7 @@ class Node:
     def _judge_copies(self) -> None:
         """Show the checkers its timers as it seals and opens, and the values that it stores after a read."""
         driver = self.driver
-        on_sealed, on_open, learn = driver.on_sealed, driver.on_open, driver.learn
+        on_sealed, on_open, learn = driver.hooks.on_sealed, driver.hooks.on_open, driver.learn
 
         def judged_open(changed: list[Record], removed: list[str]) -> None:
             # Before the open renewals are repeated.
@@ -262,7 +262,7 @@ class Node:
                 self.referee.learns(self, learned)
             learn(learned)
 
-        driver.on_sealed, driver.on_open = judged_sealed, judged_open
+        driver.hooks.on_sealed, driver.hooks.on_open = judged_sealed, judged_open
         driver.learn = judged_learn  # type: ignore[method-assign]
         if driver.acceptor.is_sealed:
             self.world.timers.note(self)

@@ -192,7 +192,7 @@ def _leases(sessions: Sessions) -> Iterator[Metric]:
         leaders.append((int(register.is_live(now_ms)), labels))
         terms.append((register.value.term if register.value is not None else 0, labels))
         candidates.append((waiting.get(key, 0), labels))
-        view = driver.learner.views.get(key[len(LEASE) :])
+        view = driver.chosen.views.get(key[len(LEASE) :])
         if view is not None and (latest := _taken(view)) is not None:
             taken.append((latest, labels))
     yield _gauge("has_leader", "1 if the lease has a holder, as seen by this node.", leaders)

@@ -1,8 +1,8 @@
-"""What the learner sends to watches that begin, resume and end, and what it remembers of former holders."""
+"""What ``ChosenValues`` sends to watches that begin, resume and end, and what it remembers of former holders."""
 
 import pytest
 
-from leaderlease.node.engine.core.chosen import HISTORY_MAX, Learner, Watch, released_term
+from leaderlease.node.engine.core.chosen import HISTORY_MAX, ChosenValues, Watch, released_term
 from leaderlease.node.engine.core.stats import Stats
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Holder, Value
@@ -14,22 +14,22 @@ REQUEST, WALL_MS = 7, 1_234
 
 
 class Known:
-    """A learner under a clock that the test moves. Each chosen value has a higher ballot."""
+    """Chosen values under a clock that the test moves. Each chosen value has a higher ballot."""
 
     def __init__(self) -> None:
         self.stats, self.now_ms, self._counter = Stats(), 100, 0
-        self.learner = Learner(self.stats, lambda: WALL_MS, lambda: self.now_ms)
+        self.values = ChosenValues(self.stats, lambda: WALL_MS, lambda: self.now_ms)
 
     def choose(self, term: int, holder: Holder | None, reason: str = "", name: str = NAME) -> None:
         self._counter += 1
-        self.learner.chosen(name, Ballot(self._counter, "1", 1), Value(term, holder, 1_000), reason)
+        self.values.record(name, Ballot(self._counter, "1", 1), Value(term, holder, 1_000), reason)
 
     def watch(self, since: int = 0, prefix: str = NAME, *, is_exact: bool = True) -> list[Transition]:
         seen: list[Transition] = []
         watch = Watch(REQUEST, prefix, is_exact, seen.append)
-        self.learner.subscribe(watch, since)
+        self.values.subscribe(watch, since)
         if not is_exact:
-            list(self.learner.replay(watch, since, lambda: False))
+            list(self.values.replay(watch, since, lambda: False))
         return seen
 
 
@@ -55,10 +55,10 @@ def test_a_watch_that_has_ended_gets_nothing() -> None:
     known = Known()
     seen: list[Transition] = []
     watch = Watch(REQUEST, NAME, True, seen.append)
-    known.learner.subscribe(watch, 0)
-    assert (known.learner.is_watched(NAME), known.learner.is_watched("web/lock")) == (True, False)
-    known.learner.unsubscribe(watch)
-    known.learner.unsubscribe(watch)
+    known.values.subscribe(watch, 0)
+    assert (known.values.is_watched(NAME), known.values.is_watched("web/lock")) == (True, False)
+    known.values.unsubscribe(watch)
+    known.values.unsubscribe(watch)
     known.choose(1, ALICE)
     assert not seen
 
@@ -101,8 +101,8 @@ def test_a_dropped_lease_ends_for_present_and_returning_watchers() -> None:
     known.choose(2, ALICE)
     present = known.watch()
     for floor, expected in ((1, []), (2, [_told("expired", 2)]), (2, [_told("expired", 2)])):
-        known.learner.floor = floor
-        known.learner.forget(NAME)
+        known.values.floor = floor
+        known.values.forget(NAME)
         assert present[1:] == expected
     assert [known.watch(since) for since in range(4)] == [[], [_told("resync", 1)], [_told("resync", 2)], []]
     assert known.watch(1, is_exact=False) == []
@@ -114,7 +114,7 @@ def test_a_restored_lease_is_held_unless_it_was_released(
 ) -> None:
     """Its time without a holder counts from the start of the node."""
     known = Known()
-    known.learner.restore(NAME, Ballot(1, "0", 1), Value(4, ALICE, 1_000), is_released)
+    known.values.restore(NAME, Ballot(1, "0", 1), Value(4, ALICE, 1_000), is_released)
     assert known.watch() == [_told("state", 4, holder)]
     known.now_ms += 50
     known.choose(5, BOB)
@@ -127,7 +127,7 @@ def test_a_failover_counts_from_the_last_renewal() -> None:
     known.choose(1, ALICE)
     for term in (1, 2):
         known.now_ms += 5_000
-        known.learner.ended(NAME, term, "expired", known.now_ms - 1_500)
+        known.values.ended(NAME, term, "expired", known.now_ms - 1_500)
         known.choose(term + 1, BOB)
     assert (known.stats.expired, known.stats.leaderless_ms, known.stats.failover_seconds.sum_s) == (2, 3_000, 3.0)
 
@@ -143,7 +143,7 @@ def test_only_a_release_or_a_transfer_shows_that_the_holder_has_stopped(
     known = Known()
     known.choose(4, ALICE)
     known.choose(term, holder, reason)
-    assert [known.learner.has_released(NAME, who) for who in (ALICE, BOB)] == [has_released, False]
+    assert [known.values.has_released(NAME, who) for who in (ALICE, BOB)] == [has_released, False]
     assert released_term(Value(term, holder, 1_000), reason) == (4 if has_released else None)
 
 

@@ -19,7 +19,7 @@ def _holding(cluster: Cluster, name: str = NAME, duration_ms: int = 1_000) -> Cl
 
 def _watching(cluster: Cluster, member: int, name: str = NAME) -> list[Transition]:
     seen: list[Transition] = []
-    cluster[member].driver.learner.subscribe(Watch(1, name, True, seen.append), 1)
+    cluster[member].driver.chosen.subscribe(Watch(1, name, True, seen.append), 1)
     return seen
 
 
@@ -32,7 +32,7 @@ def test_h6_a_node_that_was_restarted_notices_the_end_of_what_its_disk_held() ->
     cluster = Cluster()
     _holding(cluster).cut()
     cluster.restart(3)
-    cluster[3].driver.learner.restore(NAME, *_accepted(cluster, 3))
+    cluster[3].driver.chosen.restore(NAME, *_accepted(cluster, 3))
     seen = _watching(cluster, 3)
     cluster.run(2_000)
     assert _kinds(seen) == ["expired"]

@@ -70,7 +70,7 @@ def test_h35_a_restarted_node_knows_the_holder_by_its_disk() -> None:
     cluster = Cluster()
     holding(cluster).cut()
     cluster.restart(2)
-    cluster[2].driver.learner.views.clear()
+    cluster[2].driver.chosen.views.clear()
     bob, again = cluster[2].client("bob"), cluster[2].client("alice, again")
     bob.acquire(BOB)
     cluster.run(10)

@@ -242,7 +242,7 @@ def test_preference_that_is_declared_later_counts(cluster: Cluster) -> None:
     ask(cluster[1].client(), "pod-2", 2)
     cluster.run(10)
     declare(cluster, preference="Priority")
-    assert [info.name for info in cluster[1].driver.waiting(Peek(1, KEY, 0))] == ["pod-2", "pod-1"]
+    assert [info.name for info in cluster[1].driver.hooks.waiting(Peek(1, KEY, 0))] == ["pod-2", "pod-1"]
     keep(cluster, holding, 2 * FAILBACK_CHECK_MS)
     assert [asked.successor for asked in holding.got(wire.StepDownRequested)] == ["pod-2"]
 
@@ -278,7 +278,7 @@ def test_a_node_reports_only_its_best_candidates(cluster: Cluster, monkeypatch: 
     for name in ("pod-0", "pod-3", "pod-2", "pod-1"):
         ask(cluster[1].client(), name)
         cluster.run(10)
-    assert [info.name for info in cluster[1].driver.waiting(Peek(1, KEY, 0))] == ["pod-1", "pod-2"]
+    assert [info.name for info in cluster[1].driver.hooks.waiting(Peek(1, KEY, 0))] == ["pod-1", "pod-2"]
 
 
 def test_leases_are_checked_in_turn_while_they_are_held(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -74,8 +74,8 @@ def test_the_best_candidate_that_answers_is_named(delay_ms: int | None, named: s
 def test_the_candidates_of_a_member_that_cannot_ask_them_still_count() -> None:
     cluster, alice = preferring()
     driver = cluster[2].driver
-    waiting = driver.waiting
-    driver.waiting = lambda peek: waiting(Peek(peek.epoch, peek.key, peek.request))
+    waiting = driver.hooks.waiting
+    driver.hooks.waiting = lambda peek: waiting(Peek(peek.epoch, peek.key, peek.request))
     Waiter(cluster[2], BOB, 9, delay_ms=None)
     cluster.run(2_000)
     assert successors(alice) == [BOB.name]

@@ -89,7 +89,7 @@ def test_a_read_that_began_before_newer_keys_came_brings_the_old_ones_not_back()
     ballot, value = register.accepted, register.value
     authenticator = cluster[3].authenticator
     _bring(cluster, "the new issuer")
-    for call in cluster[3].driver.on_learned:
+    for call in cluster[3].driver.hooks.on_learned:
         call(KEYS_KEY, ballot, value)
     assert authenticator._keys is not None
     assert authenticator._keys.issuer == "the new issuer"

@@ -248,7 +248,7 @@ def test_a_release_is_told_to_those_who_watch_and_to_those_who_wait() -> None:
     cluster.run(10)
     told: list[list[Any]] = [[], [], []]
     for number, inbox in enumerate(told, 1):
-        cluster[number].driver.learner.subscribe(Watch(1, NAME, True, inbox.append), 1)
+        cluster[number].driver.chosen.subscribe(Watch(1, NAME, True, inbox.append), 1)
     alice.release(ALICE)
     cluster.run(100)
     kinds = [[(transition.kind, transition.term) for transition in inbox] for inbox in told]
@@ -272,7 +272,7 @@ def test_a_late_copy_of_a_release_wakes_and_tells_nobody() -> None:
     cluster.run()
     holding(cluster, who=BOB)
     told: list[Any] = []
-    cluster[2].driver.learner.ended = lambda *end: told.append(end)
+    cluster[2].driver.chosen.ended = lambda *end: told.append(end)
     cluster[2].driver.on_message("1", copies[0])
     cluster.run(100)
     assert _holders(cluster) == ["bob"] * 3

@@ -76,7 +76,7 @@ def test_hints_about_other_registers_change_no_lease() -> None:
     """H21: a configuration or a declaration that was chosen is nobody's lease."""
     cluster = Cluster()
     cluster[1].driver.on_message("2", Chosen(1, "s/shop/lock", Ballot(9, "2", 1), Value(2, BOB, 1_000), "acquired"))
-    assert list(cluster[1].driver.learner.views) == []
+    assert list(cluster[1].driver.chosen.views) == []
     assert cluster[1].leases.states == {}
 
 

@@ -300,7 +300,7 @@ def test_a_lock_without_an_end_that_was_completed_is_announced_r7() -> None:
     cluster.run(100)
     assert not bob.got(Granted)
     assert heard == [("1", Value(1, CHARLIE, None)), ("3", Value(1, CHARLIE, None))]
-    assert cluster[2].driver.learner.views[NAME].holder == CHARLIE
+    assert cluster[2].driver.chosen.views[NAME].holder == CHARLIE
 
 
 def test_candidates_of_one_lease_and_what_waits_for_its_attempt_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -272,7 +272,7 @@ def test_a_member_that_missed_a_compaction_forgets_only_the_dropped_leases() -> 
     cluster.restart(3)
     cluster[1].ping()
     cluster.run(CHECK_MS)
-    assert list(cluster[3].driver.learner.views) == [NAME]
+    assert list(cluster[3].driver.chosen.views) == [NAME]
 
 
 def test_a_stopped_node_drops_nothing() -> None:

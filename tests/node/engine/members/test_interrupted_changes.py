@@ -104,7 +104,7 @@ def test_the_only_member_opens_after_a_crash_behind_its_seal() -> None:
     """It is its own source, so no page of another node prompts it."""
     cluster = Cluster(1)
     cluster[1].disk.configuration = cluster.configuration
-    cluster[1].driver.on_sealed = lambda: cluster.crash(1)
+    cluster[1].driver.hooks.on_sealed = lambda: cluster.crash(1)
     cluster[1].changes.answer(MembersRequest(1, compact=1))
     cluster.run(1_000)
     cluster.restart(1)

@@ -422,7 +422,7 @@ def test_the_watches_of_a_connection_end_with_it() -> None:
     client = cluster[1].client()
     client.tell(WatchRequest(1, NAME, True))
     client.cut()
-    assert not cluster[1].driver.learner._watches
+    assert not cluster[1].driver.chosen._watches
 
 
 def test_h16_a_grant_and_a_take_over_count_from_the_last_message_that_the_node_has_read() -> None:

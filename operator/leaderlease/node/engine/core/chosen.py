@@ -1,4 +1,4 @@
-"""The learner: the chosen values that this node knows, and the listeners for changes.
+"""The chosen values that this node knows, and the listeners for changes.
 
 Everything here can be out of date. It wakes candidates and feeds watchers, and decides nothing.
 """
@@ -47,7 +47,7 @@ class View(msgspec.Struct, eq=False, gc=False):
     history: tuple[Transition, ...] | None = None
 
 
-class Learner:
+class ChosenValues:
     """Views of all leases, their latest transitions, and the watches on them."""
 
     def __init__(self, stats: Stats, wall_ms: Callable[[], int], now_ms: Callable[[], int]) -> None:
@@ -67,7 +67,7 @@ class Learner:
         view.ended = "released" if value.holder is None or is_released else ""
         view.ended_at_ms = self._now_ms()
 
-    def chosen(self, name: str, ballot: Ballot, value: Value, reason: str) -> None:
+    def record(self, name: str, ballot: Ballot, value: Value, reason: str) -> None:
         """Handle a chosen value, unless it or a newer one is known already.
 
         Args:

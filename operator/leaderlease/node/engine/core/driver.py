@@ -19,10 +19,10 @@ import msgspec
 from leaderlease.backoff import doubled
 from leaderlease.errors import RemoteProtocolError
 from leaderlease.node.engine.core.background import STEP_ITEMS, Background
-from leaderlease.node.engine.core.chosen import Learner
+from leaderlease.node.engine.core.chosen import ChosenValues
 from leaderlease.node.engine.core.hooks import Hooks
 from leaderlease.node.engine.core.ports import Ports, Timer
-from leaderlease.node.engine.core.release_writer import Released
+from leaderlease.node.engine.core.release_writer import ReleaseWriter
 from leaderlease.node.engine.core.stats import Stats
 from leaderlease.paxos.acceptor import Acceptor, Ceiling, Effect, Persist, Record, Respond
 from leaderlease.paxos.ballot import ZERO
@@ -94,8 +94,8 @@ class Running:
         self.due_us = start_us + limit_us
 
 
-class Driver(Hooks):
-    """Acceptor, proposer and learner of one member.
+class Driver:
+    """The acceptor, the proposer and the chosen values of one member.
 
     Args:
         configuration: The voting members.
@@ -108,7 +108,7 @@ class Driver(Hooks):
     def __init__(
         self, configuration: Configuration, member: str, incarnation: int, storage: Storage, ports: Ports
     ) -> None:
-        super().__init__()
+        self.hooks = Hooks()
         loaded = storage.load()
         self.configuration = configuration
         self.quorum = configuration.quorum()
@@ -131,10 +131,10 @@ class Driver(Hooks):
         )
         self.sealed_ms = ports.now_ms() - MOVE_MAX_MS
         """When this node learned of the next epoch."""
-        self.released = Released(self.acceptor, storage, ports)
+        self.released = ReleaseWriter(self.acceptor, storage, ports)
         self.proposer = Proposer(member, incarnation)
         self.proposer.counter = self.acceptor.counter_max
-        self.learner = Learner(self.stats, ports.wall_ms, ports.now_ms)
+        self.chosen = ChosenValues(self.stats, ports.wall_ms, ports.now_ms)
         self.connected: set[str] = {member}
         """Reachable members, including this one."""
         self.reachable: set[str] = set()
@@ -178,10 +178,10 @@ class Driver(Hooks):
         handler = self.handlers.get(type(message))
         if handler is None:
             raise RemoteProtocolError(f"unexpected message {type(message).__name__}")
-        if self.is_stopped or (self.acceptor.next is not None and self.postpone(origin, message)):
+        if self.is_stopped or (self.acceptor.next is not None and self.hooks.postpone(origin, message)):
             return
         if origin and origin not in self.quorum.members and type(message) not in FROM_ANYBODY:
-            self.on_behind(origin)
+            self.hooks.on_behind(origin)
             return
         handler(origin, message)
         if self._local and not self._is_draining:
@@ -216,7 +216,7 @@ class Driver(Hooks):
             self.reaches.pop(member, None)
             self.round_trip_ms.pop(member, None)
             self.stats.peer(member).disconnected()
-        for call in self.on_peer_change:
+        for call in self.hooks.on_peer_change:
             call(member, is_up)
 
     def is_quorum_connected(self) -> bool:
@@ -285,11 +285,11 @@ class Driver(Hooks):
         effects = self.acceptor.persisted(record, self.ports.now_ms())
         self.released.note_soon()
         if isinstance(record, Record) and (is_learned or record.promised == record.accepted != ZERO):
-            for call in self.on_accepted:
+            for call in self.hooks.on_accepted:
                 call(record)
         self._carry_out(effects)
         if isinstance(record, Record) and record.key == SEAL_KEY:
-            self.on_sealed()
+            self.hooks.on_sealed()
         if self._local and not self._is_draining:
             self._drain()
 
@@ -314,7 +314,7 @@ class Driver(Hooks):
         self.connected = {self.member, *self.reachable & self.quorum.members}
         self.proposer.begin(self.epoch)
         self._failures.clear()
-        self.on_open(changed, [key for key, copied in planned.copies.items() if copied.value is None])
+        self.hooks.on_open(changed, [key for key, copied in planned.copies.items() if copied.value is None])
         for running in list(self.attempts.values()):
             # The end of one attempt can start another, which replaces a standby.
             if self.attempts.get(running.attempt.key) is running:
@@ -325,7 +325,7 @@ class Driver(Hooks):
 
     def _on_acceptor_request(self, origin: str, message: Prepare | Accept | Peek) -> None:
         if message.epoch < self.acceptor.latest_epoch and origin != self.member:
-            self.on_behind(origin)
+            self.hooks.on_behind(origin)
         effects = self.acceptor.handle(origin, message, self.ports.now_ms())
         if type(message) is Peek:
             effects = self._with_waiting(message, effects)
@@ -333,13 +333,13 @@ class Driver(Hooks):
             # After the acceptor has checked it: a poisoned counter must not become this proposer's own (H12).
             self.proposer.observe(message.ballot)  # type: ignore[union-attr]
             if type(message) is Accept and effects and type(effects[0]) is Respond and type(effects[0].reply) is Nack:
-                for call in self.on_accept_rejected:
+                for call in self.hooks.on_accept_rejected:
                     call(message)
         self._carry_out(effects)
 
     def _with_waiting(self, peek: Peek, effects: list[Effect]) -> list[Effect]:
         """Complete the answer to a peek with what the acceptor does not know."""
-        waiting, serves = self.waiting(peek), self.serves(peek.key)
+        waiting, serves = self.hooks.waiting(peek), self.hooks.serves(peek.key)
         return [
             Respond(effect.origin, msgspec.structs.replace(effect.reply, waiting=waiting, serves=serves))
             if type(effect) is Respond and type(effect.reply) is Peeked
@@ -349,7 +349,7 @@ class Driver(Hooks):
 
     def _on_renew(self, origin: str, message: Renew) -> None:
         if message.epoch < self.acceptor.latest_epoch:
-            self.on_behind(origin)
+            self.hooks.on_behind(origin)
         self.reply(origin, self.acceptor.renew(message, self.ports.now_ms()))
 
     def _on_sync_request(self, origin: str, message: SyncRequest) -> None:
@@ -363,7 +363,7 @@ class Driver(Hooks):
         epoch, reaches = self.acceptor.latest_epoch, tuple(sorted(self.reachable))
         self.reply(origin, Pong(message.request, message.sent_us, self.ports.now_us(), epoch, reaches))
         if message.unready is not None:
-            self.on_unready(message.unready)
+            self.hooks.on_unready(message.unready)
 
     def _on_pong(self, origin: str, message: Pong) -> None:
         now_us = self.ports.now_us()

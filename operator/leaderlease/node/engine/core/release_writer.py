@@ -18,7 +18,7 @@ NOTES_MAX: Final = 256
 """Maximum number of release notes queued for the disk, so that they do not delay the records of ballots."""
 
 
-class Released:
+class ReleaseWriter:
     """Applies releases to one acceptor, and writes them to disk."""
 
     def __init__(self, acceptor: Acceptor, storage: Storage, ports: Ports) -> None:

@@ -93,5 +93,5 @@ class ExpiryTimers:
         else:
             self._driver.acceptor.expire(key, now_ms)
             renewed_ms = expires_ms - expiry(register.value, 0)
-            self._driver.learner.ended(key[len(LEASE) :], register.value.term, "expired", renewed_ms)
+            self._driver.chosen.ended(key[len(LEASE) :], register.value.term, "expired", renewed_ms)
             self._leases.expired(key)

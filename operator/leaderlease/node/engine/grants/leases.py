@@ -139,7 +139,7 @@ class Leases:
             remaining_ms = register.remaining_ms(now_ms)  # type: ignore[assignment]
             is_awaited = lease.queue and lease.queue.has_other_than(value.nonce)
             if is_awaited or (remaining_ms and type(event) is events.Asked):
-                view = driver.learner.views.get(key[len(LEASE) :])
+                view = driver.chosen.views.get(key[len(LEASE) :])
                 promised, chosen, order = register.promised, view.ballot if view else ZERO, self._order(register)
         nodes = len(self._rank_of)
         return Around(
@@ -221,7 +221,7 @@ class Leases:
         """Let waiting candidates see a value that reached this disk after the news that it was chosen."""
         lease = self.states.get(record.key)
         if lease is not None and lease.queue and lease.attempt is None:
-            view = self._driver.learner.views.get(record.key[len(LEASE) :])
+            view = self._driver.chosen.views.get(record.key[len(LEASE) :])
             if view is not None and view.ballot == record.accepted:
                 self.take(record.key, events.Woken(0))
 
@@ -391,7 +391,7 @@ class Leases:
     def _announce(self, key: str, effect: effects.Announce) -> None:
         driver = self._driver
         driver.broadcast(Chosen(driver.epoch, key, effect.ballot, effect.value, effect.reason))
-        driver.learner.chosen(key[len(LEASE) :], effect.ballot, effect.value, effect.reason)
+        driver.chosen.record(key[len(LEASE) :], effect.ballot, effect.value, effect.reason)
 
     def stop_timers(self, key: str, effect: effects.StopTimers) -> None:
         """Notify all members that the holder has released a value."""
@@ -407,7 +407,7 @@ class Leases:
         value = driver.released.take(message)
         if value is None:
             return
-        driver.learner.ended(message.key[len(LEASE) :], value.term, "released")
+        driver.chosen.ended(message.key[len(LEASE) :], value.term, "released")
         is_mine = origin == driver.member
         if is_mine or message.key in self.states:
             self.take(message.key, events.TimersStopped(message.ballot, value, is_mine, plain_name(message.successor)))
@@ -424,15 +424,15 @@ class Leases:
             # Share the register's equal objects: a second copy per lease would take a fifth of a node's memory.
             ballot, value = register.accepted, register.value
         name = message.key[len(LEASE) :]
-        view = driver.learner.views.get(name)
+        view = driver.chosen.views.get(name)
         before = view.holder.nonce if view is not None and view.holder is not None else ""
         term = view.term if view is not None else 0
-        driver.learner.chosen(name, ballot, value, message.reason)
+        driver.chosen.record(name, ballot, value, message.reason)
         if message.key in self.states:
             ended = before if released_term(value, message.reason) == term and before != value.nonce else ""
             self.take(message.key, events.Learned(ballot, value, ended))
         holder = value.holder if before and value.duration_ms is not None else None
-        if holder is not None and holder.nonce == before and driver.learner.has_released(name, holder):
+        if holder is not None and holder.nonce == before and driver.chosen.has_released(name, holder):
             # Granted for a closed connection, while its holder released an earlier ballot.
             self.stop_timers(message.key, effects.StopTimers(frozenset({ballot}), value))
 

@@ -39,7 +39,7 @@ class _Missed:
 
 
 class ReadRepair:
-    """Reads what this node's acceptor refused, passes it to ``driver.on_learned``, and stores it."""
+    """Reads what this node's acceptor refused, passes it to ``driver.hooks.on_learned``, and stores it."""
 
     def __init__(self, driver: Driver, reads: Reads) -> None:
         self._driver = driver
@@ -87,7 +87,7 @@ class ReadRepair:
     def _found(self, missed: _Missed, reading: Reading) -> None:
         driver, key, value = self._driver, missed.key, reading.value
         if reading.state is not ReadState.UNAVAILABLE and value is not None:
-            for call in driver.on_learned:
+            for call in driver.hooks.on_learned:
                 call(key, reading.ballot, value)
             if reading.state is ReadState.CHOSEN:
                 driver.learn(Learned(key, reading.ballot, value, reading.remaining_ms or 0, reading.is_released))

@@ -1,4 +1,4 @@
-"""Keeps the learner's views in line with this member's registers, where no announcement does.
+"""Keeps ``ChosenValues`` in line with this member's registers, where no announcement does.
 
 Rule 1: announcements are sent once, and can be lost. An accepted value that is not announced soon is read from a
         majority, so that watchers here do not see the previous holder for a whole term.
@@ -22,7 +22,7 @@ READS_MAX: Final = 128
 
 
 class Views:
-    """Tells the learner of values that were stored before the start, copied, or accepted without an announcement."""
+    """Records the values that were stored before the start, copied, or accepted without an announcement."""
 
     def __init__(self, driver: Driver, reads: Reads) -> None:
         self._driver = driver
@@ -30,30 +30,30 @@ class Views:
         self._recent: dict[str, None] = {}
         self._due: dict[str, None] = {}
         self._is_planned = False
-        driver.learner.floor = driver.configuration.floor
+        driver.chosen.floor = driver.configuration.floor
         for key, register in driver.acceptor.registers.items():
             if key.startswith(LEASE) and register.value is not None:
-                driver.learner.restore(key[len(LEASE) :], register.accepted, register.value, register.is_released)
+                driver.chosen.restore(key[len(LEASE) :], register.accepted, register.value, register.is_released)
 
     def on_copied(self, record: Record) -> None:
         """Notify watchers of a value that was copied for a new epoch."""
         if record.key.startswith(LEASE) and record.value is not None:
-            learner, name = self._driver.learner, record.key[len(LEASE) :]
-            if name in learner.views or learner.is_watched(name):
-                if name in learner.views and learner.views[name].ballot > record.accepted:
-                    learner.replace(name, record.accepted, record.value)
-                learner.chosen(name, record.accepted, record.value, "")
+            chosen, name = self._driver.chosen, record.key[len(LEASE) :]
+            if name in chosen.views or chosen.is_watched(name):
+                if name in chosen.views and chosen.views[name].ballot > record.accepted:
+                    chosen.replace(name, record.accepted, record.value)
+                chosen.record(name, record.accepted, record.value, "")
                 self._end_if_over(record.key, record.value.term)
             else:
-                learner.restore(name, record.accepted, record.value, record.key not in self._driver.acceptor.guarded)
+                chosen.restore(name, record.accepted, record.value, record.key not in self._driver.acceptor.guarded)
 
     def on_removed(self, key: str) -> None:
         """Forget a lease that the copy for a new epoch lacks: a compaction has dropped it, or it was never chosen."""
-        learner, name = self._driver.learner, key[len(LEASE) :]
+        chosen, name = self._driver.chosen, key[len(LEASE) :]
         if key.startswith(LEASE):
-            learner.forget(name)
-            if name in learner.views:
-                learner.replace(name, ZERO, None)
+            chosen.forget(name)
+            if name in chosen.views:
+                chosen.replace(name, ZERO, None)
 
     def on_accepted(self, record: Record) -> None:
         """Expect the announcement of a value."""
@@ -77,7 +77,7 @@ class Views:
             register = driver.acceptor.registers.get(key)
             if key in self._recent or not key.startswith(LEASE) or register is None or register.value is None:
                 continue
-            view = driver.learner.views.get(key[len(LEASE) :])
+            view = driver.chosen.views.get(key[len(LEASE) :])
             if view is None or view.ballot < register.accepted:
                 reads += 1
                 self._reads.read(key, partial(self._found, key, register))
@@ -95,7 +95,7 @@ class Views:
             return  # A compaction has dropped it meanwhile.
         if reading.state is ReadState.CHOSEN and value is not None and reading.ballot == register.accepted:
             # The value does not say whether a vacant lease was released or revoked.
-            driver.learner.chosen(key[len(LEASE) :], reading.ballot, value, "" if value.holder else "resync")
+            driver.chosen.record(key[len(LEASE) :], reading.ballot, value, "" if value.holder else "resync")
             self._end_if_over(key, value.term)
         elif reading.state is ReadState.UNAVAILABLE or register.is_live(driver.ports.now_ms()):
             self._expect(key)
@@ -103,4 +103,4 @@ class Views:
     def _end_if_over(self, key: str, term: int) -> None:
         acceptor = self._driver.acceptor
         if key not in acceptor.guarded:
-            self._driver.learner.ended(key[len(LEASE) :], term, "expired" if key in acceptor.expired else "released")
+            self._driver.chosen.ended(key[len(LEASE) :], term, "expired" if key in acceptor.expired else "released")

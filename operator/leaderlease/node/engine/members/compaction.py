@@ -55,7 +55,7 @@ class Compaction:
         dropped = driver.acceptor.drop(keys[-DROPS_PER_TURN:], driver.configuration.floor)
         del keys[-DROPS_PER_TURN:]
         for key in dropped:
-            driver.learner.forget(key[len(LEASE) :])
+            driver.chosen.forget(key[len(LEASE) :])
         if dropped:
             driver.storage.drop(dropped, rest)
         else:

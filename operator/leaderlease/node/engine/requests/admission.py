@@ -151,9 +151,9 @@ class Admission:
             self._locks.look_up(lambda missing: self._admit_lock(session, message, missing))
             return
         self._locks.explain(LEASE + message.name, who)
-        learner = self._driver.learner
-        is_known = learner.has_heard_of(message.name, message.holder)
-        has_released = learner.has_released(message.name, message.holder)
+        chosen = self._driver.chosen
+        is_known = chosen.has_heard_of(message.name, message.holder)
+        has_released = chosen.has_released(message.name, message.holder)
         self._leases.take(LEASE + message.name, Asked(self._readiness.marked(who), is_known, has_released))
 
     def _admit_lock(self, session: Session, message: AcquireRequest, missing: str) -> None:

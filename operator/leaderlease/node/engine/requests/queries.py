@@ -181,19 +181,19 @@ class Queries:
             session.push(_hide_nonce(session, transition))
 
         watch = Watch(message.request, message.prefix, message.is_exact, push)
-        learner = self._driver.learner
+        chosen = self._driver.chosen
         if (replaced := session.watches.get(message.request)) is not None:
-            learner.unsubscribe(replaced)
+            chosen.unsubscribe(replaced)
         session.watches[message.request] = watch
-        learner.subscribe(watch, message.since)
+        chosen.subscribe(watch, message.since)
         if not watch.is_exact:
-            self._driver.background.run(learner.replay(watch, message.since, self._open_sessions[session]))
+            self._driver.background.run(chosen.replay(watch, message.since, self._open_sessions[session]))
 
     def on_unwatch(self, session: Session, message: UnwatchRequest) -> None:
         """End a watch."""
         watch = session.watches.pop(message.request, None)
         if watch is not None:
-            self._driver.learner.unsubscribe(watch)
+            self._driver.chosen.unsubscribe(watch)
 
     def on_verify(self, session: Session, message: VerifyRequest) -> None:
         """Answer whether a majority confirms that the term is current."""

@@ -186,7 +186,7 @@ class Sessions:
         """Handle a closed connection: its leases stay until they expire, and its watches end."""
         self.open_sessions.pop(session, None)
         for watch in session.watches.values():
-            self.driver.learner.unsubscribe(watch)
+            self.driver.chosen.unsubscribe(watch)
         self.leases.close(session)
 
     def receive(self, session: Session, message: Any) -> None:
