@@ -14,6 +14,7 @@ import pytest
 
 from e2e.harness import kube
 from e2e.harness.findings import findings
+from e2e.harness.journal import boottime_ms
 from e2e.harness.many import LEASES, Crowd, gather
 from e2e.harness.members import spread_members
 from e2e.harness.promise import Watch, watching
@@ -182,3 +183,12 @@ def deploy(
         assert app.journal.reigns(), f"nobody ever led {app.lease}: the checkers had nothing to check"
         leases = len(apps) + LEASES * ("crowd" in request.fixturenames)
         _check_promise(report, f"{request.node.name}, {app.name}", watch.weigh(app.holdings(), leases))
+
+
+@pytest.fixture
+def leader_stays(deploy: kube.Deploy) -> Iterator[None]:
+    """Run an application with sidecars, whose leader must keep its term without a break."""
+    app = deploy(3.0)
+    leader, began = app.leader(), boottime_ms()
+    yield
+    app.assert_uninterrupted(leader, began)

@@ -25,7 +25,6 @@ from support.levels import require
 
 pytestmark = [pytest.mark.e2e, pytest.mark.alone, pytest.mark.xdist_group("audit"), pytest.mark.timeout(600)]
 
-OPERATOR = f"{kube.NAMESPACE}:leaderlease-operator"
 PORTS = [{"name": "http", "port": 80, "targetPort": 8080}]
 SECOND = "audited"
 """A release of its own, for what only a first installation asks: with all nodes on one host, certificates from a Job,
@@ -87,20 +86,20 @@ def audit(log: None, installed: None, tmp_path_factory: pytest.TempPathFactory) 
 def exercise(app: App) -> None:
     """Elect, hand over, change, repair, restart the operator, delete."""
     leader = app.leader()
-    kube.until("the Service leads to the leader", lambda: traffic(app, "first") == [leader.uid])
+    kube.until("the Service leads to the leader", lambda: app.backends("first") == [leader.uid])
     kube.until("the leader is labelled", lambda: roles(app).get(leader.pod) == "leader")
 
     successor = next(pod["metadata"]["name"] for pod in app.pods() if pod["metadata"]["name"] != leader.pod)
     hand_over(app, leader.pod, successor)
     after = app.journal.next_reign(leader.term, 30)
     assert after.pod == successor
-    kube.until("the Service follows", lambda: traffic(app, "first") == [after.uid])
+    kube.until("the Service follows", lambda: app.backends("first") == [after.uid])
 
     app.patch({"leaderService": {"name": "first", "ports": [{**PORTS[0], "port": 81}]}, "leaseDuration": "4s"})
     kube.until("the Service is changed", lambda: ports(app, "first") == [81])
     app.patch({"leaderService": {"name": "second", "ports": PORTS}})
-    kube.until("the other Service is there", lambda: traffic(app, "second") == [after.uid])
-    kube.until("the first one is gone", lambda: ports(app, "first") is None and not traffic(app, "first"))
+    kube.until("the other Service is there", lambda: app.backends("second") == [after.uid])
+    kube.until("the first one is gone", lambda: ports(app, "first") is None and not app.backends("first"))
 
     leave_stray(app)
     kube.until("the stray is gone", lambda: kube.get("lease", "stray", "-n", app.namespace) is None)
@@ -129,12 +128,6 @@ def replace_nodes() -> None:
     kube.until("its new pod has that image", lambda: "there-is-none" in kube.kubectl(*images))
     kube.kubectl("set", "image", kube.QUORUM, f"node={image}", *where)
     kube.settle()
-
-
-def traffic(app: App, service: str) -> list[str]:
-    """Return the pods to which a Service leads."""
-    slices = kube.get("endpointslices", "-n", app.namespace, "-l", f"kubernetes.io/service-name={service}") or []
-    return [endpoint["targetRef"]["uid"] for one in slices for endpoint in one.get("endpoints") or []]
 
 
 def ports(app: App, service: str) -> list[int] | None:

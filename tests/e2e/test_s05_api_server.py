@@ -24,7 +24,7 @@ def test_api_server_away(deploy: Deploy, report: Report) -> None:
     """Renewals go on; a standby takes over; status, Service and Events show it after the return."""
     app = deploy(3.0, spec={"leaderService": SERVICE})
     leader = app.leader()
-    kube.until("the Service leads to the leader", lambda: traffic(app) == [leader.uid])
+    kube.until("the Service leads to the leader", lambda: app.backends("app-leader") == [leader.uid])
     with kube.broken(("api", "stop"), ("api", "start")) as began:
         kube.sleep_until(began + AWAY_S / 3 * 1000)
         app.journal.read()
@@ -34,7 +34,7 @@ def test_api_server_away(deploy: Deploy, report: Report) -> None:
         assert app.journal.leaderless_ms(after.at, boottime_ms() - 500) == []
     back = boottime_ms()
     kube.until("the status shows it", lambda: app.status().get("term") == after.term)
-    kube.until("the Service leads to the new leader", lambda: traffic(app) == [after.uid])
+    kube.until("the Service leads to the new leader", lambda: app.backends("app-leader") == [after.uid])
     kube.until("an Event tells", lambda: after.term in elected_terms(app))
     converged = (boottime_ms() - back) / 1000
     report.add(
@@ -46,12 +46,6 @@ def test_api_server_away(deploy: Deploy, report: Report) -> None:
     )
     assert after.uid != leader.uid
     assert app.status()["holder"]["podUID"] == after.uid
-
-
-def traffic(app: App) -> list[str]:
-    """Return the pods to which the leader Service leads."""
-    slices = kube.get("endpointslices", "-n", app.namespace, "-l", "kubernetes.io/service-name=app-leader") or []
-    return [endpoint["targetRef"]["uid"] for one in slices for endpoint in one.get("endpoints") or []]
 
 
 def elected_terms(app: App) -> list[int]:

@@ -28,8 +28,7 @@ def test_rolling_restart_of_the_quorum(deploy: Deploy, report: Report) -> None:
     now = app.leader()
     report.add("6 rolling restart of the quorum", seconds=round((ended - began) / 1000, 1), leases_lost=0)
     assert (now.uid, now.term) == (leader.uid, leader.term)
-    assert app.journal.leaderless_ms(began, boottime_ms() - 500) == []
-    assert app.journal.terms(began) == [leader.term]
+    app.assert_uninterrupted(leader, began)
 
 
 def test_rolling_update_of_the_application(deploy: Deploy, report: Report) -> None:

@@ -20,8 +20,7 @@ def test_operator_away(deploy: Deploy, report: Report) -> None:
     kube.until("the status shows it", lambda: app.status().get("term") == leader.term)
     with kube.operators_away() as began:
         kube.sleep_until(began + AWAY_S / 2 * 1000)
-        assert app.journal.leaderless_ms(began, boottime_ms() - 500) == []
-        assert app.journal.terms(began) == [leader.term]
+        app.assert_uninterrupted(leader, began)
         killed = boottime_ms()
         app.force_delete(leader.pod)
         after = app.journal.next_reign(leader.term, app.duration_s + 10)

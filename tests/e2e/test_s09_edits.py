@@ -26,13 +26,6 @@ def declared(app: App) -> None:
     kube.until("declared", is_declared, 30)
 
 
-def assert_goes_on(app: App, leader: Line, since_ms: float) -> None:
-    """The leader went on in its term, without a break."""
-    app.journal.read()
-    assert app.journal.leaderless_ms(since_ms, boottime_ms() - 500) == []
-    assert app.journal.terms(since_ms) == [leader.term]
-
-
 def assert_nobody_follows(app: App, leader: Line) -> None:
     """The leader goes, and nobody leads after it."""
     app.force_delete(leader.pod)
@@ -48,7 +41,7 @@ def test_edits(deploy: Deploy, report: Report) -> None:
     leader, began = app.leader(), boottime_ms()
     app.patch({"leaseDuration": "1s", "renewDeadline": "600ms", "retryPeriod": "150ms"})
     declared(app)
-    assert_goes_on(app, leader, began)
+    app.assert_uninterrupted(leader, began)
     app.force_delete(leader.pod)
     after = app.journal.next_reign(leader.term, 10)
     assert after.until - after.asked <= 1000
@@ -63,7 +56,7 @@ def test_edits(deploy: Deploy, report: Report) -> None:
         if edit is nobody:
             app.journal.wait("it steps down", lambda line, uid=leader.uid: line.uid == uid and not line.believes, 30)
         else:
-            assert_goes_on(app, leader, began)
+            app.assert_uninterrupted(leader, began)
         assert_nobody_follows(app, leader)
         admitted = boottime_ms()
         app.patch(undo)

@@ -29,21 +29,11 @@ def three_afterwards(installed: None) -> Iterator[None]:
 
 
 @pytest.fixture
-def leader_stays(deploy: Deploy) -> Iterator[None]:
-    """Run an application with sidecars, whose leader must keep its term without a break."""
-    app = deploy(3.0)
-    leader, began = app.leader(), boottime_ms()
-    yield
-    assert app.journal.terms(began) == [leader.term]
-    assert app.journal.leaderless_ms(began, boottime_ms() - 500) == []
-
-
-@pytest.fixture
 def sized_for_crowd(installed: None) -> Iterator[None]:
     """Restart the nodes with the CPU request that the crowd needs, and afterwards with the default."""
     request = f"node.resources.requests.cpu={CROWD_CPU}"
     try:
-        kube.helm("upgrade", kube.RELEASE, str(kube.CHART), "--reuse-values", "--set", request)
+        kube.upgrade("--set", request)
         kube.wait_restarted()
         yield
     finally:

@@ -71,11 +71,7 @@ def transfer(space: str) -> None:
 
 def drain(space: str) -> None:
     """Evict everything but the caller from the leader's host, also a node of the quorum and any operator."""
-    host = holder(space)["nodeName"]
-    try:
-        kube.kubectl("drain", host, "--ignore-daemonsets", "--delete-emptydir-data", "--pod-selector=app!=caller")
-    finally:
-        kube.kubectl("uncordon", host)
+    kube.drain(holder(space)["nodeName"], "--pod-selector=app!=caller")
     wait_rolled_out(space)
     kube.settle()
 

@@ -6,7 +6,6 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-import yaml
 
 from e2e.harness import kube
 from e2e.harness.journal import Line, boottime_ms
@@ -78,20 +77,13 @@ def wait_until_pods_trust(app: App, *, cas: int) -> None:
     )
 
 
-def upgrade(*arguments: str) -> int:
-    """Upgrade the installation, and return the revision."""
-    kube.helm("upgrade", kube.RELEASE, str(kube.CHART), "--reuse-values", *arguments)
-    return int(yaml.safe_load(kube.run("helm", "status", kube.RELEASE, *HERE, "-o", "json"))["version"])
-
-
 def assert_new_pod_joins(app: App, leader: Line, since_ms: float) -> None:
     """A new pod gets a sidecar that reaches the nodes, and the leader has kept its term without a break."""
     app.force_delete(next(pod["metadata"]["name"] for pod in app.pods() if pod["metadata"]["uid"] != leader.uid))
     kube.until("the pod is replaced", lambda: len(app.pods()) == 3)
     assert [len(pod["spec"].get("initContainers", ())) for pod in app.pods()] == [1, 1, 1]
     app.wait_ready()
-    assert app.journal.leaderless_ms(since_ms, boottime_ms() - 500) == []
-    assert app.journal.terms(since_ms) == [leader.term]
+    app.assert_uninterrupted(leader, since_ms)
 
 
 @pytest.fixture
@@ -108,7 +100,8 @@ def test_certificates_are_renewed_without_helm_and_survive_a_rollback(deploy: De
     app = deploy(10.0)
     leader, began = app.leader(), boottime_ms()
     patch(CRON_JOB, {"spec": {"suspend": True}})
-    first = upgrade("--set", "tls.selfSigned.schedule=* * * * *")
+    kube.upgrade("--set", "tls.selfSigned.schedule=* * * * *")
+    first = kube.current_revision()
     assert kube.quorum_condition(CONDITION) == ""
 
     expires = boottime_ms() + 1000 * LEFT_S
@@ -130,7 +123,7 @@ def test_certificates_are_renewed_without_helm_and_survive_a_rollback(deploy: De
     assert_new_pod_joins(app, leader, began)
 
     renewed = in_secrets()
-    upgrade()
+    kube.upgrade()
     assert in_secrets() == renewed
     kube.roll_back(first)
     assert in_secrets() == renewed
@@ -144,7 +137,8 @@ def test_replaced_cas_survive_a_rollback(deploy: Deploy, report: Report) -> None
     remount()
     app = deploy(10.0)
     leader, began = app.leader(), boottime_ms()
-    first, old = upgrade(), in_secrets()
+    kube.upgrade()
+    first, old = kube.current_revision(), in_secrets()
     kube.kubectl("annotate", *CAS, *HERE, "--overwrite", f"leaderlease.dev/rotate={time.time()}")
     run_job()
     wait_until_pods_trust(app, cas=2)
@@ -154,7 +148,7 @@ def test_replaced_cas_survive_a_rollback(deploy: Deploy, report: Report) -> None
     wait_until_pods_trust(app, cas=1)
     assert_new_pod_joins(app, leader, began)
 
-    upgrade()
+    kube.upgrade()
     rollback_s = kube.roll_back(first)
     assert in_secrets() == replaced
     assert bundles() == {replaced["webhook-tls"]["ca.crt"]}

@@ -1,36 +1,21 @@
 """Helm reports the true result of an update of the nodes, and can go back, while a leader keeps its term."""
 
-import json
-from collections.abc import Iterator
-
 import pytest
 
 from e2e.harness import kube
-from e2e.harness.journal import boottime_ms
-from e2e.harness.kube import Deploy
-from e2e.harness.members import quorum, until_members
+from e2e.harness.members import pod_uids, quorum, until_members
 from e2e.harness.report import Report
 from support.documented import kubernetes_command, type_in
 
-pytestmark = [pytest.mark.e2e, pytest.mark.alone, pytest.mark.nightly, pytest.mark.timeout(900)]
+pytestmark = [
+    pytest.mark.e2e,
+    pytest.mark.alone,
+    pytest.mark.nightly,
+    pytest.mark.timeout(900),
+    pytest.mark.usefixtures("leader_stays"),
+]
 
 WHERE = ("-n", kube.NAMESPACE)
-UPGRADE = ("upgrade", kube.RELEASE, str(kube.CHART), "--reuse-values")
-
-
-@pytest.fixture(autouse=True)
-def leader_stays(deploy: Deploy) -> Iterator[None]:
-    """Run an application whose leader must keep its term without a break."""
-    app = deploy(3.0)
-    leader, began = app.leader(), boottime_ms()
-    yield
-    assert app.journal.terms(began) == [leader.term]
-    assert app.journal.leaderless_ms(began, boottime_ms() - 500) == []
-
-
-def uids() -> list[str]:
-    """Return the uids of the nodes' pods, by ordinal."""
-    return [pod["metadata"]["uid"] for pod in kube.get("pods", *WHERE, "-l", kube.QUORUM_LABELS)]
 
 
 def counts() -> tuple[int, int]:
@@ -39,27 +24,22 @@ def counts() -> tuple[int, int]:
     return status.get("updatedReplicas", 0), status.get("readyReplicas", 0)
 
 
-def revision() -> int:
-    """Return the revision of the release."""
-    return int(json.loads(kube.run("helm", "status", kube.RELEASE, *WHERE, "-o", "json"))["version"])
-
-
 def test_atomic_upgrade_to_a_missing_image_fails_and_rolls_back() -> None:
-    before = uids()
+    before = pod_uids()
     options = ("--atomic", "--timeout=60s", "--set=images.agent.tag=missing")
-    printed = kube.run("helm", *UPGRADE, *WHERE, *options, is_checked=False)
+    printed = kube.run("helm", *kube.UPGRADE, *WHERE, *options, is_checked=False)
     assert "has been rolled back" in printed, printed
     assert counts() == (3, 3)
-    assert uids()[:2] == before[:2]
+    assert pod_uids()[:2] == before[:2]
     found = kube.get("events", "-n", "default", "--field-selector=reason=NodeFailing")
     assert any("leaderlease-node-2 cannot start (ErrImageNeverPull)" in one["message"] for one in found)
 
 
 def test_canary_and_documented_wait_end_when_their_nodes_are_ready(report: Report) -> None:
-    before = uids()
-    canary_s = kube.helm(*UPGRADE, "--set=node.logLevel=warning,node.updateStrategy.partition=2")
-    assert (counts(), uids()[:2]) == ((1, 3), before[:2])
-    kube.run("helm", *UPGRADE, *WHERE, "--set=node.updateStrategy.partition=0")
+    before = pod_uids()
+    canary_s = kube.upgrade("--set=node.logLevel=warning,node.updateStrategy.partition=2")
+    assert (counts(), pod_uids()[:2]) == ((1, 3), before[:2])
+    kube.run("helm", *kube.UPGRADE, *WHERE, "--set=node.updateStrategy.partition=0")
     assert counts()[0] < 3, "without --wait, Helm does not wait"
     type_in(kubernetes_command("upgrade.md", "rollout status"))
     assert counts() == (3, 3)
@@ -67,8 +47,8 @@ def test_canary_and_documented_wait_end_when_their_nodes_are_ready(report: Repor
 
 
 def test_rollback_across_a_resize() -> None:
-    before = revision()
-    kube.helm(*UPGRADE, "--set=node.replicas=5")
+    before = kube.current_revision()
+    kube.upgrade("--set=node.replicas=5")
     until_members(5)
     kube.roll_back(before)
     until_members(3)

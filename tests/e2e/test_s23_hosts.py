@@ -54,14 +54,6 @@ def hosts() -> list[str]:
     return [pod["spec"].get("nodeName", "") for pod in kube.get("pods", *WHERE, "-l", kube.QUORUM_LABELS)]
 
 
-def drain(host: str) -> None:
-    """Drain a host, and make it available again at once, as an upgrade of Kubernetes does."""
-    try:
-        kube.kubectl("drain", host, "--ignore-daemonsets", "--delete-emptydir-data")
-    finally:
-        kube.kubectl("uncordon", host)
-
-
 def is_spread() -> bool:
     """Return whether each node is healthy on its own host, and the status says so."""
     return sorted(hosts()) == sorted(kube.nodes()) and status().get("failuresTolerated") == 1
@@ -77,7 +69,7 @@ def test_leaders_continue_after_drains_and_the_loss_of_a_host(
     with kube.namespace(f"e2e-drains-{storage_class or 'bound'}") as space, watching() as watch:
         app = kube.deploy(space, tmp_path / "app")
         for host in kube.nodes():
-            drain(host)
+            kube.drain(host)
         began = time.monotonic()
         kube.until("the nodes are spread", is_spread, kube.SETTLE_TIMEOUT_S, poll_s=0.5)
         report.add(f"23 spread after drains, {storage_class or 'bound'}", seconds=round(time.monotonic() - began, 1))

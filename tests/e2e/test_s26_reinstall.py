@@ -12,7 +12,7 @@ import pytest
 from e2e.harness import kube
 from e2e.harness.journal import boottime_ms
 from e2e.harness.kube import App, Deploy
-from e2e.harness.members import events, lose_disks, quorum, until_members
+from e2e.harness.members import events, lose_disks, pod_uids, quorum, until_members
 from e2e.harness.report import Report
 from support.documented import type_in
 
@@ -73,11 +73,6 @@ def until_disks_lost() -> str:
         "the disks are lost", lambda: (one := condition("Available")).get("reason") == "DisksLost" and one
     )
     return command_in(found["message"])
-
-
-def node_uids() -> set[str]:
-    """Return the uids of the nodes' pods."""
-    return {pod["metadata"]["uid"] for pod in kube.get("pods", *WHERE, "-l", kube.QUORUM_LABELS)}
 
 
 def in_node(*arguments: str) -> str:
@@ -182,10 +177,10 @@ def test_refused_give_up_then_two_lost_disks_then_locks(deploy: Deploy, report: 
     assert not condition("GiveUpRefused")
     assert "jobs/migration" in in_node("get")
 
-    pods, confirmations = node_uids(), events("LocksEnded")
+    pods, confirmations = pod_uids(), events("LocksEnded")
     type_in(command_in(kube.until("locks wait", lambda: condition("LocksWaiting"))["message"]))
     kube.until("they are confirmed", lambda: events("LocksEnded") - confirmations and not condition("LocksWaiting"))
-    assert node_uids() == pods
+    assert pod_uids() == pods
     report.add("26 two lost disks", told_s=round(told_s, 1), leader_s=round((after.at - began) / 1000, 1))
 
     restored = f"leaderlease.dev/give-up={quorum()['status']['clusterUID']}/restored"

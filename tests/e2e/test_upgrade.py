@@ -73,7 +73,7 @@ def test_an_upgrade_and_the_way_back_keep_leases(
     release: Release, previous: Chart, deploy: Deploy, report: Report
 ) -> None:
     """Every pod is replaced twice, and the leader goes on in its term without a break."""
-    present, before = chart(kube.CHART), revision()
+    present, before = chart(kube.CHART), kube.current_revision()
     assert present.version != previous.version
     assert_runs(previous)
     app = deploy(3.0)
@@ -106,11 +106,6 @@ def test_an_upgrade_and_the_way_back_keep_leases(
     )
 
 
-def revision() -> int:
-    """Return the revision of the release."""
-    return int(yaml.safe_load(kube.run("helm", "status", kube.RELEASE, "-n", kube.NAMESPACE, "-o", "json"))["version"])
-
-
 def assert_runs(expected: Chart) -> None:
     """Pods are of a chart, and definitions have its schemas."""
     mark = f"leaderlease-{expected.version}"
@@ -128,5 +123,4 @@ def assert_goes_on(app: App, leader: Line, since_ms: float) -> None:
     """The leader went on in its term, without a break."""
     now = app.leader()
     assert (now.uid, now.term) == (leader.uid, leader.term)
-    assert app.journal.leaderless_ms(since_ms, boottime_ms() - 500) == []
-    assert app.journal.terms(since_ms) == [leader.term]
+    app.assert_uninterrupted(leader, since_ms)

@@ -24,6 +24,18 @@ def boottime_ms() -> float:
     return time.clock_gettime_ns(time.CLOCK_BOOTTIME) / 1e6
 
 
+def new_lines(folder: Path, offsets: dict[Path, int]) -> Iterator[tuple[Path, bytes]]:
+    """Yield the complete lines of each JSONL file after its offset, and advance the offset."""
+    for path in sorted(folder.glob("*.jsonl")):
+        with path.open("rb") as file:
+            file.seek(offsets.get(path, 0))
+            data = file.read()
+        complete = data[: data.rfind(b"\n") + 1]
+        offsets[path] = offsets.get(path, 0) + len(complete)
+        for line in complete.splitlines():
+            yield path, line
+
+
 @dataclass(frozen=True, slots=True)
 class Line:
     """One line of an application.
@@ -80,14 +92,7 @@ class Journal:
 
     def read(self) -> list[Line]:
         """Take what was written since the last call."""
-        new: list[Line] = []
-        for path in sorted(self.folder.glob("*.jsonl")):
-            with path.open("rb") as file:
-                file.seek(self._read.get(path, 0))
-                data = file.read()
-            whole = data[: data.rfind(b"\n") + 1]
-            self._read[path] = self._read.get(path, 0) + len(whole)
-            new += [_line(text) for text in whole.splitlines()]
+        new = [_line(text) for _, text in new_lines(self.folder, self._read)]
         new.sort(key=lambda line: line.at)
         self.lines += new
         self.latest.update((line.uid, line) for line in new)

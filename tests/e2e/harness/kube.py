@@ -34,6 +34,8 @@ CONSENT = "leaderlease-tests-may-break-this-cluster"
 """A ConfigMap in kube-system. Without it, KUBECONFIG may name somebody's real cluster by accident."""
 NAMESPACE = "leaderlease-system"
 RELEASE = "leaderlease"
+UPGRADE = ("upgrade", RELEASE, str(CHART), "--reuse-values")
+"""Helm's arguments for an upgrade that keeps the installed values."""
 QUORUM = "statefulset/leaderlease-node"
 QUORUM_LABELS = "app.kubernetes.io/component=node"
 OPERATOR = "deployment/leaderlease-operator"
@@ -187,6 +189,14 @@ def operators_away() -> Iterator[float]:
         kubectl("scale", OPERATOR, "-n", NAMESPACE, f"--replicas={replicas}")
 
 
+def drain(host: str, *options: str) -> None:
+    """Drain a host, and make it available again at once, as an upgrade of Kubernetes does."""
+    try:
+        kubectl("drain", host, "--ignore-daemonsets", "--delete-emptydir-data", *options)
+    finally:
+        kubectl("uncordon", host)
+
+
 def processes_of(uid: str) -> list[int]:
     """Return the processes of a pod; the nodes of the cluster run on this kernel."""
     found = []
@@ -242,6 +252,16 @@ def values(chart: Path = CHART) -> dict[str, Any]:
 def install(chart: Path = CHART) -> float:
     """Install or upgrade the chart, wait until it is ready, and return the seconds that it took."""
     return helm("upgrade", "--install", RELEASE, str(chart), "--create-namespace", "-f", "-", given=values(chart))
+
+
+def upgrade(*options: str) -> float:
+    """Upgrade the release with its installed values, wait until it is ready, and return the seconds that it took."""
+    return helm(*UPGRADE, *options)
+
+
+def current_revision() -> int:
+    """Return the revision of the release."""
+    return int(json.loads(run("helm", "status", RELEASE, "-n", NAMESPACE, "-o", "json"))["version"])
 
 
 def roll_back(revision: int) -> float:
@@ -372,6 +392,17 @@ class App:
     def leader(self, timeout_s: float = 60.0) -> Line:
         """Wait until somebody believes, and return the answer."""
         return until(f"somebody leads {self.lease}", self.journal.leader, timeout_s)
+
+    def assert_uninterrupted(self, leader: Line, since_ms: float) -> None:
+        """Check that the leader has kept its term without a gap since this time."""
+        gaps = self.journal.leaderless_ms(since_ms, boottime_ms() - 500)
+        terms = self.journal.terms(since_ms)
+        assert (gaps, terms) == ([], [leader.term]), f"expected only term {leader.term}; terms: {terms}, gaps: {gaps}"
+
+    def backends(self, service: str) -> list[str]:
+        """Return the UIDs of the pods behind a Service."""
+        slices = get("endpointslices", "-n", self.namespace, "-l", f"kubernetes.io/service-name={service}") or []
+        return [endpoint["targetRef"]["uid"] for one in slices for endpoint in one.get("endpoints") or []]
 
     def wait_ready(self, replicas: int = 3) -> None:
         """Wait until all pods are ready and answered under the present leader."""

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from e2e.harness import kube
+from e2e.harness.journal import new_lines
 from support.checkers.belief import check_belief
 from support.checkers.history import Event, Kind, parse_event
 from support.checkers.terms import check_tokens
@@ -66,16 +67,10 @@ class Crowd:
 
     def read(self) -> None:
         """Take what was written since the last call."""
-        for path in sorted(self.folder.glob("*.jsonl")):
-            with path.open("rb") as file:
-                file.seek(self._read.get(path, 0))
-                data = file.read()
-            whole = data[: data.rfind(b"\n") + 1]
-            self._read[path] = self._read.get(path, 0) + len(whole)
-            for line in whole.splitlines():
-                event = parse_event(line)
-                self._events.setdefault(path, []).append(event)
-                _follow(self._beliefs.setdefault(path, {}), event)
+        for path, line in new_lines(self.folder, self._read):
+            event = parse_event(line)
+            self._events.setdefault(path, []).append(event)
+            _follow(self._beliefs.setdefault(path, {}), event)
 
     def neglected(self, since_ms: float) -> list[str]:
         """Return the leases that nobody believed to hold at any time from then on."""

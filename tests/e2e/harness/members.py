@@ -26,6 +26,11 @@ def healthy_uids() -> set[str]:
     return {member["uid"] for member in quorum()["status"]["members"] if member["health"] == "Healthy"}
 
 
+def pod_uids() -> list[str]:
+    """Return the uids of the nodes' pods, by ordinal."""
+    return [pod["metadata"]["uid"] for pod in kube.get("pods", "-n", kube.NAMESPACE, "-l", kube.QUORUM_LABELS)]
+
+
 def events(reason: str) -> set[str]:
     """Return the names of the Events about quorums that have this reason."""
     found = kube.get("events", "-n", "default", "--field-selector", f"reason={reason}")
