@@ -46,7 +46,7 @@ TESTS_OF = {
     "paxos": ["rules", "paxos", "node"],
     "node": ["rules", "node", "client/test_declarations.py"],
     "client": ["rules/test_r6.py", "client/core", "client/test_lease.py"],
-    "sidecar": _each("sidecar/test_", "candidate.py candidate_times.py identity.py parts.py view.py"),
+    "sidecar": _each("sidecar/test_", "candidate.py candidate_times.py identity.py successor.py view.py"),
     "run": _each("run/test_", "deadlines.py wrapper_times.py"),
 }
 """The tests for each package."""

@@ -92,9 +92,10 @@ def test_the_token_of_a_leader_is_that_of_its_lease() -> None:
 def test_h21_what_nobody_has_confirmed_for_long_is_no_answer() -> None:
     """It counts from the question to the majority, not from the answer; then nobody is named any more."""
     told = Told()
+    assert told.view.document().is_stale
     asked = told.clock()
     told.now_ms += 4_000
-    told.view.confirm("pod-b", 9, asked)
+    assert told.view.confirm("pod-b", 9, asked)
     told.now_ms += STALE_MS - 4_000
     document = told.view.document()
     assert (document.leader, document.is_stale, document.age_ms) == ("pod-b", False, int(STALE_MS))
@@ -102,6 +103,9 @@ def test_h21_what_nobody_has_confirmed_for_long_is_no_answer() -> None:
     told.now_ms += 1
     document = told.view.document()
     assert (document.leader, document.is_stale, told.view.is_stale()) == ("", True, True)
+    assert (document.name, document.term) == ("", 9)
+    assert not told.view.confirm("pod-b", 9, told.clock()), "the leader has not changed"
+    assert told.view.document().age_ms == 0
 
 
 def test_h21_a_doubt_ends_what_was_confirmed() -> None:
@@ -277,3 +281,27 @@ def test_h23_a_write_counts_as_published_while_it_waits_and_while_it_is_under_wa
     assert worker.join(PATIENCE_S)
     assert (file.reports(told.view), file.deadline_ms(told.view)) == (False, 0)
     assert not json.loads((tmp_path / "leader.json").read_text())["is_leader"]
+
+
+def test_older_terms_change_nothing() -> None:
+    """What arrives late, of a term that is over, is neither a leader nor a confirmation."""
+    told = Told()
+    view = told.view
+    view.confirm("new", 5, told.clock())
+    told.now_ms += 9_000
+    assert not view.confirm("old", 4, told.clock())
+    assert not view.observe("old", 4)
+    assert (view.document().leader, view.document().age_ms) == ("new", 9_000)
+
+
+def test_changes_of_the_leader_are_counted_once() -> None:
+    """The end of a term is no change of the leader; the next one is."""
+    view = Told().view
+    for leader, term in (("a", 1), ("a", 1), ("", 1), ("b", 2), ("", 2), ("a", 3)):
+        view.observe(leader, term)
+    assert view.changes == 3
+    view.observe("b", 4)
+    view.observe("", 5)
+    assert view.changes == 4
+    view.observe("c", 5)
+    assert view.changes == 5

@@ -126,3 +126,26 @@ async def test_hung_calls_are_bounded_and_their_late_tokens_are_ignored(
     mounted.set()
     await asyncio.wait(calls)
     assert token() == "new"
+
+
+async def test_token_is_read_for_each_connection(quorum: FakeQuorum, tmp_path: Path) -> None:
+    """A token that was renewed on disk is shown from the next connection on; one that is gone for now costs a retry."""
+    node = await quorum.node()
+    path = tmp_path / "token"
+    path.write_text("first")
+    failed = asyncio.Event()
+
+    def read() -> str:
+        try:
+            return path.read_text()
+        except OSError:
+            failed.set()
+            raise
+
+    async with asyncio.timeout(10), leaderlease.connect(node.endpoint, token=read):
+        assert (await quorum.received(wire.Hello)).token == "first"
+        path.unlink()
+        node.cut()
+        await failed.wait()
+        path.write_text("second")
+        assert (await quorum.received(wire.Hello, 2)).token == "second"
