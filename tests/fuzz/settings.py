@@ -27,7 +27,6 @@ from leaderlease.controller.kube.resource import declaration, lease_spec
 from leaderlease.controller.quorums.own_quorum import read_own_quorum
 from leaderlease.errors import ConfigError
 from leaderlease.node.config import check_config, parse_peers
-from leaderlease.node.engine.grants.declarations import check_spec
 from leaderlease.node.engine.requests.auth import encode_keys
 from leaderlease.parsing.hosts import parse_address
 from leaderlease.parsing.manifests import read_documents, split_documents
@@ -36,6 +35,7 @@ from leaderlease.parsing.times import format_duration, parse_duration, parse_sec
 from leaderlease.parsing.values import parse_switch
 from leaderlease.sidecar.config import parse_gate, parse_listen
 from leaderlease.wire.session import Spec
+from leaderlease.wire.spec import check_spec
 
 _scratch = tempfile.TemporaryDirectory(prefix="fuzz-settings-")
 FILE = Path(_scratch.name) / "file"

@@ -30,6 +30,7 @@ GROUPS = {
         "node/engine/members/",
         *_each("node/engine/core/", "chosen driver"),
         *_each("node/engine/grants/", "declarations preferences read_repair readiness views"),
+        "wire/spec",
     ],
     # The code that tells an application that it leads, and when its work must end. Never add a function that sends
     # signals, or a test that starts a watchdog: changed code could hit any process.
@@ -45,6 +46,7 @@ GROUPS = {
 TESTS_OF = {
     "paxos": ["rules", "paxos", "node"],
     "node": ["rules", "node", "client/test_declarations.py"],
+    "wire": ["node/engine/grants/test_declarations.py", "node/engine/requests"],
     "client": ["rules/test_r6.py", "client/core", "client/test_lease.py"],
     "sidecar": _each("sidecar/test_", "candidate.py candidate_times.py identity.py successor.py view.py"),
     "run": _each("run/test_", "deadlines.py wrapper_times.py"),

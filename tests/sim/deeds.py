@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 
 from leaderlease.client.core.campaign import Campaign, Phase
 from leaderlease.node.engine.core.client_session import LEASE
-from leaderlease.paxos.lease import PREFERENCES
 from leaderlease.wire import session as wire
+from leaderlease.wire.spec import PREFERENCES
 from sim.actor import Actor
 
 if TYPE_CHECKING:

@@ -15,7 +15,7 @@ from leaderlease.client import arguments
 from leaderlease.errors import ConfigError, LeaderLeaseError
 from leaderlease.parsing.files import decode, read_text
 from leaderlease.parsing.times import format_duration
-from leaderlease.wire.session import Spec
+from leaderlease.wire.spec import Spec, check_spec
 
 if TYPE_CHECKING:
     from leaderlease.client.sdk import Client
@@ -34,8 +34,13 @@ OUT_OF_DATE: Final = (
 
 
 @click.command(short_help="List, export and apply the declarations.")
-@click.option("--apply", "file", type=click.Path(path_type=Path, readable=False), metavar="FILE",
-              help="Declare everything in this export; - reads standard input. Other declarations stay.")  # fmt: skip
+@click.option(
+    "--apply",
+    "file",
+    type=click.Path(path_type=Path, readable=False),
+    metavar="FILE",
+    help="Declare everything in this export; - reads standard input. Other declarations stay.",
+)
 @connection_options
 @output_option
 def declarations(file: Path | None, connection: Connection, output: str) -> None:
@@ -91,18 +96,12 @@ async def _export(connection: Connection, client: "Client") -> tuple[dict[str, S
 
 
 async def _apply(client: "Client", wanted: dict[str, Spec]) -> None:
+    from leaderlease.client.queries import declare_spec
+
     try:
-        await _for_each(list(wanted), lambda name: client.declare(name, **_arguments(wanted[name])))
+        await _for_each(list(wanted), lambda name: declare_spec(client, name, wanted[name]))
     except LeaderLeaseError as error:
         raise type(error)(f"{error}. A part of the file may have been applied; you can repeat the command") from error
-
-
-def _arguments(spec: Spec) -> dict[str, Any]:
-    """Return the arguments of ``Client.declare``, which takes times as texts."""
-    return {
-        field.removesuffix("_ms"): format_duration(value) if field.endswith("_ms") else value
-        for field, value in msgspec.structs.asdict(spec).items()
-    }
 
 
 async def _for_each(names: Sequence[str], request: Callable[[str], Awaitable[T]]) -> list[T]:
@@ -144,8 +143,7 @@ def _read(file: Path) -> dict[str, Spec]:
 
 
 def _read_item(item: object) -> tuple[str, Spec]:
-    from leaderlease.client.queries import checked_spec
-    from leaderlease.node.engine.grants.declarations import check_spec
+    from leaderlease.client.queries import normalize_spec
 
     if not isinstance(item, dict) or not {"name", "duration_ms"} <= item.keys():
         raise ConfigError(f"it must have a name and a duration_ms, like the items of `{EXPORT}`")
@@ -161,5 +159,5 @@ def _read_item(item: object) -> tuple[str, Spec]:
             raise ConfigError(f"the field {key!r} is unknown; use {', '.join(types)}")
     spec = Spec(**fields)
     check_spec(spec)
-    checked_spec(**_arguments(spec))
+    normalize_spec(spec)
     return arguments.lease_name(item["name"]), spec

@@ -14,7 +14,7 @@ from click.core import ParameterSource
 
 from leaderlease.parsing.bounds import WIRE_INTEGER_MAX
 from leaderlease.parsing.names import parse_lease, plain_identity
-from leaderlease.parsing.times import format_duration, parse_duration, parse_seconds, parse_span
+from leaderlease.parsing.times import format_duration, parse_duration, parse_seconds
 from leaderlease.parsing.values import parse_restriction, parse_switch, refuse
 
 
@@ -83,15 +83,6 @@ def kubeconfig_options(command: Any) -> Any:
 def seconds(least_s: float, most_s: float = math.inf) -> Parsed:
     """Return the type of a time limit, which a command gets in seconds."""
     return Parsed("time", lambda value, field: parse_seconds(value, field, least_s, most_s))
-
-
-def span(least_ms: int, most_ms: int, *, is_empty_zero: bool = False) -> Parsed:
-    """Return the type of a time that may be 0, which a command gets as a text."""
-
-    def read(value: Any, field: str) -> str:
-        return format_duration(parse_span(0 if is_empty_zero and value == "" else value, field, least_ms, most_ms))
-
-    return Parsed("time", read)
 
 
 def _term(value: Any, field: str) -> int:

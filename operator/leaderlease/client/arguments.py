@@ -13,8 +13,9 @@ from typing import Final, SupportsFloat
 import msgspec
 
 from leaderlease.parsing.bounds import WIRE_INTEGER_MAX, WIRE_INTEGER_MIN
+from leaderlease.parsing.fields import ChoiceField, TimeField
 from leaderlease.parsing.names import NAME_CHARS_MAX, parse_name, parse_nonce, plain_identity
-from leaderlease.parsing.times import parse_duration, parse_seconds, parse_span
+from leaderlease.parsing.times import parse_duration, parse_seconds
 from leaderlease.parsing.values import (
     TEXT_CHARS_MAX,
     is_encodable,
@@ -82,9 +83,9 @@ def token(value: object) -> str:
     return text(found, "token").strip()
 
 
-def choice(value: object, field: str, allowed: tuple[str, ...]) -> str:
-    """Return one of ``allowed``."""
-    return parse_choice(_as_text(value), field, allowed)
+def choice(value: object, field: ChoiceField) -> str:
+    """Return one of the words that a field allows."""
+    return parse_choice(_as_text(value), field.name, field.allowed)
 
 
 def lease_name(value: object) -> str:
@@ -113,9 +114,9 @@ def duration(value: object) -> int | None:
     return parse_duration(_as_number(value))
 
 
-def span(value: object, field: str, least_ms: int, most_ms: int) -> int:
+def span(value: object, field: TimeField) -> int:
     """Return a time in milliseconds that is 0, or lies within the bounds."""
-    return parse_span(_as_number(value), field, least_ms, most_ms)
+    return field.parse(_as_number(value), field.name)
 
 
 def seconds(value: object, field: str = "timeout") -> float:

@@ -80,6 +80,11 @@ def format_duration(duration_ms: int | None) -> str:
     return f"{seconds}.{rest:03}".rstrip("0").rstrip(".") + "s"
 
 
+def format_range(least_ms: int, most_ms: int) -> str:
+    """Format two bounds for display: ``100ms to 1h``."""
+    return f"{format_duration(least_ms)} to {format_duration(most_ms)}"
+
+
 def format_rounded(time_ms: int) -> str:
     """Format milliseconds for people, rounded down to at most two units: ``7s``, ``3m12s``, ``5h20m``, ``4d``."""
     seconds = time_ms // 1_000
@@ -93,7 +98,7 @@ def format_rounded(time_ms: int) -> str:
 
 
 def _bounds(least_ms: int, most_ms: int) -> str:
-    return f"from {format_duration(least_ms)} to {format_duration(most_ms)}"
+    return f"from {format_range(least_ms, most_ms)}"
 
 
 def _whole(value: object, field: str, also: str = "") -> float:

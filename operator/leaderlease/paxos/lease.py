@@ -17,6 +17,7 @@ from leaderlease.parsing.bounds import DURATION_MIN_MS as DURATION_MIN_MS
 from leaderlease.parsing.bounds import NONCE_HEX as NONCE_HEX
 from leaderlease.parsing.bounds import PRIORITY_MAX as PRIORITY_MAX
 from leaderlease.parsing.bounds import TERM_MAX as TERM_MAX
+from leaderlease.parsing.times import format_duration, format_range
 
 DURATION_DEFAULT_MS: Final = 3_000
 LOCK_DELAY_MAX_MS: Final = 3_600_000
@@ -29,14 +30,6 @@ MARGIN_SHARE: Final = 50
 """The margin is one part in fifty, 2 %, of the duration, and at least ``MARGIN_MIN_MS``."""
 DIGESTS_KEPT: Final = 512
 """Size of the digest cache. A proposing node needs a value's digest up to four times within milliseconds."""
-RENEW_DEADLINE_MIN_MS: Final = 50
-"""A shorter deadline would pass before the round that grants the lease has finished."""
-RETRY_PERIOD_MIN_MS: Final = 10
-NO_FAILBACK_MAX_MS: Final = 3_650 * 86_400_000
-MODES: Final = ("Active", "Paused", "ObserveOnly")
-"""``Active`` admits new holders. The other two do not, and with ``ObserveOnly`` the operator leaves routing alone."""
-PREFERENCES: Final = ("None", "Priority", "Ordinal", "NewestReplicaSet")
-"""The policies that rank the candidates of a lease."""
 
 
 class Holder(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -101,9 +94,12 @@ def check_value(value: Value) -> None:
     if not 0 <= value.term <= TERM_MAX:
         raise ConfigError(f"term: {value.term} must be from 0 to 2^53 - 1")
     if value.duration_ms is not None and not DURATION_MIN_MS <= value.duration_ms <= DURATION_MAX_MS:
-        raise ConfigError(f"duration: {value.duration_ms} ms must be from 100ms to 1h")
+        allowed = format_range(DURATION_MIN_MS, DURATION_MAX_MS)
+        raise ConfigError(f"duration: {value.duration_ms} ms must be from {allowed}")
     if not 0 <= value.lock_delay_ms <= LOCK_DELAY_MAX_MS:
-        raise ConfigError(f"lock_delay: {value.lock_delay_ms} ms must be from 0 to 1h")
+        raise ConfigError(
+            f"lock_delay: {value.lock_delay_ms} ms must be from 0 to {format_duration(LOCK_DELAY_MAX_MS)}"
+        )
     if value.holder is not None and len(value.holder.nonce) != NONCE_HEX:
         raise ConfigError(f"nonce: must be {NONCE_HEX} hexadecimal digits")
 

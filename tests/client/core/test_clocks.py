@@ -8,7 +8,8 @@ import pytest
 from leaderlease.client.core.campaign import Campaign
 from leaderlease.client.core.clock import Instant, elapsed_ms, system_clock
 from leaderlease.client.core.keepalive import KeepAlives, Pace, pace_of
-from leaderlease.paxos.lease import RETRY_PERIOD_MIN_MS, RHO_PPM_DEFAULT, RHO_PPM_WITHOUT_RAW_CLOCK, Holder
+from leaderlease.paxos.lease import RHO_PPM_DEFAULT, RHO_PPM_WITHOUT_RAW_CLOCK, Holder
+from leaderlease.wire.spec import RETRY_PERIOD
 
 PACE = Pace(100.0, 300.0)
 
@@ -53,7 +54,7 @@ def test_an_answer_answers_what_was_sent_before_it_and_nothing_later() -> None:
 
 def test_no_declaration_makes_a_client_renew_without_a_pause() -> None:
     """A retry period of 1 ms is the shortest that is allowed."""
-    assert pace_of(3_000, retry_period_ms=1).period_ms == RETRY_PERIOD_MIN_MS
+    assert pace_of(3_000, retry_period_ms=1).period_ms == RETRY_PERIOD.least_ms
 
 
 @pytest.mark.parametrize(

@@ -28,8 +28,8 @@ from leaderlease.client.lease import Lease as AsyncLease
 from leaderlease.client.origin import elsewhere
 from leaderlease.client.queries import Declaration, Duration
 from leaderlease.errors import ConfigError, ConnectionFailed, LeaderLeaseError
-from leaderlease.paxos.lease import PREFERENCES
 from leaderlease.wire import session as wire
+from leaderlease.wire.spec import MODE, PREFERENCE
 
 T = TypeVar("T")
 STOP_TIMEOUT_S: Final = 5.0
@@ -263,32 +263,33 @@ class Client:
         duration: Duration = "3s",
         lock_delay: str | int | float = 0,
         identities: Sequence[str] = (),
-        mode: str = "Active",
+        mode: str = MODE.default,
         service_accounts: Sequence[str] = (),
         pods: Sequence[str] | None = None,
         source: str = "",
         renew_deadline: str | int | float = 0,
         retry_period: str | int | float = 0,
-        preference: str = PREFERENCES[0],
+        preference: str = PREFERENCE.default,
         no_failback: str | int | float = 0,
         after: int | None = None,
     ) -> int:
         """The same as ``leaderlease.Client.declare``."""
-        spec: dict[str, Any] = {
-            "duration": duration,
-            "lock_delay": lock_delay,
-            "identities": identities,
-            "mode": mode,
-            "service_accounts": service_accounts,
-            "pods": pods,
-            "source": source,
-            "renew_deadline": renew_deadline,
-            "retry_period": retry_period,
-            "preference": preference,
-            "no_failback": no_failback,
-            "after": after,
-        }
-        return self._call(self._inner.declare(name, **spec))
+        work = self._inner.declare(
+            name,
+            duration=duration,
+            lock_delay=lock_delay,
+            identities=identities,
+            mode=mode,
+            service_accounts=service_accounts,
+            pods=pods,
+            source=source,
+            renew_deadline=renew_deadline,
+            retry_period=retry_period,
+            preference=preference,
+            no_failback=no_failback,
+            after=after,
+        )
+        return self._call(work)
 
     def declared(self, prefix: str = "") -> dict[str, wire.Spec]:
         """The same as ``leaderlease.Client.declared``."""

@@ -6,8 +6,8 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from leaderlease.client.core.clock import Instant, Readings, elapsed_ms
-from leaderlease.paxos.lease import RETRY_PERIOD_MIN_MS
 from leaderlease.wire.session import KeepAlive
+from leaderlease.wire.spec import RETRY_PERIOD
 
 IDLE_PERIOD_MS: Final = 10_000
 """Longest keepalive period. Keepalives let an idle session detect that its node has failed."""
@@ -50,7 +50,7 @@ def pace_of(duration_ms: int | None, renew_deadline_ms: int = 0, retry_period_ms
     if renew_deadline_ms:
         period_ms = min(period_ms, renew_deadline_ms / RENEWALS_PER_DEADLINE)
     if retry_period_ms:
-        period_ms = min(period_ms, max(retry_period_ms, RETRY_PERIOD_MIN_MS))
+        period_ms = min(period_ms, max(retry_period_ms, RETRY_PERIOD.least_ms))
     answer_ms = third_ms
     if renew_deadline_ms:
         answer_ms = min(answer_ms, (renew_deadline_ms - period_ms) * 2 / 3)

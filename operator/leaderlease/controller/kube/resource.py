@@ -7,17 +7,11 @@ from typing import Any, Final
 
 import msgspec
 
-from leaderlease.parsing.times import parse_duration, parse_span
+from leaderlease.parsing.times import parse_duration
 from leaderlease.parsing.values import SWITCHES, split_list
-from leaderlease.paxos.lease import (
-    DURATION_MAX_MS,
-    DURATION_MIN_MS,
-    LOCK_DELAY_MAX_MS,
-    NO_FAILBACK_MAX_MS,
-    RENEW_DEADLINE_MIN_MS,
-    RETRY_PERIOD_MIN_MS,
-)
+from leaderlease.paxos.lease import DURATION_MAX_MS
 from leaderlease.wire.session import Spec
+from leaderlease.wire.spec import LOCK_DELAY, MODE, NO_FAILBACK, PREFERENCE, RENEW_DEADLINE, RETRY_PERIOD, can_retry
 
 GROUP: Final = "leaderlease.dev"
 VERSION: Final = "v1alpha1"
@@ -341,7 +335,7 @@ class Candidates(msgspec.Struct, frozen=True, rename="camel"):
 class Preference(msgspec.Struct, frozen=True, rename="camel"):
     """``spec.preference``."""
 
-    policy: str = "None"
+    policy: str = PREFERENCE.default
     no_failback: str = ""
 
 
@@ -353,7 +347,7 @@ class LeaseSpec(msgspec.Struct, frozen=True, rename="camel"):
     renew_deadline: str = ""
     retry_period: str = ""
     lock_delay: str = "0s"
-    mode: str = "Active"
+    mode: str = MODE.default
     candidates: Candidates = Candidates()
     preference: Preference = Preference()
     leader_service: LeaderService | None = None
@@ -396,15 +390,15 @@ def declaration(spec: LeaseSpec, pods: Sequence[Pod]) -> Spec:
     admitted = None
     if selector is not None:
         admitted = tuple(sorted(p.uid for p in pods if not p.is_over and selector.matches(p.labels)))
-    delay_ms = parse_span(spec.lock_delay or 0, "lockDelay", DURATION_MIN_MS, LOCK_DELAY_MAX_MS)
+    delay_ms = LOCK_DELAY.parse(spec.lock_delay, "lockDelay")
     preference = spec.preference
     duration_ms = parse_duration(spec.lease_duration, "leaseDuration") or DURATION_MAX_MS
     deadline_ms, retry_ms = duration_ms * 2 // 3, duration_ms // 6
     if spec.renew_deadline:
-        deadline_ms = parse_span(spec.renew_deadline, "renewDeadline", RENEW_DEADLINE_MIN_MS, DURATION_MAX_MS)
+        deadline_ms = RENEW_DEADLINE.parse(spec.renew_deadline, "renewDeadline")
         retry_ms = min(retry_ms, deadline_ms // 4)
     if spec.retry_period:
-        retry_ms = parse_span(spec.retry_period, "retryPeriod", RETRY_PERIOD_MIN_MS, DURATION_MAX_MS)
+        retry_ms = RETRY_PERIOD.parse(spec.retry_period, "retryPeriod")
         if not spec.renew_deadline:
             deadline_ms = _default_deadline_ms(duration_ms, retry_ms)
     return Spec(
@@ -417,7 +411,7 @@ def declaration(spec: LeaseSpec, pods: Sequence[Pod]) -> Spec:
         renew_deadline_ms=deadline_ms,
         retry_period_ms=retry_ms,
         preference=preference.policy,
-        no_failback_ms=parse_span(preference.no_failback or 0, "noFailback", 1, NO_FAILBACK_MAX_MS),
+        no_failback_ms=NO_FAILBACK.parse(preference.no_failback or 0, "noFailback"),
     )
 
 
@@ -425,6 +419,6 @@ def _default_deadline_ms(duration_ms: int, retry_ms: int) -> int:
     """Return the renewDeadline for a given retryPeriod. Nodes require more than 1.2 times that period."""
     rounded_down, rounded_up = duration_ms * 2 // 3, (duration_ms * 2 + 2) // 3
     for deadline_ms in (rounded_down, rounded_up, LONG_RETRY_DEADLINE_MS):
-        if retry_ms * 6 < deadline_ms * 5 and deadline_ms < duration_ms:
+        if can_retry(period_ms=retry_ms, deadline_ms=deadline_ms) and deadline_ms < duration_ms:
             return deadline_ms
     return rounded_down

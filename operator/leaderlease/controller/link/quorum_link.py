@@ -16,6 +16,7 @@ from typing import Any, Final
 import msgspec
 
 import leaderlease
+from leaderlease.client.queries import declare_spec
 from leaderlease.client.quorum import Quorum
 from leaderlease.client.sdk import Client
 from leaderlease.client.transport.standing import ask_standing
@@ -184,21 +185,7 @@ class QuorumLink:
         """
         client = self._connected()
         after = await self._generation(client, name)
-        await client.declare(
-            name,
-            duration="never" if spec.duration_ms is None else spec.duration_ms / 1000,
-            lock_delay=spec.lock_delay_ms / 1000,
-            identities=spec.identities,
-            mode=spec.mode,
-            service_accounts=spec.service_accounts,
-            pods=spec.pods,
-            source=spec.source,
-            renew_deadline=spec.renew_deadline_ms / 1000,
-            retry_period=spec.retry_period_ms / 1000,
-            preference=spec.preference,
-            no_failback=spec.no_failback_ms / 1000,
-            after=after,
-        )
+        await declare_spec(client, name, spec, after=after)
         if self.declared is not None:
             self.declared[name] = spec
 

@@ -13,7 +13,6 @@ from leaderlease.wire.session.admin import (
     KeysRequest,
     NodeStatus,
     RevokeRequest,
-    Spec,
     SpecsRequest,
     StatusRequest,
 )
@@ -61,6 +60,7 @@ from leaderlease.wire.session.queries import (
     VerifyRequest,
     WatchRequest,
 )
+from leaderlease.wire.spec import Spec
 
 __all__ = [
     "CANDIDATES_SHOWN",

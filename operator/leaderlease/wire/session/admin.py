@@ -1,8 +1,7 @@
 """The messages that declare and revoke leases, and administer a node."""
 
-import msgspec
-
 from leaderlease.wire.session.base import SessionMessage
+from leaderlease.wire.spec import Spec
 
 UNREADY_MAX = 4_096
 """Maximum number of pods in a report of unready pods. Further ones count as ready."""
@@ -14,36 +13,6 @@ class RevokeRequest(SessionMessage, frozen=True, tag="rev"):
     request: int
     name: str
     term: int
-
-
-class Spec(msgspec.Struct, frozen=True, array_like=True):
-    """The declaration of a lease: its second register.
-
-    Attributes:
-        duration_ms: None for a permanent lock.
-        lock_delay_ms: Time to wait after the lease expires before the next grant.
-        identities: Names of permitted holders; empty admits everybody.
-        mode: Active, Paused (no new holder) or ObserveOnly.
-        service_accounts: Service accounts of permitted pods, in the lease's own namespace; empty admits all.
-        pods: uids of permitted pods; None admits all.
-        source: ``kubernetes`` for the operator, empty for people. Each withdraws only its own declarations.
-        renew_deadline_ms: A holder stops if no renewal was confirmed for this time; 0 lets the client decide.
-        retry_period_ms: Time between two renewals; 0 lets the client decide. Both take effect with the next grant.
-        preference: One of ``PREFERENCES``.
-        no_failback_ms: Time that a holder keeps the lease before a preferred candidate can replace it.
-    """
-
-    duration_ms: int | None
-    lock_delay_ms: int = 0
-    identities: tuple[str, ...] = ()
-    mode: str = "Active"
-    service_accounts: tuple[str, ...] = ()
-    pods: tuple[str, ...] | None = None
-    source: str = ""
-    renew_deadline_ms: int = 0
-    retry_period_ms: int = 0
-    preference: str = "None"
-    no_failback_ms: int = 0
 
 
 class DeclareRequest(SessionMessage, frozen=True, tag="dec"):

@@ -5,10 +5,10 @@ import pytest
 
 from leaderlease.errors import ConfigError
 from leaderlease.node.engine.core.client_session import SPEC
-from leaderlease.node.engine.grants.declarations import IDENTITIES_MAX, check_spec
-from leaderlease.paxos.lease import LOCK_DELAY_MAX_MS, NO_FAILBACK_MAX_MS, Holder
+from leaderlease.paxos.lease import LOCK_DELAY_MAX_MS, Holder
 from leaderlease.paxos.messages import Prepare
 from leaderlease.wire import session as wire
+from leaderlease.wire.spec import IDENTITIES_MAX, NO_FAILBACK, check_spec
 from support.nodes import NAME, Cluster, declare, holding, of_kind
 from support.refusals import refused
 
@@ -102,7 +102,7 @@ def test_nonsense_is_refused_by_name(spec: wire.Spec, what: str | tuple[str, ...
         wire.Spec(3_000, renew_deadline_ms=50),
         wire.Spec(3_000, LOCK_DELAY_MAX_MS, tuple(f"pod-{number}" for number in range(IDENTITIES_MAX))),
         wire.Spec(None, preference="Priority"),
-        wire.Spec(3_000, preference="Priority", no_failback_ms=NO_FAILBACK_MAX_MS),
+        wire.Spec(3_000, preference="Priority", no_failback_ms=NO_FAILBACK.most_ms),
     ],
 )
 def test_sense_is_taken(spec: wire.Spec) -> None:

@@ -16,31 +16,17 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from leaderlease.errors import ConfigError
 from leaderlease.node.engine.core.client_session import SPEC
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
 from leaderlease.node.engine.core.sorted_names import SortedNames
 from leaderlease.node.engine.grants.carried_values import is_carried_declaration
-from leaderlease.parsing.names import plain_identity
-from leaderlease.parsing.times import format_duration
 from leaderlease.paxos.acceptor import Record
 from leaderlease.paxos.ballot import ZERO, Ballot
-from leaderlease.paxos.lease import (
-    DURATION_DEFAULT_MS,
-    LOCK_DELAY_MAX_MS,
-    MODES,
-    NO_FAILBACK_MAX_MS,
-    PREFERENCES,
-    RENEW_DEADLINE_MIN_MS,
-    RETRY_PERIOD_MIN_MS,
-    Value,
-    check_value,
-)
+from leaderlease.paxos.lease import DURATION_DEFAULT_MS, Value
 from leaderlease.paxos.proposer import Attempt, Outcome, Write
 from leaderlease.wire.session import Spec
 
-IDENTITIES_MAX: Final = 256
 UNDECLARED_TTL_MS: Final = 5_000
 """How long a node caches that a lease is undeclared before it asks a majority again."""
 UNDECLARED_MAX: Final = 20_000
@@ -66,53 +52,6 @@ OnEnd = Callable[[int, str, str], None]
 logger = logging.getLogger("leaderlease.declarations")
 _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(Spec)
-
-
-def check_spec(spec: Spec) -> None:
-    """Refuse an invalid specification.
-
-    Raises:
-        ConfigError: Names the field, the value and what is allowed.
-    """
-    check_value(Value(1, None, spec.duration_ms))
-    if not 0 <= spec.lock_delay_ms <= LOCK_DELAY_MAX_MS:
-        raise ConfigError(f"lock_delay: {spec.lock_delay_ms} ms must be from 0 to 1h")
-    if spec.mode not in MODES:
-        raise ConfigError(f"mode: {spec.mode!r} must be one of {', '.join(MODES)}")
-    if len(spec.identities) > IDENTITIES_MAX:
-        raise ConfigError(f"identities: {len(spec.identities)} names, at most {IDENTITIES_MAX}")
-    for name in spec.identities:
-        plain_identity(name, "identities")
-    _check_renewal(spec)
-    if spec.preference not in PREFERENCES:
-        raise ConfigError(f"preference: {spec.preference!r} must be one of {', '.join(PREFERENCES)}")
-    if not 0 <= spec.no_failback_ms <= NO_FAILBACK_MAX_MS:
-        raise ConfigError(f"no_failback: {spec.no_failback_ms} ms must be from 0 to 87600h")
-    if spec.no_failback_ms and spec.preference == PREFERENCES[0]:
-        raise ConfigError(f"no_failback: {spec.no_failback_ms} ms has no effect with preference {PREFERENCES[0]}")
-
-
-def _check_renewal(spec: Spec) -> None:
-    duration_ms, deadline_ms, period_ms = spec.duration_ms, spec.renew_deadline_ms, spec.retry_period_ms
-    if not deadline_ms and not period_ms:
-        return
-    duration, deadline, period = map(format_duration, (duration_ms, deadline_ms, period_ms))
-    if duration_ms is None:
-        raise ConfigError(
-            f"renew_deadline, retry_period: {deadline} and {period} must be 0s with duration never, because a "
-            "permanent lock has no deadline"
-        )
-    if deadline_ms and not RENEW_DEADLINE_MIN_MS <= deadline_ms < duration_ms:
-        raise ConfigError(
-            f"renew_deadline: {deadline} must be at least {format_duration(RENEW_DEADLINE_MIN_MS)}, and shorter than "
-            f"the duration, which is {duration}"
-        )
-    limit, limit_ms = ("renew_deadline", deadline_ms) if deadline_ms else ("duration", duration_ms)
-    if period_ms and not (period_ms >= RETRY_PERIOD_MIN_MS and period_ms * 6 < limit_ms * 5):
-        raise ConfigError(
-            f"retry_period: {period} must be at least {format_duration(RETRY_PERIOD_MIN_MS)}, and less than five "
-            f"sixths of the {limit}, which is {format_duration(limit_ms)}"
-        )
 
 
 class _Writing(NamedTuple):

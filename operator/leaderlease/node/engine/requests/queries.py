@@ -17,7 +17,7 @@ from leaderlease.node.engine.grants.declarations import Declarations
 from leaderlease.node.engine.grants.leases import Leases
 from leaderlease.node.engine.grants.preferences import Preferences
 from leaderlease.parsing.names import parse_name
-from leaderlease.paxos.lease import PREFERENCES, Value
+from leaderlease.paxos.lease import Value
 from leaderlease.wire.session import (
     CANDIDATES_SHOWN,
     DeclaredSpecs,
@@ -34,6 +34,7 @@ from leaderlease.wire.session import (
     WatchRequest,
 )
 from leaderlease.wire.session import Leases as LeasesAnswer
+from leaderlease.wire.spec import PREFERENCE
 
 WATCHES_MAX: Final = 64
 """Maximum number of watches per session."""
@@ -114,7 +115,7 @@ class Queries:
             remaining_ms=remaining_ms,
             acquired_at_ms=value.acquired_at_ms,
             candidates=candidates,
-            preference=self._preferences.of(name) or PREFERENCES[0],
+            preference=self._preferences.of(name) or PREFERENCE.default,
             unready=unready,
         )
 

@@ -16,7 +16,7 @@ from leaderlease.node.engine.core.client_session import Outbox, Session
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
 from leaderlease.node.engine.core.relayed import SENTENCE_CHARS_MAX, plain_name
-from leaderlease.node.engine.grants.declarations import Declarations, check_spec
+from leaderlease.node.engine.grants.declarations import Declarations
 from leaderlease.node.engine.grants.leases import Leases
 from leaderlease.node.engine.grants.locks import Locks
 from leaderlease.node.engine.grants.preferences import Preferences
@@ -55,6 +55,7 @@ from leaderlease.wire.session import (
     WatchRequest,
 )
 from leaderlease.wire.session.members import MembersRequest
+from leaderlease.wire.spec import check_spec
 
 OPEN_MAX: Final = 512
 """Open reads and ballots above which a flood of requests waits."""

@@ -1,0 +1,140 @@
+"""The declaration of a lease: its fields, their bounds, and the check that nodes apply.
+
+The SDK, the command line, the operator and the nodes all use these definitions. A test compares the CRD with them.
+"""
+
+from typing import Final
+
+import msgspec
+
+from leaderlease.errors import ConfigError
+from leaderlease.parsing.bounds import DURATION_MAX_MS, DURATION_MIN_MS
+from leaderlease.parsing.fields import ChoiceField, Field, TimeField
+from leaderlease.parsing.names import plain_identity
+from leaderlease.parsing.times import format_duration, format_range
+from leaderlease.paxos.lease import LOCK_DELAY_MAX_MS, Value, check_value
+
+IDENTITIES_MAX: Final = 256
+MODES: Final = ("Active", "Paused", "ObserveOnly")
+"""``Active`` admits new holders. The other two do not, and with ``ObserveOnly`` the operator leaves routing alone."""
+PREFERENCES: Final = ("None", "Priority", "Ordinal", "NewestReplicaSet")
+"""The policies that rank the candidates of a lease."""
+
+LOCK_DELAY: Final = TimeField(
+    name="lock_delay",
+    least_ms=DURATION_MIN_MS,
+    most_ms=LOCK_DELAY_MAX_MS,
+    summary=f"Time to wait after a lease expires before the next grant: {format_range(0, LOCK_DELAY_MAX_MS)}. "
+    "No wait after a release.",
+    is_empty_zero=True,
+)
+MODE: Final = ChoiceField(
+    name="mode",
+    allowed=MODES,
+    summary="Paused and ObserveOnly grant the lease to no new holder; the current holder keeps it.",
+)
+RENEW_DEADLINE: Final = TimeField(
+    name="renew_deadline",
+    # A shorter deadline would pass before the round that grants the lease has finished.
+    least_ms=50,
+    most_ms=DURATION_MAX_MS,
+    summary="A holder stops work when no renewal was confirmed for this time; 0s: the client decides.",
+)
+RETRY_PERIOD: Final = TimeField(
+    name="retry_period",
+    least_ms=10,
+    most_ms=DURATION_MAX_MS,
+    summary="Time between two renewals; 0s: a third of the renew deadline, or else of the duration.",
+)
+PREFERENCE: Final = ChoiceField(
+    name="preference",
+    allowed=PREFERENCES,
+    summary="Which waiting candidate gets the lease first.",
+)
+NO_FAILBACK: Final = TimeField(
+    name="no_failback",
+    least_ms=1,
+    most_ms=3_650 * 86_400_000,  # ten years
+    summary="Time that a holder keeps the lease before a preferred candidate can replace it.",
+)
+
+EXTRA_FIELDS: Final[tuple[Field, ...]] = (RENEW_DEADLINE, RETRY_PERIOD, PREFERENCE, NO_FAILBACK)
+"""Add a new field here. Nodes then check it, and ``leaderlease declare`` has a flag for it and prints it if set."""
+
+
+class Spec(msgspec.Struct, frozen=True, array_like=True):
+    """The declaration of a lease: its second register.
+
+    Attributes:
+        duration_ms: None for a permanent lock.
+        lock_delay_ms: Time to wait after the lease expires before the next grant.
+        identities: Names of permitted holders; empty admits everybody.
+        mode: Active, Paused (no new holder) or ObserveOnly.
+        service_accounts: Service accounts of permitted pods, in the lease's own namespace; empty admits all.
+        pods: uids of permitted pods; None admits all.
+        source: ``kubernetes`` for the operator, empty for people. Each withdraws only its own declarations.
+        renew_deadline_ms: A holder stops if no renewal was confirmed for this time; 0 lets the client decide.
+        retry_period_ms: Time between two renewals; 0 lets the client decide. Both take effect with the next grant.
+        preference: One of ``PREFERENCES``.
+        no_failback_ms: Time that a holder keeps the lease before a preferred candidate can replace it.
+    """
+
+    duration_ms: int | None
+    lock_delay_ms: int = 0
+    identities: tuple[str, ...] = ()
+    mode: str = MODE.default
+    service_accounts: tuple[str, ...] = ()
+    pods: tuple[str, ...] | None = None
+    source: str = ""
+    renew_deadline_ms: int = 0
+    retry_period_ms: int = 0
+    preference: str = PREFERENCE.default
+    no_failback_ms: int = 0
+
+
+def check_spec(spec: Spec) -> None:
+    """Refuse an invalid specification.
+
+    Raises:
+        ConfigError: Names the field, the value and what is allowed.
+    """
+    # Nodes accept any lock delay that an acceptor can store. Only clients apply the lower bound.
+    check_value(Value(term=1, duration_ms=spec.duration_ms, lock_delay_ms=spec.lock_delay_ms))
+    MODE.check(spec.mode)
+    if len(spec.identities) > IDENTITIES_MAX:
+        raise ConfigError(f"identities: {len(spec.identities)} names, at most {IDENTITIES_MAX}")
+    for name in spec.identities:
+        plain_identity(name, "identities")
+    _check_renewal(spec)
+    for field in EXTRA_FIELDS:
+        field.check(getattr(spec, field.attribute))
+    if spec.no_failback_ms and spec.preference == PREFERENCE.default:
+        raise ConfigError(f"no_failback: {spec.no_failback_ms} ms has no effect with preference {PREFERENCE.default}")
+
+
+def can_retry(*, period_ms: int, deadline_ms: int) -> bool:
+    """Return whether a failed renewal can be retried in time: the deadline must exceed 1.2 retry periods."""
+    return period_ms * 6 < deadline_ms * 5
+
+
+def _check_renewal(spec: Spec) -> None:
+    duration_ms, deadline_ms, period_ms = spec.duration_ms, spec.renew_deadline_ms, spec.retry_period_ms
+    if not deadline_ms and not period_ms:
+        return
+    duration, deadline, period = map(format_duration, (duration_ms, deadline_ms, period_ms))
+    if duration_ms is None:
+        raise ConfigError(
+            f"renew_deadline, retry_period: {deadline} and {period} must be 0s with duration never, because a "
+            "permanent lock has no deadline"
+        )
+    if deadline_ms and not RENEW_DEADLINE.least_ms <= deadline_ms < duration_ms:
+        raise ConfigError(
+            f"renew_deadline: {deadline} must be at least {format_duration(RENEW_DEADLINE.least_ms)}, and shorter than "
+            f"the duration, which is {duration}"
+        )
+    limit, limit_ms = ("renew_deadline", deadline_ms) if deadline_ms else ("duration", duration_ms)
+    if period_ms and not (period_ms >= RETRY_PERIOD.least_ms and can_retry(period_ms=period_ms, deadline_ms=limit_ms)):
+        raise ConfigError(
+            f"retry_period: {period} must be at least {format_duration(RETRY_PERIOD.least_ms)}, and less than five "
+            f"sixths of the {limit}, which is {format_duration(limit_ms)}"
+        )
