@@ -67,4 +67,4 @@ def test_one_lost_disk_waits_for_those_who_know(cli: Cli, tmp_path: Path) -> Non
         quorum.start_node(quorum.nodes[2])
         assert blank.process is not None
         assert blank.process.wait(30) == 78
-        assert said.BLANK in blank.complaint()
+        assert said.BLANK in blank.read_last_error()

@@ -25,7 +25,7 @@ BEHIND: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      "attempt.needs_silent_members()", "False", BALLOTS),
     ("an outbid holder pauses for long", "S12", "Holding._mended",
      "event.outcome is Outcome.PREEMPTED", "False", BALLOTS),
-    ("a holder that needs ballots waits for a silent node", "S12", "Links._better",
+    ("a holder that needs ballots waits for a silent node", "S12", "Links._choose_replacement",
      "best.resumes.failed and core.is_late(now)", "False", LEAVES),
     ("a holder trusts a node that resumes some leases", "S12", "SessionCore.has_gaps",
      " or self._resumes.failed > 0", "", LACKS),

@@ -26,7 +26,7 @@ _DISK_TIMEOUT: Final = (
      f"{T}restart_under_the_same_kernel_replaces_the_timeout_without_a_wait"),
     ("earlier releases open the disk of an heir", "R9e", "format_of", "if has_owner:", "if False:",
      f"{T}heir_waits_10_5_s_if_no_timeout_is_stored"),
-    ("the heir waits on a clock that NTP speeds up", "R9e", "outwait", "while (left_s", "if (left_s",
+    ("the heir waits on a clock that NTP speeds up", "R9e", "wait_for_last_owner", "while (left_s", "if (left_s",
      f"{S}wait_continues_if_the_clock_of_the_event_loop_is_fast"),
     ("a clean stop prevents a rollback", BESIDES, "Writer._give_up", "self._has_owner = False", "pass",
      f"{T}disk_has_format_3_until_a_clean_stop"),

@@ -20,7 +20,7 @@ GROUPS = {
         *_each("node/engine/requests/admission.", "_admit _add_candidate admit_again _is_held_by _refusal_reason"),
         *_each("node/engine/requests/queries.", "_verify"),
         *_each("client/core/", "campaign clock keepalive resumes tenures"),
-        *_each("client/core/session.", "open close tick due_ms campaign abandon release speaks_for give_up"),
+        *_each("client/core/session.", "open close tick due_ms campaign abandon release owns_nonce give_up"),
         *_each("client/core/session.", "receive _granted _refused _kept_alive _vouched_for _kept _extend"),
         *_each("client/core/session.", "_carry_out _ask _leave _begin count _greeted"),
         *_each("client/core/exchange.", "_release_at_node _release_once ask drop _send _replied"),

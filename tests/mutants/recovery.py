@@ -10,13 +10,14 @@ REFUSED = (f"{T}give_up_of_a_working_quorum_is_refused_for_good",)
 FOUNDERS = (f"{T}no_permit_unless_every_founder_is_blank_and_ready",)
 
 RECOVERY: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
-    ("a working quorum is given up", BESIDES, "_judge", "suffix != RESTORED", "False", REFUSED),
-    ("Ready pods do not prevent a give-up", BESIDES, "_judge", "counts_ready=True", "counts_ready=False", REFUSED),
-    ("a refused give-up is judged again", BESIDES, "_judge",
+    ("a working quorum is given up", BESIDES, "_judge_give_up", "suffix != RESTORED", "False", REFUSED),
+    ("Ready pods do not prevent a give-up", BESIDES, "_judge_give_up", "counts_ready=True", "counts_ready=False",
+     REFUSED),
+    ("a refused give-up is judged again", BESIDES, "_judge_give_up",
      "one.value == value for", "one.value == value and not one.refusal for", REFUSED),
-    ("restored disks cannot be given up", BESIDES, "_judge", "suffix != RESTORED", "True",
+    ("restored disks cannot be given up", BESIDES, "_judge_give_up", "suffix != RESTORED", "True",
      (f"{T}restored_disks_are_given_up_although_they_work",)),
-    ("a give-up of an earlier era counts", BESIDES, "_judge", "max(0, record.founded) <= era", "0 <= era",
+    ("a give-up of an earlier era counts", BESIDES, "_judge_give_up", "max(0, record.founded) <= era", "0 <= era",
      (f"{T}give_up_of_another_cluster_or_era_is_refused",)),
     ("the operator ignores marks", BESIDES, "observe", "max(one.mark, one.listed)", "one.listed",
      (f"{T}new_era_is_above_every_mark",)),

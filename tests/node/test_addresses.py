@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from leaderlease.node.addresses import addresses_to_dial, own_endpoint, passed_on
+from leaderlease.node.addresses import addresses_to_dial, endpoint_for_remote, own_endpoint
 from leaderlease.node.peer_directory import LEARNER, Directory
 from leaderlease.node.peers import Peers
 from leaderlease.paxos.membership import Configuration, Member
@@ -99,8 +99,8 @@ def test_a_node_announces_an_address_that_can_be_dialled(
 
 def test_a_loopback_address_does_not_leave_its_machine() -> None:
     loopback, other = MemberEndpoint("a", "127.0.0.1:7400"), MemberEndpoint("a", "10.0.0.1:7400")
-    assert [passed_on(one, is_local=True) for one in (loopback, other)] == [loopback, other]
-    assert [passed_on(one, is_local=False) for one in (loopback, other)] == [MemberEndpoint("a"), other]
+    assert [endpoint_for_remote(one, is_local=True) for one in (loopback, other)] == [loopback, other]
+    assert [endpoint_for_remote(one, is_local=False) for one in (loopback, other)] == [MemberEndpoint("a"), other]
 
 
 @pytest.mark.parametrize("right", ["configured", "stored", "announced"])
@@ -193,7 +193,7 @@ async def test_a_missing_member_is_dialled_every_two_seconds_at_each_address(
             await asyncio.Event().wait()
         raise ConnectionRefusedError
 
-    monkeypatch.setattr(names, "_ask", ask)
+    monkeypatch.setattr(names, "_start_resolver", ask)
     monkeypatch.setattr(names, "start_connection", connect)
     a = End("a", "a:9", {"a": "a:9", "b": "stored:1"}, b="configured:2")
     a.peers.links["b"].announced = "announced:3"

@@ -53,7 +53,7 @@ async def test_r9_who_may_not_speak_writes_nothing() -> None:
     loop = asyncio.get_running_loop()
     answers = [True]
     owner = Caller(PEER)
-    speaker = Connection(loop, PEER, owner, may_speak=lambda: answers[0])
+    speaker = Connection(loop, PEER, owner, owns_disk=lambda: answers[0])
     listening = await loop.create_server(lambda: speaker, "127.0.0.1", 0)
     reader = await call(listening, PEER)
     try:

@@ -11,7 +11,7 @@ import trustme
 
 from leaderlease.node import server as node_server
 from leaderlease.node.config import NodeConfig
-from leaderlease.node.descriptors import CONNECTIONS_MAX, RESERVED, make_room
+from leaderlease.node.descriptors import CONNECTIONS_MAX, RESERVED, raise_descriptor_limit
 from leaderlease.node.node import Node
 from leaderlease.node.server import Server
 from leaderlease.wire.codec import CLIENT
@@ -26,7 +26,7 @@ SELF = Hello("node", PROTOCOL_MIN, PROTOCOL_MAX)
 
 @pytest.fixture
 def limits(monkeypatch: pytest.MonkeyPatch) -> list[int]:
-    """The soft and the hard limit of open files, as ``make_room`` finds and leaves them."""
+    """The soft and the hard limit of open files, as ``raise_descriptor_limit`` finds and leaves them."""
     now = [1024, 1024]
     monkeypatch.setattr(resource, "getrlimit", lambda what: tuple(now))
     monkeypatch.setattr(resource, "setrlimit", lambda what, new: now.__setitem__(slice(None), new))
@@ -49,7 +49,7 @@ def test_the_bound_follows_the_limit(
 ) -> None:
     """The soft limit is what a container runtime happened to leave; the hard one is what is allowed."""
     limits[:] = soft, hard
-    assert make_room() == connections
+    assert raise_descriptor_limit() == connections
     assert limits == [soft_after, hard]
 
 

@@ -33,7 +33,7 @@ if os.fork() == 0:
     if os.fork() == 0:
         while os.getppid() == watchdog._pid:
             time.sleep(0.001)
-        watchdog._become(write, dict(os.environ))
+        watchdog._become_command(write, dict(os.environ))
     os._exit(0)
 os.close(write)
 os.read(read, 1)

@@ -96,7 +96,7 @@ class Run(WatchdogLink):
 async def run(quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Run]:
     """A wrapper for the test to start."""
     made = Run(quorum)
-    monkeypatch.setattr(wrapper, "complain", made.messages.append)
+    monkeypatch.setattr(wrapper, "print_error", made.messages.append)
     monkeypatch.setattr(wrapper, "boot_ms", lambda: clock().boot_ms)
     monkeypatch.setattr(asyncio.get_running_loop(), "add_signal_handler", made.add_handler)
     monkeypatch.setattr(wrapper.signal, "getsignal", lambda _: signal.SIG_DFL)

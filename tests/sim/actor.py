@@ -12,7 +12,7 @@ from leaderlease.client.core.events import Failure, Lapsed, Observed, Ready, Rej
 from leaderlease.client.core.session import SessionCore
 from leaderlease.client.transport.endpoints import Endpoint
 from leaderlease.client.transport.links import Dial, HangUp, Link, Links
-from leaderlease.client.transport.reserve import Reserve, Turns
+from leaderlease.client.transport.reserve import DialSchedule, Reserve
 from leaderlease.client.transport.routes import Routes
 from leaderlease.errors import RemoteProtocolError
 from leaderlease.paxos.lease import Holder
@@ -111,7 +111,7 @@ class Actor:
         self.asked_at: dict[str, set[str]] = {}
         self.routes = _routes(nodes)
         # Every third client behaves as with TLS.
-        reserve = None if sum(name.encode()) % 3 else Reserve(self.routes, Turns(), self.engine.random.random)
+        reserve = None if sum(name.encode()) % 3 else Reserve(self.routes, DialSchedule(), self.engine.random.random)
         self.links = Links(self.core, self.routes, self.routes.own[0], self.engine.random.random, reserve)
         self._timer: Timer | None = None
         self._flush_planned = False

@@ -42,7 +42,7 @@ def test_h25_a_row_of_a_kind_that_this_version_does_not_know_keeps_the_node_out(
     for kind, key, data, crc in rows:
         if kind != SUM:
             assert ledger.check(kind, key, data, crc) == ""
-    crc = ledger._enter(*strange)
+    crc = ledger._add_checksum(*strange)
     insert = "INSERT OR REPLACE INTO entry VALUES (?,?,?,?)"
     _change(database, (insert, (*strange, crc)), (insert, ledger.sum_row()))
     with pytest.raises(CorruptRecord, match="l/a"):

@@ -7,7 +7,7 @@ from leaderlease.client.core.clock import Instant
 from leaderlease.client.core.session import SessionCore
 from leaderlease.client.transport.endpoints import Endpoint
 from leaderlease.client.transport.links import Dial, HangUp, Link, Links, Unreachable
-from leaderlease.client.transport.reserve import Reserve, Turns
+from leaderlease.client.transport.reserve import DialSchedule, Reserve
 from leaderlease.client.transport.routes import Routes
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire
@@ -74,7 +74,7 @@ class Mover:
         level: What the nodes claim in their hellos.
     """
 
-    def __init__(self, cluster: Cluster, endpoints: str | list[str] = "123", turns: Turns | None = None) -> None:
+    def __init__(self, cluster: Cluster, endpoints: str | list[str] = "123", turns: DialSchedule | None = None) -> None:
         self.cluster = cluster
         self.core = SessionCore(rho_ppm=500)
         routes = Routes([Endpoint(name, 0) for name in endpoints], has_tls=False)

@@ -25,7 +25,7 @@ class _Queued(io.RawIOBase):
         self._is_log = is_log
         self._error: OSError | None = None
         # The thread stays, because the log matters most when no further thread can be started.
-        self._backlog = Backlog("log", self._tell, linger_s=None)
+        self._backlog = Backlog("log", self._report_dropped, linger_s=None)
 
     def writable(self) -> bool:
         return True
@@ -44,7 +44,7 @@ class _Queued(io.RawIOBase):
             raise error
         return len(data)
 
-    def _tell(self, lines: int) -> None:
+    def _report_dropped(self, lines: int) -> None:
         if self._is_log:
             self._send(f"leaderlease: warning: {NOTICE % lines}\n".encode())
         else:
@@ -66,16 +66,16 @@ class _Queued(io.RawIOBase):
 def queue_stderr() -> None:
     """Make ``sys.stderr`` write through a queue. A stream that a program has put in its place is left alone."""
     if sys.__stderr__ is not None and sys.stderr is sys.__stderr__:
-        sys.stderr = _queued(sys.stderr, is_log=True)
+        sys.stderr = _queue_stream(sys.stderr, is_log=True)
 
 
 def queue_stdout() -> None:
     """The same for ``sys.stdout``."""
     if sys.__stdout__ is not None and sys.stdout is sys.__stdout__:
-        sys.stdout = _queued(sys.stdout, is_log=False)
+        sys.stdout = _queue_stream(sys.stdout, is_log=False)
 
 
-def _queued(stream: TextIO, *, is_log: bool) -> TextIO:
+def _queue_stream(stream: TextIO, *, is_log: bool) -> TextIO:
     stream.flush()
     raw: Any = _Queued(stream.fileno(), is_log=is_log)
     return io.TextIOWrapper(raw, stream.encoding, "backslashreplace", line_buffering=True)

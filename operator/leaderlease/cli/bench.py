@@ -125,14 +125,14 @@ def bench(
         targets = [str(endpoint) for endpoint in parse_endpoints(endpoints)]
         skipped = [name for name in wanted if name in LOCAL_ONLY]
         if skipped:
-            _say(f"skipped, because they need a local quorum: {', '.join(skipped)}")
+            _print_progress(f"skipped, because they need a local quorum: {', '.join(skipped)}")
         there = Bench(targets, None, sizes)
         wanted = [name for name in wanted if name not in LOCAL_ONLY]
         report = _report(_measure(wanted, runs, lambda name: SCENARIOS[name](there)), runs, quick)
     else:
         with tempfile.TemporaryDirectory(prefix="leaderlease-bench-") as directory:
             disk = fsync_ms(Path(directory))
-        found = _measure(wanted, runs, lambda name: _locally(name, sizes))
+        found = _measure(wanted, runs, lambda name: _run_on_new_quorum(name, sizes))
         report = {**_report(found, runs, quick), "fsync_ms": disk}
     text = json.dumps(report, indent=2)
     if json_path is not None:
@@ -144,7 +144,7 @@ def bench(
         _print_table(report)
 
 
-def _locally(name: str, sizes: Sizes) -> Mapping[str, float]:
+def _run_on_new_quorum(name: str, sizes: Sizes) -> Mapping[str, float]:
     """Run one scenario on a new quorum, so that leftovers of the previous scenario are not measured."""
     with tempfile.TemporaryDirectory(prefix="leaderlease-bench-") as folder, LocalQuorum(Path(folder)) as quorum:
         return SCENARIOS[name](Bench(quorum.endpoints, quorum, sizes))
@@ -156,7 +156,7 @@ def _measure(wanted: Sequence[str], runs: int, run: Callable[[str], Mapping[str,
         for name in wanted:
             started = time.monotonic()
             found[name].append(run(name))
-            _say(f"run {number} of {runs}: {name} took {time.monotonic() - started:.1f} s")
+            _print_progress(f"run {number} of {runs}: {name} took {time.monotonic() - started:.1f} s")
     return found
 
 
@@ -210,7 +210,7 @@ def _lines(path: str) -> list[str]:
         return []
 
 
-def _say(text: str) -> None:
+def _print_progress(text: str) -> None:
     print(text, file=sys.stderr, flush=True)
 
 

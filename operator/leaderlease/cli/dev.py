@@ -111,11 +111,11 @@ class Dev:
         try:
             self._quorum.launch()
             await self._quorum.until_ready()
-            await self._keep(is_kept)
+            await self._run_quorum(is_kept)
         finally:
             self._quorum.stop()
 
-    async def _keep(self, is_kept: bool) -> None:
+    async def _run_quorum(self, is_kept: bool) -> None:
         async with contextlib.AsyncExitStack() as stack:
             client = Client(self._quorum.endpoints, name="dev", wait=CONNECT_WAIT_S)
             await stack.enter_async_context(client)
@@ -124,7 +124,7 @@ class Dev:
                 # The answer arrives after the watch has started, so every later change is shown.
                 await asyncio.create_task(client.status())
                 self._introduce(is_kept)
-                tasks.append(asyncio.create_task(Supervisor(self._quorum, self._say).run()))
+                tasks.append(asyncio.create_task(Supervisor(self._quorum, self._print_notice).run()))
                 if self._is_for_people and self._console.is_terminal:
                     tasks.append(asyncio.create_task(Board(self._console, self._quorum).run()))
                 await asyncio.gather(*tasks)
@@ -139,7 +139,7 @@ class Dev:
                 async for transition in client.watch():
                     self._show(transition)
             except LeaderLeaseError as error:
-                self._say(f"the watch starts again: {error}")
+                self._print_notice(f"the watch starts again: {error}")
             await asyncio.sleep(WATCH_PAUSE_S)
 
     def _show(self, transition: Transition) -> None:
@@ -151,7 +151,7 @@ class Dev:
         else:
             self._stream.show(transition, cells, transition.name)
 
-    def _say(self, text: str) -> None:
+    def _print_notice(self, text: str) -> None:
         self._console.print(Text(text, "yellow"))
 
     def _introduce(self, is_kept: bool) -> None:

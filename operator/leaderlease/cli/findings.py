@@ -29,7 +29,7 @@ def second_quorum(nodes: Sequence[Seen]) -> str:
     """Return a report and the next step if these nodes do not all vote in one history; otherwise nothing."""
     voters = [_voter(node, node.status) for node in nodes if node.status is not None]
     for voter in voters:
-        latest = max(map(_mark, _relatives(voter.status.cluster, nodes)))
+        latest = max(map(_mark, _nodes_of_any_era(voter.status.cluster, nodes)))
         if voter.status.era < latest:
             return (
                 f"{voter.status.name} at {voter.endpoint} still votes in era {voter.status.era}, which was given up "
@@ -105,7 +105,7 @@ def next_era(cluster: str, nodes: Sequence[Seen]) -> int:
         ConfigError: The nodes belong to another cluster.
         ConnectionFailed: No node that knows an era answers. The text says how a person finds it.
     """
-    relatives = _relatives(cluster, nodes)
+    relatives = _nodes_of_any_era(cluster, nodes)
     latest = max(map(_mark, relatives), default=NO_ERA)
     strangers = [node for node in nodes if node not in relatives and (node.status is not None or latest == NO_ERA)]
     if others := sorted({uuid for node in strangers for uuid in _uuids(node)}):
@@ -139,7 +139,7 @@ def _uuids(node: Seen) -> set[str]:
     return {uuid.lower() for uuid in found}
 
 
-def _relatives(cluster: str, nodes: Sequence[Seen]) -> list[Seen]:
+def _nodes_of_any_era(cluster: str, nodes: Sequence[Seen]) -> list[Seen]:
     """Return the nodes of any era of the cluster that has this UUID in one of its eras."""
     known = {cluster.lower()}
     # The first pass leads from the UUID of an era to that of --cluster, and the second from there to all eras.

@@ -59,7 +59,7 @@ class NotLeading(LeaderLeaseError):
     """This replica is not the leader, so it may not write."""
 
 
-def tells(action: Action) -> bool:
+def is_report(action: Action) -> bool:
     """Return whether an action may be carried out while nobody can lead.
 
     Such an action reports that the leader is unknown, starts a node that does not run and that the quorum may need,
@@ -80,7 +80,7 @@ class Applier:
         cache: Gets the answers.
         link: Finds a quorum by its name.
         may_write: This replica leads.
-        may_tell: This replica may report that nobody can lead.
+        can_write_status: This replica may report that nobody can lead.
         instance: Name of this replica, in Events.
     """
 
@@ -90,14 +90,14 @@ class Applier:
         cache: Cache,
         link: Callable[[str], QuorumLink | None],
         may_write: Callable[[], bool],
-        may_tell: Callable[[], bool],
+        can_write_status: Callable[[], bool],
         instance: str,
     ) -> None:
         self._api = api
         self._cache = cache
         self._link = link
         self._may_write = may_write
-        self._may_tell = may_tell
+        self._can_write_status = can_write_status
         self._instance = instance
 
     def permits(self, action: Action) -> bool:
@@ -108,9 +108,9 @@ class Applier:
         """
         if self._may_write():
             return True
-        if not self._may_tell():
+        if not self._can_write_status():
             raise NotLeading("another replica is active")
-        return tells(action)
+        return is_report(action)
 
     async def _ask_quorum(self, action: QuorumAction) -> None:
         link = self._link(action.quorum)
@@ -159,7 +159,7 @@ class Applier:
             case Annotate(pod, name, value):
                 return await self._mark(pod, {"annotations": {name: value}})
             case Post(body):
-                await self._post(body)
+                await self._post_event(body)
             case PatchStatus():
                 return await self._patch_status(action)
         return None
@@ -181,7 +181,7 @@ class Applier:
         self._cache.put_answer(answer)
         return answer
 
-    async def _post(self, body: Json) -> None:
+    async def _post_event(self, body: Json) -> None:
         try:
             await self._api.create(EVENT, {**body, "reportingInstance": self._instance})
         except ApiError as error:

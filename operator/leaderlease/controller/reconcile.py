@@ -95,7 +95,7 @@ class Reconciler:
         self._on_pod = on_pod
         self.problems: list[Callable[[str], Condition | None]] = [self._failed_condition]
         self._observer = Observer(api, cache, links.get)
-        self._handover = Handover(cache.pods, self._ask)
+        self._handover = Handover(cache.pods, self._request_step_down)
         writer.on_change = self._on_failures
 
     # --- quorums ---------------------------------------------------------------------------------------------
@@ -163,7 +163,7 @@ class Reconciler:
             seen = await self._observer.observe(key, entry, entry.spec, self._declare_error(subject))
             seen = replace(seen, failures=(*seen.failures, *self._writer.failures(subject)))
             if not seen.must_declare:
-                await self._follow(key, seen)
+                await self._check_handover(key, seen)
             actions += plan_writes(seen)
             self._writer.keep(subject, [*map(target_of, actions), status])
             due = [action for action in actions if self._writer.is_due(subject, action)]
@@ -195,7 +195,7 @@ class Reconciler:
         if unread or isinstance(seen.service, Foreign) or isinstance(seen.endpoints, Foreign):
             self._queue.add_later(subject, RETRY_S if unread else TAKEN_RETRY_S, is_routine=not unread)
         await self._writer.repeat_events(subject)
-        reports = plan_status(replace(seen, failures=(*unread, *self._shown_on(subject))))
+        reports = plan_status(replace(seen, failures=(*unread, *self._failures_shown_on(subject))))
         self._writer.keep(subject, map(target_of, (*writes, *reports)))
         if await self._report(subject, reports):
             await self._warn_of_status(subject, seen.body)
@@ -244,7 +244,7 @@ class Reconciler:
         self._writer.keep(("role", namespace, name), map(target_of, actions))
         await self._write(("role", namespace, name), actions)
 
-    async def _follow(self, key: Key, seen: Observed) -> None:
+    async def _check_handover(self, key: Key, seen: Observed) -> None:
         """Ask the holder to step down if its pod should not lead, and schedule the next check."""
         if not self._leadership.is_held:
             return
@@ -260,7 +260,7 @@ class Reconciler:
         if pause_s is not None:
             self._queue.add_later(("lease", *key), pause_s, is_routine=True)
 
-    async def _ask(self, quorum: str, name: str, decision: Decision) -> None:
+    async def _request_step_down(self, quorum: str, name: str, decision: Decision) -> None:
         link = self._links.get(quorum)
         if link is not None:
             await link.step_down(name, decision.successor, decision.term)
@@ -285,7 +285,7 @@ class Reconciler:
             is_between = isinstance(action, Post)
         return True
 
-    def _showing(self, subject: QueueKey) -> QueueKey:
+    def _find_status_object(self, subject: QueueKey) -> QueueKey:
         """Return the object whose status shows the failures of a subject (rule 4)."""
         kind, namespace, name = subject
         if kind == "pod":
@@ -295,9 +295,9 @@ class Reconciler:
             return (kind, namespace, name)
         return self._quorum_key
 
-    def _shown_on(self, key: QueueKey) -> Iterator[Failure]:
+    def _failures_shown_on(self, key: QueueKey) -> Iterator[Failure]:
         for subject in sorted(one for one in self._writer.failing() if key[1] in ("", one[1])):
-            showing = self._showing(subject)
+            showing = self._find_status_object(subject)
             for failure in self._writer.failures(subject):
                 if failure.target.verb != PatchStatus.__name__:
                     if showing == key:
@@ -306,10 +306,10 @@ class Reconciler:
                     yield failure
 
     def _failed_condition(self, quorum: str) -> Condition | None:
-        return failed_condition(self._shown_on(("quorum", "", quorum)))
+        return failed_condition(self._failures_shown_on(("quorum", "", quorum)))
 
     def _on_failures(self, subject: QueueKey) -> None:
-        for key in (self._showing(subject), self._quorum_key):
+        for key in (self._find_status_object(subject), self._quorum_key):
             self._queue.add(key)
 
 

@@ -109,7 +109,7 @@ class Writer:
             return False
         if not attempts.is_due(self._known.get(subject, {}).get(target), action, now_s):
             return False
-        if target in self._running or len(self._slow(target.namespace, target.kind)) >= SLOW_MAX:
+        if target in self._running or len(self._find_slow_writes(target.namespace, target.kind)) >= SLOW_MAX:
             self._waiting.setdefault(subject, set()).add(target)
             return False
         return True
@@ -126,7 +126,7 @@ class Writer:
             if isinstance(action, Post) and known is None and target in self._waiting.get(subject, ()):
                 self._record(subject, Attempts(action, time.monotonic(), failed=1))
             return
-        is_doubtful = (known is not None and known.reason) or self._slow(target.namespace)
+        is_doubtful = (known is not None and known.reason) or self._find_slow_writes(target.namespace)
         await self._start(subject, action, PATIENCE_SHORT_S if is_doubtful else PATIENCE_S)
 
     async def require(self, subject: QueueKey, actions: Sequence[Action]) -> None:
@@ -333,7 +333,7 @@ class Writer:
     def _refused_events(self, subject: QueueKey) -> list[Attempts]:
         return [one for one in self._known.get(subject, {}).values() if one.failed and isinstance(one.action, Post)]
 
-    def _slow(self, namespace: str, kind: str = "") -> list[_Running]:
+    def _find_slow_writes(self, namespace: str, kind: str = "") -> list[_Running]:
         return [
             running
             for target, running in self._running.items()
@@ -342,7 +342,9 @@ class Writer:
 
     def _unanswered_at_s(self, target: Target) -> float:
         """Return from when a waiting write is reported."""
-        began_s = min((one.began_s for one in self._slow(target.namespace, target.kind)), default=float("inf"))
+        began_s = min(
+            (one.began_s for one in self._find_slow_writes(target.namespace, target.kind)), default=float("inf")
+        )
         return began_s + PATIENCE_S
 
     def _check_times(self, subject: QueueKey, now_s: float) -> Iterator[float]:

@@ -27,7 +27,7 @@ FILL_BATCH: Final = 10_000
 def change(bench: Bench) -> dict[str, float]:
     """Add and remove a member while many short leases are held."""
     learner = _caught_up(bench)
-    with connect(bench.endpoints) as client, _watched(bench) as measured:
+    with connect(bench.endpoints) as client, _measure_clients(bench) as measured:
         client.quorum.add(learner.name)
         client.quorum.remove(learner.name)
     return measured
@@ -54,7 +54,7 @@ def start(bench: Bench) -> dict[str, float]:
 def compact(bench: Bench) -> dict[str, float]:
     """Compact many released leases while many short ones are held."""
     _fill(bench, bench.sizes.compact_registers)
-    with connect(bench.endpoints) as client, _watched(bench) as measured:
+    with connect(bench.endpoints) as client, _measure_clients(bench) as measured:
         started = time.monotonic()
         client.quorum.compact()
         measured["seconds"] = time.monotonic() - started
@@ -74,7 +74,7 @@ MEMBER_SCENARIOS: Final[Mapping[str, Callable[[Bench], dict[str, float]]]] = {
 """All of them need a local quorum."""
 
 
-def _steady(bench: Bench) -> Load:
+def _start_steady_load(bench: Bench) -> Load:
     """Start one client at each node that acquires and releases in a loop."""
     load = bench.start("steady", prefix=fresh("steady"), clients=len(bench.endpoints), held=0)
     load.wait_for("ready")
@@ -82,7 +82,7 @@ def _steady(bench: Bench) -> Load:
 
 
 @contextlib.contextmanager
-def _watched(bench: Bench) -> Iterator[dict[str, float]]:
+def _measure_clients(bench: Bench) -> Iterator[dict[str, float]]:
     """Run clients during the block; afterwards the result holds their measurements."""
     sizes = bench.sizes
     measured: dict[str, float] = {}
@@ -96,7 +96,7 @@ def _watched(bench: Bench) -> Iterator[dict[str, float]]:
         )
         stack.callback(holders.kill)
         holders.wait_for("ready")
-        load = _steady(bench)
+        load = _start_steady_load(bench)
         stack.callback(load.kill)
         yield measured
         # A lease that is no longer renewed ends within this time.
@@ -107,7 +107,7 @@ def _watched(bench: Bench) -> Iterator[dict[str, float]]:
 
 def _rate_during(bench: Bench, work: Callable[[], object]) -> tuple[float, float]:
     """Return how long ``work`` takes, and the acquires per second of clients meanwhile."""
-    load, started = _steady(bench), time.monotonic()
+    load, started = _start_steady_load(bench), time.monotonic()
     try:
         work()
         seconds = time.monotonic() - started

@@ -65,13 +65,13 @@ async def handover(endpoints: Sequence[str], prefix: str, count: int) -> dict[st
             waiting = asyncio.create_task(client.acquire(f"bench/{prefix}", "bench", duration="3s"))
             await asyncio.sleep(0.02)
             started = time.perf_counter()
-            _, (lease, granted) = await asyncio.gather(lease.release(), _stamped(waiting))
+            _, (lease, granted) = await asyncio.gather(lease.release(), _await_with_time(waiting))
             latencies.append(granted - started)
         await lease.release()
     return load_raw.summary(latencies)
 
 
-async def _stamped(task: "asyncio.Task[Lease]") -> tuple[Lease, float]:
+async def _await_with_time(task: "asyncio.Task[Lease]") -> tuple[Lease, float]:
     lease = await task
     return lease, time.perf_counter()
 

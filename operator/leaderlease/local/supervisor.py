@@ -35,9 +35,9 @@ class Supervisor:
     async def run(self) -> None:
         """Watch until cancelled."""
         # Not a TaskGroup: an exception must reach the command directly, not inside an ExceptionGroup.
-        await asyncio.gather(*map(self._keep, self._quorum.nodes))
+        await asyncio.gather(*map(self._keep_running, self._quorum.nodes))
 
-    async def _keep(self, node: LocalNode) -> None:
+    async def _keep_running(self, node: LocalNode) -> None:
         pause_s, began_s = PAUSE_FIRST_S, time.monotonic()
         while True:
             while node.is_running:  # noqa: ASYNC110 (a process sets no event)
@@ -60,4 +60,4 @@ def how_it_ended(node: LocalNode) -> str:
         return "runs"
     if code < 0:
         return f"was ended by {signal.Signals(-code).name}"
-    return f"ended with exit code {code}" + (f" ({node.complaint()})" if code else "")
+    return f"ended with exit code {code}" + (f" ({node.read_last_error()})" if code else "")

@@ -63,7 +63,7 @@ def own_names(*addresses: str) -> list[str]:
     return [host for host in hosts if host and not _is_address(host)]
 
 
-def passed_on(endpoint: MemberEndpoint, *, is_local: bool) -> MemberEndpoint:
+def endpoint_for_remote(endpoint: MemberEndpoint, *, is_local: bool) -> MemberEndpoint:
     """Return what remains of an endpoint at the other end of a connection: a loopback address stays on its machine."""
     return endpoint if is_local or not is_loopback(endpoint.address) else MemberEndpoint(endpoint.member)
 

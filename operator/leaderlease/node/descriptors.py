@@ -15,7 +15,7 @@ RESERVED: Final = 512
 logger = logging.getLogger("leaderlease.node")
 
 
-def make_room() -> int:
+def raise_descriptor_limit() -> int:
     """Raise the soft limit as far as needed and allowed; return how many client connections fit."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = CONNECTIONS_MAX + RESERVED

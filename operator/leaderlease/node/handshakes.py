@@ -83,9 +83,9 @@ class Handshakes:
 
     def _watch(self, listener: socket.socket) -> None:
         if listener in self._listening:
-            self._loop.add_reader(listener.fileno(), self._take, listener)
+            self._loop.add_reader(listener.fileno(), self._accept_clients, listener)
 
-    def _take(self, listener: socket.socket) -> None:
+    def _accept_clients(self, listener: socket.socket) -> None:
         for _ in range(ACCEPTS_PER_TURN):
             try:
                 client, _ = listener.accept()

@@ -1,7 +1,7 @@
 """Received messages that wait for their turn, so that no connection holds the event loop (S10).
 
 Rule 1: one turn of the event loop handles a bounded number of messages, and only as many as fit into ``TURN_US``.
-        Connections that share a ``Turns`` share this budget, one message each.
+        Connections that share a ``TurnBudget`` share this budget, one message each.
 Rule 2: a renewal or a ping passes the waiting messages of its connection, and the first one of each read needs no
         budget. Members tolerate any order. A keepalive passes no cancel: its answer confirms that to the client.
 Rule 3: above ``BACKLOG_BYTES_MAX``, a connection with waiting messages is not read.
@@ -53,7 +53,7 @@ _PASSED_BY_KEEPALIVES: Final = frozenset({
 })  # fmt: skip
 
 
-class Turns:
+class TurnBudget:
     """The budget of one or more connections (rule 1).
 
     Args:
@@ -127,7 +127,7 @@ class Inbox:
 
     def __init__(
         self,
-        turns: Turns,
+        turns: TurnBudget,
         loop: asyncio.AbstractEventLoop,
         handle: Callable[[Any], None],
         read: Callable[[bool], None],
@@ -186,7 +186,7 @@ class Inbox:
         """Handle one message; return whether another one could follow."""
         if self._urgent:
             message, share = self._urgent.popleft()
-        elif self._others and not self._is_held and not self._rests():
+        elif self._others and not self._is_held and not self._must_wait():
             message, share = self._others.popleft()
             self._barriers -= type(message) not in _PASSED_BY_KEEPALIVES
         else:
@@ -198,16 +198,16 @@ class Inbox:
         self._handle(message)
         return bool(self._urgent or (self._others and not self._is_held))
 
-    def _rests(self) -> bool:
+    def _must_wait(self) -> bool:
         """Return whether the next message has to wait (rule 5), and plan the next check."""
         if len(self._others) <= FLOOD_MIN or not _asks_members(self._others[0][0]) or not self.turns.is_busy():
             return False
         if not self._is_resting:
             self._is_resting = True
-            self.loop.call_later(BUSY_PAUSE_S, self._continue)
+            self.loop.call_later(BUSY_PAUSE_S, self._resume_handling)
         return True
 
-    def _continue(self) -> None:
+    def _resume_handling(self) -> None:
         self._is_resting = False
         self.turns.serve(self)
 

@@ -185,7 +185,7 @@ def _leases(sessions: Sessions) -> Iterator[Metric]:
     # Alerts need the leases that are held or wanted, but not withdrawn ones.
     active = dict(islice(acceptor.live(now_ms), LEASE_SERIES_MAX)) | wanted
     keys = acceptor.registers if declarations.is_automatic else (LEASE + name for name in declarations.declared)
-    idle = _used(acceptor.registers, (key for key in keys if key not in wanted), now_ms)
+    idle = _previously_held(acceptor.registers, (key for key in keys if key not in wanted), now_ms)
     for key, register in islice(chain(active.items(), idle), LEASE_SERIES_MAX):
         namespace, _, name = key[len(LEASE) :].partition("/")
         labels = {"namespace": namespace, "lease": name}
@@ -193,7 +193,7 @@ def _leases(sessions: Sessions) -> Iterator[Metric]:
         terms.append((register.value.term if register.value is not None else 0, labels))
         candidates.append((waiting.get(key, 0), labels))
         view = driver.chosen.views.get(key[len(LEASE) :])
-        if view is not None and (latest := _taken(view)) is not None:
+        if view is not None and (latest := _last_lost_term(view)) is not None:
             taken.append((latest, labels))
     yield _gauge("has_leader", "1 if the lease has a holder, as seen by this node.", leaders)
     yield _gauge("term", "Term (fencing token) of the latest holder.", terms)
@@ -209,7 +209,9 @@ def _leases(sessions: Sessions) -> Iterator[Metric]:
     )
 
 
-def _used(registers: Mapping[str, Register], keys: Iterable[str], now_ms: int) -> Iterator[tuple[str, Register]]:
+def _previously_held(
+    registers: Mapping[str, Register], keys: Iterable[str], now_ms: int
+) -> Iterator[tuple[str, Register]]:
     """Yield those of these registers that are vacant leases and have had a holder."""
     for key in keys:
         register = registers.get(key) if key.startswith(LEASE) else None
@@ -217,7 +219,7 @@ def _used(registers: Mapping[str, Register], keys: Iterable[str], now_ms: int) -
             yield key, register
 
 
-def _taken(view: View) -> int | None:
+def _last_lost_term(view: View) -> int | None:
     """Return the latest term that its holder did not end itself; 0 if there was none, None if it is no longer known."""
     history = view.history or ()
     for place, transition in reversed(list(enumerate(history))):

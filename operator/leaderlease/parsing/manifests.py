@@ -229,16 +229,16 @@ def rewrite(text: str, before: Json, after: Json) -> tuple[str, bool]:
         # kubectl refuses content on the line of a separator.
         head, body = ("---\n", text[3:].lstrip(" \t")) if _SEPARATOR.match(text) else ("", text)
         body = body if body.endswith("\n") else body + "\n"
-        if _means(written := edit(body, read_tree(body), before, after), after):
+        if _parses_to(written := edit(body, read_tree(body), before, after), after):
             return head + written, True
-        if _means(written := write(after), after):
+        if _parses_to(written := write(after), after):
             return head + written, False
     except Unreadable as error:
         raise ConfigError(str(error)) from error
     raise ConfigError("this document cannot be written as YAML with the same meaning: convert it to JSON")
 
 
-def _means(text: str, value: Json) -> bool:
+def _parses_to(text: str, value: Json) -> bool:
     try:
         tree = read_tree(text, has_parts=False)
     except Unreadable:

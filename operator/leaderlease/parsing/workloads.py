@@ -195,13 +195,13 @@ def checked_pod(item: Item) -> Json:
     if not value_at(pod, ("spec", "containers")):
         field = ".".join((*inner, "spec", "containers"))
         raise BadField((*path, "spec", "containers"), f"{field} is missing, so this object is not a workload")
-    _give_types(pod["spec"])
+    _coerce_types(pod["spec"])
     _check_shape(pod, _Pod, path)
     found: Json = pod
     return found
 
 
-def _give_types(spec: Any) -> None:
+def _coerce_types(spec: Any) -> None:
     """Turn ``n`` into false, and ``8e1`` and ``80.0`` into 80, where a boolean or an integer belongs."""
     fields = [(spec, "hostNetwork"), (spec, "terminationGracePeriodSeconds")]
     for key in ("containers", "initContainers"):

@@ -52,10 +52,10 @@ def name_and_parent(pid: int) -> tuple[str, int]:
 
 def kill_below(pid: int) -> list[int]:
     """Send SIGKILL to all descendants of a process, and return those that could be signalled."""
-    return [found for found in list(_below(pid, _find())) if _kill(found)]
+    return [found for found in list(_find_descendants(pid, _find())) if _kill(found)]
 
 
-def _below(pid: int, find: Callable[[int], list[int]]) -> Iterator[int]:
+def _find_descendants(pid: int, find: Callable[[int], list[int]]) -> Iterator[int]:
     parents = [pid]
     while parents:
         found = find(parents.pop())

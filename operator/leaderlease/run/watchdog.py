@@ -238,27 +238,27 @@ class _Watchdog:
         if self._timer < 0:
             raise OSError(ctypes.get_errno(), "timerfd_create")
         try:
-            while self._turn({fd for fd, _ in self._poll.poll()}):
+            while self._handle_ready({fd for fd, _ in self._poll.poll()}):
                 pass
         finally:
             self._end_all()
         return self._will
 
-    def _turn(self, ready: set[int]) -> bool:
+    def _handle_ready(self, ready: set[int]) -> bool:
         # Check the clock first, so that deadlines that passed during a pause take effect at once.
         self._check_time()
         if self._report in ready:
-            self._executed()
+            self._read_exec_report()
         if self._woken in ready:
             with contextlib.suppress(BlockingIOError):
                 os.read(self._woken, 4096)
         if self._child:
-            self._look_after_child()
+            self._reap_children()
         if self._link.fileno() in ready:
             message = self._receive()
             if not message:
                 return False
-            self._obey(message)
+            self._handle_message(message)
         self._check_time()
         return True
 
@@ -269,18 +269,18 @@ class _Watchdog:
             return []
         return data.decode(errors="surrogateescape").split("\0") if data else []
 
-    def _tell(self, *fields: object) -> None:
+    def _send_message(self, *fields: object) -> None:
         # A wrapper that has just ended is noticed at the next receive.
         with contextlib.suppress(BrokenPipeError, ConnectionResetError):
             self._link.send("\0".join(map(str, fields)).encode())
 
-    def _obey(self, message: list[str]) -> None:
+    def _handle_message(self, message: list[str]) -> None:
         match message:
             case ["start", soft, hard, *variables]:
                 self._deadlines = Deadlines(float(soft), float(hard))
                 if self._deadlines.is_late(boot_ms()):
-                    self._tell("late")
-                    self._tell("exited", -signal.SIGTERM)
+                    self._send_message("late")
+                    self._send_message("exited", -signal.SIGTERM)
                     return
                 self._spawn(dict(variable.split("=", 1) for variable in variables))
             case ["will", *fields]:
@@ -293,7 +293,7 @@ class _Watchdog:
             case ["stop", hard]:
                 self._terminate(float(hard))
             case ["signal", number]:
-                self._pass_on(int(number))
+                self._forward_signal(int(number))
 
     # --- time ------------------------------------------------------------------------------------------------
 
@@ -304,7 +304,7 @@ class _Watchdog:
         now_ms = boot_ms()
         is_late = self._deadlines.is_late(now_ms)
         if is_late:
-            self._tell("late")
+            self._send_message("late")
         if self._deadlines.must_kill(now_ms):
             # Send no SIGTERM or SIGCONT first: a stopped CMD must not run again.
             self._end_all()
@@ -331,16 +331,16 @@ class _Watchdog:
         except OSError as error:
             os.close(report)
             self._close_report()
-            self._tell("failed", error.errno)
+            self._send_message("failed", error.errno)
             return
         if self._child == 0:
-            self._become(report, {**os.environ, **variables})
+            self._become_command(report, {**os.environ, **variables})
         os.close(report)
         with contextlib.suppress(OSError):
             # The child does it, too; the order does not matter. It fails once CMD runs.
             os.setpgid(self._child, self._child)
 
-    def _become(self, report: int, environment: dict[str, str]) -> NoReturn:
+    def _become_command(self, report: int, environment: dict[str, str]) -> NoReturn:
         """Turn the forked child into CMD."""
         try:
             signal.set_wakeup_fd(-1)
@@ -361,7 +361,7 @@ class _Watchdog:
         finally:
             os._exit(127)
 
-    def _executed(self) -> None:
+    def _read_exec_report(self) -> None:
         """Read the report of the child: empty if it became CMD, otherwise the reason why it could not."""
         failed = os.read(self._report, 16)
         self._close_report()
@@ -369,7 +369,7 @@ class _Watchdog:
             os.waitpid(self._child, 0)
             self._child = 0
             self._take_terminal()
-            self._tell("failed", failed.decode())
+            self._send_message("failed", failed.decode())
         else:
             for number in self._pending:
                 self._signal(number)
@@ -379,7 +379,7 @@ class _Watchdog:
         os.close(self._report)
         self._report = -1
 
-    def _look_after_child(self) -> None:
+    def _reap_children(self) -> None:
         """Record that a child stopped or ended, and reap the orphans that CMD left to us."""
         if self._report >= 0:
             return
@@ -404,7 +404,7 @@ class _Watchdog:
             else:
                 os.killpg(self._child, number)
 
-    def _pass_on(self, number: int) -> None:
+    def _forward_signal(self, number: int) -> None:
         """Send a signal to CMD. Before the child has executed CMD it would ignore the signal, so queue it."""
         if self._report >= 0:
             self._pending.append(number)
@@ -413,8 +413,8 @@ class _Watchdog:
 
     def _terminate(self, hard_ms: float) -> None:
         self._deadlines = self._deadlines.stopping(hard_ms)
-        self._pass_on(signal.SIGTERM)
-        self._pass_on(signal.SIGCONT)
+        self._forward_signal(signal.SIGTERM)
+        self._forward_signal(signal.SIGCONT)
 
     def _end_all(self) -> None:
         """Kill CMD and all its descendants, daemons included, and report when none is left (rules 2 and 3)."""
@@ -436,7 +436,7 @@ class _Watchdog:
         if self._report >= 0:
             self._close_report()
         self._take_terminal()
-        self._tell("exited", -signal.SIGKILL if code is None else code)
+        self._send_message("exited", -signal.SIGKILL if code is None else code)
 
     # --- the terminal ----------------------------------------------------------------------------------------
 

@@ -197,7 +197,7 @@ class StateDir:
         is_sound = len(record.nonce) == NONCE_HEX and set(record.nonce) <= set("0123456789abcdef")
         if is_sound and (record.lease, record.identity) == (lease, identity):
             self._records[lease] = record
-            if (record.is_released and record.work_s == 0) or self._goes_on(record):
+            if (record.is_released and record.work_s == 0) or self._may_continue(record):
                 return record
             if record.is_permanent and self._has_died(record):
                 self.mark(lease, 0.0)
@@ -209,7 +209,7 @@ class StateDir:
         self.erase(lease)
         return None
 
-    def _goes_on(self, record: Record) -> bool:
+    def _may_continue(self, record: Record) -> bool:
         """Return whether this pod, boot and directory wrote the record, and its work may still continue."""
         is_here = (record.machine, record.place, record.boot_id) == (self._machine, self._place, self._boot_id)
         if not record.place:

@@ -142,7 +142,7 @@ class Releases:
     async def _send(self, term: Term, lease: Lease | None, successor: str | None) -> str:
         if successor is None:
             successor = await self._find_successor()
-        problem = await self._try(term, lease, successor)
+        problem = await self._try_release(term, lease, successor)
         if problem and lease is None:
             self._start(self._repeat(term, successor))
         return problem
@@ -152,11 +152,11 @@ class Releases:
         retry_s = RETRY_FIRST_S
         while True:
             await asyncio.sleep(retry_s)
-            if not await self._try(term, None, successor):
+            if not await self._try_release(term, None, successor):
                 return
             retry_s = grown(retry_s, first=RETRY_FIRST_S, longest=RETRY_MAX_S)
 
-    async def _try(self, term: Term, lease: Lease | None, successor: str) -> str:
+    async def _try_release(self, term: Term, lease: Lease | None, successor: str) -> str:
         name, problem = self._view.name, ""
         try:
             if lease is None:

@@ -103,7 +103,7 @@ class Ledger:
     def row(self, kind: str, key: str, body: Body) -> Row:
         """Encode one row and add it to the sum."""
         data = _encode(body)
-        return kind, key, data, self._enter(kind, key, data)
+        return kind, key, data, self._add_checksum(kind, key, data)
 
     def remove(self, kind: str, key: str) -> None:
         """Take a row out of the sum, if it exists."""
@@ -118,9 +118,9 @@ class Ledger:
 
     def check(self, kind: str, key: str, data: bytes, crc: int) -> str:
         """Add a row to the sum. Returns what is wrong with the row; empty if it is valid."""
-        return "" if self._enter(kind, key, data) == crc else f"{kind} {key!r}: the checksum does not match"
+        return "" if self._add_checksum(kind, key, data) == crc else f"{kind} {key!r}: the checksum does not match"
 
-    def _enter(self, kind: str, key: str, data: bytes) -> int:
+    def _add_checksum(self, kind: str, key: str, data: bytes) -> int:
         name = f"{kind}\0{key}"
         crc: int = crc32c(name.encode() + data)
         before = self._crcs.get(name, 0)

@@ -106,7 +106,7 @@ class SqliteStorage:
             return loaded
         if self._connection is None:
             raise LocalProtocolError("the storage is closed")
-        with self._writer.mutex, _explained(self._lock.directory):
+        with self._writer.mutex, _explain_errors(self._lock.directory):
             again = read_contents(self._connection)
         _check(self._lock.directory, again, None)
         return again.loaded()
@@ -194,7 +194,7 @@ def open_storage(
     finish_setting_aside(directory)
     lock = DirectoryLock(directory)
     try:
-        with _explained(directory):
+        with _explain_errors(directory):
             return _open_to_write(
                 directory, lock, notify, on_failure, expected_cluster=expected_cluster, timeout_s=timeout_s
             )
@@ -313,7 +313,7 @@ def _check(directory: Path, contents: Contents, expected_cluster: str | None) ->
 
 
 @contextlib.contextmanager
-def _explained(directory: Path) -> Iterator[None]:
+def _explain_errors(directory: Path) -> Iterator[None]:
     try:
         yield
     except (sqlite3.Error, OSError) as error:

@@ -177,7 +177,7 @@ class Decoder(Generic[Receives]):
             body_start = start + HEADER_BYTES
             end = body_start + length
             if end > size:
-                self._keep(data, start, HEADER_BYTES + length)
+                self._buffer_rest(data, start, HEADER_BYTES + length)
                 return messages
             body = data[body_start:end]
             if _crc32c(body) != checksum:
@@ -191,10 +191,10 @@ class Decoder(Generic[Receives]):
             # No length reaches 2^24, so a nonzero first byte is already an error. A TLS alert has only 7 bytes.
             if data[start]:
                 raise RemoteProtocolError(_why_not_a_header(data[start:]))
-            self._keep(data, start, HEADER_BYTES)
+            self._buffer_rest(data, start, HEADER_BYTES)
         return messages
 
-    def _keep(self, data: bytes, start: int, needed: int) -> None:
+    def _buffer_rest(self, data: bytes, start: int, needed: int) -> None:
         self._buffer += data[start:] if start else data
         self._needed = needed
 

@@ -131,7 +131,7 @@ class Names:
         if numeric := _numeric(host, port):
             return await _connect(first + numeric, limit_s)
         lookup, name = self._look_up((host, port)), self._names[host, port]
-        found = name.known.found or await self._borrow((host, port), lookup)
+        found = name.known.found or await self._reuse_recent_answer((host, port), lookup)
         known = first + [one for one in found if one not in first]
         until_s = name.asked_s + limit_s if known else asyncio.get_running_loop().time() + LOOKUP_MAX_S
         return await _race(known, lookup, limit_s=limit_s, until_s=until_s)
@@ -148,9 +148,9 @@ class Names:
         await asyncio.wait({lookup}, timeout=PATIENCE_S if name.known.found else LOOKUP_MAX_S)
         if name.known.found:
             return name.known.found
-        raise error if lookup.done() and not isinstance(error := lookup.result(), list) else _unanswered()
+        raise error if lookup.done() and not isinstance(error := lookup.result(), list) else _timeout_error()
 
-    async def _borrow(self, place: Place, lookup: "asyncio.Future[Answer]") -> Addresses:
+    async def _reuse_recent_answer(self, place: Place, lookup: "asyncio.Future[Answer]") -> Addresses:
         found, at_s = Names._recent.get(place, ([], 0.0))
         if not found or time.monotonic() > at_s + REFRESH_S:
             return []
@@ -168,7 +168,7 @@ class Names:
         name.stop_refreshing()
         lookup = name.lookup = loop.create_future()
         name.asked_s = loop.time()
-        _ask(place, partial(self._answered, place, name, lookup))
+        _start_resolver(place, partial(self._answered, place, name, lookup))
         return lookup
 
     def _answered(self, place: Place, name: _Name, lookup: "asyncio.Future[Answer]", answer: Answer) -> None:
@@ -202,7 +202,7 @@ async def _race(known: Addresses, lookup: "asyncio.Future[Answer]", *, limit_s: 
     loop = asyncio.get_running_loop()
     attempts = {loop.create_task(_connect(known, limit_s))} if known else set()
     lookups = {lookup}
-    error: BaseException = _unanswered()
+    error: BaseException = _timeout_error()
     try:
         while attempts or (lookups and loop.time() < until_s):
             waiting: set[asyncio.Future[Any]] = {*attempts, *lookups}
@@ -237,11 +237,11 @@ def _close_unused(attempt: "asyncio.Task[socket.socket]") -> None:
         attempt.result().close()
 
 
-def _unanswered() -> OSError:
+def _timeout_error() -> OSError:
     return socket.gaierror(socket.EAI_AGAIN, UNANSWERED)
 
 
-def _ask(place: Place, on_answer: Callable[[Answer], None]) -> None:
+def _start_resolver(place: Place, on_answer: Callable[[Answer], None]) -> None:
     """Ask the system's resolver in a thread, and report its answer on the running loop."""
     loop = asyncio.get_running_loop()
 

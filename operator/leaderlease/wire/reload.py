@@ -86,10 +86,10 @@ class Reloader:
         if stamp == self._seen and not self.is_refused:
             return False
         try:
-            self._trust_more()
+            self._add_new_cas()
             pems = tls.read(self._files, waits=False)
             with self._loading:
-                is_new = self._take(pems)
+                is_new = self._apply_pems(pems)
         except ConfigError as error:
             self._refuse(stamp, str(self._explain(error)))
             return False
@@ -99,20 +99,20 @@ class Reloader:
             logger.info("new connections use the renewed certificates")
         return is_new
 
-    def _trust_more(self) -> None:
+    def _add_new_cas(self) -> None:
         """Add the CAs in the file to the certificate in use (rule 2)."""
         ca = self._files[2]
         if ca is not None and (bundle := tls.read_ca_bundle(ca, waits=False)) not in self._bundles:
             with self._loading:
-                self._use(self._in_use, bundle)
+                self._renew_contexts(self._in_use, bundle)
 
-    def _take(self, pems: Pems) -> bool:
+    def _apply_pems(self, pems: Pems) -> bool:
         """Use these contents, and return whether they are new.
 
         Raises:
             ConfigError: They are worse than those in use.
         """
-        from leaderlease.wire.tls_trial import objection, plan_trials
+        from leaderlease.wire.tls_trial import plan_trials, why_worse
 
         if pems == self._in_use:
             return False
@@ -124,13 +124,13 @@ class Reloader:
             present=pems.ca,
             ever="".join(self._bundles),
         )
-        if pems.cert and (why := objection(pems, self._in_use, trials)):
+        if pems.cert and (why := why_worse(pems, self._in_use, trials)):
             raise ConfigError(why)
-        self._use(pems, pems.ca)
+        self._renew_contexts(pems, pems.ca)
         self._in_use = pems
         return True
 
-    def _use(self, pair: Pems, bundle: str) -> None:
+    def _renew_contexts(self, pair: Pems, bundle: str) -> None:
         bundles = [*(one for one in self._bundles if one != bundle), bundle][-BUNDLES_MAX:]
         tls.renew(self._contexts, dataclasses.replace(pair, ca="".join(bundles)))
         self._bundles = bundles

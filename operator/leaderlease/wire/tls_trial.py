@@ -50,7 +50,7 @@ def plan_trials(*, serves: bool, dials: bool, names: Iterable[str], present: str
         yield Trial(True, name=name)
 
 
-def objection(renewed: Pems, in_use: Pems, trials: Iterable[Trial]) -> str:
+def why_worse(renewed: Pems, in_use: Pems, trials: Iterable[Trial]) -> str:
     """Return why the renewed certificate is worse than the one in use, or an empty string (rule 3)."""
     for trial in trials:
         failure = _failure(renewed, trial, trial.trusted)

@@ -146,13 +146,13 @@ def test_r6_h35_a_release_does_not_wait_for_the_hello_of_a_node(world: World) ->
 def test_a_release_by_nonce_is_the_holders_while_this_session_may_have_work_under_it(world: World) -> None:
     """Held, or lost and its validity runs: whoever else names a nonce ends no timer."""
     campaign = world.win("a")
-    assert world.core.speaks_for(A, world.now)
-    assert not world.core.speaks_for("b" * 32, world.now)
+    assert world.core.owns_nonce(A, world.now)
+    assert not world.core.owns_nonce("b" * 32, world.now)
     world.keepalive(2_500)
     assert campaign.phase is Phase.ENDING
-    assert world.core.speaks_for(A, world.now)
+    assert world.core.owns_nonce(A, world.now)
     world.after(600)
-    assert not world.core.speaks_for(A, world.now)
+    assert not world.core.owns_nonce(A, world.now)
 
 
 def test_r6_h35_a_cancel_after_an_unknown_outcome_ends_in_a_release(world: World) -> None:

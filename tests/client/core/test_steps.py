@@ -32,7 +32,7 @@ def test_a_lease_is_won_asked_to_step_down_and_released() -> None:
     campaign, asked = world.ask()
     assert (asked.is_waiting, campaign.term, campaign.reason, campaign.successor) == (True, 0, "", "")
     world.hear(granted(asked))
-    assert world.core.speaks_for(ALICE.nonce, world.now)
+    assert world.core.owns_nonce(ALICE.nonce, world.now)
     world.hear(wire.StepDownRequested(NAME, ALICE.nonce, "bob"))
     request = world.core.release(campaign, campaign.successor, world.now)
     assert world.sent() == [wire.ReleaseRequest(request.id, NAME, ALICE.nonce, "bob")]
@@ -109,9 +109,9 @@ def test_h23_the_work_under_a_lost_lease_has_exactly_its_validity_to_stop() -> N
     world.after(campaign.remaining_ms(world.now) - 0.5)
     assert world.told(Lapsed) == [Lapsed(campaign, LATE)]
     assert (campaign.woken(world.now), campaign.due_ms(world.now)) == ((), 0.5)
-    assert world.core.speaks_for(ALICE.nonce, world.now)
+    assert world.core.owns_nonce(ALICE.nonce, world.now)
     world.pause(0.5)
-    assert not world.core.speaks_for(ALICE.nonce, world.now)
+    assert not world.core.owns_nonce(ALICE.nonce, world.now)
     assert _releases(world.after(0)) == [(NAME, ALICE.nonce)]
     assert campaign.due_ms(world.now) == math.inf
 

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from leaderlease.errors import ConfigError
-from leaderlease.node.lifecycle.known_clusters import listed_era, make_known
+from leaderlease.node.lifecycle.known_clusters import listed_era, record_eras
 from leaderlease.parsing.eras import cluster_of
 from leaderlease.paxos.membership import first_configuration
 from support.refusals import raises
@@ -37,7 +37,7 @@ def test_a_cluster_is_added_to_a_list_that_people_saved(tmp_path: Path, encoding
     """Without an end of its last line, or as an editor on Windows writes it: both clusters are known afterwards."""
     known, other = tmp_path / "known", CLUSTER.replace("5", "6")
     known.write_bytes(f"{other}{end}".encode(encoding))
-    make_known(known, CLUSTER, _founded(0))
+    record_eras(known, CLUSTER, _founded(0))
     assert is_known(known, other)
     assert is_known(known, CLUSTER)
 
@@ -46,7 +46,7 @@ def test_a_cluster_is_added_to_a_list_that_people_saved(tmp_path: Path, encoding
 def test_an_era_bars_all_earlier_ones(tmp_path: Path, era: int) -> None:
     """A node that joined in a later era must not found an earlier one after a wipe."""
     known = tmp_path / "known"
-    make_known(known, CLUSTER, _founded(era))
+    record_eras(known, CLUSTER, _founded(era))
     for asked in (0, era - 1, era):
         assert listed_era(known, CLUSTER, [asked]) >= asked
     assert listed_era(known, CLUSTER, [era + 1]) <= era

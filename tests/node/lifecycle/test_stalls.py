@@ -18,7 +18,7 @@ from leaderlease.errors import DiskFailed, Excluded
 from leaderlease.node.lifecycle import files
 from leaderlease.node.lifecycle.background import MemoryWriter
 from leaderlease.node.lifecycle.facts import Memory
-from leaderlease.node.lifecycle.last_owner import outwait, reason_to_wait
+from leaderlease.node.lifecycle.last_owner import reason_to_wait, wait_for_last_owner
 from leaderlease.storage import opening
 from leaderlease.wire.standing import WAITING, Inquiry
 from support.nodes import CLUSTER
@@ -110,5 +110,5 @@ async def test_wait_continues_if_the_clock_of_the_event_loop_is_fast() -> None:
     readings = [0.0, 0.0, 0.009, 0.01]
     left: list[int] = []
     storage = SimpleNamespace(wait_s=0.01, settle=lambda done: (left.append(len(readings)), done()))
-    await outwait(storage, lambda: readings.pop(0))
+    await wait_for_last_owner(storage, lambda: readings.pop(0))
     assert left == [0]

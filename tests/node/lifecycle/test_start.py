@@ -205,7 +205,7 @@ async def test_nodes_find_each_other_by_the_hints_of_an_administrator(
     three: Three, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """DNS knows no name yet. A founder that is listed, and cannot call back, does not report lost disks."""
-    monkeypatch.setattr("leaderlease.wire.names._ask", _unknown_name)
+    monkeypatch.setattr("leaderlease.wire.names._start_resolver", _unknown_name)
     await three.stop(0, 1)
     _wipe(three, 0, 1, 2)
     named = tuple((name, address.replace("127.0.0.1", f"{name}.invalid")) for name, address in three.peers)

@@ -36,7 +36,7 @@ class Event(msgspec.Struct, omit_defaults=True):
     text: str = ""
 
 
-def _say(kind: str, *, at_s: float | None = None, endpoint: str = "", term: int = 0, remaining_s: float = 0.0,
+def _write_event(kind: str, *, at_s: float | None = None, endpoint: str = "", term: int = 0, remaining_s: float = 0.0,
          text: str = "") -> None:  # fmt: skip
     event = Event(kind, time.monotonic() if at_s is None else at_s, endpoint, term, remaining_s, text)
     sys.stdout.buffer.write(msgspec.json.encode(event) + b"\n")
@@ -47,24 +47,24 @@ async def campaign(name: str, identity: str, duration: str, endpoints: list[str]
     """Ask for the lease, hold it until ``release`` arrives, and report what happens."""
     commands = await _commands()
     async with leaderlease.connect(endpoints, name=identity, wait=CONNECT_WAIT_S) as client:
-        _say("asking", endpoint=client.endpoint)
+        _write_event("asking", endpoint=client.endpoint)
         lease = await client.acquire(name, identity, duration=duration)
-        _say("elected", endpoint=client.endpoint, term=lease.term, remaining_s=lease.remaining())
+        _write_event("elected", endpoint=client.endpoint, term=lease.term, remaining_s=lease.remaining())
         lost = asyncio.create_task(lease.lost.wait())
         while True:
             command = asyncio.create_task(commands.readline())
             await asyncio.wait({lost, command}, return_when=asyncio.FIRST_COMPLETED)
             if lost.done():
-                _say("lost", term=lease.term, text=lease.reason)
+                _write_event("lost", term=lease.term, text=lease.reason)
                 return
             match command.result().strip():
                 case b"report":
-                    _say("report", endpoint=client.endpoint, term=lease.term, remaining_s=lease.remaining())
+                    _write_event("report", endpoint=client.endpoint, term=lease.term, remaining_s=lease.remaining())
                 case b"release":
                     # The work has ended; after the next line, this process no longer believes that it leads.
                     at_s = time.monotonic()
                     await lease.release()
-                    _say("released", at_s=at_s, term=lease.term)
+                    _write_event("released", at_s=at_s, term=lease.term)
                     return
                 case b"":
                     return
@@ -82,7 +82,7 @@ def main() -> None:
     try:
         asyncio.run(campaign(name, identity, duration, endpoints))
     except leaderlease.LeaderLeaseError as error:
-        _say("failed", text=str(error))
+        _write_event("failed", text=str(error))
         sys.exit(error.exit_code)
 
 

@@ -133,9 +133,9 @@ class Cast:
                 candidate.has_asked.set()
             self._events.put_nowait((candidate, event))
         await candidate.process.wait()
-        text = f"its process ended with {candidate.process.returncode}; {self._last_words(candidate)}"
+        text = f"its process ended with {candidate.process.returncode}; {self._read_last_log_line(candidate)}"
         self._events.put_nowait((candidate, Event("ended", 0.0, text=text)))
 
-    def _last_words(self, candidate: Candidate) -> str:
+    def _read_last_log_line(self, candidate: Candidate) -> str:
         lines = (self._folder / f"{candidate.identity}.log").read_text(errors="replace").splitlines()
         return lines[-1] if lines else "it wrote nothing to its log"

@@ -131,8 +131,8 @@ class Story:
                 await self._cast.start(identity)
             leader, elected = await self._cast.expect("elected", STEP_TIMEOUT_S)
             others = [one for one in self._cast.candidates.values() if one is not leader]
-            await self._queued(others)
-        self._crown(leader, elected.term)
+            await self._wait_until_queued(others)
+        self._record_leader(leader, elected.term)
         took_ms = (elected.at_s - leader.asked_at_s) * 1000
         waiting = " and ".join(one.identity for one in others)
         self._say.done(
@@ -147,7 +147,7 @@ class Story:
         last = await self._cast.ask(dead, "report", "report", STEP_TIMEOUT_S)
         killed_at_s = time.monotonic()
         self._cast.kill(dead)
-        self._say.struck(
+        self._say.print_fault(
             f"SIGKILL to {dead.identity} (process {dead.process.pid}), which releases nothing: the lease must expire"
         )
         taking_over = asyncio.create_task(self._cast.expect("elected", STEP_TIMEOUT_S + self._duration_s))
@@ -157,7 +157,7 @@ class Story:
         finally:
             taking_over.cancel()
         _check(elected.at_s >= last.at_s + last.remaining_s, f"{leader.identity} led while {dead.identity} still could")
-        self._crown(leader, elected.term)
+        self._record_leader(leader, elected.term)
         took_ms = (elected.at_s - killed_at_s) * 1000
         self._say.done(
             f"[b]{leader.identity} took over after {took_ms:.0f} ms, term {elected.term}[/b] "
@@ -172,7 +172,7 @@ class Story:
         node = next(node for node in self._quorum.nodes if node.endpoint == before.endpoint)
         assert node.process is not None
         self._quorum.kill(node)
-        self._say.struck(
+        self._say.print_fault(
             f"SIGKILL to {node.name} (process {node.process.pid}), the node that {leader.identity} is connected to"
         )
         moved_to, waited_s = await self._keep_leading(node)
@@ -191,7 +191,7 @@ class Story:
         took_s = elected.at_s - released.at_s
         _check(took_s >= 0, f"{leader.identity} led before {old.identity} released the lease")
         _check(took_s < self._duration_s / 2, f"the handover took {took_s:.3f} s: the lease expired instead")
-        self._crown(leader, elected.term)
+        self._record_leader(leader, elected.term)
         self._say.done(
             f"{old.identity} releases it, [b]{leader.identity} leads {took_s * 1000:.1f} ms later, "
             f"term {elected.term}[/b], with two of three nodes"
@@ -225,7 +225,7 @@ class Story:
         except LeaderLeaseError as error:
             raise DemoFailed(f"step {self._step} ({title.lower()}) failed: {error}") from error
 
-    def _crown(self, leader: Candidate, term: int) -> None:
+    def _record_leader(self, leader: Candidate, term: int) -> None:
         _check(term > self._term, f"{leader.identity} was elected with term {term} after term {self._term}")
         self._leader, self._term = leader, term
         self._told.append((term, leader.identity))
@@ -237,7 +237,7 @@ class Story:
             _check(not await self._client.verify(LEASE, old_term), f"token {old_term} is still accepted")
             self._say.done(f"a majority says: token {self._term} is current, token {old_term} is [b]refused[/b]")
 
-    async def _queued(self, candidates: list[Candidate]) -> None:
+    async def _wait_until_queued(self, candidates: list[Candidate]) -> None:
         """Wait until these candidates have asked, so that they wait in a queue when the leader is killed."""
         async with _limit("a candidate does not ask for the lease"):
             for candidate in candidates:

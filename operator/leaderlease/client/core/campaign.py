@@ -194,7 +194,7 @@ class Campaign:
                 release = () if grant.duration_ms is not None else (Do.RELEASE,)
                 return (*self._lose(f"the quorum has granted term {grant.term}"), *release)
             if basis is None:
-                return self._again(now)
+                return self._schedule_retry(now)
             self.failures = 0
             return self.renewed(grant.seq, basis, now)
         self.duration_ms, self.lock_delay_ms = grant.duration_ms, grant.lock_delay_ms
@@ -207,7 +207,7 @@ class Campaign:
         if self._is_too_late(now) or (is_first and self._is_overdue(now)):
             # The client never relied on this grant, so a new round may confirm it (H17, H18).
             self.belief, self.may_be_granted, self.unused_term = None, True, grant.term
-            return self._again(now)
+            return self._schedule_retry(now)
         self.term, self.unused_term = grant.term, 0
         self.failures = 0
         self.phase = Phase.HELD
@@ -245,7 +245,7 @@ class Campaign:
         may_ask_again = self._may_wait() or self.unused_term != 0
         self.unused_term = 0
         if code == "unknown" or (code == "quorum" and (self.is_waiting or is_held)) or (not code and may_ask_again):
-            return self._again(now)
+            return self._schedule_retry(now)
         return self._lose(reason) if is_held else self._end()
 
     # --- steps: calls from the application, and timers -------------------------------------------------------
@@ -262,7 +262,7 @@ class Campaign:
         if self.phase is Phase.HELD:
             self.phase, self.is_released, self.retry = Phase.ENDED, True, None
             return (Do.CANCEL, Do.RELEASE)
-        return self._over()
+        return self._finish_ending()
 
     def disconnected(self) -> None:
         """Handle a lost connection. The node may still grant a pending request."""
@@ -275,7 +275,7 @@ class Campaign:
         if self.phase is Phase.HELD and self._is_too_late(now):
             return self._lose(LATE)
         if self.phase is Phase.ENDING and belief is not None and belief.remaining_ms(now) <= 0:
-            return self._over()
+            return self._finish_ending()
         if self.retry is not None and elapsed_ms(self.retry[0], now) >= self.retry[1]:
             self.retry = None
             return (Do.ASK,)
@@ -304,7 +304,7 @@ class Campaign:
         self.reason, self.retry = reason, None
         return (Do.DROP, Do.LAPSED)
 
-    def _over(self) -> tuple[Do, ...]:
+    def _finish_ending(self) -> tuple[Do, ...]:
         if self.phase is not Phase.ENDING:
             return ()
         self.phase = Phase.ENDED
@@ -315,7 +315,7 @@ class Campaign:
         self.phase, self.retry = Phase.ENDED, None
         return (Do.RELEASE,) if self.may_be_granted and not self.is_inherited else ()
 
-    def _again(self, now: Instant) -> tuple[Do, ...]:
+    def _schedule_retry(self, now: Instant) -> tuple[Do, ...]:
         self.retry = (now, pause_ms(self.failures, RETRY_MAX_MS))
         self.failures += 1
         return ()

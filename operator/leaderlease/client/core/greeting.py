@@ -14,7 +14,7 @@ SENT_AWAY: Final = "the node asked its clients to use another node"
 """Why a session gives up a connection, whether it is the current one or a spare."""
 
 
-def objection(hello: Hello, known: Hello | None) -> str:
+def why_unusable(hello: Hello, known: Hello | None) -> str:
     """Return why the session cannot use this node, or an empty string if it can.
 
     Args:

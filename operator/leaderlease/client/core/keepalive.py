@@ -58,7 +58,7 @@ def pace_of(duration_ms: int | None, renew_deadline_ms: int = 0, retry_period_ms
 
 
 @lru_cache(maxsize=PACES_KEPT)
-def _quicker(one: Pace, other: Pace) -> Pace:
+def _faster_pace(one: Pace, other: Pace) -> Pace:
     return Pace(min(one.period_ms, other.period_ms), min(one.answer_ms, other.answer_ms))
 
 
@@ -85,13 +85,13 @@ class Paces:
             self._paces[who] = pace
             self._counts[pace] += 1
             if self._quickest is not None:
-                self._quickest = _quicker(self._quickest, pace)
+                self._quickest = _faster_pace(self._quickest, pace)
 
     @property
     def quickest(self) -> Pace:
         """The shortest period and the shortest timeout among all leases."""
         if self._quickest is None:
-            self._quickest = reduce(_quicker, self._counts, IDLE)
+            self._quickest = reduce(_faster_pace, self._counts, IDLE)
         return self._quickest
 
 

@@ -35,7 +35,7 @@ from leaderlease.client.core.events import (
     Won,
 )
 from leaderlease.client.core.exchange import Exchange
-from leaderlease.client.core.greeting import NO_HELLO, REFUSES, objection, remembered
+from leaderlease.client.core.greeting import NO_HELLO, REFUSES, remembered, why_unusable
 from leaderlease.client.core.keepalive import KeepAlives, Pace, Paces
 from leaderlease.client.core.requests import Request, error_of
 from leaderlease.client.core.resumes import Resumes
@@ -127,9 +127,9 @@ class SessionCore(Exchange):
         """Return the first message of a connection."""
         return self._hello if sends_token else msgspec.structs.replace(self._hello, token="")
 
-    def objection(self, hello: wire.Hello) -> str:
+    def why_unusable(self, hello: wire.Hello) -> str:
         """Return why the session cannot use the node of this hello, or an empty string."""
-        return objection(hello, self._known)
+        return why_unusable(hello, self._known)
 
     def open(self, now: Instant, *, sends_token: bool = True) -> None:
         """Record a new connection and say hello on it.
@@ -146,7 +146,7 @@ class SessionCore(Exchange):
         self._begin(resumes, now)
         if resumes.renewed:
             self.trust.confirmed()
-        self._greeted(hello, now)
+        self._on_hello(hello, now)
 
     def _begin(self, resumes: Resumes, now: Instant) -> None:
         self.is_open, self.is_ready, self.is_greeted = True, False, False
@@ -187,7 +187,7 @@ class SessionCore(Exchange):
             return
         match message:
             case wire.Hello():
-                self._greeted(message, now)
+                self._on_hello(message, now)
             case wire.Refused():
                 # One of the sent requests caused the refusal, and every other node would refuse it too.
                 for number in [n for n, request in self._requests.items() if request.is_sent and not request.is_kept]:
@@ -196,19 +196,19 @@ class SessionCore(Exchange):
             case _ if not self.is_ready:
                 self.close(NO_HELLO, now)
             case wire.KeptAlive():
-                self._kept_alive(message, now)
+                self._on_kept_alive(message, now)
             case wire.Resumed():
-                self._resumed(message, now)
+                self._on_resumed(message, now)
             case wire.Failed() if message.request in self._resumes:
-                self._resumed(self._resumes.refusal(message.request), now)
+                self._on_resumed(self._resumes.refusal(message.request), now)
             case wire.LeaseConfirmed():
-                self._kept(message, now)
+                self._on_kept(message, now)
             case wire.Granted():
-                self._granted(message, now)
+                self._on_granted(message, now)
             case wire.Denied() if message.request in self._asks:
-                self._refused(message.request, message, None, now)
+                self._on_refused(message.request, message, None, now)
             case wire.Failed() if message.request in self._asks:
-                self._refused(message.request, None, error_of(message), now)
+                self._on_refused(message.request, None, error_of(message), now)
             case wire.Waits():
                 if (campaign := self._asks.get(message.request)) is not None:
                     self._block(campaign, message.text)
@@ -217,7 +217,7 @@ class SessionCore(Exchange):
                 if (campaign := self._campaigns.get(message.nonce)) is not None:
                     self._carry_out(campaign, campaign.taken(message.reason), now)
             case wire.StepDownRequested():
-                self._asked_to_step_down(message, now)
+                self._on_step_down(message, now)
             case wire.Transition():
                 watch = self._watches.get(message.request)
                 if watch is not None and watch.take(message):
@@ -225,7 +225,7 @@ class SessionCore(Exchange):
             case Endpoints():
                 self.receive_endpoints(message)
             case wire.GoAway():
-                self._sent_away(message.reason, now)
+                self._leave_node(message.reason, now)
             case wire.Failed():
                 self._replied(message.request, error_of(message), now)
             case _:
@@ -250,7 +250,7 @@ class SessionCore(Exchange):
             if self._opened is not None and elapsed_ms(self._opened, now) >= self.hello_timeout_ms:
                 self.close(f"no hello within {self.hello_timeout_ms} ms", now)
             return
-        if not self.is_holder and (text := self.complaint(now)):
+        if not self.is_holder and (text := self.reason_to_leave(now)):
             self.close(text, now)
             return
         pace = self.pace
@@ -313,9 +313,9 @@ class SessionCore(Exchange):
         if (waited_ms := self._waited_ms(now)) is not None:
             yield self.pace.answer_ms - waited_ms
 
-    def complaint(self, now: Instant) -> str:
+    def reason_to_leave(self, now: Instant) -> str:
         """Return why the client should leave the connected node, or an empty string."""
-        return self.trust.complaint(self._waited_ms(now), self.pace) if self.is_ready else ""
+        return self.trust.reason_to_leave(self._waited_ms(now), self.pace) if self.is_ready else ""
 
     def spare_ms(self, now: Instant) -> float:
         """Return about how long the shortest held lease lasts without another renewal."""
@@ -334,11 +334,11 @@ class SessionCore(Exchange):
             self.trust.renewed(asked.basis)
         return failed
 
-    def _sent_away(self, reason: str, now: Instant) -> None:
+    def _leave_node(self, reason: str, now: Instant) -> None:
         """Leave the node. A holder first needs another one."""
         self.trust.sent_away = reason or "it gave no reason"
         if not self.is_holder:
-            self.close(self.complaint(now), now)
+            self.close(self.reason_to_leave(now), now)
 
     def _waited_ms(self, now: Instant) -> float | None:
         resumed = self._resumes.waiting_since if self.is_holder else None
@@ -351,7 +351,7 @@ class SessionCore(Exchange):
         seq = self._keepalives.number(now) if others else 0
         self.outgoing += self._resumes.requests(others, seq, now, self._next_request)
 
-    def _resumed(self, message: wire.Resumed, now: Instant) -> None:
+    def _on_resumed(self, message: wire.Resumed, now: Instant) -> None:
         if message.request not in self._resumes:
             return
         failed = self.count(self._resumes, message, now)
@@ -363,13 +363,13 @@ class SessionCore(Exchange):
         for campaign in failed:
             # It needs a new ballot, and cannot wait for its turn.
             if self._is_unasked(campaign):
-                self._ask(campaign, now)
+                self._send_acquire(campaign, now)
 
     def _move_more(self, now: Instant) -> None:
         """Ask for the next held leases, so that the keepalives renew them (rule 3)."""
         while self._to_move and len(self._moving) < MOVING_MAX:
             if self._is_unasked(campaign := self._to_move.popleft()):
-                self._ask(campaign, now)
+                self._send_acquire(campaign, now)
                 self._moving.add(campaign.request)
 
     def _is_unasked(self, campaign: Campaign) -> bool:
@@ -439,7 +439,7 @@ class SessionCore(Exchange):
             # Rule 5: such a node renews the lease until it is released, or until the connection ends.
             self.close("a new connection ends the renewals of a lease that is left to expire", now)
 
-    def speaks_for(self, nonce: str, now: Instant) -> bool:
+    def owns_nonce(self, nonce: str, now: Instant) -> bool:
         """Return whether this session holds a lease under ``nonce``, or lost it and its validity still runs."""
         campaign = self._campaigns.get(nonce)
         if campaign is None or campaign.phase is Phase.WANTED:
@@ -453,7 +453,7 @@ class SessionCore(Exchange):
 
     # --- leases: messages from the node ----------------------------------------------------------------------
 
-    def _granted(self, message: wire.Granted, now: Instant) -> None:
+    def _on_granted(self, message: wire.Granted, now: Instant) -> None:
         self._asks.pop(message.request, None)
         self._moving.discard(message.request)
         self.trust.confirmed()
@@ -471,7 +471,9 @@ class SessionCore(Exchange):
         else:
             self._release_once(message.name, message.nonce)
 
-    def _refused(self, request: int, denied: wire.Denied | None, error: LeaderLeaseError | None, now: Instant) -> None:
+    def _on_refused(
+        self, request: int, denied: wire.Denied | None, error: LeaderLeaseError | None, now: Instant
+    ) -> None:
         campaign = self._asks.pop(request)
         self._moving.discard(request)
         campaign.request = 0
@@ -484,7 +486,7 @@ class SessionCore(Exchange):
         if campaign.phase is Phase.ENDED and Do.LAPSED not in steps:
             self.events.append(Rejected(campaign, denied, error))
 
-    def _asked_to_step_down(self, message: wire.StepDownRequested, now: Instant) -> None:
+    def _on_step_down(self, message: wire.StepDownRequested, now: Instant) -> None:
         campaign = self._campaigns.get(message.nonce)
         if campaign is not None:
             self._carry_out(campaign, campaign.asked_to_step_down(message.successor), now)
@@ -499,7 +501,7 @@ class SessionCore(Exchange):
             if obstacle:
                 self.events.append(Blocked(campaign, obstacle))
 
-    def _kept_alive(self, message: wire.KeptAlive, now: Instant) -> None:
+    def _on_kept_alive(self, message: wire.KeptAlive, now: Instant) -> None:
         if message.asks:
             self.outgoing.append(self._keepalives.message(now))
         self._keepalives.answered(message.seq)
@@ -509,7 +511,7 @@ class SessionCore(Exchange):
         if basis is None:
             return
         failed, is_renewed = frozenset(message.failed), False
-        for nonce in self._vouched_for(message, now):
+        for nonce in self._confirmed_nonces(message, now):
             campaign = self._campaigns.get(nonce)
             if campaign is None:
                 if not self._is_vouching:
@@ -526,7 +528,7 @@ class SessionCore(Exchange):
             # The second form stands for more failures than an answer lists.
             self.trust.is_confirmed = False
 
-    def _vouched_for(self, message: wire.KeptAlive, now: Instant) -> list[str]:
+    def _confirmed_nonces(self, message: wire.KeptAlive, now: Instant) -> list[str]:
         """Return the nonces that an answer confirms as renewed (rule 5)."""
         tenures = self._tenures
         if message.mark is None:
@@ -545,7 +547,7 @@ class SessionCore(Exchange):
             for nonce in missing:
                 campaign = self._campaigns.get(nonce)
                 if campaign is not None and campaign.phase is Phase.HELD and not campaign.request:
-                    self._ask(campaign, now)
+                    self._send_acquire(campaign, now)
         elif not is_equal:
             if message.seq >= self._listing:
                 self.outgoing.append(self._keepalives.message(now, wants_list=True))
@@ -553,7 +555,7 @@ class SessionCore(Exchange):
             return []
         return tenures.up_to(message.ordinal)
 
-    def _kept(self, message: wire.LeaseConfirmed, now: Instant) -> None:
+    def _on_kept(self, message: wire.LeaseConfirmed, now: Instant) -> None:
         campaign = self._campaigns.get(message.nonce)
         basis = self._keepalives.basis(message.seq)
         if campaign is not None and message.nonce in self._tenures and basis is not None:
@@ -571,7 +573,7 @@ class SessionCore(Exchange):
         for do in steps:
             match do:
                 case Do.ASK if self.is_ready:
-                    self._ask(campaign, now)
+                    self._send_acquire(campaign, now)
                 case Do.CANCEL if campaign.request:
                     self._cancels.append((self._keepalives.last, name, nonce))
                     self._leave(campaign, is_final=True)
@@ -583,7 +585,7 @@ class SessionCore(Exchange):
                 case Do.OVER if not self._is_vouching and nonce in self._tenures:
                     self._release_once(name, nonce)
                 case Do.WON:
-                    self._won(campaign)
+                    self._record_grant(campaign)
                     self.events.append(Won(campaign))
                 case Do.LAPSED:
                     self.events.append(Lapsed(campaign, campaign.reason))
@@ -596,12 +598,12 @@ class SessionCore(Exchange):
         self._paces.set(campaign, campaign.pace if campaign.phase in (Phase.WANTED, Phase.HELD) else None)
         self._alarms.set(campaign, now, campaign.due_ms(now))
 
-    def _won(self, campaign: Campaign) -> None:
+    def _record_grant(self, campaign: Campaign) -> None:
         if campaign.duration_ms is not None and campaign.belief is not None:
             self.trust.won(campaign.belief.basis, is_first=not self._held)
             self._held[campaign.holder.nonce] = campaign
 
-    def _ask(self, campaign: Campaign, now: Instant) -> None:
+    def _send_acquire(self, campaign: Campaign, now: Instant) -> None:
         campaign.request = self._next_request()
         self._asks[campaign.request] = campaign
         self.outgoing.append(campaign.message(self._keepalives.number(now), self._priority, self._since_ms))
@@ -615,10 +617,10 @@ class SessionCore(Exchange):
 
     # --- the rest --------------------------------------------------------------------------------------------
 
-    def _greeted(self, hello: wire.Hello, now: Instant) -> None:
+    def _on_hello(self, hello: wire.Hello, now: Instant) -> None:
         if self.is_ready:
             return
-        if text := self.objection(hello):
+        if text := self.why_unusable(hello):
             self.close(text, now)
             return
         if self._known is not None and hello.era > self._known.era:
@@ -635,7 +637,7 @@ class SessionCore(Exchange):
         for phase in (Phase.HELD, Phase.WANTED):
             for nonce, campaign in self._campaigns.items():
                 if campaign.phase is phase and nonce not in can_wait:
-                    self._ask(campaign, now)
+                    self._send_acquire(campaign, now)
         for request in list(self._requests.values()):
             self._send(request)
         for watch in self._watches.values():

@@ -72,7 +72,7 @@ class Trust:
         overdue_ms = max(waited_ms, elapsed_ms(self._basis, now) - pace.period_ms)
         return max(0.0, pace.answer_ms / 2 - overdue_ms, LATE_MIN_MS - waited_ms)
 
-    def complaint(self, waited_ms: float | None, pace: Pace) -> str:
+    def reason_to_leave(self, waited_ms: float | None, pace: Pace) -> str:
         """Return why the client should leave the node (rule 3), or an empty string."""
         if self.sent_away:
             return f"{SENT_AWAY}: {self.sent_away}"

@@ -87,7 +87,7 @@ class Dialing:
             self._failed.clear()
         order = self._routes.in_order(self._first)
         untried = (one for one in order if one not in self._failed)
-        free = [one for one in untried for _ in range(busy.count(one), self._room(one, is_holder))]
+        free = [one for one in untried for _ in range(busy.count(one), self._connection_limit(one, is_holder))]
         wait_ms = within_ms / max(1, len(free) if is_holder else len(order))
         if is_holder:
             wait_ms = _holders(wait_ms)
@@ -103,7 +103,7 @@ class Dialing:
             self._on_all_failed()
         return None
 
-    def _room(self, route: Route, is_holder: bool) -> int:
+    def _connection_limit(self, route: Route, is_holder: bool) -> int:
         return SAME_ENDPOINT_MAX if is_holder and self._routes.own == (route,) else 1
 
     def _pause(self, now: Instant, most_ms: float) -> None:

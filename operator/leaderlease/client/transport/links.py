@@ -146,7 +146,7 @@ class Links:
         """Handle one message of a node."""
         if link is self.current:
             self.core.receive(message, now)
-        elif link.stage is not Stage.ENDED and (reason := self._hear_spare(link, message, now)):
+        elif link.stage is not Stage.ENDED and (reason := self._handle_spare_message(link, message, now)):
             self._hang_up(link, reason)
 
     def lost(self, link: Link, reason: str, now: Instant) -> None:
@@ -177,10 +177,10 @@ class Links:
         """Move, dial or hang up, as the state of the core requires."""
         if self.current is not None and not self.core.is_open:
             self._leave(self.current, self.core.reason, now)
-        if self.spares and (better := self._better(now)) is not None:
+        if self.spares and (better := self._choose_replacement(now)) is not None:
             self._move_to(better, now)
         if self.core.is_holder and self.core.doubt_ms(now) > 0:
-            self._rest(now)
+            self._close_idle_spares(now)
             return
         if self._reserve is not None:
             self._reserve.cancel()
@@ -221,13 +221,13 @@ class Links:
 
     # --- spares ----------------------------------------------------------------------------------------------
 
-    def _hear_spare(self, link: Link, message: Any, now: Instant) -> str:
+    def _handle_spare_message(self, link: Link, message: Any, now: Instant) -> str:
         """Handle a message on a spare. Return why the spare is of no use, or an empty string."""
         link.is_probed = False
         match message:
             case wire.Hello() if link.hello is None:
                 link.stage, link.since, link.hello = Stage.GREETED, now, message
-                return self.core.objection(message)
+                return self.core.why_unusable(message)
             case wire.Refused():
                 return f"{REFUSES}: {message.text}"
             case _ if link.hello is None:
@@ -258,7 +258,7 @@ class Links:
                 link.outgoing += self.core.resume_all(link.resumes, now)
         self._search(self.core.spare_ms(now), now)
 
-    def _rest(self, now: Instant) -> None:
+    def _close_idle_spares(self, now: Instant) -> None:
         """Close the spares when the last doubt is a while ago, except the one in reserve (rule 5)."""
         self._dialing.found()
         self._is_searching = False
@@ -333,7 +333,7 @@ class Links:
 
     # --- moving ----------------------------------------------------------------------------------------------
 
-    def _better(self, now: Instant) -> Link | None:
+    def _choose_replacement(self, now: Instant) -> Link | None:
         """Return the spare that replaces the current connection now (rule 3)."""
         core = self.core
         greeted = [link for link in self.spares if link.stage is Stage.GREETED]
@@ -344,8 +344,8 @@ class Links:
             # These leases need new ballots, which only the current node starts. So waiting for a silent one costs them.
             return best
         if best.resumes.renewed:
-            return best if core.complaint(now) or not core.trust.is_confirmed else None
-        if not core.complaint(now):
+            return best if core.reason_to_leave(now) or not core.trust.is_confirmed else None
+        if not core.reason_to_leave(now):
             return None
         # None has renewed anything. Only the current node starts the ballots that may be needed.
         grace_ms = 0 if core.trust.sent_away else core.pace.answer_ms / GRACE_SHARE
@@ -366,12 +366,12 @@ class Links:
 
     def _move_to(self, link: Link, now: Instant) -> None:
         assert link.hello is not None
-        if text := self.core.objection(link.hello):
+        if text := self.core.why_unusable(link.hello):
             # The session has followed into a later era since this hello.
             self._hang_up(link, text)
             return
         if self.current is not None:
-            self.core.close(self.core.complaint(now) or "another node has answered first", now)
+            self.core.close(self.core.reason_to_leave(now) or "another node has answered first", now)
             self._leave(self.current, self.core.reason, now)
         self._make_current(link)
         link.since = now

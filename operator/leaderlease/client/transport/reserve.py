@@ -21,7 +21,7 @@ TURN_MS: Final = 50
 """Time between two attempts of one process."""
 
 
-class Turns:
+class DialSchedule:
     """The times at which the sessions of one process may dial (rule 2)."""
 
     def __init__(self) -> None:
@@ -41,7 +41,7 @@ class Reserve:
         chance: Returns a random number in [0, 1).
     """
 
-    def __init__(self, routes: Routes, turns: Turns, chance: Callable[[], float]) -> None:
+    def __init__(self, routes: Routes, turns: DialSchedule, chance: Callable[[], float]) -> None:
         self._routes = routes
         self._turns = turns
         self._chance = chance

@@ -18,7 +18,7 @@ from leaderlease.client.core.session import SessionCore
 from leaderlease.client.transport.connection import Connection, Refresh
 from leaderlease.client.transport.endpoints import Endpoint
 from leaderlease.client.transport.links import Action, Dial, HangUp, Links, Unreachable
-from leaderlease.client.transport.reserve import Reserve, Turns
+from leaderlease.client.transport.reserve import DialSchedule, Reserve
 from leaderlease.client.transport.routes import Route, Routes
 from leaderlease.errors import ConfigError, ConnectionFailed, LocalProtocolError
 from leaderlease.wire.codec import CLIENT
@@ -39,7 +39,7 @@ PAUSE_MIN_MS: Final = 100.0
 """A timer that fires later than this indicates that the loop was paused."""
 
 logger = logging.getLogger("leaderlease.session")
-_turns: Final = Turns()
+_turns: Final = DialSchedule()
 
 
 class Pause(NamedTuple):
@@ -285,8 +285,8 @@ class Session:
                         logger.log(self.log_level, "%s: %s", link.route, reason)
                     self._reasons[link.route] = reason
             case Unreachable():
-                self._tell_first(False)
-                self._say_why(asyncio.get_running_loop().time())
+                self._report_first_attempt(False)
+                self._log_long_disconnection(asyncio.get_running_loop().time())
 
     def _handle(self, event: Event) -> None:
         match event:
@@ -294,7 +294,7 @@ class Session:
                 logger.log(self.log_level, "connected to %s", self.endpoint)
                 self._is_up, self._left_at = True, None
                 self._reasons.clear()
-                self._tell_first(True)
+                self._report_first_attempt(True)
             case Announced(endpoints):
                 if self._learns and not self._is_closed:
                     self.routes.learn(endpoints)
@@ -312,7 +312,7 @@ class Session:
             case _:
                 self._on_event(event)
 
-    def _tell_first(self, is_ready: bool) -> None:
+    def _report_first_attempt(self, is_ready: bool) -> None:
         if self._first is not None and not self._first.done():
             self._first.set_result(is_ready)
 
@@ -373,7 +373,7 @@ class Session:
                 self.pause = Pause(now, length_ms, is_suspend=counted_ms < length_ms / 2)
         return now
 
-    def _say_why(self, now_s: float) -> None:
+    def _log_long_disconnection(self, now_s: float) -> None:
         """Log once why the client has been disconnected for a long time. Otherwise the user would see only a wait."""
         if self._left_at is not None and now_s - self._left_at >= UNREACHABLE_S:
             self._left_at = None

@@ -113,10 +113,10 @@ def fit(spec: Json, wanted: Json, fixed: Collection[str], policies: Policies) ->
     Raises:
         ConfigError: No values fit (rule 3).
     """
-    demanded = _demanded(spec, policies.quotas, "NotBestEffort")
+    demanded = _required_by_quotas(spec, policies.quotas, "NotBestEffort")
     is_best_effort = not any(_amount(one, kind, name) for one in _all_resources(spec) for kind, name in _FIELDS)
     is_free = not any(key.startswith("resources-") for key in fixed)
-    if is_best_effort and is_free and demanded - _demanded(spec, policies.quotas, "BestEffort"):
+    if is_best_effort and is_free and demanded - _required_by_quotas(spec, policies.quotas, "BestEffort"):
         return {}, [
             "the sidecar requests no CPU or memory and can lose leases on a busy host, because a ResourceQuota admits "
             "this pod only as BestEffort: give all its containers resources"
@@ -137,7 +137,7 @@ def fit(spec: Json, wanted: Json, fixed: Collection[str], policies: Policies) ->
         if name == "cpu" and limit and limit < LIMITS_MIN[name]:
             advice = f"set the annotation {GROUP}/resources-limits-cpu to {usual[name]}m" if usual[name] else ALLOW_MORE
             warnings.append(f"the sidecar's CPU limit is {limit}m, so it can lose leases: {advice}")
-    return found, [*warnings, *_lost_class(spec, found, usual)]
+    return found, [*warnings, *_warn_if_burstable(spec, found, usual)]
 
 
 def _nearest(
@@ -207,7 +207,7 @@ def _bounds(spec: Json, name: str, policies: Policies, *, is_demanded: bool) -> 
     )
 
 
-def _demanded(spec: Json, quotas: tuple[Json, ...], quality: str) -> set[str]:
+def _required_by_quotas(spec: Json, quotas: tuple[Json, ...], quality: str) -> set[str]:
     """Return what quotas demand of each container of a pod, if it is ``BestEffort`` or ``NotBestEffort``."""
     if _has_own_resources(spec):
         return set()
@@ -223,7 +223,7 @@ def _demanded(spec: Json, quotas: tuple[Json, ...], quality: str) -> set[str]:
     return found
 
 
-def _lost_class(spec: Json, ours: Json, usual: Mapping[str, int | None]) -> Iterator[str]:
+def _warn_if_burstable(spec: Json, ours: Json, usual: Mapping[str, int | None]) -> Iterator[str]:
     """Yield a warning if a Guaranteed pod becomes Burstable (rule 4). ``usual`` has the limits to recommend."""
     if _has_own_resources(spec):
         # Without requests of its own, a pod gets the sum of its containers' requests, or else its limits.

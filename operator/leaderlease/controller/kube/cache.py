@@ -130,15 +130,17 @@ class Cache:
 
     def claimant(self, namespace: str, service: str) -> str:
         """Return the LeaderLease that gets an unused Service name: the oldest one that requests it."""
-        wanting = [(self._created((namespace, name)), name) for name in self._wanting(namespace, service)]
+        wanting = [
+            (self._creation_time((namespace, name)), name) for name in self._leases_wanting_service(namespace, service)
+        ]
         return min(wanting, default=("", ""))[1]
 
-    def _wanting(self, namespace: str, service: str) -> Iterator[str]:
+    def _leases_wanting_service(self, namespace: str, service: str) -> Iterator[str]:
         for name, spec in self._specs(namespace):
             if spec.leader_service is not None and spec.leader_service.name == service and spec.mode != "ObserveOnly":
                 yield name
 
-    def _created(self, key: Key) -> str:
+    def _creation_time(self, key: Key) -> str:
         entry = self.lease(key)
         return str(entry.body["metadata"].get("creationTimestamp", "")) if entry is not None else ""
 
@@ -209,7 +211,7 @@ class Cache:
         service = name if kind is SERVICE else ""
         if kind is LEADER_LEASE and entry.spec is not None and entry.spec.leader_service is not None:
             service = entry.spec.leader_service.name
-        for waiting in list(self._wanting(namespace, service)) if service else ():
+        for waiting in list(self._leases_wanting_service(namespace, service)) if service else ():
             self._on_lease((namespace, waiting), True)
 
     def replace(self, kind: Kind, bodies: Iterable[Json], version: int, namespace: str = "") -> None:

@@ -84,9 +84,11 @@ def is_same_status(status: Json, old: Json, ignored: str = "") -> bool:
 def status_patch(status: Json, old: Json) -> Json:
     """Return the merge patch that turns an old status into a new one, and keeps the conditions of others."""
     others = [one for one in old.get("conditions") or () if one["type"] not in OWN_TYPES]
-    return _replacing({**status, "conditions": [*status["conditions"], *others]}, old)
+    return _replacement_patch({**status, "conditions": [*status["conditions"], *others]}, old)
 
 
-def _replacing(new: Json, old: Json) -> Json:
-    nested = {key: _replacing(new[key], old[key]) for key in new.keys() & old.keys() if isinstance(new[key], dict)}
+def _replacement_patch(new: Json, old: Json) -> Json:
+    nested = {
+        key: _replacement_patch(new[key], old[key]) for key in new.keys() & old.keys() if isinstance(new[key], dict)
+    }
     return {**dict.fromkeys(old), **new, **nested}

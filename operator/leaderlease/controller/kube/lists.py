@@ -120,7 +120,7 @@ class Lists:
 
     def work(self) -> list[Coroutine[Any, Any, None]]:
         """Return the tasks, which run until they are cancelled."""
-        return [self._probe(), *map(self._follow, (self._quorums, *self._namespaces.values()))]
+        return [self._probe(), *map(self._keep_listing, (self._quorums, *self._namespaces.values()))]
 
     def is_listed(self, namespace: str) -> bool:
         """Return whether plans may be made in a namespace; empty for objects without one."""
@@ -169,7 +169,7 @@ class Lists:
             return False
         return True
 
-    async def _follow(self, scope: _Scope) -> None:
+    async def _keep_listing(self, scope: _Scope) -> None:
         while True:
             try:
                 await self._list(scope)

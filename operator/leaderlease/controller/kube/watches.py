@@ -173,7 +173,7 @@ class Watches:
         if plural not in KINDS:
             return await self._discover(request, send)
         watch = (KINDS[plural], namespace if parent == "namespaces" else "")
-        await self._hold(watch)
+        await self._wait_until_readable(watch)
         answer = await send(request)
         if answer.status == HTTPStatus.TOO_MANY_REQUESTS or answer.status > HTTPStatus.INTERNAL_SERVER_ERROR:
             return answer  # an outage: kopf retries soon, and obeys Retry-After
@@ -208,7 +208,7 @@ class Watches:
         self._are_kinds_found |= is_kinds
         return answer
 
-    async def _hold(self, watch: Watch) -> None:
+    async def _wait_until_readable(self, watch: Watch) -> None:
         try:
             async with asyncio.timeout(HOLD_S):
                 await self._until_readable(watch[1])

@@ -77,9 +77,9 @@ class Leadership:
         """The role of this replica, for display."""
         if self.is_held:
             return f"active, term {self.term}"
-        return "standby, reports that the quorum is unavailable" if self.may_tell() else "standby"
+        return "standby, reports that the quorum is unavailable" if self.can_write_status() else "standby"
 
-    def may_tell(self) -> bool:
+    def can_write_status(self) -> bool:
         """Return whether this replica may write status: it is active, or no replica can be (rule 2)."""
         link = self._link()
         if self.is_held:
@@ -103,7 +103,7 @@ class Leadership:
 
     async def _announce(self) -> None:
         while True:
-            was_announced, self._is_announced = self._is_announced, self.may_tell()
+            was_announced, self._is_announced = self._is_announced, self.can_write_status()
             if self._is_announced and not was_announced:
                 self._on_change()
             await asyncio.sleep(PERIOD_S)
@@ -165,7 +165,7 @@ class Leadership:
         lease = await client.acquire(self.name, self._identity)
         self._lease = lease
         logger.info("%s: this replica is active, term %d", self.name, lease.term)
-        self._is_announced = self.may_tell()
+        self._is_announced = self.can_write_status()
         self._on_change()
         waits = [asyncio.ensure_future(event.wait()) for event in (lease.lost, lease.step_down_requested)]
         try:

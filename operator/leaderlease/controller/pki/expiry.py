@@ -71,14 +71,14 @@ def plan_expiry(
             overdue.setdefault(name, one.ends_s)
     if not overdue:
         return None
-    sentences = [f"{name} {_when(ends_s, now_s)}." for name, ends_s in overdue.items()]
+    sentences = [f"{name} {_describe_expiry(ends_s, now_s)}." for name, ends_s in overdue.items()]
     sentences.append(_ADVICE.get(mode, "Renew it where you created it."))
     return Condition(
         CONDITION, TRUE, "Expired" if min(overdue.values()) <= now_s else "NotRenewed", " ".join(sentences)
     )
 
 
-def _when(ends_s: float, now_s: float) -> str:
+def _describe_expiry(ends_s: float, now_s: float) -> str:
     date = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(ends_s))
     return f"expires at {date}" if ends_s > now_s else f"expired at {date}" if ends_s else "has expired"
 

@@ -247,7 +247,7 @@ def new_certificate(ca: Pair, kind: str, names: tuple[str, ...], now: datetime.d
         .add_extension(x509.ExtendedKeyUsage(USAGES[kind]), critical=False)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(public), critical=False)
         .add_extension(by, critical=False)
-        .add_extension(x509.SubjectAlternativeName(_general(names)), critical=False)
+        .add_extension(x509.SubjectAlternativeName(_general_names(names)), critical=False)
     )
     return _pair(builder.sign(signer, hashes.SHA256()), key)
 
@@ -271,7 +271,7 @@ def _pair(certificate: x509.Certificate, key: ec.EllipticCurvePrivateKey) -> Pai
     return Pair(certificate.public_bytes(serialization.Encoding.PEM), key.private_bytes(*formats))
 
 
-def _general(names: tuple[str, ...]) -> list[x509.GeneralName]:
+def _general_names(names: tuple[str, ...]) -> list[x509.GeneralName]:
     return [found for name in names for found in _one_name(name)]
 
 
@@ -290,7 +290,7 @@ def _is_good(pair: Pair, names: tuple[str, ...], ca: Pair, until: datetime.datet
         found = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except (ValueError, TypeError, InvalidSignature, x509.ExtensionNotFound):
         return False
-    return set(found) == set(_general(names)) and certificate.not_valid_after_utc > until
+    return set(found) == set(_general_names(names)) and certificate.not_valid_after_utc > until
 
 
 def _name_of(kind: str) -> str:

@@ -40,8 +40,8 @@ class Certificate:
         try:
             self.context = tls.server_context(cert, key, None, require_client=False)
         except ConfigError as error:
-            raise _named(error) from error
-        self.files = Reloader((cert, key, None), (self.context,), explain=_named)
+            raise _with_webhook_flags(error) from error
+        self.files = Reloader((cert, key, None), (self.context,), explain=_with_webhook_flags)
         self.ends_at_s = self.files.ends_s().get("leaf", 0.0)
         """Wall clock at which the certificate in use expires."""
         if not self.ends_at_s:
@@ -79,6 +79,6 @@ class Certificate:
             logger.warning("the certificate %s expires in %.1f days", self._cert, (self.ends_at_s - now_s) / 86_400)
 
 
-def _named(error: ConfigError) -> ConfigError:
+def _with_webhook_flags(error: ConfigError) -> ConfigError:
     """Rewrite an error so that it names the webhook's flags instead of the node TLS flags."""
     return ConfigError(str(error).replace(tls.CERT_FLAG, CERT_FLAG).replace(tls.KEY_FLAG, KEY_FLAG))

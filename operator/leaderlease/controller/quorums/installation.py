@@ -136,7 +136,7 @@ class Installation:
         """Run checks until cancelled."""
         while True:
             self._wake.clear()
-            if self._name and self._leadership.may_tell():
+            if self._name and self._leadership.can_write_status():
                 await self.check()
                 with step("post refused Events"):
                     await self.after_check()

@@ -197,7 +197,7 @@ def next_restart(nodes: NodeSet, view: QuorumView, now_s: float) -> Restart:
     healthy = {member.name for member in view.members if member.health == "Healthy"} if view.is_available else set()
     useless = [pod for pod in nodes.old if not pod.is_running or (view.is_available and pod.name not in healthy)]
     updated = [pod for pod in nodes.pods if pod.revision == nodes.revision]
-    is_proven = any(_works(pod, view, now_s) for pod in updated)
+    is_proven = any(_is_revision_working(pod, view, now_s) for pod in updated)
     if updated and not is_proven:
         # A pod that has restarted out of turn did not vote before, so the update is not the cause of its lost disk.
         suspects = [pod for pod in updated if not pod.is_disk_lost or pod.ordinal > nodes.old[-1].ordinal]
@@ -217,7 +217,7 @@ def next_restart(nodes: NodeSet, view: QuorumView, now_s: float) -> Restart:
     return Restart(pod)
 
 
-def _works(pod: NodePod, view: QuorumView, now_s: float) -> bool:
+def _is_revision_working(pod: NodePod, view: QuorumView, now_s: float) -> bool:
     """Return whether a pod shows that its revision works. Without a majority, no pod can be ready."""
     return bool(pod.ready_s) or (not view.is_available and pod.is_running and now_s >= pod.started_s + STARTED_S)
 

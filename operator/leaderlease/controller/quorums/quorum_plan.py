@@ -72,12 +72,12 @@ def plan_quorum(
     old = body.get("status") or {}
     name = body["metadata"]["name"]
     available = _available(view, old, name, recovery)
-    progress = _RECOVERY_PROGRESS.get(available.reason) or _replacing(view) or progress
+    progress = _RECOVERY_PROGRESS.get(available.reason) or _describe_replacements(view) or progress
     numbers, of_pods = _pods(nodes, restart, view, old)
     problems = [*_failing(nodes, old), *_locks_waiting(view, old, name, recovery), *problems]
-    conditions = [available, _settled(spec, view, nodes, progress), *of_pods, *_refused(old, recovery)]
+    conditions = [available, _settled_condition(spec, view, nodes, progress), *of_pods, *_refused(old, recovery)]
     generation = body["metadata"].get("generation", 1)
-    status = {"observedGeneration": generation, **numbers, **_numbers(spec, view, nodes, old, now)}
+    status = {"observedGeneration": generation, **numbers, **_member_fields(spec, view, nodes, old, now)}
     if progress:
         status["progress"] = progress
     status["conditions"] = merge(old.get("conditions") or [], [*conditions, *problems], generation, now)
@@ -117,7 +117,7 @@ def _problem_events(body: Json, problems: Sequence[Condition], now: str) -> Iter
 def _failing(nodes: NodeSet | None, old: Json) -> list[Condition]:
     """Return the condition for pods that cannot run, if there are any. A lost disk has its own condition."""
     if nodes is None:
-        return [_again(before)] if (before := find(old, NODE_FAILING)) else []
+        return [_copy_condition(before)] if (before := find(old, NODE_FAILING)) else []
     pods = [pod for pod in nodes.pods if pod.trouble and not pod.is_terminating]
     if names := ", ".join(pod.name for pod in pods if NOT_WRITABLE in pod.trouble):
         command = f"kubectl -n {nodes.namespace} patch statefulset {nodes.name} --patch-file manifests/fix-owner.yaml"
@@ -134,14 +134,14 @@ def _failing(nodes: NodeSet | None, old: Json) -> list[Condition]:
 def _refused(old: Json, recovery: Plan | None) -> list[Condition]:
     """Return the condition for a refused ``give-up``. Its Event is posted with the verdict."""
     if recovery is None:
-        return [_again(before)] if (before := find(old, GIVE_UP_REFUSED)) else []
+        return [_copy_condition(before)] if (before := find(old, GIVE_UP_REFUSED)) else []
     return [Condition(GIVE_UP_REFUSED, TRUE, "Refused", recovery.refusal)] if recovery.refusal else []
 
 
 def _locks_waiting(view: QuorumView, old: Json, name: str, recovery: Plan | None) -> list[Condition]:
     """Return the condition for an era that grants no permanent lock yet (F8)."""
     if not view.is_available:
-        return [_again(before)] if (before := find(old, LOCKS_WAITING)) else []
+        return [_copy_condition(before)] if (before := find(old, LOCKS_WAITING)) else []
     if not view.locks_wait or (recovery is not None and recovery.confirms == view.era):
         return []
     message = (
@@ -156,10 +156,10 @@ def _pods(nodes: NodeSet | None, restart: Restart, view: QuorumView, old: Json) 
     before = {kind: find(old, kind) for kind in (ACCEPTOR_AMNESIA, SPREAD, NODES_UPDATED)}
     unknown = _unknown_member(view, nodes)
     if nodes is None and before[ACCEPTOR_AMNESIA].get("reason") == DISK_LOST:
-        unknown = _again(before[ACCEPTOR_AMNESIA])
+        unknown = _copy_condition(before[ACCEPTOR_AMNESIA])
     members = [replace(unknown, type=kind) for kind in (UNKNOWN_MEMBER, ACCEPTOR_AMNESIA)]
     if nodes is None or not view.is_available:
-        kept = [_again(before[kind]) for kind in (SPREAD, NODES_UPDATED) if before[kind]]
+        kept = [_copy_condition(before[kind]) for kind in (SPREAD, NODES_UPDATED) if before[kind]]
         numbers = {key: old[key] if view.is_available else 0 for key in ("failuresTolerated",) if key in old}
         return numbers, [*members, *kept]
     conditions = [*members, _spread(nodes)]
@@ -168,7 +168,7 @@ def _pods(nodes: NodeSet | None, restart: Restart, view: QuorumView, old: Json) 
     return {"failuresTolerated": failures_tolerated(nodes, view)}, conditions
 
 
-def _again(condition: Json) -> Condition:
+def _copy_condition(condition: Json) -> Condition:
     return Condition(*(condition[key] for key in ("type", "status", "reason", "message")))
 
 
@@ -196,7 +196,7 @@ def _updated(nodes: NodeSet, restart: Restart, *, was_updating: bool = False) ->
     return Condition(NODES_UPDATED, TRUE, "AsWanted", "every node runs the current template")
 
 
-def _numbers(spec: QuorumSpec, view: QuorumView, nodes: NodeSet | None, old: Json, now: str) -> Json:
+def _member_fields(spec: QuorumSpec, view: QuorumView, nodes: NodeSet | None, old: Json, now: str) -> Json:
     """Return the members and their counts. If no node answers, keep the old members with unknown health."""
     if view.is_known:
         return {
@@ -239,13 +239,13 @@ def _replaced(view: QuorumView) -> list[str]:
     return [one.name for one in view.members if one.name in learners and one.health != "Healthy"]
 
 
-def _replacing(view: QuorumView) -> str:
+def _describe_replacements(view: QuorumView) -> str:
     """Name the members that are being replaced, which takes a majority; empty if there are none."""
     lost = _replaced(view)
     return f"replacing {', '.join(lost)}" if lost and view.is_available else ""
 
 
-def _settled(spec: QuorumSpec, view: QuorumView, nodes: NodeSet | None, progress: str) -> Condition:
+def _settled_condition(spec: QuorumSpec, view: QuorumView, nodes: NodeSet | None, progress: str) -> Condition:
     if not view.is_known:
         return Condition(MEMBERSHIP_SETTLED, UNKNOWN, "Unreachable", SILENT)
     if spec.cluster_uid and view.cluster != cluster_of(spec.cluster_uid, view.era):
@@ -254,7 +254,7 @@ def _settled(spec: QuorumSpec, view: QuorumView, nodes: NodeSet | None, progress
     if view.total != spec.replicas:
         message = f"{view.total} members, but spec.replicas is {spec.replicas}"
         return Condition(MEMBERSHIP_SETTLED, FALSE, "Resizing", f"{message}: {progress}" if progress else message)
-    if _replacing(view):
+    if _describe_replacements(view):
         return Condition(MEMBERSHIP_SETTLED, FALSE, "Replacing", progress)
     if nodes is not None and view.total != nodes.replicas:
         advice = "the operator corrects that" if nodes.is_resizable else f"scale it to {view.total} again"

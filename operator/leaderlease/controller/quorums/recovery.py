@@ -92,7 +92,7 @@ def plan_recovery(stored: Record | None, site: Site) -> Plan:
     """Return the next step for an installation."""
     record = observe(stored, site)
     record = _bind_bare(record, site, is_new=stored is None)
-    record = _judge(record, site, is_new=stored is None)
+    record = _judge_give_up(record, site, is_new=stored is None)
     unready_hosts: tuple[str, ...] = ()
     if _is_reinstalled_blank(record, site) and not (unready_hosts := _unready_hosts(record, site)):
         record = _begin_era(record, site)
@@ -100,7 +100,7 @@ def plan_recovery(stored: Record | None, site: Site) -> Plan:
     confirms = _confirmed(record, site)
     data = node_settings(record, site, is_confirmed=confirms is not None)
     command = annotate_command(site.quorum, ANNOTATION_GIVE_UP, fresh_value(record, site.origin))
-    verdict = next((one for one in record.verdicts if one.value == _asked(site)), None)
+    verdict = next((one for one in record.verdicts if one.value == _give_up_value(site)), None)
     plan = Plan(record=record, verdict=verdict, unready_hosts=unready_hosts, command=command)
     if record != stored:
         return plan if record.is_founding else replace(plan, data=data)
@@ -132,12 +132,12 @@ def annotate_command(quorum: str, annotation: str, value: object) -> str:
 # --- give-up (F6) --------------------------------------------------------------------------------------------
 
 
-def _asked(site: Site) -> str:
+def _give_up_value(site: Site) -> str:
     return site.give_up.strip().lower()[:VALUE_CHARS_MAX]
 
 
-def _judge(record: Record, site: Site, *, is_new: bool) -> Record:
-    value = _asked(site)
+def _judge_give_up(record: Record, site: Site, *, is_new: bool) -> Record:
+    value = _give_up_value(site)
     if not value or any(one.value == value for one in record.verdicts):
         return record
     cluster, _, suffix = value.partition("/")

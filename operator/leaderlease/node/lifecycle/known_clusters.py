@@ -35,7 +35,7 @@ def listed_era(path: Path | None, origin: str, expected: Iterable[int]) -> int:
     return max((era for era in eras if cluster_of(origin, era) in listed), default=NO_ERA)
 
 
-def make_known(path: Path | None, origin: str, configuration: Configuration) -> None:
+def record_eras(path: Path | None, origin: str, configuration: Configuration) -> None:
     """Add the earlier eras and that of a configuration durably, if the file is writable.
 
     Raises:

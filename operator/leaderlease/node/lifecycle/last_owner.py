@@ -18,7 +18,7 @@ def reason_to_wait(data: Path, wait_s: float, wall_s: float) -> str:
     )
 
 
-async def outwait(storage: SqliteStorage, clock: Callable[[], float] = unslewed_s) -> None:
+async def wait_for_last_owner(storage: SqliteStorage, clock: Callable[[], float] = unslewed_s) -> None:
     """Return when the wait has passed, and the disk names this process as its owner."""
     end_s = clock() + storage.wait_s
     while (left_s := end_s - clock()) > 0:  # noqa: ASYNC110  (it waits for another clock)

@@ -35,7 +35,7 @@ from leaderlease.node.lifecycle.evidence import (
     proof_against,
 )
 from leaderlease.node.lifecycle.facts import Answer, Disk, Facts
-from leaderlease.node.lifecycle.known_clusters import listed_era, make_known
+from leaderlease.node.lifecycle.known_clusters import listed_era, record_eras
 from leaderlease.paxos.membership import Configuration
 from leaderlease.storage.aside import set_aside
 from leaderlease.storage.sqlite import SqliteStorage
@@ -139,14 +139,14 @@ class Lifecycle:
             self._woken.clear()
             # The wait counts only up to the start of the round, so that the round has heard all of it.
             waited_s = now_s() - self._began_s
-            await self.ask_around()
+            await self.probe_addresses()
             self.facts = replace(self.facts, waited_s=waited_s)
             match decision := decide(self.facts):
                 case Resume():
                     assert self.facts.disk.configuration is not None
-                    return self._enter(VOTING, self.facts.disk.configuration)
+                    return self._enter_state(VOTING, self.facts.disk.configuration)
                 case Join():
-                    return self._enter(LEARNING, decision.configuration)
+                    return self._enter_state(LEARNING, decision.configuration)
                 case Exit():
                     raise self._error_of(decision)
                 case SetAside():
@@ -154,7 +154,7 @@ class Lifecycle:
                     await self.open()
                     continue
                 case Found():
-                    if not (problem := await self._found(decision)):
+                    if not (problem := await self._found_cluster(decision)):
                         continue
                     decision = Wait(problem)
             needs_person = isinstance(decision, Stop) or decision.needs_person
@@ -171,7 +171,7 @@ class Lifecycle:
                 async with asyncio.timeout(PAUSE_S if now_s() - changed_s < NEW_FOR_S else LONG_PAUSE_S):
                     await self._woken.wait()
 
-    async def ask_around(self) -> None:
+    async def probe_addresses(self) -> None:
         """Dial every known address once, and then those that the answers name."""
         listed = await in_thread(partial(self._listed_era, self.facts))
         self.facts = replace(self.facts, listed=listed)
@@ -188,7 +188,7 @@ class Lifecycle:
     def _addresses(self) -> set[str]:
         return addresses_to_dial(self.facts, self.others())
 
-    async def _found(self, decision: Found) -> str:
+    async def _found_cluster(self, decision: Found) -> str:
         """Store a first configuration with the carried registers of all founders; return what prevents that."""
         assert self.storage is not None
         data, origin, configuration = self._config.data, self.facts.origin, decision.configuration
@@ -250,10 +250,10 @@ class Lifecycle:
             if storage is not None:
                 await asyncio.to_thread(storage.close)
 
-    def _enter(self, state: str, configuration: Configuration) -> Configuration:
+    def _enter_state(self, state: str, configuration: Configuration) -> Configuration:
         if state == LEARNING:
             self._note_copy(configuration)
-        make_known(self._config.known_clusters, self.facts.origin, configuration)
+        record_eras(self._config.known_clusters, self.facts.origin, configuration)
         self._read_known_clusters()
         self._copies = {name: self._read_copy(name) for name in (files.OWN_COPY, files.MERGED_COPY)}
         self._memory_writer = MemoryWriter(self._config.data, self._on_failure)
