@@ -1,11 +1,12 @@
-"""A node as a value, as far as one lease needs it: the product's own ``step``, and what carries its effects out.
+"""A node as a value, as far as one lease needs it: the product's own ``handle``, and what carries its effects out.
 
 This is ``node/engine/grants/leases.py``, ``renewals.py``, ``releases.py`` and ``driver.py`` without clock and callbacks.
 Whatever would take longer than nothing is an event of its own: an answer, a look at a due time, or "no answer".
 """
 
+import re
 from collections import deque
-from typing import Any, Final
+from typing import Any, Final, get_args
 
 from msgspec.structs import astuple, replace
 
@@ -26,16 +27,28 @@ from leaderlease.node.engine.core.chosen import released_term
 from leaderlease.node.engine.core.reads import ReadState, evaluate
 from leaderlease.node.engine.grants.leases import _free_in_ms, is_known_here
 from leaderlease.node.engine.lease import effects, events
-from leaderlease.node.engine.lease.machine import step
-from leaderlease.node.engine.lease.state import Around, Candidate, Duty, Order, Tenure, places
+from leaderlease.node.engine.lease.events import Rejections
+from leaderlease.node.engine.lease.state import (
+    Candidate,
+    HandoverOrder,
+    PendingRelease,
+    ReleaseKind,
+    Silence,
+    StepContext,
+    Tenure,
+    places,
+)
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Holder, Value, digest
 from leaderlease.paxos.messages import Accept, Chosen, Peek, Peeked, Release, Renew, Renewed, RenewItem, StepDown
 from leaderlease.paxos.proposer import Attempt, Phase
+from support.phases import handle_checked
 
 LOOKS_MAX: Final = 2
 """Short pauses of one node in one step of time."""
 RANKS: Final = {member: rank for rank, member in enumerate(MEMBERS)}
+METHOD_OF: Final = {kind: "do" + re.sub("(?=[A-Z])", "_", kind.__name__).lower() for kind in get_args(effects.Effect)}
+"""The method that carries out each effect, such as ``do_start_ballot`` for ``StartBallot``."""
 
 
 @remembered
@@ -80,28 +93,31 @@ class Turn:
         """Take the events in order, and carry out what the lease wants done."""
         while self.events:
             event, before = self.events.popleft(), self.lease
-            self.lease, wanted = step(before, event, self.around())
-            uses_prepared = any(isinstance(effect, effects.Start) and effect.is_prepared for effect in wanted)
+            self.lease, wanted = handle_checked(before, event, self.context())
+            uses_prepared = any(isinstance(effect, effects.StartBallot) and effect.is_prepared for effect in wanted)
             if before.prepared is not None and self.lease.prepared is None and not uses_prepared:
                 self.change(prepared=None)
             for effect in wanted:
-                getattr(self, "do_" + type(effect).__name__.lower())(effect)
+                getattr(self, METHOD_OF[type(effect)])(effect)
 
-    def around(self) -> Around:
+    def context(self) -> StepContext:
         """Return what a step may look at besides."""
         copy, who = self.copy, self.lease.queue.next
         remaining_ms = copy.left * STEP_MS if copy.guards() else 0
         is_silent = who is not None and self.node.arrived[who.session] > 0
-        return Around(
+        place, promised_place = places(RANKS, self.member, accepted=copy.accepted, promised=copy.promised)
+        return StepContext(
             NOW_MS,
             accepted=copy.accepted,
             value=copy.value,
             remaining_ms=remaining_ms,
-            chance=0,
-            silence="ask" if is_silent else "",
+            jitter=0,
+            silence=Silence.NEEDS_PROBE if is_silent else None,
             promised=copy.promised,
             chosen=self.node.chosen,
-            order=Order(*places(RANKS, self.member, copy.accepted, copy.promised), 1, copy.since is not None),
+            order=HandoverOrder(
+                place=place, promised_place=promised_place, step_ms=1, is_steady=copy.since is not None
+            ),
         )
 
     def tell(self, session: int, kind: str, nonce: str = "", **more: Any) -> None:
@@ -123,7 +139,7 @@ class Turn:
             is_asked = session in self.node.asked
             self.change(heard=tuple(heard), arrived=tuple(arrived), asked=self.node.asked - {session})
             if is_asked:
-                self.events.append(events.Spoke(session))
+                self.events.append(events.SessionResponded(session))
                 self.go_on()
         if said.kind != "ask" or not is_paused:
             getattr(self, "hear_" + said.kind)(session, said)
@@ -138,7 +154,7 @@ class Turn:
         """Let a candidate in."""
         holder = Holder(said.nonce[:1], "", said.nonce)
         who = Candidate(session, said.request, holder, True, DURATION_MS, held_term=said.term)
-        self.events.append(events.Asked(who, self.node.last == said.nonce, said.nonce in self.node.gone))
+        self.events.append(events.AcquireRequested(who, self.node.last == said.nonce, said.nonce in self.node.gone))
 
     def hear_keepalive(self, session: int, said: Said) -> None:
         """Renew what this session holds."""
@@ -155,20 +171,24 @@ class Turn:
     def hear_cancel(self, session: int, said: Said) -> None:
         """Take a request back."""
         if rule("S5"):
-            self.events.append(events.Cancelled(session, said.request, True))
+            self.events.append(events.AcquireCancelled(session, said.request, True))
 
     def hear_drop(self, session: int, said: Said) -> None:
         """Its client believes no more."""
-        self.events.append(events.Dropped(session, said.nonce))
+        self.events.append(events.LeaseAbandoned(session, said.nonce))
 
     def hear_closed(self, session: int, said: Said) -> None:
         """Its connection has ended."""
-        self.events.append(events.Closed(session))
+        self.events.append(events.SessionClosed(session))
 
     def hear_release(self, session: int, said: Said) -> None:
         """End a lease, whether it is served here or not."""
         if is_known_here(self.lease, said.nonce):
-            self.events.append(events.Released(session, said.nonce, "", said.is_holder, session))
+            self.events.append(
+                events.ReleaseRequested(
+                    session=session, nonce=said.nonce, successor="", is_holder=said.is_holder, caller=session
+                )
+            )
         else:
             self.read("release", (session, said.nonce, said.is_holder))
 
@@ -211,27 +231,31 @@ class Turn:
         if ended:
             self.change(gone=self.node.gone | {ended})
         if not self.lease.is_idle():
-            self.events.append(events.Learned(message.ballot, value, ended))
+            self.events.append(events.ValueChosen(message.ballot, value, ended))
             self.go_on()
         if value.nonce in self.node.gone and value.nonce == before:
-            self.do_stoptimers(effects.StopTimers(frozenset({message.ballot}), value))
+            self.do_stop_timers(effects.StopTimers(frozenset({message.ballot}), value))
 
-    def timers_stopped(self, ballot: Ballot, value: Value, is_mine: bool) -> None:
+    def timers_stopped(self, ballot: Ballot, value: Value, is_local: bool) -> None:
         """A release has stopped this node's own timer."""
         self.change(gone=self.node.gone | {value.nonce})
-        if is_mine or not self.lease.is_idle():
-            self.events.append(events.TimersStopped(ballot, value, is_mine))
+        if is_local or not self.lease.is_idle():
+            self.events.append(events.TimersStopped(ballot, value, is_local))
 
     def end_for_others(self, message: StepDown) -> None:
         """Somebody has released a lease by its nonce."""
         if is_known_here(self.lease, message.nonce):
-            self.events.append(events.Released(NOBODY, message.nonce, "", False, NOBODY))
+            self.events.append(
+                events.ReleaseRequested(
+                    session=NOBODY, nonce=message.nonce, successor="", is_holder=False, caller=NOBODY
+                )
+            )
 
     def expired(self) -> None:
         """This node's own timer has run out."""
-        is_mine = self.copy.accepted.member == self.member
-        if is_mine or not self.lease.is_idle():
-            self.events.append(events.Expired(is_mine))
+        is_local = self.copy.accepted.member == self.member
+        if is_local or not self.lease.is_idle():
+            self.events.append(events.LeaseExpired(is_local))
 
     def forget(self) -> None:
         """Renew no longer what is held here, and say nothing: as by a mistake in the program."""
@@ -240,11 +264,11 @@ class Turn:
     def look(self) -> None:
         """A pause has ended."""
         self.change(looks=self.node.looks + 1)
-        self.events.append(events.Woken(self.lease.wake_ms))
+        self.events.append(events.WakeTimerFired(self.lease.wake_ms))
 
     # --- ballots -------------------------------------------------------------------------------------------------
 
-    def do_start(self, effect: effects.Start) -> None:
+    def do_start_ballot(self, effect: effects.StartBallot) -> None:
         """Begin a ballot, or go on with the prepared one."""
         prepared = self.node.prepared if effect.is_prepared else None
         if effect.is_prepared:
@@ -264,9 +288,9 @@ class Turn:
         self.sent += sends
         self.after_step()
 
-    def do_standby(self, effect: effects.StandBy) -> None:
+    def do_start_standby(self, effect: effects.StartStandby) -> None:
         """Begin phase 1 for the holder's nonce."""
-        self.do_start(effects.Start(effect.nonce, None))
+        self.do_start_ballot(effects.StartBallot(effect.nonce, None))
         self.change(running=replace(self.node.running, awaited=effect.accepted))
 
     def after_step(self) -> None:
@@ -290,19 +314,29 @@ class Turn:
         if running.awaited is not None:
             self.change(running=None, counter=counter)
             if is_prepared:
-                self.events.append(events.StoodBy(running.awaited, attempt.keep()))
+                self.events.append(events.StandbyPrepared(running.awaited, attempt.keep()))
             return
         self.change(running=None, counter=counter, prepared=freeze(attempt) if is_prepared else self.node.prepared)
         value = attempt.decision.value if attempt.decision is not None else None
         seen, free_in_ms = attempt.seen()[1], _free_in_ms(attempt)
-        told = (attempt.outcome, attempt.ballot, value, seen, free_in_ms, running.age, running.took * STEP_MS)
-        self.events.append(events.Ended(*told, is_prepared=is_prepared))
+        self.events.append(
+            events.BallotFinished(
+                outcome=attempt.outcome,
+                ballot=attempt.ballot,
+                value=value,
+                seen=seen,
+                free_in_ms=free_in_ms,
+                seq=running.age,
+                took_ms=running.took * STEP_MS,
+                is_prepared=is_prepared,
+            )
+        )
 
-    def do_abandon(self, effect: effects.Abandon) -> None:
+    def do_abandon_ballot(self, effect: effects.AbandonBallot) -> None:
         """Forget the ballot under way."""
         attempt, self.running = self.running, None
         if attempt is not None and attempt.phase is Phase.ACCEPTING:
-            self.do_stoptimers(effects.StopTimers(frozenset({attempt.ballot}), effect.value))
+            self.do_stop_timers(effects.StopTimers(frozenset({attempt.ballot}), effect.value))
 
     # --- renewals and reads --------------------------------------------------------------------------------------
 
@@ -332,7 +366,7 @@ class Turn:
                 poll = replace(poll, is_counted=True)
                 self.count(poll, QUORUM.is_met(yes), QUORUM.is_met(no), bool(no))
             if is_whole and poll.what == "keep" and any(answer.nacked for _, answer in poll.answers):
-                self.mend(poll)
+                self.reacquire(poll)
         else:
             reading = evaluate(dict(poll.answers), QUORUM)
             is_complete = poll.what == "look" and poll.told
@@ -344,19 +378,19 @@ class Turn:
     def count(self, poll: Poll, is_renewed: bool, is_refused: bool, is_doubted: bool) -> None:
         """Answer whoever waits for a round."""
         if poll.what == "confirm":
-            refused = "most" if is_refused else "some" if is_doubted else ""
-            self.events.append(events.Counted(is_renewed, refused, poll.age))
+            refused = Rejections.TOO_MANY if is_refused else Rejections.SOME if is_doubted else Rejections.NONE
+            self.events.append(events.ConfirmationFinished(is_renewed, refused, poll.age))
             return
         tenure, session = poll.told
         self.tell(session, "kept alive", tenure.nonce, age=poll.age - 1, is_renewed=is_renewed)
         if is_refused:
-            self.mend(poll)
+            self.reacquire(poll)
 
-    def mend(self, poll: Poll) -> None:
+    def reacquire(self, poll: Poll) -> None:
         """Members refuse what is renewed here, if it still is."""
         tenure: Tenure = poll.told[0]
         if self.lease.tenure is not None and self.lease.tenure.item == tenure.item:
-            self.events.append(events.Refused(self.lease.tenure))
+            self.events.append(events.RenewalRejected(self.lease.tenure))
 
     def repair(self, member: str, tenure: Tenure) -> None:
         """Send the value to a member that lacks it."""
@@ -366,7 +400,14 @@ class Turn:
     def end_look(self, poll: Poll, reading: Any) -> None:
         """Tell the queue what a majority says."""
         is_available = reading.state is not ReadState.UNAVAILABLE
-        self.events.append(events.Heard(is_available, reading.value, reading.is_vacant, reading.remaining_ms))
+        self.events.append(
+            events.ReadFinished(
+                is_available=is_available,
+                value=reading.value,
+                is_vacant=reading.is_vacant,
+                remaining_ms=reading.remaining_ms,
+            )
+        )
 
     def end_admit(self, poll: Poll, reading: Any) -> None:
         """Only a holder goes on where nobody new is admitted (``Admission._admit``)."""
@@ -388,67 +429,67 @@ class Turn:
             self.end_for_others(step_down)
             self.tell(session, "done")
         elif value is not None and reading.state is ReadState.CHOSEN:
-            self.do_stoptimers(effects.StopTimers(frozenset({reading.ballot}), value))
+            self.do_stop_timers(effects.StopTimers(frozenset({reading.ballot}), value))
             self.tell(session, "done")
         elif is_holder:
-            self.events.append(events.Owed(Duty(nonce, "released", session)))
+            self.events.append(events.ReleaseQueued(PendingRelease(nonce, ReleaseKind.RELEASED, session)))
         else:
             self.tell(session, "done")
 
     # --- other effects -------------------------------------------------------------------------------------------
 
-    def do_confirm(self, effect: effects.Confirm) -> None:
+    def do_start_confirmation(self, effect: effects.StartConfirmation) -> None:
         """Renew a value once."""
         item = RenewItem(KEY, effect.ballot.counter, digest(effect.value))
         self.renew("confirm", None, self.node.heard[effect.session], effect.ballot, item)
 
-    def do_ask(self, effect: effects.Ask) -> None:
+    def do_await_response(self, effect: effects.AwaitResponse) -> None:
         """Ask a client whether it is there."""
         self.change(asked=self.node.asked | {effect.session})
-        if effect.is_told:
+        if effect.sends_probe:
             self.tell(effect.session, "asks")
 
-    def do_read(self, effect: effects.Read) -> None:
+    def do_start_read(self, effect: effects.StartRead) -> None:
         """Ask a majority for the queue."""
         self.read("look", effect.is_complete)
 
-    def do_hold(self, effect: effects.Hold) -> None:
+    def do_begin_tenure(self, effect: effects.BeginTenure) -> None:
         """Tell a client that it holds."""
         tenure = effect.tenure
         self.tell(tenure.session, "granted", tenure.nonce, term=tenure.value.term, age=effect.seq - 1)
 
-    def do_keep(self, effect: effects.Keep) -> None:
+    def do_update_tenure(self, effect: effects.UpdateTenure) -> None:
         """Tell a client that its new ballot has renewed it."""
         if effect.seq:
             self.tell(effect.tenure.session, "kept alive", effect.tenure.nonce, age=effect.seq - 1)
 
-    def do_drop(self, effect: effects.Drop) -> None:
+    def do_end_tenure(self, effect: effects.EndTenure) -> None:
         """Tell a client that it holds no longer."""
         self.tell(effect.tenure.session, "lost", effect.tenure.nonce)
 
-    def do_deny(self, effect: effects.Deny) -> None:
+    def do_deny_request(self, effect: effects.DenyRequest) -> None:
         """Tell a client that it gets nothing."""
         self.tell(effect.candidate.session, "refused", effect.candidate.nonce, request=effect.candidate.request)
 
-    def do_fail(self, effect: effects.Fail) -> None:
+    def do_fail_request(self, effect: effects.FailRequest) -> None:
         """Tell a client that its request has failed."""
         self.tell(effect.candidate.session, "refused", effect.candidate.nonce, request=effect.candidate.request)
 
-    def do_announce(self, effect: effects.Announce) -> None:
+    def do_announce_chosen(self, effect: effects.AnnounceChosen) -> None:
         """Tell the other nodes what was chosen."""
         self.change(last=effect.value.nonce or self.node.last, chosen=max(self.node.chosen, effect.ballot))
         self.change(last_term=effect.value.term if effect.value.nonce else self.node.last_term)
         self.tell_members(Chosen(EPOCH, KEY, effect.ballot, effect.value, effect.reason), is_for_all=False)
 
-    def do_stoptimers(self, effect: effects.StopTimers) -> None:
+    def do_stop_timers(self, effect: effects.StopTimers) -> None:
         """Tell every member that a holder has released it."""
         for ballot in sorted(effect.ballots):
             self.tell_members(Release(EPOCH, KEY, ballot, digest(effect.value), effect.successor))
 
-    def do_answer(self, effect: effects.Answer) -> None:
+    def do_answer_release(self, effect: effects.AnswerRelease) -> None:
         """Tell who asked for an end how it went."""
         self.tell(effect.caller, "done", "again" if effect.code in ("quorum", "unknown") else "")
 
-    def do_prepare(self, effect: effects.Prepare) -> None:
+    def do_schedule_prepare(self, effect: effects.SchedulePrepare) -> None:
         """Do phase 1 in advance, now."""
-        self.events.append(events.Wanted())
+        self.events.append(events.PrepareAllowed())

@@ -136,7 +136,7 @@ def check(world: World) -> None:
     if "held" in phases and "ending" in phases:
         raise Violated("one client believes while the work of the other has not ended")
     is_quiet = world[PAST].is_prompt and not any(world[REQUESTS:PAST])
-    if is_quiet and not any(node.running or node.polls or node.state().duties for node in world[NODE:CLIENT]):
+    if is_quiet and not any(node.running or node.polls or node.state().pending_releases for node in world[NODE:CLIENT]):
         for number, client in enumerate(world[CLIENT:REQUESTS]):
             if client.how in ("cancelled", "released") and client.phase == "ended" and guards(world, client.nonce) > 1:
                 raise Violated(f"everything has arrived, and the lease is kept for client {number}, which {client.how}")

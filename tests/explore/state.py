@@ -120,13 +120,18 @@ def with_times(lease: Lease, later_ms: int) -> Lease:
 
     tenure = lease.tenure
     if tenure is not None:
-        tenure = replace(tenure, since_ms=NOW_MS, mend_ms=at(tenure.mend_ms), mend_until_ms=at(tenure.mend_until_ms))
-    duties = tuple(replace(duty, after_ms=at(duty.after_ms)) for duty in lease.duties)
+        tenure = replace(
+            tenure,
+            since_ms=NOW_MS,
+            reacquire_ms=at(tenure.reacquire_ms),
+            reacquire_until_ms=at(tenure.reacquire_until_ms),
+        )
+    pending_releases = tuple(replace(release, due_ms=at(release.due_ms)) for release in lease.pending_releases)
     # How many grants in a row, or failures, only changes the length of a pause.
     counts = {"consecutive_grants": min(1, lease.consecutive_grants), "failures": min(1, lease.failures)}
     times = {"check_ms": at(lease.check_ms), "wake_ms": at(lease.wake_ms)}
     standby = lease.standby and replace(lease.standby, due_ms=at(lease.standby.due_ms))
-    return replace(lease, tenure=tenure, standby=standby, duties=duties, **counts, **times)
+    return replace(lease, tenure=tenure, standby=standby, pending_releases=pending_releases, **counts, **times)
 
 
 def older(node: Node) -> Node:

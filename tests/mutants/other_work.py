@@ -12,12 +12,13 @@ B = "node/engine/core/test_background.py::test_"
 K = "client/test_cleanup.py::test_"
 
 _OTHER_WORK: Final = (
-    ("a cancel walks the queue", "Queue.cancelled", "lease.queue.get(*mine)",
-     "{key_of(who): who for who in lease.queue}.get(mine)",
+    ("a cancel walks the queue", "on_acquire_cancelled", "lease.queue.get(event.session, event.request)",
+     "{request_key(one): one for one in lease.queue}.get(cancelled)",
      f"{C}s10_a_candidate_costs_no_more_steps_in_a_long_queue[cancel-400-None-True]"),
-    ("each arrival dates its whole ReplicaSet", "Candidates._aged", "len(replicas) <= REPLICAS_MAX", "True",
+    ("each arrival dates its whole ReplicaSet", "Candidates._with_updated_ages",
+     "len(replicas) <= REPLICAS_MAX", "True",
      f"{C}a_late_replica_dates_only_a_small_replica_set"),
-    ("a holder loses its place at the head", "Candidates.ranked", "not entry.who.held_term and ", "",
+    ("a holder loses its place at the head", "Candidates.ranked", "not entry.candidate.held_term and ", "",
      f"{C}a_holder_stays_first_when_another_candidate_is_pinned"),
     ("a turn has no limit of messages", "TurnBudget._work", "self._messages < self._messages_max", "True",
      f"{N}s10_all_clients_share_the_messages_of_one_turn"),

@@ -2,7 +2,7 @@
 
 import pytest
 
-from leaderlease.node.engine.lease.events import Wanted
+from leaderlease.node.engine.lease.events import PrepareAllowed
 from leaderlease.paxos.acceptor import Acceptor, Record
 from leaderlease.paxos.ballot import Ballot, first_counter
 from leaderlease.paxos.lease import Holder, Value
@@ -66,7 +66,7 @@ def test_k9_a_ballot_that_was_prepared_in_advance_respects_the_floor() -> None:
     cluster = Cluster()
     _released(cluster)
     cluster.compact()
-    cluster[2].leases.take(KEY, Wanted())
+    cluster[2].leases.take(KEY, PrepareAllowed())
     cluster.run(10)
     assert KEY in cluster[2].leases.prepared.prepared
     assert _terms_for_bob(cluster) == [2]

@@ -4,7 +4,7 @@ import contextlib
 
 from leaderlease.errors import RemoteProtocolError
 from leaderlease.node.engine.core.chosen import Watch
-from leaderlease.node.engine.lease.events import Wanted
+from leaderlease.node.engine.lease.events import PrepareAllowed
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.messages import Accept, Chosen, Prepare, Renew, Renewed
@@ -273,7 +273,7 @@ def test_phase_1_in_advance_meets_the_guard_of_a_holder_whose_timer_lapsed_at_on
         cluster.run(300)
         alice.keepalive()
         cluster.run()
-    cluster[3].leases.take(KEY, Wanted())
+    cluster[3].leases.take(KEY, PrepareAllowed())
     cluster.run(50)
     assert lease_at(cluster, 3).prepared is None
     alice.keepalive()

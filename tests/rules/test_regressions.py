@@ -6,7 +6,7 @@ import pytest
 
 from leaderlease.node.engine.core.chosen import Watch
 from leaderlease.node.engine.core.driver import ATTEMPT_TIMEOUT_MS
-from leaderlease.node.engine.lease.turn import RECHECK_MS
+from leaderlease.node.engine.lease.step import RECHECK_MS
 from leaderlease.node.peer_directory import Directory
 from leaderlease.node.peers import Peers
 from leaderlease.paxos.ballot import Ballot

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from leaderlease.node.engine.core.client_session import LEASE
-from leaderlease.node.engine.lease.events import Heard, Refused
+from leaderlease.node.engine.lease.events import ReadFinished, RenewalRejected
 from sim.actor import Actor
 from sim.disk import DAMAGES
 from sim.engine import Process
@@ -142,11 +142,11 @@ class Faults:
             return
         if is_takeover and lease.tenure is not None:
             self.world.counts["a holder was prepared for once more, without need"] += 1
-            leases.take(key, Refused(lease.tenure))
+            leases.take(key, RenewalRejected(lease.tenure))
         elif lease.queue:
             # A read that says "vacant" while somebody holds: what a node knows is but a hint.
             self.world.counts["an attempt at the wrong moment"] += 1
-            leases.take(key, Heard(is_available=True, is_vacant=True))
+            leases.take(key, ReadFinished(is_available=True, is_vacant=True))
 
     def _power(self) -> None:
         if (node := self._node()) is not None:

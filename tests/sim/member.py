@@ -14,8 +14,8 @@ from leaderlease.node.connection import Connection
 from leaderlease.node.dialer import CONNECT_TIMEOUT_S
 from leaderlease.node.engine.core.client_session import Session
 from leaderlease.node.engine.core.driver import Driver
-from leaderlease.node.engine.lease.state import ForCandidate, Lease
-from leaderlease.node.engine.lease.turn import key_of
+from leaderlease.node.engine.lease.candidates import request_key
+from leaderlease.node.engine.lease.state import CandidateAttempt, Lease
 from leaderlease.node.engine.wiring import connect_parts
 from leaderlease.node.node import LEAVE_TIMEOUT_S, LINGER_S, MOVED_LINGER_S
 from leaderlease.node.peer_directory import LEARNER, Directory
@@ -466,10 +466,10 @@ class Node:
             return "after the grant" if is_held else "after its answer"
         lease = self.sessions.leases.states.get(key) or Lease(key)
         mine = (session.number, request)
-        if isinstance(lease.attempt, ForCandidate) and key_of(lease.attempt.candidate) == mine:
+        if isinstance(lease.attempt, CandidateAttempt) and request_key(lease.attempt.candidate) == mine:
             running = self.driver.attempts.get(key)
             return "in phase 2" if running and running.attempt.phase is Phase.ACCEPTING else "in phase 1"
-        return "while it waited" if mine in map(key_of, lease.queue) else "while its declaration was looked up"
+        return "while it waited" if mine in map(request_key, lease.queue) else "while its declaration was looked up"
 
     def _on_refused(self, member: Member, refused: Refused) -> None:
         self.counts["refused by a member"] += 1

@@ -15,7 +15,7 @@ from leaderlease.client.core.campaign import Campaign
 from leaderlease.client.core.keepalive import IDLE_PERIOD_MS
 from leaderlease.client.core.requests import Request
 from leaderlease.errors import CorruptRecord
-from leaderlease.node.engine.lease.turn import RECHECK_MS
+from leaderlease.node.engine.lease.step import RECHECK_MS
 from leaderlease.paxos.membership import Member
 from leaderlease.storage.base import Boot
 from leaderlease.wire import session as wire

@@ -5,21 +5,21 @@ from typing import Any
 
 from msgspec.structs import asdict, replace
 
-from leaderlease.node.engine.lease.candidates import NOBODY, Candidates
-from leaderlease.node.engine.lease.effects import Effect, Start
-from leaderlease.node.engine.lease.events import Event, Woken
-from leaderlease.node.engine.lease.machine import step
-from leaderlease.node.engine.lease.state import Acquiring, Around, Candidate, Lease, Tenure
+from leaderlease.node.engine.lease.candidates import EMPTY_QUEUE, Candidates
+from leaderlease.node.engine.lease.effects import Effect, StartBallot
+from leaderlease.node.engine.lease.events import Event, WakeTimerFired
+from leaderlease.node.engine.lease.state import Acquiring, Candidate, Lease, Pause, StepContext, Tenure
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Holder, Value, digest
 from leaderlease.paxos.messages import CandidateInfo, RenewItem
 from leaderlease.paxos.proposer import Acquire
+from support.phases import handle_checked
 
 KEY = "l/shop/lock"
-NOW, WALL, TURN_MS, DURATION_MS, LOCK_DELAY_MS = 50_000, 90_000, 4, 1_000, 70
+NOW, WALL, YIELD_MS, DURATION_MS, LOCK_DELAY_MS = 50_000, 90_000, 4, 1_000, 70
 TERM, CALLER, SEQ = 5, 8, 9
 OLDER, BALLOT, NEWER = Ballot(10, "2", 1), Ballot(20, "1", 1), Ballot(30, "1", 1)
-LOOK = Woken(0)
+LOOK = WakeTimerFired(0)
 """An event that changes nothing itself, so the step shows what the lease does next."""
 Result = tuple[list[Effect], dict[str, Any]]
 
@@ -54,7 +54,7 @@ def tenure(value: Value = HELD, ballot: Ballot = BALLOT, who: Candidate = ALICE,
 
 def lease(*queue: Candidate, **fields: Any) -> Lease:
     """Return a state with these candidates."""
-    return Lease(KEY, queue=reduce(Candidates.joined, queue, NOBODY), **fields)
+    return Lease(KEY, queue=reduce(Candidates.joined, queue, EMPTY_QUEUE), **fields)
 
 
 def reading(*queue: Candidate, **fields: Any) -> Lease:
@@ -62,14 +62,14 @@ def reading(*queue: Candidate, **fields: Any) -> Lease:
     return lease(*queue, is_reading=True, **fields)
 
 
-def stepped(before: Lease, event: Event, **around: Any) -> tuple[Lease, list[Effect]]:
+def stepped(before: Lease, event: Event, **context: Any) -> tuple[Lease, list[Effect]]:
     """Take one step at ``NOW``."""
-    return step(before, event, Around(NOW, WALL, turn_ms=TURN_MS, **around))
+    return handle_checked(before, event, StepContext(NOW, WALL, yield_ms=YIELD_MS, **context))
 
 
-def on(before: Lease, event: Event, **around: Any) -> Result:
+def on(before: Lease, event: Event, **context: Any) -> Result:
     """Return the effects of a step and all fields that it changes, except ``wake_ms``, which follows from the rest."""
-    after, effects = stepped(before, event, **around)
+    after, effects = stepped(before, event, **context)
     fields = asdict(replace(after, wake_ms=before.wake_ms))
     changed = {name: value for name, value in fields.items() if value != getattr(before, name)}
     return effects, {name: tuple(value) if name == "queue" else value for name, value in changed.items()}
@@ -80,14 +80,16 @@ def gives(*effects: Effect, **changed: Any) -> Result:
     return list(effects), changed
 
 
-def waits(why: str, delay_ms: float, *effects: Effect, **changed: Any) -> Result:
+def waits(why: Pause, delay_ms: float, *effects: Effect, **changed: Any) -> Result:
     """Return the result of a step that pauses the queue."""
     return gives(*effects, pause=why, check_ms=NOW + delay_ms, **changed)
 
 
-def start(who: Candidate, **fields: Any) -> Start:
+def start(who: Candidate, **fields: Any) -> StartBallot:
     """Return the effect that starts a ballot for a candidate."""
-    return Start(who.nonce, Acquire(who.holder, DURATION_MS, LOCK_DELAY_MS, WALL, who.held_term), who.session, **fields)
+    return StartBallot(
+        who.nonce, Acquire(who.holder, DURATION_MS, LOCK_DELAY_MS, WALL, who.held_term), who.session, **fields
+    )
 
 
 def tries(who: Candidate, **changed: Any) -> Result:

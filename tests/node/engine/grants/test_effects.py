@@ -6,8 +6,8 @@ import pytest
 
 from leaderlease.node.engine.grants.leases import GONE_MS, SILENT_MS
 from leaderlease.node.engine.grants.prepared import PreparedLeases
-from leaderlease.node.engine.lease.holding import RANK_MS, SETTLE_MS
-from leaderlease.node.engine.lease.turn import HAS_RELEASED
+from leaderlease.node.engine.lease.step import HAS_RELEASED
+from leaderlease.node.engine.lease.vacancy import RANK_MS, SETTLE_MS
 from leaderlease.node.engine.requests.auth import Principal
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Holder, Value
@@ -15,7 +15,7 @@ from leaderlease.paxos.messages import Accepted, Chosen, Peeked, Promise, Releas
 from leaderlease.paxos.proposer import Phase, Prepared
 from leaderlease.wire import session as wire
 from support.core import ALICE, BOB
-from support.nodes import KEY, NAME, Cluster, declare, holding, lease_at, mend, of_kind, wake
+from support.nodes import KEY, NAME, Cluster, declare, holding, lease_at, of_kind, reacquire, wake
 from support.steps import TEXT
 
 
@@ -71,7 +71,7 @@ def test_s7_a_release_covers_a_new_ballot_that_members_may_have_accepted(
     cluster = Cluster()
     alice = holding(cluster, duration_ms=duration_ms)
     cluster.holds = of_kind(late, Release)
-    mend(cluster)
+    reacquire(cluster)
     # Stop before the disk of node 1 has the new ballot: only the attempt knows it.
     while cluster.soon and cluster[1].driver.attempts[KEY].attempt.phase is not Phase.ACCEPTING:
         cluster.soon.popleft()()
@@ -265,7 +265,7 @@ def test_a_candidate_keeps_waiting_at_a_node_that_hears_of_no_chosen_ballot() ->
     alice, bob = holding(cluster, 2), cluster[1].client()
     bob.acquire(BOB)
     cluster.run()
-    mend(cluster, 2)
+    reacquire(cluster, 2)
     cluster.run()
     assert bob.inbox == []
     alice.release(ALICE)

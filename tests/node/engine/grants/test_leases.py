@@ -6,9 +6,9 @@ import pytest
 
 from leaderlease.node.engine.grants import prepared as prepared_leases
 from leaderlease.node.engine.grants.leases import _free_in_ms
-from leaderlease.node.engine.lease.events import Owed, Wanted
-from leaderlease.node.engine.lease.holding import CONSECUTIVE_GRANTS_MAX
-from leaderlease.node.engine.lease.state import Duty
+from leaderlease.node.engine.lease.events import PrepareAllowed, ReleaseQueued
+from leaderlease.node.engine.lease.state import PendingRelease, ReleaseKind
+from leaderlease.node.engine.lease.vacancy import CONSECUTIVE_GRANTS_MAX
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Holder, Value
 from leaderlease.paxos.messages import Accept, Chosen, DigestReply, Guarded, Peeked, Prepare, SyncPage
@@ -16,7 +16,7 @@ from leaderlease.paxos.proposer import Acquire, Attempt, Outcome
 from leaderlease.paxos.quorum import quorum_of
 from leaderlease.wire.session import CancelRequest, Failed, Granted, Lost, Spec
 from support.core import ALICE, BOB, CHARLIE
-from support.nodes import KEY, NAME, Cluster, declare, holding, lease_at, mend, nowhere, of_kind, wake
+from support.nodes import KEY, NAME, Cluster, declare, holding, lease_at, nowhere, of_kind, reacquire, wake
 
 
 def _ballots(cluster: Cluster) -> int:
@@ -38,7 +38,7 @@ def test_what_waits_for_a_ballot_goes_on_one_at_a_time_r3() -> None:
     done: list[str] = []
     for reason in ("first", "second"):
         caller = cluster[1].leases.caller(lambda term, code, text, reason=reason: done.append(reason))  # type: ignore[misc]
-        cluster[1].leases.take(KEY, Owed(Duty(BOB.nonce, reason, caller)))
+        cluster[1].leases.take(KEY, ReleaseQueued(PendingRelease(BOB.nonce, ReleaseKind.RELEASED, caller)))
     alice = cluster[1].client("alice")
     alice.acquire(ALICE)
     assert _ballots(cluster) == 1
@@ -160,7 +160,7 @@ def test_a_take_over_that_has_succeeded_is_not_repeated_r6() -> None:
         return False
 
     cluster.holds = listen
-    mend(cluster)
+    reacquire(cluster)
     cluster.run()
     assert [(hint.ballot, hint.value.term, hint.reason) for hint in told] == [(_held_ballot(cluster), 1, "")] * 2
     before = _ballots(cluster)
@@ -267,9 +267,9 @@ def test_a_lease_that_is_not_vacant_is_not_prepared(why: str) -> None:
         cluster.loses = of_kind(Prepare)
         node.client("bob").acquire(BOB)
     elif why == "busy":
-        node.leases.take(KEY, Owed(Duty(BOB.nonce, "released")))
+        node.leases.take(KEY, ReleaseQueued(PendingRelease(BOB.nonce, ReleaseKind.RELEASED)))
     before = node.driver.stats.ballots_started
-    node.leases.take(KEY, Wanted())
+    node.leases.take(KEY, PrepareAllowed())
     assert node.driver.stats.ballots_started == before
 
 

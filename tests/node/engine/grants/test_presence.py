@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from leaderlease.node.engine.grants.presence import SEARCH_MAX_MS
-from leaderlease.node.engine.lease.queue import ANSWER_MAX_MS
+from leaderlease.node.engine.lease.attempts import PROBE_TIMEOUT_MS
 from leaderlease.paxos.lease import Holder
 from leaderlease.paxos.messages import Peek
 from leaderlease.wire import session as wire
@@ -105,7 +105,7 @@ def test_s5_a_release_does_not_hand_the_lease_to_a_frozen_successor(delay_ms: in
     carol, bob = Waiter(cluster[1], CAROL), Waiter(cluster[1], BOB, delay_ms=delay_ms)
     cluster.run(5_000)
     alice.release(ALICE, BOB.name)
-    cluster.run(ANSWER_MAX_MS + 50)
+    cluster.run(PROBE_TIMEOUT_MS + 50)
     assert [bool(one.got(wire.Granted)) for one in (carol, bob)] == [delay_ms is None, delay_ms is not None]
     assert cluster[1].driver.stats.leader_changes["transferred"] == (delay_ms is not None)
 

@@ -6,7 +6,7 @@ import pytest
 
 from leaderlease.node.engine.core.reads import READ_MAX_MS
 from leaderlease.node.engine.core.release_writer import NOTE_AFTER_MS
-from leaderlease.node.engine.lease.state import Duty, Vacating
+from leaderlease.node.engine.lease.state import PendingRelease, ReleaseKind, Vacating
 from leaderlease.paxos.messages import Peek, Peeked, Prepare, Release, StepDown
 from leaderlease.paxos.register import LEASE
 from leaderlease.wire import session as wire
@@ -63,7 +63,9 @@ def test_a_permanent_lock_is_released_by_a_ballot(is_holder: bool) -> None:
     holding(cluster, duration_ms=None)
     cluster.holds = of_kind(Prepare)
     ends = _release(cluster, is_holder=is_holder)
-    assert lease_at(cluster, 2).attempt == Vacating(Duty(ALICE.nonce, "released", 1, is_holder=is_holder))
+    assert lease_at(cluster, 2).attempt == Vacating(
+        PendingRelease(ALICE.nonce, ReleaseKind.RELEASED, 1, is_holder=is_holder)
+    )
     cluster.let_through()
     cluster.run()
     assert ends == [DONE]
@@ -87,7 +89,9 @@ def test_without_a_majority_the_node_keeps_trying_only_for_the_holder(is_holder:
     released, revoked = _release(cluster, is_holder=is_holder), _revoke(cluster, 1)
     cluster.run(READ_MAX_MS)
     assert released == revoked == [(0, "quorum", cluster[2].driver.quorum.missing("2"))]
-    assert lease_at(cluster, 2).attempt == (Vacating(Duty(ALICE.nonce, "released")) if is_holder else None)
+    assert lease_at(cluster, 2).attempt == (
+        Vacating(PendingRelease(ALICE.nonce, ReleaseKind.RELEASED)) if is_holder else None
+    )
 
 
 def test_a_revocation_needs_the_term_of_a_permanent_lock() -> None:

@@ -6,13 +6,14 @@ import pytest
 
 from leaderlease.node.engine.core.chosen import Watch
 from leaderlease.node.engine.core.driver import ATTEMPT_MAX_MS, ATTEMPT_TIMEOUT_MS
-from leaderlease.node.engine.lease import turn
-from leaderlease.node.engine.lease.holding import SUCCESSOR_GRACE_MS, VACATE_RETRIES_MAX
+from leaderlease.node.engine.lease import releases
+from leaderlease.node.engine.lease.releases import VACATE_RETRIES_MAX
+from leaderlease.node.engine.lease.vacancy import SUCCESSOR_GRACE_MS
 from leaderlease.paxos.messages import Accept, Accepted, Peeked, Prepare, Promise, Release, Renewed
 from leaderlease.wire.session import Done, Failed, Granted, KeptAlive, Lost, ReleaseRequest, RevokeRequest
 from support import messages as said
 from support.core import ALICE, BOB, CHARLIE
-from support.nodes import KEY, NAME, Client, Cluster, holding, lease_at, mend, nowhere, of_kind, refuse_renewals_at
+from support.nodes import KEY, NAME, Client, Cluster, holding, lease_at, nowhere, of_kind, reacquire, refuse_renewals_at
 
 DURATIONS = pytest.mark.parametrize("duration_ms", [60_000, None], ids=["ends", "never"])
 
@@ -190,7 +191,7 @@ def test_a_release_whose_first_ballot_was_preempted_is_tried_again() -> None:
 
 def test_a_release_that_cannot_even_wait_is_unknown(monkeypatch: pytest.MonkeyPatch) -> None:
     """R6: too much waits for this lease at this node; whoever asked hears that it may ask again."""
-    monkeypatch.setattr(turn, "DUTIES_MAX", 0)
+    monkeypatch.setattr(releases, "PENDING_RELEASES_MAX", 0)
     cluster = Cluster()
     alice = holding(cluster, duration_ms=None)
     alice.release(ALICE)
@@ -202,7 +203,7 @@ def test_h23_a_release_reaches_what_a_take_over_left_behind() -> None:
     cluster = Cluster()
     alice = holding(cluster)
     cluster.loses = of_kind(Accepted)
-    mend(cluster)
+    reacquire(cluster)
     cluster.run(10)
     tenure = lease_at(cluster).tenure
     assert tenure is not None

@@ -3,7 +3,7 @@
 import pytest
 
 from leaderlease.node.engine.grants import renewals
-from leaderlease.node.engine.lease.state import Mending, Tenure
+from leaderlease.node.engine.lease.state import Reacquiring, Tenure
 from leaderlease.paxos.messages import Accept, Accepted, Chosen, Renew, Renewed
 from leaderlease.wire.session import Granted, KeptAlive, LeaseConfirmed, Lost
 from support.core import ALICE, BOB
@@ -35,7 +35,7 @@ def test_h34_a_lease_whose_ballot_is_about_to_change_is_not_said_to_be_renewed()
     cluster.holds = lambda source, target, message: isinstance(message, Accept) and target != "1"
     alice.keepalive()
     cluster.run(200)
-    assert isinstance(lease_at(cluster).attempt, Mending), "the take-over is in phase 2"
+    assert isinstance(lease_at(cluster).attempt, Reacquiring), "the take-over is in phase 2"
     seq = alice.keepalive()
     cluster.run()
     assert answers(alice)[-1] == (seq, 1, (NAME,))
@@ -68,7 +68,7 @@ def test_h34_a_keepalive_that_needs_several_messages_is_answered_when_all_have_e
 
 def test_what_a_majority_refuses_is_taken_over_however_much_it_is_r5(monkeypatch: pytest.MonkeyPatch) -> None:
     """R5: two of three were restarted: every lease needs a new ballot now, and the bound is for favours alone."""
-    monkeypatch.setattr(renewals, "TAKEOVERS_MAX", 0)
+    monkeypatch.setattr(renewals, "REACQUIRES_MAX", 0)
     cluster = Cluster()
     alice = _holding(cluster)
     refuse_renewals_at(cluster, 2, 3)
@@ -80,7 +80,7 @@ def test_what_a_majority_refuses_is_taken_over_however_much_it_is_r5(monkeypatch
 
 def test_what_one_member_refuses_is_taken_over_a_few_at_a_time_r5(monkeypatch: pytest.MonkeyPatch) -> None:
     """R5: one of three was restarted, and refuses all; nobody is in need, so nobody is held up."""
-    monkeypatch.setattr(renewals, "TAKEOVERS_MAX", 2)
+    monkeypatch.setattr(renewals, "REACQUIRES_MAX", 2)
     cluster = Cluster()
     alice = _holding(cluster, *NAMES)
     for name in NAMES:

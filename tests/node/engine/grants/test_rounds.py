@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from leaderlease.node.engine.core.driver import MOVE_MAX_MS
 from leaderlease.node.engine.grants.renewals import CONFIRM_TIMEOUT_MS, DIVIDED_MS, NEVER_PERIOD_MS
+from leaderlease.node.engine.lease.events import Rejections
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.messages import Accept, Prepare, Renew, Renewed
 from leaderlease.paxos.register import LEASE
@@ -161,7 +162,7 @@ def test_k5_a_new_epoch_refuses_a_confirmation_and_repeats_the_other_rounds() ->
     cluster.run()
     cluster[1].sessions.renewals.again()
     _answer(cluster, "2")
-    assert (results, _failed(bob)) == ([(False, "most", "")], [()])
+    assert (results, _failed(bob)) == ([(False, Rejections.TOO_MANY, "")], [()])
 
 
 def test_between_two_epochs_a_round_waits_for_a_bounded_time() -> None:
@@ -176,16 +177,16 @@ def test_between_two_epochs_a_round_waits_for_a_bounded_time() -> None:
 @pytest.mark.parametrize(
     ("refusing", "agreeing", "after_ms", "is_renewed", "refused"),
     [
-        ("", "23", 0, True, ""),
-        ("2", "34", 0, True, "some"),
-        ("234", "", 0, False, "most"),
-        ("2", "3", DIVIDED_MS, False, "most"),
-        ("2", "", CONFIRM_TIMEOUT_MS, False, "some"),
-        ("", "2", CONFIRM_TIMEOUT_MS, False, ""),
+        ("", "23", 0, True, Rejections.NONE),
+        ("2", "34", 0, True, Rejections.SOME),
+        ("234", "", 0, False, Rejections.TOO_MANY),
+        ("2", "3", DIVIDED_MS, False, Rejections.TOO_MANY),
+        ("2", "", CONFIRM_TIMEOUT_MS, False, Rejections.SOME),
+        ("", "2", CONFIRM_TIMEOUT_MS, False, Rejections.NONE),
     ],
 )
 def test_a_confirmation_reports_once_how_five_members_answered(
-    refusing: str, agreeing: str, after_ms: int, is_renewed: bool, refused: str
+    refusing: str, agreeing: str, after_ms: int, is_renewed: bool, refused: Rejections
 ) -> None:
     cluster, results = _confirming(5)
     cluster[1].driver.stats.renewals = 7

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from leaderlease.node.engine.core.background import STEP_ITEMS
 from leaderlease.node.engine.grants.leases import GONE_MS
 from leaderlease.node.engine.lease import ordered
-from leaderlease.node.engine.lease.candidates import NOBODY, REPLICAS_MAX
+from leaderlease.node.engine.lease.candidates import EMPTY_QUEUE, REPLICAS_MAX
 from leaderlease.node.engine.lease.preference import ranking
 from leaderlease.node.engine.lease.state import WAITERS_MAX, Candidate
 from leaderlease.paxos.lease import Holder
@@ -49,7 +49,7 @@ def test_runs_hold_the_same_items_as_a_sorted_set(changes: list[set[int]]) -> No
 @pytest.mark.parametrize("preference", ["", "Priority", "Ordinal", "NewestReplicaSet"])
 @given(st.lists(st.tuples(st.sampled_from(["join", "join", "leave", "turn"]), st.integers(1, 20), st.integers(0, 2))))
 def test_the_queue_is_in_the_order_of_rank_after_every_change(preference: str, changes: list[Any]) -> None:
-    queue, model = NOBODY, dict[int, Candidate]()
+    queue, model = EMPTY_QUEUE, dict[int, Candidate]()
     for change, number, priority in changes:
         if change == "join" and number not in model:
             model[number] = candidate(number, priority=priority, since_ms=number * 7 % 11)
@@ -67,18 +67,18 @@ def test_the_queue_is_in_the_order_of_rank_after_every_change(preference: str, c
 
 def test_a_holder_stays_first_when_another_candidate_is_pinned() -> None:
     moved, stale, ready = replace(candidate(1, is_unready=True), held_term=3), candidate(2), candidate(3)
-    queue = NOBODY.joined(ready).led_by(moved).led_by(stale).ranked("", stale.nonce)
+    queue = EMPTY_QUEUE.joined(ready).led_by(moved).led_by(stale).ranked("", stale.nonce)
     assert list(queue) == [stale, moved, ready]
 
 
 def test_a_candidate_that_is_no_longer_pinned_returns_to_its_rank() -> None:
     unready, ready = candidate(1, is_unready=True), candidate(2)
-    assert list(NOBODY.joined(ready).led_by(unready).ranked("", "")) == [ready, unready]
+    assert list(EMPTY_QUEUE.joined(ready).led_by(unready).ranked("", "")) == [ready, unready]
 
 
 @pytest.mark.parametrize(("replicas", "first"), [(REPLICAS_MAX - 1, "b"), (REPLICAS_MAX, "a")])
 def test_a_late_replica_dates_only_a_small_replica_set(replicas: int, first: str) -> None:
-    queue = NOBODY.ranked("NewestReplicaSet", "").joined(candidate(100, "app-b-0", since_ms=20))
+    queue = EMPTY_QUEUE.ranked("NewestReplicaSet", "").joined(candidate(100, "app-b-0", since_ms=20))
     for number in range(replicas):
         queue = queue.joined(candidate(number, f"app-a-{number}", since_ms=30))
     queue = queue.joined(candidate(101, "app-a-old", since_ms=10))

@@ -142,4 +142,4 @@ def test_a_keepalive_does_not_extend_the_time_of_a_take_over_that_another_began_
     cluster.run(900)
     later = lease_at(cluster).tenure
     assert later is not None
-    assert later.mend_until_ms == tenure.mend_until_ms
+    assert later.reacquire_until_ms == tenure.reacquire_until_ms

@@ -6,9 +6,10 @@ import pytest
 
 from leaderlease.node.engine.core.driver import ATTEMPT_MAX_MS
 from leaderlease.node.engine.core.reads import READ_MAX_MS
-from leaderlease.node.engine.lease import queue, turn
-from leaderlease.node.engine.lease.events import Owed
-from leaderlease.node.engine.lease.state import Duty
+from leaderlease.node.engine.lease import queue, releases
+from leaderlease.node.engine.lease.events import ReleaseQueued
+from leaderlease.node.engine.lease.state import PendingRelease, ReleaseKind
+from leaderlease.node.engine.lease.step import RECHECK_MS
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Holder, Value
 from leaderlease.paxos.messages import Accept, Accepted, Chosen, Peeked, Prepare, Promise, Renew
@@ -21,9 +22,9 @@ from support.nodes import (
     Cluster,
     between,
     lease_at,
-    mend,
     nowhere,
     of_kind,
+    reacquire,
     refuse_renewals_at,
     wake,
 )
@@ -178,7 +179,7 @@ def test_one_take_over_of_a_lease_at_a_time_r3() -> None:
     alice.keepalive()
     cluster.run(10)
     before = cluster[1].driver.stats.ballots_started
-    mend(cluster)
+    reacquire(cluster)
     wake(cluster)
     cluster.run(10)
     assert cluster[1].driver.stats.ballots_started == before
@@ -306,7 +307,7 @@ def test_a_lock_without_an_end_that_was_completed_is_announced_r7() -> None:
 def test_candidates_of_one_lease_and_what_waits_for_its_attempt_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     """R9: a stalled lease costs a bounded queue, and who is one too many hears so."""
     monkeypatch.setattr(queue, "WAITERS_MAX", 2)
-    monkeypatch.setattr(turn, "DUTIES_MAX", 1)
+    monkeypatch.setattr(releases, "PENDING_RELEASES_MAX", 1)
     cluster = Cluster()
     alice = _holding(cluster)
     names = [cluster[1].client(f"candidate {number}") for number in range(3)]
@@ -318,7 +319,7 @@ def test_candidates_of_one_lease_and_what_waits_for_its_attempt_are_bounded(monk
     told: list[str] = []
     for _ in range(3):
         caller = cluster[1].leases.caller(lambda term, code, text: told.append(code))
-        cluster[1].leases.take(KEY, Owed(Duty(BOB.nonce, "released", caller)))
+        cluster[1].leases.take(KEY, ReleaseQueued(PendingRelease(BOB.nonce, ReleaseKind.RELEASED, caller)))
     assert told == ["unknown"], "one has its ballot, one waits"
     assert not alice.got(Lost)
 
@@ -373,7 +374,7 @@ def test_a_lock_without_an_end_is_looked_at_again_from_time_to_time() -> None:
     alice.release(ALICE)
     cluster.run(1_000)
     cluster.loses = nowhere
-    cluster.run(2 * turn.RECHECK_MS)
+    cluster.run(2 * RECHECK_MS)
     assert [granted.term for granted in bob.got(Granted)] == [2]
 
 

@@ -7,13 +7,13 @@ import pytest
 from msgspec.structs import replace
 
 from leaderlease.node.engine.grants.leases import ROUND_TRIP_MAX_MS, SILENT_MS
-from leaderlease.node.engine.lease.holding import RANK_MS, STANDBY_GRACE_STEPS
 from leaderlease.node.engine.lease.standby import STAND_BY_AGAIN_MS
+from leaderlease.node.engine.lease.vacancy import RANK_MS, STANDBY_GRACE_STEPS
 from leaderlease.paxos.lease import Holder, digest
 from leaderlease.paxos.messages import Accept, Accepted, Ping, Pong, Prepare, Promise, Release, Renew
 from leaderlease.wire import session as wire
 from support.core import ALICE, BOB, CHARLIE
-from support.nodes import KEY, NAME, Client, Cluster, answers, declare, lease_at, mend, of_kind, renew_for
+from support.nodes import KEY, NAME, Client, Cluster, answers, declare, lease_at, of_kind, reacquire, renew_for
 
 HOP_MS = 5
 STEP_MS = RANK_MS + 2 * HOP_MS
@@ -114,7 +114,7 @@ def test_the_release_of_an_earlier_ballot_does_not_end_a_later_one(is_early: boo
     late = Release(1, KEY, register.accepted, register.digest)
     bob = net.ask(BOB, 2) if is_early else None
     net.loses = of_kind(object, source="1", target="2")
-    mend(net)
+    reacquire(net)
     net.run(SETTLED_MS)
     net[2].driver.proposer.observe(net[1].register().accepted)
     bob = bob or net.ask(BOB, 2)
@@ -245,7 +245,7 @@ def test_a_new_ballot_of_the_holder_is_followed_by_a_new_standby_after_a_pause()
     """The two do not replace each other in a loop."""
     net = Network()
     alice, bob = net.ask(ALICE, 1), net.ask(BOB, 2)
-    mend(net)
+    reacquire(net)
     net.run(STAND_BY_AGAIN_MS)
     assert net.ballots(2) == 1
     net.run(SETTLED_MS)

@@ -4,53 +4,54 @@ import pytest
 from msgspec.structs import replace
 
 from leaderlease.node.engine.lease.effects import (
-    Abandon,
-    Announce,
-    Answer,
-    Drop,
-    Fail,
-    Hold,
-    Keep,
-    Prepare,
-    Start,
+    AbandonBallot,
+    AnnounceChosen,
+    AnswerRelease,
+    BeginTenure,
+    EndTenure,
+    FailRequest,
+    SchedulePrepare,
+    StartBallot,
     StopTimers,
+    UpdateTenure,
 )
 from leaderlease.node.engine.lease.events import (
-    Closed,
-    Dropped,
-    Ended,
+    BallotFinished,
     Event,
-    Expired,
-    Learned,
-    Owed,
-    Refused,
-    Released,
+    LeaseAbandoned,
+    LeaseExpired,
+    PrepareAllowed,
+    ReleaseQueued,
+    ReleaseRequested,
+    RenewalRejected,
+    SessionClosed,
     TimersStopped,
-    Wanted,
-    Woken,
+    ValueChosen,
+    WakeTimerFired,
 )
-from leaderlease.node.engine.lease.holding import (
+from leaderlease.node.engine.lease.releases import PENDING_RELEASES_MAX, VACATE_PAUSE_MS, VACATE_RETRIES_MAX
+from leaderlease.node.engine.lease.state import (
+    Acquiring,
+    Cancel,
+    Lease,
+    Pause,
+    PendingRelease,
+    Preparing,
+    Probing,
+    Reacquiring,
+    ReleaseKind,
+    Tenure,
+    Transferring,
+    Vacating,
+)
+from leaderlease.node.engine.lease.step import BACKOFF_MAX_MS, RECHECK_MS
+from leaderlease.node.engine.lease.vacancy import (
     CONSECUTIVE_GRANTS_MAX,
     PREPARE_AHEAD_MS,
     RANK_MS,
     SETTLE_MS,
     SUCCESSOR_GRACE_MS,
-    VACATE_PAUSE_MS,
-    VACATE_RETRIES_MAX,
 )
-from leaderlease.node.engine.lease.state import (
-    DUTIES_MAX,
-    Acquiring,
-    Asking,
-    Duty,
-    Lease,
-    Mending,
-    Preparing,
-    Tenure,
-    Transferring,
-    Vacating,
-)
-from leaderlease.node.engine.lease.turn import BACKOFF_MAX_MS, RECHECK_MS
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.proposer import Acquire, Outcome, Transfer, Vacate
@@ -74,9 +75,9 @@ from support.steps import (
     SEQ,
     TERM,
     TEXT,
-    TURN_MS,
     VACANT,
     WALL,
+    YIELD_MS,
     gives,
     lease,
     on,
@@ -88,10 +89,10 @@ from support.steps import (
 )
 
 TENURE = tenure()
-MENDING = tenure(mend_ms=NOW, mend_until_ms=NOW + DURATION_MS)
-RELEASE = Released(ALICE.session, ALICE.nonce, "", True, CALLER)
-DUTY = Duty(ALICE.nonce, "released", CALLER)
-DONE = Answer(CALLER, TERM)
+REACQUIRING = tenure(reacquire_ms=NOW, reacquire_until_ms=NOW + DURATION_MS)
+RELEASE = ReleaseRequested(ALICE.session, ALICE.nonce, "", True, CALLER)
+PENDING = PendingRelease(ALICE.nonce, ReleaseKind.RELEASED, CALLER)
+DONE = AnswerRelease(CALLER, TERM)
 BALLOTS = frozenset({BALLOT})
 BUSY = Preparing()
 """While this ballot is in progress, no other starts."""
@@ -99,42 +100,50 @@ BUSY = Preparing()
 
 @pytest.mark.parametrize(("value", "limit_ms"), [(HELD, DURATION_MS), (LOCKED, RECHECK_MS)])
 def test_a_refused_renewal_starts_a_ballot_for_the_same_value(value: Value, limit_ms: int) -> None:
-    mending = tenure(value, mend_ms=NOW, mend_until_ms=NOW + limit_ms)
+    reacquiring = tenure(value, reacquire_ms=NOW, reacquire_until_ms=NOW + limit_ms)
     intent = Acquire(ALICE.holder, value.duration_ms, LOCK_DELAY_MS, value.acquired_at_ms, TERM)
-    expected = gives(Start(ALICE.nonce, intent, ALICE.session), tenure=mending, attempt=Mending(mending))
-    assert on(lease(tenure=tenure(value)), Refused(tenure(value))) == expected
+    expected = gives(
+        StartBallot(ALICE.nonce, intent, ALICE.session), tenure=reacquiring, attempt=Reacquiring(reacquiring)
+    )
+    assert on(lease(tenure=tenure(value)), RenewalRejected(tenure(value))) == expected
 
 
-@pytest.mark.parametrize("present", [None, tenure(BOBS), tenure(mend_ms=NOW + 1)])
+@pytest.mark.parametrize("present", [None, tenure(BOBS), tenure(reacquire_ms=NOW + 1)])
 def test_a_late_or_repeated_refusal_changes_nothing(present: Tenure | None) -> None:
-    assert on(lease(tenure=present), Refused(TENURE)) == NOTHING
+    assert on(lease(tenure=present), RenewalRejected(TENURE)) == NOTHING
 
 
 def test_a_new_ballot_waits_for_a_majority_and_is_given_up_at_its_limit() -> None:
-    later = replace(MENDING, mend_ms=NOW + BACKOFF_MAX_MS)
-    assert on(lease(tenure=MENDING), LOOK, is_connected=False) == gives(tenure=later)
-    assert on(lease(tenure=tenure(mend_ms=NOW, mend_until_ms=NOW)), LOOK) == gives(tenure=tenure(mend_until_ms=NOW))
+    later = replace(REACQUIRING, reacquire_ms=NOW + BACKOFF_MAX_MS)
+    assert on(lease(tenure=REACQUIRING), LOOK, is_connected=False) == gives(tenure=later)
+    assert on(lease(tenure=tenure(reacquire_ms=NOW, reacquire_until_ms=NOW)), LOOK) == gives(
+        tenure=tenure(reacquire_until_ms=NOW)
+    )
 
 
 def test_the_holder_is_renewed_under_its_new_ballot_once_that_is_chosen() -> None:
-    before = lease(tenure=MENDING, attempt=Mending(MENDING))
-    kept = tenure(HELD, NEWER, mend_until_ms=MENDING.mend_until_ms)
-    expected = gives(Announce(NEWER, HELD, ""), Keep(kept, SEQ), tenure=kept, attempt=None)
-    assert on(before, Ended(Outcome.CHOSEN, NEWER, HELD, seq=SEQ)) == expected
+    before = lease(tenure=REACQUIRING, attempt=Reacquiring(REACQUIRING))
+    kept = tenure(HELD, NEWER, reacquire_until_ms=REACQUIRING.reacquire_until_ms)
+    expected = gives(AnnounceChosen(NEWER, HELD, ""), UpdateTenure(kept, SEQ), tenure=kept, attempt=None)
+    assert on(before, BallotFinished(Outcome.CHOSEN, NEWER, HELD, seq=SEQ)) == expected
 
 
 @pytest.mark.parametrize("present", [None, tenure(BOBS), replace(TENURE, session=7)])
 def test_a_ballot_for_an_earlier_tenure_neither_renews_nor_ends_the_present_one(present: Tenure | None) -> None:
-    before = lease(tenure=present, attempt=Mending(MENDING))
-    assert on(before, Ended(Outcome.CHOSEN, NEWER, HELD)) == gives(Announce(NEWER, HELD, ""), attempt=None)
-    assert on(before, Ended(Outcome.LIVE, NEWER)) == gives(attempt=None)
+    before = lease(tenure=present, attempt=Reacquiring(REACQUIRING))
+    assert on(before, BallotFinished(Outcome.CHOSEN, NEWER, HELD)) == gives(
+        AnnounceChosen(NEWER, HELD, ""), attempt=None
+    )
+    assert on(before, BallotFinished(Outcome.LIVE, NEWER)) == gives(attempt=None)
 
 
 @pytest.mark.parametrize("outcome", [Outcome.CHOSEN, Outcome.LIVE, Outcome.COMPLETED, Outcome.FAILED])
 def test_a_new_ballot_that_ends_with_another_value_ends_the_tenure(outcome: Outcome) -> None:
-    before = lease(tenure=MENDING, attempt=Mending(MENDING))
+    before = lease(tenure=REACQUIRING, attempt=Reacquiring(REACQUIRING))
     reason = said.TERM_ENDED if outcome is Outcome.CHOSEN else said.OTHER_HOLDER
-    assert on(before, Ended(outcome, NEWER, BOBS)) == gives(Drop(MENDING, reason), tenure=None, attempt=None)
+    assert on(before, BallotFinished(outcome, NEWER, BOBS)) == gives(
+        EndTenure(REACQUIRING, reason), tenure=None, attempt=None
+    )
 
 
 @pytest.mark.parametrize(
@@ -145,10 +154,10 @@ def test_an_undecided_new_ballot_is_repeated_after_a_random_pause(
     outcome: Outcome | None, age_ms: int, limit_ms: int
 ) -> None:
     """After a refusal, the pause is at most as long as the repair has lasted."""
-    mending = replace(MENDING, mend_until_ms=MENDING.mend_until_ms - age_ms)
-    before = lease(tenure=mending, attempt=Mending(mending))
-    later = replace(mending, mend_ms=NOW + 1 + limit_ms / 2)
-    assert on(before, Ended(outcome, NEWER, HELD), chance=0.5) == gives(tenure=later, attempt=None)
+    reacquiring = replace(REACQUIRING, reacquire_until_ms=REACQUIRING.reacquire_until_ms - age_ms)
+    before = lease(tenure=reacquiring, attempt=Reacquiring(reacquiring))
+    later = replace(reacquiring, reacquire_ms=NOW + 1 + limit_ms / 2)
+    assert on(before, BallotFinished(outcome, NEWER, HELD), jitter=0.5) == gives(tenure=later, attempt=None)
 
 
 @pytest.mark.parametrize(
@@ -156,74 +165,84 @@ def test_an_undecided_new_ballot_is_repeated_after_a_random_pause(
     [(BOBS, said.OTHER_HOLDER), (VACANT, said.REVOKED), (replace(HELD, term=TERM + 2), said.TERM_ENDED)],
 )
 def test_another_value_ends_the_tenure_only_if_its_ballot_is_higher(value: Value, reason: str) -> None:
-    assert on(lease(tenure=TENURE), Learned(NEWER, value)) == gives(Drop(TENURE, reason), tenure=None)
-    assert on(lease(tenure=TENURE), Learned(OLDER, value)) == NOTHING
+    assert on(lease(tenure=TENURE), ValueChosen(NEWER, value)) == gives(EndTenure(TENURE, reason), tenure=None)
+    assert on(lease(tenure=TENURE), ValueChosen(OLDER, value)) == NOTHING
 
 
 def test_a_node_does_not_compete_for_a_holder_that_has_moved() -> None:
-    before = lease(tenure=tenure(mend_ms=NOW + 1), attempt=BUSY)
-    assert on(before, Learned(NEWER, HELD)) == gives(tenure=TENURE)
-    assert on(before, Learned(BALLOT, HELD)) == NOTHING
+    before = lease(tenure=tenure(reacquire_ms=NOW + 1), attempt=BUSY)
+    assert on(before, ValueChosen(NEWER, HELD)) == gives(tenure=TENURE)
+    assert on(before, ValueChosen(BALLOT, HELD)) == NOTHING
 
 
 def test_a_grant_elsewhere_resets_the_turn_and_discards_a_lower_prepared_ballot() -> None:
     before = lease(consecutive_grants=3, pinned=BOB.nonce, prepared=BALLOT)
-    assert on(before, Learned(NEWER, HELD)) == gives(consecutive_grants=0, pinned="", prepared=None)
-    assert on(before, Learned(OLDER, VACANT)) == gives(consecutive_grants=0)
+    assert on(before, ValueChosen(NEWER, HELD)) == gives(consecutive_grants=0, pinned="", prepared=None)
+    assert on(before, ValueChosen(OLDER, VACANT)) == gives(consecutive_grants=0)
 
 
-@pytest.mark.parametrize("event", [Learned(NEWER, VACANT, ALICE.nonce), TimersStopped(BALLOT, HELD, False)])
+@pytest.mark.parametrize("event", [ValueChosen(NEWER, VACANT, ALICE.nonce), TimersStopped(BALLOT, HELD, False)])
 def test_a_nonce_that_released_elsewhere_leaves_the_queue(event: Event) -> None:
-    expected = waits("turn", SETTLE_MS + TURN_MS, Fail(ALICE, "refused", TEXT), queue=(BOB,))
+    expected = waits(Pause.YIELDING, SETTLE_MS + YIELD_MS, FailRequest(ALICE, "refused", TEXT), queue=(BOB,))
     assert on(lease(BOB, ALICE), event) == expected
 
 
 def test_only_its_own_session_drops_a_lease_and_the_timers_keep_running() -> None:
     before = lease(tenure=TENURE)
-    assert on(before, Dropped(ALICE.session, ALICE.nonce)) == gives(Drop(TENURE, TEXT), tenure=None)
-    assert on(before, Closed(ALICE.session)) == gives(Drop(TENURE, ""), tenure=None)
-    for event in (Dropped(BOB.session, ALICE.nonce), Dropped(ALICE.session, BOB.nonce), Closed(BOB.session)):
+    assert on(before, LeaseAbandoned(ALICE.session, ALICE.nonce)) == gives(EndTenure(TENURE, TEXT), tenure=None)
+    assert on(before, SessionClosed(ALICE.session)) == gives(EndTenure(TENURE, ""), tenure=None)
+    for event in (
+        LeaseAbandoned(BOB.session, ALICE.nonce),
+        LeaseAbandoned(ALICE.session, BOB.nonce),
+        SessionClosed(BOB.session),
+    ):
         assert on(before, event) == NOTHING
 
 
 @pytest.mark.parametrize(("copy", "ballots"), [(HELD, BALLOTS | {NEWER}), (BOBS, BALLOTS)])
 def test_a_release_stops_the_timers_of_each_known_ballot_of_its_value(copy: Value, ballots: frozenset[Ballot]) -> None:
-    expected = gives(Drop(TENURE, TEXT), StopTimers(ballots, HELD), DONE, tenure=None)
+    expected = gives(EndTenure(TENURE, TEXT), StopTimers(ballots, HELD), DONE, tenure=None)
     assert on(lease(tenure=TENURE), RELEASE, accepted=NEWER, value=copy) == expected
 
 
 def test_a_release_abandons_the_new_ballot_of_its_holder() -> None:
-    expected = gives(Drop(TENURE, TEXT), Abandon(HELD), StopTimers(BALLOTS, HELD), DONE, tenure=None, attempt=None)
-    assert on(lease(tenure=TENURE, attempt=Mending(TENURE)), RELEASE) == expected
+    expected = gives(
+        EndTenure(TENURE, TEXT), AbandonBallot(HELD), StopTimers(BALLOTS, HELD), DONE, tenure=None, attempt=None
+    )
+    assert on(lease(tenure=TENURE, attempt=Reacquiring(TENURE)), RELEASE) == expected
 
 
 def test_a_release_by_somebody_else_stops_no_timer() -> None:
-    assert on(lease(tenure=TENURE), replace(RELEASE, is_holder=False)) == gives(Drop(TENURE, TEXT), DONE, tenure=None)
+    assert on(lease(tenure=TENURE), replace(RELEASE, is_holder=False)) == gives(
+        EndTenure(TENURE, TEXT), DONE, tenure=None
+    )
 
 
 @pytest.mark.parametrize("is_holder", [True, False])
 def test_the_release_of_a_permanent_lock_is_written_before_it_is_answered(is_holder: bool) -> None:
     lock = tenure(LOCKED)
-    expected = gives(Drop(lock, TEXT), Start(ALICE.nonce, Vacate(ALICE.nonce)), tenure=None, attempt=Vacating(DUTY))
+    expected = gives(
+        EndTenure(lock, TEXT), StartBallot(ALICE.nonce, Vacate(ALICE.nonce)), tenure=None, attempt=Vacating(PENDING)
+    )
     assert on(lease(tenure=lock), replace(RELEASE, is_holder=is_holder)) == expected
 
 
 def test_a_release_cancels_only_the_ballot_of_its_own_nonce() -> None:
     before = lease(ALICE, attempt=Acquiring(ALICE))
-    assert on(before, RELEASE) == gives(attempt=Acquiring(ALICE, "final"), duties=(DUTY,))
+    assert on(before, RELEASE) == gives(attempt=Acquiring(ALICE, Cancel.FINAL), pending_releases=(PENDING,))
     assert on(before, replace(RELEASE, is_holder=False)) == gives(
-        Fail(ALICE, "refused", TEXT),
-        attempt=Acquiring(ALICE, "old"),
+        FailRequest(ALICE, "refused", TEXT),
+        attempt=Acquiring(ALICE, Cancel.REQUEST_ONLY),
         queue=(),
-        duties=(replace(DUTY, is_holder=False),),
+        pending_releases=(replace(PENDING, is_holder=False),),
     )
-    assert on(lease(BOB, attempt=Acquiring(BOB), tenure=tenure(BOBS)), RELEASE) == gives(duties=(DUTY,))
+    assert on(lease(BOB, attempt=Acquiring(BOB), tenure=tenure(BOBS)), RELEASE) == gives(pending_releases=(PENDING,))
 
 
 def test_a_successor_that_waits_here_gets_the_lease_in_one_ballot() -> None:
     assert on(lease(CAROL, BOB, tenure=TENURE), replace(RELEASE, successor="bob")) == gives(
-        Drop(TENURE, TEXT),
-        Start(ALICE.nonce, Transfer(ALICE.nonce, BOB.holder, DURATION_MS, LOCK_DELAY_MS, WALL), BOB.session),
+        EndTenure(TENURE, TEXT),
+        StartBallot(ALICE.nonce, Transfer(ALICE.nonce, BOB.holder, DURATION_MS, LOCK_DELAY_MS, WALL), BOB.session),
         attempt=Transferring(HELD, BALLOTS, BOB, CALLER),
         tenure=None,
         queue=(BOB, CAROL),
@@ -233,140 +252,159 @@ def test_a_successor_that_waits_here_gets_the_lease_in_one_ballot() -> None:
 
 @pytest.mark.parametrize("before", [reading(CAROL, tenure=TENURE), lease(BOB, tenure=TENURE, attempt=BUSY)])
 def test_a_successor_that_cannot_be_served_now_is_named_to_all_members(before: Lease) -> None:
-    expected = gives(Drop(TENURE, TEXT), StopTimers(BALLOTS, HELD, "bob"), DONE, tenure=None)
+    expected = gives(EndTenure(TENURE, TEXT), StopTimers(BALLOTS, HELD, "bob"), DONE, tenure=None)
     assert on(before, replace(RELEASE, successor="bob")) == expected
 
 
 def test_a_transfer_grants_the_lease_and_then_answers_the_former_holder() -> None:
     before = lease(BOB, attempt=Transferring(HELD, BALLOTS, BOB, CALLER))
-    effects, _ = on(before, Ended(Outcome.CHOSEN, NEWER, BOBS, seq=SEQ))
-    assert effects == [Announce(NEWER, BOBS, "transferred"), Hold(tenure(BOBS, NEWER, BOB), BOB, SEQ), DONE]
+    effects, _ = on(before, BallotFinished(Outcome.CHOSEN, NEWER, BOBS, seq=SEQ))
+    assert effects == [
+        AnnounceChosen(NEWER, BOBS, "transferred"),
+        BeginTenure(tenure(BOBS, NEWER, BOB), BOB, SEQ),
+        DONE,
+    ]
 
 
 def test_a_failed_transfer_becomes_an_ordinary_release() -> None:
-    failed = Ended(Outcome.PREEMPTED, NEWER, BOBS)
+    failed = BallotFinished(Outcome.PREEMPTED, NEWER, BOBS)
     timed, permanent = (lease(attempt=Transferring(value, BALLOTS, BOB, CALLER)) for value in (HELD, LOCKED))
     assert on(timed, failed) == gives(StopTimers(BALLOTS, HELD, "bob"), DONE, attempt=None)
-    assert on(permanent, failed) == gives(Start(ALICE.nonce, Vacate(ALICE.nonce)), attempt=Vacating(DUTY))
+    assert on(permanent, failed) == gives(StartBallot(ALICE.nonce, Vacate(ALICE.nonce)), attempt=Vacating(PENDING))
 
 
 def test_the_number_of_waiting_releases_is_bounded() -> None:
-    full = (DUTY,) * DUTIES_MAX
-    assert on(lease(attempt=BUSY, duties=full[1:]), Owed(DUTY)) == gives(duties=full)
-    assert on(lease(attempt=BUSY, duties=full), Owed(DUTY)) == gives(Answer(CALLER, 0, "unknown", TEXT))
+    full = (PENDING,) * PENDING_RELEASES_MAX
+    assert on(lease(attempt=BUSY, pending_releases=full[1:]), ReleaseQueued(PENDING)) == gives(pending_releases=full)
+    assert on(lease(attempt=BUSY, pending_releases=full), ReleaseQueued(PENDING)) == gives(
+        AnswerRelease(CALLER, 0, "unknown", TEXT)
+    )
 
 
 def test_releases_are_written_in_order_except_that_of_the_holder_in_the_way() -> None:
-    bobs = Duty(BOB.nonce, "revoked", at_most=BALLOT, after_ms=NOW, is_holder=False)
-    before = lease(duties=(DUTY, bobs), attempt=BUSY)
-    assert on(before, Ended(Outcome.LIVE, NEWER, seen=BOBS)) == gives(
-        Start(ALICE.nonce, Vacate(ALICE.nonce)), attempt=Vacating(DUTY), duties=(bobs,)
+    bobs = PendingRelease(BOB.nonce, ReleaseKind.REVOKED, at_most=BALLOT, due_ms=NOW, is_holder=False)
+    before = lease(pending_releases=(PENDING, bobs), attempt=BUSY)
+    assert on(before, BallotFinished(Outcome.LIVE, NEWER, seen=BOBS)) == gives(
+        StartBallot(ALICE.nonce, Vacate(ALICE.nonce)), attempt=Vacating(PENDING), pending_releases=(bobs,)
     )
-    assert on(before, Ended(None, NEWER, seen=BOBS)) == gives(
-        Start(BOB.nonce, Vacate(BOB.nonce, BALLOT, False)), attempt=Vacating(bobs), duties=(DUTY,), blocked_by=BOB.nonce
+    assert on(before, BallotFinished(None, NEWER, seen=BOBS)) == gives(
+        StartBallot(BOB.nonce, Vacate(BOB.nonce, BALLOT, False)),
+        attempt=Vacating(bobs),
+        pending_releases=(PENDING,),
+        blocked_by=BOB.nonce,
     )
 
 
 def test_a_written_release_ends_only_the_tenure_of_its_nonce() -> None:
-    chosen, effects = Ended(Outcome.CHOSEN, NEWER, VACANT), (Announce(NEWER, VACANT, "released"), DONE)
+    chosen, effects = BallotFinished(Outcome.CHOSEN, NEWER, VACANT), (AnnounceChosen(NEWER, VACANT, "released"), DONE)
     free = {"attempt": None, "check_ms": NOW + PREPARE_AHEAD_MS}
-    own, other = (lease(attempt=Vacating(DUTY), tenure=tenure(value)) for value in (HELD, BOBS))
-    assert on(own, chosen) == gives(Drop(TENURE, TEXT), *effects, tenure=None, **free)
+    own, other = (lease(attempt=Vacating(PENDING), tenure=tenure(value)) for value in (HELD, BOBS))
+    assert on(own, chosen) == gives(EndTenure(TENURE, TEXT), *effects, tenure=None, **free)
     assert on(other, chosen) == gives(*effects, **free)
 
 
 @pytest.mark.parametrize(
-    ("duty", "outcome", "seen", "is_done"),
+    ("release", "outcome", "seen", "is_done"),
     [
-        pytest.param(replace(DUTY, tries=1), Outcome.FAILED, VACANT, True, id="its earlier ballot has ended it"),
-        pytest.param(replace(DUTY, tries=1), Outcome.COMPLETED, VACANT, True, id="completed its earlier ballot"),
-        pytest.param(DUTY, Outcome.FAILED, VACANT, False, id="vacant before the first ballot"),
-        pytest.param(replace(DUTY, tries=1), Outcome.COMPLETED, BOBS, False, id="another holder"),
-        pytest.param(replace(DUTY, tries=1), Outcome.FAILED, None, False, id="never held"),
-        pytest.param(replace(DUTY, is_holder=False), Outcome.FAILED, HELD, True, id="left to expire"),
-        pytest.param(replace(DUTY, is_holder=False), Outcome.FAILED, BOBS, False, id="another nonce"),
-        pytest.param(replace(DUTY, is_holder=False), Outcome.LIVE, HELD, False, id="guarded for another"),
-        pytest.param(DUTY, Outcome.FAILED, HELD, False, id="continued under a higher ballot"),
+        pytest.param(replace(PENDING, tries=1), Outcome.FAILED, VACANT, True, id="its earlier ballot has ended it"),
+        pytest.param(replace(PENDING, tries=1), Outcome.COMPLETED, VACANT, True, id="completed its earlier ballot"),
+        pytest.param(PENDING, Outcome.FAILED, VACANT, False, id="vacant before the first ballot"),
+        pytest.param(replace(PENDING, tries=1), Outcome.COMPLETED, BOBS, False, id="another holder"),
+        pytest.param(replace(PENDING, tries=1), Outcome.FAILED, None, False, id="never held"),
+        pytest.param(replace(PENDING, is_holder=False), Outcome.FAILED, HELD, True, id="left to expire"),
+        pytest.param(replace(PENDING, is_holder=False), Outcome.FAILED, BOBS, False, id="another nonce"),
+        pytest.param(replace(PENDING, is_holder=False), Outcome.LIVE, HELD, False, id="guarded for another"),
+        pytest.param(PENDING, Outcome.FAILED, HELD, False, id="continued under a higher ballot"),
     ],
 )
 def test_a_release_that_writes_nothing_answers_by_what_it_found(
-    duty: Duty, outcome: Outcome, seen: Value | None, is_done: bool
+    release: PendingRelease, outcome: Outcome, seen: Value | None, is_done: bool
 ) -> None:
-    answer = DONE if is_done else Answer(CALLER, 0, "not_holder", TEXT)
-    assert on(lease(attempt=Vacating(duty)), Ended(outcome, NEWER, seen=seen)) == gives(answer, attempt=None)
+    answer = DONE if is_done else AnswerRelease(CALLER, 0, "not_holder", TEXT)
+    assert on(lease(attempt=Vacating(release)), BallotFinished(outcome, NEWER, seen=seen)) == gives(
+        answer, attempt=None
+    )
 
 
 def test_release_that_found_a_tombstone_and_could_not_complete_it_is_repeated() -> None:
-    again = replace(DUTY, tries=2, after_ms=NOW + 2 + VACATE_PAUSE_MS / 2)
-    before = lease(attempt=Vacating(replace(DUTY, tries=1)))
-    assert on(before, Ended(Outcome.PREEMPTED, NEWER, seen=VACANT)) == gives(attempt=None, duties=(again,))
+    again = replace(PENDING, tries=2, due_ms=NOW + 2 + VACATE_PAUSE_MS / 2)
+    before = lease(attempt=Vacating(replace(PENDING, tries=1)))
+    assert on(before, BallotFinished(Outcome.PREEMPTED, NEWER, seen=VACANT)) == gives(
+        attempt=None, pending_releases=(again,)
+    )
 
 
 def test_an_undecided_release_goes_last_and_is_repeated_a_bounded_number_of_times() -> None:
-    preempted, other = Ended(Outcome.PREEMPTED, NEWER, VACANT), Duty(BOB.nonce, "released")
-    after_ms = NOW + 2 + VACATE_PAUSE_MS / 2
-    last = replace(DUTY, tries=VACATE_RETRIES_MAX, after_ms=after_ms)
-    before = lease(attempt=Vacating(replace(DUTY, tries=VACATE_RETRIES_MAX - 1)), duties=(other,))
-    assert on(before, preempted) == gives(attempt=None, duties=(replace(other, after_ms=after_ms), last))
-    assert on(lease(attempt=Vacating(last)), preempted) == gives(Answer(CALLER, 0, "unknown", TEXT), attempt=None)
+    preempted, other = BallotFinished(Outcome.PREEMPTED, NEWER, VACANT), PendingRelease(BOB.nonce, ReleaseKind.RELEASED)
+    due_ms = NOW + 2 + VACATE_PAUSE_MS / 2
+    last = replace(PENDING, tries=VACATE_RETRIES_MAX, due_ms=due_ms)
+    before = lease(attempt=Vacating(replace(PENDING, tries=VACATE_RETRIES_MAX - 1)), pending_releases=(other,))
+    assert on(before, preempted) == gives(attempt=None, pending_releases=(replace(other, due_ms=due_ms), last))
+    assert on(lease(attempt=Vacating(last)), preempted) == gives(
+        AnswerRelease(CALLER, 0, "unknown", TEXT), attempt=None
+    )
 
 
 def test_a_release_through_another_node_ends_only_the_tenure_of_that_value() -> None:
-    assert on(lease(tenure=TENURE), TimersStopped(NEWER, HELD, False)) == gives(Drop(TENURE, TEXT), tenure=None)
+    assert on(lease(tenure=TENURE), TimersStopped(NEWER, HELD, False)) == gives(EndTenure(TENURE, TEXT), tenure=None)
     assert on(lease(tenure=tenure(BOBS)), TimersStopped(OLDER, HELD, False)) == NOTHING
 
 
 def test_a_named_successor_goes_at_once_and_other_candidates_wait_for_it() -> None:
     event = TimersStopped(BALLOT, HELD, False, "bob")
-    assert on(lease(CAROL, BOB, pause="held"), event) == tries(BOB, queue=(BOB, CAROL), pinned=BOB.nonce, pause="")
-    assert on(lease(CAROL), event) == waits("turn", SUCCESSOR_GRACE_MS)
+    assert on(lease(CAROL, BOB, pause=Pause.LEASE_HELD), event) == tries(
+        BOB, queue=(BOB, CAROL), pinned=BOB.nonce, pause=None
+    )
+    assert on(lease(CAROL), event) == waits(Pause.YIELDING, SUCCESSOR_GRACE_MS)
 
 
 def test_the_releasing_node_goes_first_until_it_has_had_its_share_of_grants() -> None:
     mine, others = TimersStopped(BALLOT, HELD, True), TimersStopped(BALLOT, HELD, False)
-    assert on(lease(BOB, consecutive_grants=1, pause="held"), mine) == tries(BOB, pause="")
-    assert on(lease(BOB, consecutive_grants=1), others) == waits("turn", SETTLE_MS + TURN_MS)
-    after_all = waits("turn", SETTLE_MS + TURN_MS + 5 * RANK_MS)
+    assert on(lease(BOB, consecutive_grants=1, pause=Pause.LEASE_HELD), mine) == tries(BOB, pause=None)
+    assert on(lease(BOB, consecutive_grants=1), others) == waits(Pause.YIELDING, SETTLE_MS + YIELD_MS)
+    after_all = waits(Pause.YIELDING, SETTLE_MS + YIELD_MS + 5 * RANK_MS)
     assert on(lease(BOB, consecutive_grants=CONSECUTIVE_GRANTS_MAX), mine, nodes=5) == after_all
 
 
 def test_after_an_expiry_each_node_waits_for_its_turn() -> None:
-    assert on(lease(BOB), Expired(True)) == waits("turn", SETTLE_MS + TURN_MS)
+    assert on(lease(BOB), LeaseExpired(True)) == waits(Pause.YIELDING, SETTLE_MS + YIELD_MS)
 
 
 def test_the_node_of_the_last_holder_prepares_a_vacancy() -> None:
     due_ms = NOW + PREPARE_AHEAD_MS
-    assert on(lease(), Expired(False)) == NOTHING
-    assert on(lease(), Expired(True)) == gives(check_ms=due_ms)
-    assert on(lease(pause="held"), TimersStopped(BALLOT, HELD, True)) == gives(check_ms=due_ms, pause="")
-    assert on(lease(check_ms=due_ms), Woken(due_ms - 1)) == NOTHING
-    assert on(lease(check_ms=due_ms), Woken(due_ms)) == gives(Prepare(), check_ms=0)
-    assert on(lease(), Wanted(), is_connected=False) == NOTHING
-    assert on(lease(), Wanted()) == gives(Start("", None), attempt=Preparing())
-    assert on(lease(attempt=Preparing()), Ended(None, NEWER, is_prepared=True)) == gives(attempt=None, prepared=NEWER)
-    assert on(lease(attempt=Preparing()), Ended(None, NEWER)) == gives(attempt=None)
+    assert on(lease(), LeaseExpired(False)) == NOTHING
+    assert on(lease(), LeaseExpired(True)) == gives(check_ms=due_ms)
+    assert on(lease(pause=Pause.LEASE_HELD), TimersStopped(BALLOT, HELD, True)) == gives(check_ms=due_ms, pause=None)
+    assert on(lease(check_ms=due_ms), WakeTimerFired(due_ms - 1)) == NOTHING
+    assert on(lease(check_ms=due_ms), WakeTimerFired(due_ms)) == gives(SchedulePrepare(), check_ms=0)
+    assert on(lease(), PrepareAllowed(), is_connected=False) == NOTHING
+    assert on(lease(), PrepareAllowed()) == gives(StartBallot("", None), attempt=Preparing())
+    assert on(lease(attempt=Preparing()), BallotFinished(None, NEWER, is_prepared=True)) == gives(
+        attempt=None, prepared=NEWER
+    )
+    assert on(lease(attempt=Preparing()), BallotFinished(None, NEWER)) == gives(attempt=None)
 
 
 @pytest.mark.parametrize(
     ("before", "remaining_ms"),
     [
-        (lease(attempt=Vacating(DUTY)), 0),
+        (lease(attempt=Vacating(PENDING)), 0),
         (lease(tenure=TENURE), 0),
         (lease(tenure=tenure(LOCKED)), None),
         (reading(BOB), 0),
-        (lease(duties=(replace(DUTY, after_ms=NOW + 1),)), 0),
+        (lease(pending_releases=(replace(PENDING, due_ms=NOW + 1),)), 0),
         (lease(prepared=BALLOT), 0),
         (lease(), 1),
     ],
 )
 def test_a_lease_in_use_is_not_prepared(before: Lease, remaining_ms: int | None) -> None:
-    assert on(before, Wanted(), remaining_ms=remaining_ms) == NOTHING
+    assert on(before, PrepareAllowed(), remaining_ms=remaining_ms) == NOTHING
     assert on(replace(before, check_ms=NOW), LOOK, remaining_ms=remaining_ms) == gives(check_ms=0)
 
 
 def test_a_lease_is_forgotten_only_when_nothing_is_left_of_it() -> None:
     assert lease().is_idle()
-    in_use = {"attempt": BUSY, "tenure": TENURE, "prepared": BALLOT, "duties": (DUTY,), "wake_ms": NOW}
+    in_use = {"attempt": BUSY, "tenure": TENURE, "prepared": BALLOT, "pending_releases": (PENDING,), "wake_ms": NOW}
     for state in (lease(BOB), reading(), *(lease(**{name: value}) for name, value in in_use.items())):
         assert not state.is_idle()
 
@@ -376,11 +414,11 @@ def test_a_lease_is_forgotten_only_when_nothing_is_left_of_it() -> None:
     [
         (lease(), 0),
         (lease(check_ms=NOW + 5), NOW + 5),
-        (lease(check_ms=NOW + 5, tenure=tenure(mend_ms=NOW + 3)), NOW + 3),
-        (lease(check_ms=NOW + 5, tenure=tenure(mend_ms=NOW + 7)), NOW + 5),
-        (lease(duties=(replace(DUTY, after_ms=NOW + 4), replace(DUTY, after_ms=NOW + 2))), NOW + 2),
+        (lease(check_ms=NOW + 5, tenure=tenure(reacquire_ms=NOW + 3)), NOW + 3),
+        (lease(check_ms=NOW + 5, tenure=tenure(reacquire_ms=NOW + 7)), NOW + 5),
+        (lease(pending_releases=(replace(PENDING, due_ms=NOW + 4), replace(PENDING, due_ms=NOW + 2))), NOW + 2),
         (lease(check_ms=NOW + 5, attempt=BUSY), 0),
-        (lease(check_ms=NOW + 5, attempt=Asking(BOB)), NOW + 5),
+        (lease(check_ms=NOW + 5, attempt=Probing(BOB)), NOW + 5),
     ],
 )
 def test_a_lease_is_woken_at_the_earliest_time_at_which_it_can_act(before: Lease, wake_ms: int) -> None:
@@ -388,5 +426,5 @@ def test_a_lease_is_woken_at_the_earliest_time_at_which_it_can_act(before: Lease
 
 
 def test_a_release_by_somebody_else_keeps_a_final_cancel() -> None:
-    before = lease(attempt=Acquiring(ALICE, "final"))
-    assert on(before, replace(RELEASE, is_holder=False)) == gives(duties=(replace(DUTY, is_holder=False),))
+    before = lease(attempt=Acquiring(ALICE, Cancel.FINAL))
+    assert on(before, replace(RELEASE, is_holder=False)) == gives(pending_releases=(replace(PENDING, is_holder=False),))

@@ -14,7 +14,7 @@ from leaderlease.paxos.lease import DURATION_DEFAULT_MS
 from leaderlease.paxos.messages import Accept, CandidateInfo, Peek, Peeked, Prepare
 from leaderlease.wire import session as wire
 from support.core import ALICE, BOB
-from support.nodes import KEY, NAME, Cluster, between, declare, holding, lease_at, mend, nowhere, of_kind
+from support.nodes import KEY, NAME, Cluster, between, declare, holding, lease_at, nowhere, of_kind, reacquire
 from support.steps import TEXT
 
 PAUSED = wire.Spec(1_000, mode="Paused", retry_period_ms=200)
@@ -96,7 +96,7 @@ def test_a_lease_in_transition_is_read_a_bounded_number_of_times_and_not_verifie
     alice = holding(cluster)
     cluster.crash(3)
     cluster.loses = of_kind(Accept)
-    mend(cluster)
+    reacquire(cluster)
     cluster.run()
     alice.tell(wire.VerifyRequest(7, NAME, 1))
     cluster.run((VERIFY_READS_MAX - 1) * VERIFY_PAUSE_MS - 1)

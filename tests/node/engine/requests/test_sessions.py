@@ -30,7 +30,7 @@ from leaderlease.wire.session import (
 )
 from leaderlease.wire.session import Leases as LeasesAnswer
 from support.core import ALICE, BOB, CHARLIE
-from support.nodes import KEY, NAME, Client, Cluster, holding, mend, nowhere, of_kind
+from support.nodes import KEY, NAME, Client, Cluster, holding, nowhere, of_kind, reacquire
 
 
 def _declare(cluster: Cluster, spec: Spec | None, member: int = 1) -> list[tuple[int, str]]:
@@ -77,7 +77,7 @@ def test_h21_a_token_is_looked_at_again_while_the_lease_is_in_transition() -> No
     cluster = Cluster()
     holding(cluster)
     cluster.holds = of_kind(Accept)
-    mend(cluster)
+    reacquire(cluster)
     cluster.run(10)
     held, cluster.held = cluster.held, []
     for source, target, message in held[:1]:
@@ -143,7 +143,7 @@ def test_h21_what_is_read_is_held_in_transition_or_vacant_and_names_no_holder_of
         cluster[member].driver.on_message(member, Accept(1, KEY, Ballot(20 + int(member), member, 1), value))
     cluster.run()
     assert read() == ("in transition", ALICE, 1)
-    mend(cluster)
+    reacquire(cluster)
     cluster.run(1_000)
     assert read() == ("held", ALICE, 1)
     alice.release(ALICE)

@@ -1,8 +1,8 @@
 """All leases that this node proposes for: passes events to their state machines, and carries out the effects.
 
-Rule 1: nothing is decided here, and nothing but ``step`` changes a state (``engine/lease.py``).
+Rule 1: nothing is decided here, and nothing but ``handle`` changes a state (``lease/machine.py``).
 Rule 2: events are handled one by one. Events that an effect causes wait for their turn.
-Rule 3: a lease without holder, candidates and duties costs only its register.
+Rule 3: a lease without holder, candidates and pending releases costs only its register.
 """
 
 from collections import Counter, deque
@@ -19,11 +19,11 @@ from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
 from leaderlease.node.engine.core.relayed import plain_name
 from leaderlease.node.engine.grants.prepared import PreparedLeases
 from leaderlease.node.engine.lease import effects, events, state
-from leaderlease.node.engine.lease.events import Event
-from leaderlease.node.engine.lease.holding import RANK_MS
-from leaderlease.node.engine.lease.machine import step
-from leaderlease.node.engine.lease.state import Around, Lease, Order, places
-from leaderlease.node.engine.lease.turn import key_of
+from leaderlease.node.engine.lease.candidates import request_key
+from leaderlease.node.engine.lease.events import Event, Rejections
+from leaderlease.node.engine.lease.machine import handle
+from leaderlease.node.engine.lease.state import HandoverOrder, Lease, Silence, StepContext, places
+from leaderlease.node.engine.lease.vacancy import RANK_MS
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Value, digest
 from leaderlease.paxos.messages import Chosen, Release
@@ -40,7 +40,7 @@ ROUND_TRIP_MAX_MS: Final = 100
 
 OnEnd = Callable[[int, str, str], None]
 """Called with (term, "", "") on success, or (0, error code, text)."""
-OnCount = Callable[[bool, str, str], None]
+OnCount = Callable[[bool, Rejections, str], None]
 """Called when a confirming round has ended: whether a majority renewed, who refused, and how many answered."""
 Confirm = Callable[[str, Ballot, Value, OnCount], None]
 Describe = Callable[[list[state.Candidate]], tuple[state.Candidate, ...]]
@@ -62,10 +62,10 @@ class Leases:
         self._reads = reads
         self.states: dict[str, Lease] = {}
         self.sessions: dict[int, Session] = {}
-        self.confirm: Confirm = lambda key, ballot, value, on_count: on_count(False, "", "")
+        self.confirm: Confirm = lambda key, ballot, value, on_count: on_count(False, Rejections.NONE, "")
         self.preference_of: Callable[[str], str] = lambda name: ""
         self.on_granted: Callable[[str], None] = lambda key: None
-        self.prepared = PreparedLeases(lambda key: self.take(key, events.Wanted()))
+        self.prepared = PreparedLeases(lambda key: self.take(key, events.PrepareAllowed()))
         self._rank_of: dict[str, int] = {}
         self._timers: dict[str, Timer] = {}
         self._callers: dict[int, OnEnd] = {}
@@ -73,21 +73,21 @@ class Leases:
         self._events: deque[tuple[str, Event]] = deque()
         self._is_busy = False
         self._effects: dict[type, Callable[[str, Any], None]] = {
-            effects.Start: self._start,
-            effects.StandBy: self._stand_by,
-            effects.Abandon: self._abandon,
-            effects.Ask: self._ask,
-            effects.Confirm: self._confirm,
-            effects.Read: self._read,
-            effects.Hold: self._hold,
-            effects.Keep: self._keep,
-            effects.Drop: self._drop,
-            effects.Deny: self._deny,
-            effects.Fail: self._fail,
-            effects.Announce: self._announce,
+            effects.StartBallot: self._start_ballot,
+            effects.StartStandby: self._start_standby,
+            effects.AbandonBallot: self._abandon_ballot,
+            effects.AwaitResponse: self._await_response,
+            effects.StartConfirmation: self._start_confirmation,
+            effects.StartRead: self._start_read,
+            effects.BeginTenure: self._begin_tenure,
+            effects.UpdateTenure: self._update_tenure,
+            effects.EndTenure: self._end_tenure,
+            effects.DenyRequest: self._deny_request,
+            effects.FailRequest: self._fail_request,
+            effects.AnnounceChosen: self._announce_chosen,
             effects.StopTimers: self.stop_timers,
-            effects.Answer: self._answer,
-            effects.Prepare: lambda key, effect: self.prepared.want(key),
+            effects.AnswerRelease: self._answer_release,
+            effects.SchedulePrepare: lambda key, effect: self.prepared.want(key),
         }
         self.begin()
 
@@ -96,7 +96,7 @@ class Leases:
         self._rank_of = {member: rank for rank, member in enumerate(self._driver.quorum.ordered)}
         self.prepared.clear()
         keys = [key for key, lease in self.states.items() if lease.prepared or lease.standby]
-        self._driver.background.run(in_steps(keys, lambda key: self.take(key, events.Opened(self._driver.epoch))))
+        self._driver.background.run(in_steps(keys, lambda key: self.take(key, events.EpochOpened(self._driver.epoch))))
 
     # --- events ----------------------------------------------------------------------------------------------
 
@@ -108,83 +108,91 @@ class Leases:
         self._is_busy = True
         try:
             while self._events:
-                self._step(*self._events.popleft())
+                key, event = self._events.popleft()
+                self._step(key, event)
         finally:
             self._is_busy = False
 
     def _step(self, key: str, event: Event) -> None:
         before = self.states.get(key) or Lease(key)
-        after, wanted = step(before, event, self._around(before, event))
+        after, to_do = handle(before, event, self._context(before, event))
         if after.is_idle():
             self.states.pop(key, None)
         else:
             self.states[key] = after
-        if before.prepared is not None and after.prepared is None and not _uses_prepared(wanted):
+        if before.prepared is not None and after.prepared is None and not _uses_prepared(to_do):
             self.prepared.take(key)
         if after.wake_ms != before.wake_ms or (after.wake_ms and key not in self._timers):
             self._wake_at(key, after.wake_ms)
-        if type(event) is events.Wanted and not wanted:
+        if type(event) is events.PrepareAllowed and not to_do:
             self.prepared.ended(key, None)
-        for effect in wanted:
+        for effect in to_do:
             self._effects[type(effect)](key, effect)
 
-    def _around(self, lease: Lease, event: Event) -> Around:
+    def _context(self, lease: Lease, event: Event) -> StepContext:
         driver, key = self._driver, lease.key
         now_ms = driver.ports.now_ms()
         register = driver.acceptor.registers.get(key)
-        accepted, value, remaining_ms, term = ZERO, None, 0, 0
+        accepted, value, term = ZERO, None, 0
+        remaining_ms: int | None = 0
         promised, chosen, order = ZERO, ZERO, None
         if register is not None and register.value is not None:
             accepted, value, term = register.accepted, register.value, register.value.term
-            remaining_ms = register.remaining_ms(now_ms)  # type: ignore[assignment]
+            remaining_ms = register.remaining_ms(now_ms)
             is_awaited = lease.queue and lease.queue.has_other_than(value.nonce)
-            if is_awaited or (remaining_ms and type(event) is events.Asked):
+            if is_awaited or (remaining_ms and type(event) is events.AcquireRequested):
                 view = driver.chosen.views.get(key[len(LEASE) :])
                 promised, chosen, order = register.promised, view.ballot if view else ZERO, self._order(register)
         nodes = len(self._rank_of)
-        return Around(
-            now_ms,
-            driver.ports.wall_ms(),
-            accepted,
-            value,
-            remaining_ms,
-            driver.is_quorum_connected(),
-            driver.is_disk_stalled(),
-            driver.ports.random(),
-            (self._rank_of.get(driver.member, 0) + term) % nodes * RANK_MS,
-            nodes,
-            self.preference_of(key[len(LEASE) :]),
-            self._silence(lease, now_ms) if lease.queue else "",
-            promised,
-            chosen,
-            order,
+        return StepContext(
+            now_ms=now_ms,
+            wall_ms=driver.ports.wall_ms(),
+            accepted=accepted,
+            value=value,
+            remaining_ms=remaining_ms,
+            is_connected=driver.is_quorum_connected(),
+            is_stalled=driver.is_disk_stalled(),
+            jitter=driver.ports.random(),
+            yield_ms=(self._rank_of.get(driver.member, 0) + term) % nodes * RANK_MS,
+            nodes=nodes,
+            preference=self.preference_of(key[len(LEASE) :]),
+            silence=self._silence(lease, now_ms) if lease.queue else None,
+            promised=promised,
+            chosen=chosen,
+            order=order,
         )
 
-    def _order(self, register: Register) -> Order:
+    def _order(self, register: Register) -> HandoverOrder:
         driver = self._driver
         peers = driver.quorum.members - {driver.member}
         slowest_ms = max((driver.round_trip_ms.get(peer, 0) for peer in peers), default=0)
         # Versions that report no epoch refuse renewals after any newer promise.
         keeps_renewing = register.since is not None and all(driver.epochs.get(peer) for peer in peers)
-        return Order(
-            *places(self._rank_of, driver.member, register.accepted, register.promised),
-            RANK_MS + min(slowest_ms, ROUND_TRIP_MAX_MS),
-            keeps_renewing and slowest_ms <= ROUND_TRIP_MAX_MS,
+        place, promised_place = places(
+            self._rank_of, driver.member, accepted=register.accepted, promised=register.promised
+        )
+        return HandoverOrder(
+            place=place,
+            promised_place=promised_place,
+            step_ms=RANK_MS + min(slowest_ms, ROUND_TRIP_MAX_MS),
+            is_steady=keeps_renewing and slowest_ms <= ROUND_TRIP_MAX_MS,
         )
 
-    def _silence(self, lease: Lease, now_ms: int) -> str:
-        who = lease.queue.next
-        session = self.sessions.get(who.session) if who is not None else None
+    def _silence(self, lease: Lease, now_ms: int) -> Silence | None:
+        candidate = lease.queue.next
+        session = self.sessions.get(candidate.session) if candidate is not None else None
         if session is None or now_ms - session.heard_ms < SILENT_MS:
-            return ""
+            return None
         if session.can_be_asked:
-            return "ask"
-        return "gone" if now_ms - session.heard_ms >= GONE_MS else ""
+            return Silence.NEEDS_PROBE
+        return Silence.PRESUMED_DEAD if now_ms - session.heard_ms >= GONE_MS else None
 
     def spoke(self, session: Session) -> None:
         """Handle a message from a client that was probed."""
         asked, session.asked = session.asked, set()
-        self._driver.background.run(in_steps(sorted(asked), lambda key: self.take(key, events.Spoke(session.number))))
+        self._driver.background.run(
+            in_steps(sorted(asked), lambda key: self.take(key, events.SessionResponded(session.number)))
+        )
 
     def ask(self, key: str, session: Session) -> None:
         """Ask a client for a message, unless it was asked since its last one. One answer serves all its leases."""
@@ -192,9 +200,9 @@ class Leases:
             session.push(KeptAlive(0, 0, asks=True))
         session.asked.add(key)
 
-    def _ask(self, key: str, effect: effects.Ask) -> None:
+    def _await_response(self, key: str, effect: effects.AwaitResponse) -> None:
         session = self.sessions.get(effect.session)
-        if session is not None and effect.is_told:
+        if session is not None and effect.sends_probe:
             self.ask(key, session)
         elif session is not None:
             session.asked.add(key)
@@ -205,17 +213,17 @@ class Leases:
             timer.cancel()
         if at_ms:
             delay_ms = at_ms - self._driver.ports.now_ms()
-            self._timers[key] = self._driver.ports.call_later(delay_ms, lambda: self._woken(key, at_ms))
+            self._timers[key] = self._driver.ports.call_later(delay_ms, lambda: self._on_wake_timer(key, at_ms))
 
-    def _woken(self, key: str, at_ms: float) -> None:
+    def _on_wake_timer(self, key: str, at_ms: float) -> None:
         del self._timers[key]
-        self.take(key, events.Woken(at_ms))
+        self.take(key, events.WakeTimerFired(at_ms))
 
     def expired(self, key: str) -> None:
         """Record that this node's own timer for a lease has expired."""
-        is_mine = self._driver.acceptor.registers[key].accepted.member == self._driver.member
-        if is_mine or key in self.states:
-            self.take(key, events.Expired(is_mine))
+        is_local = self._driver.acceptor.registers[key].accepted.member == self._driver.member
+        if is_local or key in self.states:
+            self.take(key, events.LeaseExpired(is_local))
 
     def on_accepted(self, record: Record) -> None:
         """Let waiting candidates see a value that reached this disk after the news that it was chosen."""
@@ -223,7 +231,7 @@ class Leases:
         if lease is not None and lease.queue and lease.attempt is None:
             view = self._driver.chosen.views.get(record.key[len(LEASE) :])
             if view is not None and view.ballot == record.accepted:
-                self.take(record.key, events.Woken(0))
+                self.take(record.key, events.WakeTimerFired(0))
 
     def close(self, session: Session) -> None:
         """Handle a closed connection: stop its renewals here. Its leases stay until they expire."""
@@ -232,7 +240,7 @@ class Leases:
         session.waits.clear()
 
         def close_one(key: str) -> int:
-            self.take(key, events.Closed(session.number))
+            self.take(key, events.SessionClosed(session.number))
             return keys[key] - 1
 
         def close_all() -> Job:
@@ -244,19 +252,24 @@ class Leases:
     def update(self, key: str, requests: Collection[tuple[int, int]], described: Describe) -> Job:
         """Describe some candidates of a lease again, ``STEP_ITEMS`` in each step, those at the head first."""
         lease = self.states.get(key)
-        ordered = [key_of(who) for who in lease.queue if key_of(who) in requests] if lease is not None else []
+        ordered = (
+            [request_key(candidate) for candidate in lease.queue if request_key(candidate) in requests]
+            if lease is not None
+            else []
+        )
         for start in range(0, len(ordered), STEP_ITEMS):
             if start:
                 yield 0
             if (lease := self.states.get(key)) is None:
                 return
-            found = [who for request in ordered[start : start + STEP_ITEMS] if (who := lease.queue.get(*request))]
-            self.take(key, events.Redeclared(described(found)))
+            batch = ordered[start : start + STEP_ITEMS]
+            found = [candidate for session, request in batch if (candidate := lease.queue.get(session, request))]
+            self.take(key, events.CandidatesChanged(described(found)))
 
     def end_for_others(self, key: str, nonce: str) -> None:
         """Handle the release of a lease by its nonce: stop renewals and attempts for it, and notify its client."""
         if is_known_here(self.states.get(key), nonce):
-            self.take(key, events.Released(0, nonce, "", False, 0))
+            self.take(key, events.ReleaseRequested(session=0, nonce=nonce, successor="", is_holder=False, caller=0))
 
     def caller(self, on_end: OnEnd) -> int:
         """Return a number for the caller that waits for a lease to be ended."""
@@ -266,7 +279,7 @@ class Leases:
 
     # --- ballots ---------------------------------------------------------------------------------------------
 
-    def _start(self, key: str, effect: effects.Start) -> None:
+    def _start_ballot(self, key: str, effect: effects.StartBallot) -> None:
         driver, session = self._driver, self.sessions.get(effect.session)
         seq, since_ms = 0, driver.ports.now_ms()
 
@@ -280,16 +293,16 @@ class Leases:
                 self.prepared.ended(key, attempt.keep() if is_prepared else None)
             value = attempt.decision.value if attempt.decision is not None else None
             answered = attempt.accepted if value is not None else attempt.promises
-            ended = events.Ended(
-                attempt.outcome,
-                attempt.ballot,
-                value,
-                attempt.seen()[1],
-                _free_in_ms(attempt),
-                seq,
-                driver.ports.now_ms() - since_ms,
-                attempt.quorum.missing(answered) if attempt.outcome is None else "",
-                is_prepared,
+            ended = events.BallotFinished(
+                outcome=attempt.outcome,
+                ballot=attempt.ballot,
+                value=value,
+                seen=attempt.seen()[1],
+                free_in_ms=_free_in_ms(attempt),
+                seq=seq,
+                took_ms=driver.ports.now_ms() - since_ms,
+                missing=attempt.quorum.missing(answered) if attempt.outcome is None else "",
+                is_prepared=is_prepared,
             )
             self.take(key, ended)
 
@@ -302,72 +315,104 @@ class Leases:
         else:
             driver.start(key, effect.nonce, effect.intent, on_end, on_accept)
 
-    def _stand_by(self, key: str, effect: effects.StandBy) -> None:
+    def _start_standby(self, key: str, effect: effects.StartStandby) -> None:
         def on_end(attempt: Attempt) -> None:
             if attempt.phase is Phase.PREPARED:
-                self.take(key, events.StoodBy(effect.accepted, attempt.keep()))
+                self.take(key, events.StandbyPrepared(effect.accepted, attempt.keep()))
 
         self._driver.start(key, effect.nonce, None, on_end)
 
-    def _abandon(self, key: str, effect: effects.Abandon) -> None:
+    def _abandon_ballot(self, key: str, effect: effects.AbandonBallot) -> None:
         attempt = self._driver.abandon(key)
         if attempt is not None and attempt.phase is Phase.ACCEPTING and not effect.value.is_permanent:
             self.stop_timers(key, effects.StopTimers(frozenset({attempt.ballot}), effect.value))
 
-    def _confirm(self, key: str, effect: effects.Confirm) -> None:
+    def _start_confirmation(self, key: str, effect: effects.StartConfirmation) -> None:
         session = self.sessions.get(effect.session)
         seq = session.last_seq if session is not None else 0
 
-        def on_count(is_renewed: bool, refused: str, missing: str) -> None:
-            self.take(key, events.Counted(is_renewed, refused, seq, missing))
+        def on_count(is_renewed: bool, rejections: Rejections, missing: str) -> None:
+            self.take(
+                key, events.ConfirmationFinished(is_renewed=is_renewed, rejections=rejections, seq=seq, missing=missing)
+            )
 
         self.confirm(key, effect.ballot, effect.value, on_count)
 
-    def _read(self, key: str, effect: effects.Read) -> None:
+    def _start_read(self, key: str, effect: effects.StartRead) -> None:
         def on_read(reading: Reading) -> None:
             is_available = reading.state is not ReadState.UNAVAILABLE
             elsewhere = tuple(reading.waiting_elsewhere(self._driver.member))
-            told = (reading.value, reading.is_vacant, reading.remaining_ms, elsewhere)
             missing = "" if is_available else self._driver.quorum.missing(reading.answered)
-            self.take(key, events.Heard(is_available, *told, missing))
+            self.take(
+                key,
+                events.ReadFinished(
+                    is_available=is_available,
+                    value=reading.value,
+                    is_vacant=reading.is_vacant,
+                    remaining_ms=reading.remaining_ms,
+                    elsewhere=elsewhere,
+                    missing=missing,
+                ),
+            )
 
         self._reads.read(key, on_read, is_complete=effect.is_complete)
 
     # --- answers to clients ----------------------------------------------------------------------------------
 
-    def _hold(self, key: str, effect: effects.Hold) -> None:
-        who, tenure, session = effect.candidate, effect.tenure, self.sessions.get(effect.tenure.session)
+    def _begin_tenure(self, key: str, effect: effects.BeginTenure) -> None:
+        candidate, tenure, session = effect.candidate, effect.tenure, self.sessions.get(effect.tenure.session)
         if session is None or session.is_closed:
             return
-        session.waits.pop(who.request, None)
+        session.waits.pop(candidate.request, None)
         session.hold(key, tenure)
         value, name = tenure.value, key[len(LEASE) :]
-        told = (effect.seq, session.ordinal, who.renew_deadline_ms, who.retry_period_ms, value.lock_delay_ms)
-        session.push(Granted(who.request, name, tenure.nonce, value.term, value.duration_ms, *told))
+        session.push(
+            Granted(
+                request=candidate.request,
+                name=name,
+                nonce=tenure.nonce,
+                term=value.term,
+                duration_ms=value.duration_ms,
+                seq=effect.seq,
+                ordinal=session.ordinal,
+                renew_deadline_ms=candidate.renew_deadline_ms,
+                retry_period_ms=candidate.retry_period_ms,
+                lock_delay_ms=value.lock_delay_ms,
+            )
+        )
         self.on_granted(key)
 
-    def _keep(self, key: str, effect: effects.Keep) -> None:
+    def _update_tenure(self, key: str, effect: effects.UpdateTenure) -> None:
         session = self.sessions.get(effect.tenure.session)
         if session is not None and key in session.tenures:
             session.keep(key, effect.tenure)
             if effect.seq:
                 session.push(LeaseConfirmed(key[len(LEASE) :], effect.tenure.nonce, effect.seq))
 
-    def _drop(self, key: str, effect: effects.Drop) -> None:
+    def _end_tenure(self, key: str, effect: effects.EndTenure) -> None:
         session = self.sessions.get(effect.tenure.session)
         if session is not None:
             session.drop(key)
-            session.push(Lost(key[len(LEASE) :], effect.tenure.nonce, effect.reason, session.ordinal))
+            session.push(
+                Lost(name=key[len(LEASE) :], nonce=effect.tenure.nonce, reason=effect.reason, ordinal=session.ordinal)
+            )
 
-    def _deny(self, key: str, effect: effects.Deny) -> None:
-        session = self._leave(effect.candidate)
+    def _deny_request(self, key: str, effect: effects.DenyRequest) -> None:
+        session = self._remove_wait(effect.candidate)
         if session is not None:
             holder, term = (effect.seen.holder, effect.seen.term) if effect.seen is not None else (None, 0)
-            told = (session.shown(holder), term, effect.retry_after_ms)
-            session.push(Denied(effect.candidate.request, key[len(LEASE) :], *told))
+            session.push(
+                Denied(
+                    request=effect.candidate.request,
+                    name=key[len(LEASE) :],
+                    holder=session.shown(holder),
+                    term=term,
+                    retry_after_ms=effect.retry_after_ms,
+                )
+            )
 
-    def _fail(self, key: str, effect: effects.Fail) -> None:
-        session = self._leave(effect.candidate)
+    def _fail_request(self, key: str, effect: effects.FailRequest) -> None:
+        session = self._remove_wait(effect.candidate)
         if session is not None:
             text = effect.text or self._driver.quorum.missing(self._driver.connected)
             name = key[len(LEASE) :]
@@ -375,29 +420,33 @@ class Leases:
                 text = f"{name}: {text}"
             session.push(Failed(effect.candidate.request, effect.code, text))
 
-    def _leave(self, who: state.Candidate) -> Session | None:
-        session = self.sessions.get(who.session)
+    def _remove_wait(self, candidate: state.Candidate) -> Session | None:
+        session = self.sessions.get(candidate.session)
         if session is not None:
-            session.waits.pop(who.request, None)
+            session.waits.pop(candidate.request, None)
         return session
 
-    def _answer(self, key: str, effect: effects.Answer) -> None:
+    def _answer_release(self, key: str, effect: effects.AnswerRelease) -> None:
         on_end = self._callers.pop(effect.caller, None)
         if on_end is not None:
             on_end(effect.term, effect.code, f"{key[len(LEASE) :]}: {effect.text}" if effect.text else "")
 
     # --- messages to and from members -------------------------------------------------------------------------
 
-    def _announce(self, key: str, effect: effects.Announce) -> None:
+    def _announce_chosen(self, key: str, effect: effects.AnnounceChosen) -> None:
         driver = self._driver
-        driver.broadcast(Chosen(driver.epoch, key, effect.ballot, effect.value, effect.reason))
+        driver.broadcast(
+            Chosen(epoch=driver.epoch, key=key, ballot=effect.ballot, value=effect.value, reason=effect.reason)
+        )
         driver.chosen.record(key[len(LEASE) :], effect.ballot, effect.value, effect.reason)
 
     def stop_timers(self, key: str, effect: effects.StopTimers) -> None:
         """Notify all members that the holder has released a value."""
         driver = self._driver
         for ballot in sorted(effect.ballots):
-            release = Release(driver.epoch, key, ballot, digest(effect.value), effect.successor)
+            release = Release(
+                epoch=driver.epoch, key=key, ballot=ballot, digest=digest(effect.value), successor=effect.successor
+            )
             driver.broadcast(release)
             self.on_release(driver.member, release)
 
@@ -408,9 +457,14 @@ class Leases:
         if value is None:
             return
         driver.chosen.ended(message.key[len(LEASE) :], value.term, "released")
-        is_mine = origin == driver.member
-        if is_mine or message.key in self.states:
-            self.take(message.key, events.TimersStopped(message.ballot, value, is_mine, plain_name(message.successor)))
+        is_local = origin == driver.member
+        if is_local or message.key in self.states:
+            self.take(
+                message.key,
+                events.TimersStopped(
+                    ballot=message.ballot, value=value, is_local=is_local, successor=plain_name(message.successor)
+                ),
+            )
 
     def on_chosen(self, origin: str, message: Chosen) -> None:
         """Another node has seen a ballot chosen."""
@@ -430,7 +484,7 @@ class Leases:
         driver.chosen.record(name, ballot, value, message.reason)
         if message.key in self.states:
             ended = before if released_term(value, message.reason) == term and before != value.nonce else ""
-            self.take(message.key, events.Learned(ballot, value, ended))
+            self.take(message.key, events.ValueChosen(ballot, value, ended))
         holder = value.holder if before and value.duration_ms is not None else None
         if holder is not None and holder.nonce == before and driver.chosen.has_released(name, holder):
             # Granted for a closed connection, while its holder released an earlier ballot.
@@ -441,12 +495,12 @@ def is_known_here(lease: Lease | None, nonce: str) -> bool:
     """Return whether this node renews a lease for this nonce, or tries to acquire one for it."""
     if lease is None:
         return False
-    is_tried = isinstance(lease.attempt, state.ForCandidate) and lease.attempt.candidate.nonce == nonce
+    is_tried = isinstance(lease.attempt, state.CandidateAttempt) and lease.attempt.candidate.nonce == nonce
     return is_tried or (lease.tenure is not None and lease.tenure.nonce == nonce)
 
 
-def _uses_prepared(wanted: list[effects.Effect]) -> bool:
-    return any(isinstance(effect, effects.Start) and effect.is_prepared for effect in wanted)
+def _uses_prepared(to_do: list[effects.Effect]) -> bool:
+    return any(isinstance(effect, effects.StartBallot) and effect.is_prepared for effect in to_do)
 
 
 def _free_in_ms(attempt: Attempt) -> int | None:

@@ -24,8 +24,8 @@ from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
 from leaderlease.node.engine.grants.carried_values import CARRIED_NONCE, CONFIRMED, LOCKS_KEY, is_carried_lock
 from leaderlease.node.engine.grants.declarations import Declarations
 from leaderlease.node.engine.grants.leases import Leases, OnEnd
-from leaderlease.node.engine.lease.events import Owed, Redeclared
-from leaderlease.node.engine.lease.state import Candidate, Duty
+from leaderlease.node.engine.lease.events import CandidatesChanged, ReleaseQueued
+from leaderlease.node.engine.lease.state import Candidate, PendingRelease, ReleaseKind
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.register import Record
 from leaderlease.wire.session import LOCKS_LEVEL, Waits
@@ -122,7 +122,7 @@ class Locks:
                 self._tell(who, "")
             self.explain(key, self.marked(who))
         if changed:
-            self._leases.take(key, Redeclared(changed))
+            self._leases.take(key, CandidatesChanged(changed))
         return len(lease.queue)
 
     # --- learning --------------------------------------------------------------------------------------------
@@ -289,7 +289,10 @@ class Locks:
             elif reading.state is ReadState.CHOSEN and not is_carried_lock(reading.value):
                 on_end("")
             else:
-                self._leases.take(key, Owed(Duty(CARRIED_NONCE, "revoked", self._leases.caller(on_revoked))))
+                self._leases.take(
+                    key,
+                    ReleaseQueued(PendingRelease(CARRIED_NONCE, ReleaseKind.REVOKED, self._leases.caller(on_revoked))),
+                )
 
         self._reads.read(key, on_read)
 

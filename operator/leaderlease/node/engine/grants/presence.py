@@ -12,7 +12,7 @@ from typing import Final
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.reads import Reading, Reads
 from leaderlease.node.engine.grants.leases import GONE_MS, SILENT_MS, Leases
-from leaderlease.node.engine.lease.queue import ANSWER_MAX_MS
+from leaderlease.node.engine.lease.attempts import PROBE_TIMEOUT_MS
 from leaderlease.node.engine.lease.state import Candidate
 from leaderlease.paxos.messages import CandidateInfo, Peek
 
@@ -42,7 +42,7 @@ class Presence:
         lease = self._leases.states.get(peek.key)
         if lease is None or not lease.queue:
             return ()
-        first = islice(lease.queue.named(peek.identity) if peek.identity else lease.queue.able(), CHECKED_MAX)
+        first = islice(lease.queue.named(peek.identity) if peek.identity else lease.queue.eligible(), CHECKED_MAX)
         found: Iterable[Candidate] = (who for who in first if who.is_waiting)
         if (within_ms := peek.heard_within_ms) is not None:
             found = (who for who in found if self._has_spoken(peek.key, who, within_ms))
@@ -83,10 +83,10 @@ class Presence:
             who = next(lease.queue.named(successor), None) if lease is not None and successor else None
             if who is None or self._has_spoken(key, who, SILENT_MS + took_ms):
                 on_end(successor)
-            elif took_ms >= ANSWER_MAX_MS:
+            elif took_ms >= PROBE_TIMEOUT_MS:
                 on_end("")
             else:
-                ports.call_later(min(max(1, took_ms), ANSWER_MAX_MS - took_ms), check)
+                ports.call_later(min(max(1, took_ms), PROBE_TIMEOUT_MS - took_ms), check)
 
         check()
 

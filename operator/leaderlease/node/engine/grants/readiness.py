@@ -17,8 +17,8 @@ from leaderlease.node.engine.core.background import Job, in_steps
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.ports import Timer
 from leaderlease.node.engine.grants.leases import Leases
+from leaderlease.node.engine.lease.candidates import request_key
 from leaderlease.node.engine.lease.state import Candidate
-from leaderlease.node.engine.lease.turn import key_of
 from leaderlease.paxos.messages import Ping
 from leaderlease.wire.session import UNREADY_MAX
 
@@ -83,6 +83,6 @@ class Readiness:
         lease = self._leases.states.get(key)
         if lease is None or not lease.queue:
             return 0
-        if turned := {key_of(who) for who in lease.queue if self.marked(who) is not who}:
+        if turned := {request_key(who) for who in lease.queue if self.marked(who) is not who}:
             self._driver.background.run(self._leases.update(key, turned, lambda found: tuple(map(self.marked, found))))
         return len(lease.queue)

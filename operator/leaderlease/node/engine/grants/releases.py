@@ -13,8 +13,8 @@ from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
 from leaderlease.node.engine.grants.leases import Leases, OnEnd, is_known_here
 from leaderlease.node.engine.grants.presence import Presence
 from leaderlease.node.engine.lease.effects import StopTimers
-from leaderlease.node.engine.lease.events import Owed, Released
-from leaderlease.node.engine.lease.state import Duty
+from leaderlease.node.engine.lease.events import ReleaseQueued, ReleaseRequested
+from leaderlease.node.engine.lease.state import PendingRelease, ReleaseKind
 from leaderlease.paxos.lease import NONCE_HEX
 from leaderlease.paxos.messages import StepDown
 
@@ -39,7 +39,7 @@ class Releases:
         key = LEASE + name
         if is_known_here(self._leases.states.get(key), nonce):
             caller = self._leases.caller(on_end)
-            self._leases.take(key, Released(session.number, nonce, successor, is_holder, caller))
+            self._leases.take(key, ReleaseRequested(session.number, nonce, successor, is_holder, caller))
             return
 
         def on_read(reading: Reading) -> None:
@@ -48,7 +48,7 @@ class Releases:
                 on_end(0, "quorum", self._driver.quorum.missing(reading.answered))
                 if is_holder and len(nonce) == NONCE_HEX:
                     # The client may exit before a majority is available, and no other client knows the nonce.
-                    self._leases.take(key, Owed(Duty(nonce, "released")))
+                    self._leases.take(key, ReleaseQueued(PendingRelease(nonce, ReleaseKind.RELEASED)))
             elif value is not None and not value.is_permanent and not is_holder:
                 self._driver.broadcast(StepDown(key, "", value.term, nonce))
                 self._leases.end_for_others(key, nonce)
@@ -58,7 +58,12 @@ class Releases:
                 on_end(value.term, "", "")
             elif len(nonce) == NONCE_HEX and (is_holder or value is not None):
                 # A lease that some node is acquiring for this nonce is released as well, by a ballot of its own.
-                self._leases.take(key, Owed(Duty(nonce, "released", self._leases.caller(on_end), is_holder=is_holder)))
+                self._leases.take(
+                    key,
+                    ReleaseQueued(
+                        PendingRelease(nonce, ReleaseKind.RELEASED, self._leases.caller(on_end), is_holder=is_holder)
+                    ),
+                )
             else:
                 on_end(0, "not_holder", f"{name}: nobody holds it under this nonce")
 
@@ -82,6 +87,8 @@ class Releases:
                 )
                 on_end(0, "refused", text)
             else:
-                self._leases.take(key, Owed(Duty(value.nonce, "revoked", self._leases.caller(on_end))))
+                self._leases.take(
+                    key, ReleaseQueued(PendingRelease(value.nonce, ReleaseKind.REVOKED, self._leases.caller(on_end)))
+                )
 
         self._reads.read(key, on_read)

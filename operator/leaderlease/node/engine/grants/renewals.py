@@ -25,7 +25,7 @@ from leaderlease.node.engine.core.client_session import ANSWER_MAX_MS, LEASE, Se
 from leaderlease.node.engine.core.driver import PER_BOOT_BITS, Driver
 from leaderlease.node.engine.core.ports import Timer
 from leaderlease.node.engine.grants.leases import Leases, OnCount
-from leaderlease.node.engine.lease.events import Refused
+from leaderlease.node.engine.lease.events import Rejections, RenewalRejected
 from leaderlease.node.engine.lease.state import Tenure, renew_item
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Value
@@ -47,7 +47,7 @@ FAILED_MAX: Final = 4_096
 """Maximum number of failed leases in one answer. If more have failed, the answer renews nothing."""
 REPAIRS_MAX: Final = 256
 """Values sent to a member that lacks them, for each of its answers. The next keepalive sends more."""
-TAKEOVERS_MAX: Final = 64
+REACQUIRES_MAX: Final = 64
 """Leases that get a new ballot in one round because a minority refused. The next keepalive handles more."""
 RESUMES_MAX: Final = 64
 """Maximum number of unanswered ``ResumeRequest`` in one session."""
@@ -278,7 +278,7 @@ class Renewals:
                 round_.timer.cancel()
             if round_.on_count is not None:
                 on_count, round_.on_count = round_.on_count, None
-                on_count(False, "most", "")
+                on_count(False, Rejections.TOO_MANY, "")
                 continue
             if round_.asks or not round_.is_counted:
                 round_.refused.clear()
@@ -331,7 +331,7 @@ class Renewals:
         round_ = self._rounds.get(attempt)
         if round_ is None or round_.is_counted or self._driver.is_stopped:
             return
-        self._mend(round_, [at for at in sorted(_doubtful(round_)) if not self._is_renewed(round_, at)])
+        self._reacquire(round_, [at for at in sorted(_doubtful(round_)) if not self._is_renewed(round_, at)])
         visitors = [ask for ask, _, _ in round_.asks if not ask.session.tenures and not ask.session.waits]
         for ask in visitors:
             ask.due_ms = self._driver.ports.now_ms()
@@ -398,29 +398,31 @@ class Renewals:
                 stats.renew_failures["refused" if is_answered else "quorum"] += len(lost)
                 ask.failed += [round_.items[position].key[len(LEASE) :] for position in lost]
                 if is_answered:
-                    self._mend(round_, lost)
+                    self._reacquire(round_, lost)
                 else:
                     ask.lacks_majority(driver.ports.now_ms())
             ask.finish_round()
         if round_.on_count is not None and round_.is_counted:
             on_count, round_.on_count = round_.on_count, None
-            stats.renewals += self._is_renewed(round_, 0)
-            refusals = sum(bool(refused) for refused in round_.refused.values())
-            refused = "" if not refusals else "most" if is_answered and not self._is_renewed(round_, 0) else "some"
+            is_renewed = self._is_renewed(round_, 0)
+            stats.renewals += is_renewed
+            rejections = Rejections.NONE
+            if any(round_.refused.values()):
+                rejections = Rejections.TOO_MANY if is_answered and not is_renewed else Rejections.SOME
             missing = driver.quorum.missing(round_.refused.keys())
-            on_count(self._is_renewed(round_, 0), refused, missing)
+            on_count(is_renewed, rejections, missing)
 
     def _end(self, attempt: int, round_: Round) -> None:
         del self._rounds[attempt]
         if round_.timer is not None:
             round_.timer.cancel()
-        self._mend(round_, sorted(round_.nacked)[:TAKEOVERS_MAX])
+        self._reacquire(round_, sorted(round_.nacked)[:REACQUIRES_MAX])
 
-    def _mend(self, round_: Round, positions: Iterable[int]) -> None:
+    def _reacquire(self, round_: Round, positions: Iterable[int]) -> None:
         """Start a higher ballot for a lease whose present ballot members refuse, if this node still renews it."""
         for position in positions:
             if (tenure := self._tenure_at(round_, position)) is not None:
-                self._leases.take(round_.items[position].key, Refused(tenure))
+                self._leases.take(round_.items[position].key, RenewalRejected(tenure))
 
     def _tenure_at(self, round_: Round, position: int) -> Tenure | None:
         """Return the lease at a position that a member named; None if its holder or ballot has changed since."""
@@ -439,7 +441,7 @@ class Renewals:
                 continue
             if tenure.ballot.epoch != driver.epoch:
                 # K6: members reject ballots of earlier epochs, so the lease needs a new ballot.
-                self._leases.take(tenure.item.key, Refused(tenure))
+                self._leases.take(tenure.item.key, RenewalRejected(tenure))
             else:
                 driver.send(member, Accept(driver.epoch, tenure.item.key, tenure.ballot, tenure.value))
 

@@ -1,1 +1,4 @@
-"""A lease at a node as a pure state machine: values go in, values come out. No clock, network, disk or randomness."""
+"""One lease at one node, as a pure state machine without clock, network, disk or randomness.
+
+Read ``phases`` first: it has the state table. ``machine`` is the entry point, and lists the handler of each event.
+"""

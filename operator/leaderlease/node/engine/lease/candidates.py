@@ -1,6 +1,6 @@
 """The queue of one lease: its candidates in their order, as an immutable value.
 
-Rule 1: candidates that were put first come first. The others follow by rank, and equal ones keep their order.
+Rule 1: candidates moved by ``led_by`` come first. The others follow by rank, and equal ones keep their order.
 Rule 2: no operation walks the queue to find a candidate. Its cost depends on the candidates that it changes (S10).
 Rule 3: a ReplicaSet is as old as its oldest candidate. While it has more than ``REPLICAS_MAX`` here, its age is fixed:
         otherwise each arrival could move all of them.
@@ -19,10 +19,10 @@ from leaderlease.paxos.messages import CandidateInfo
 
 REPLICAS_MAX: Final = 32
 FIRST_MAX: Final = 16
-"""How many of the candidates that were put first are checked in one step for whether they stay there."""
+"""Maximum number of candidates that one step moves from the head of the queue back to their rank."""
 
 _FIRST: Final = (False, 0, 0)
-_ALL, _REQUEST, _NONCE, _NAME, _ABLE, _SILENT, _IMPATIENT, _REPLICA = range(8)
+_ALL, _REQUEST, _NONCE, _NAME, _ELIGIBLE, _SILENT, _NON_WAITING, _REPLICA = range(8)
 """The indexes. Each is a range of the one sorted collection, with items (index, value, place, entry)."""
 
 
@@ -56,14 +56,19 @@ class Candidate(Struct, frozen=True, gc=False):
 
     @property
     def nonce(self) -> str:
-        """The only thing by which candidates and holders are compared (H19)."""
+        """The holder's nonce. Candidates and holders are compared only by nonce (H19)."""
         return self.holder.nonce
 
 
-class _Entry(Struct, frozen=True, eq=False, gc=False):
-    """A candidate with all that decides its place. Lower tickets come first."""
+def request_key(candidate: Candidate) -> tuple[int, int]:
+    """Return the key that identifies the candidate's request at this node."""
+    return candidate.session, candidate.request
 
-    who: Candidate
+
+class _Entry(Struct, frozen=True, eq=False, gc=False):
+    """A candidate and its sort keys. Lower tickets come first."""
+
+    candidate: Candidate
     ticket: int
     is_first: bool = False
     age_ms: int = 0
@@ -73,25 +78,25 @@ class Candidates:
     """The candidates of one lease at one node. Two queues are equal if they have the same ones in the same order.
 
     Attributes:
-        next: The candidate whose turn it is: the first that is not silent, nor barred from the term that it wants.
-        has_impatient: At least one candidate does not wait.
+        next: The candidate whose turn it is: the first that is neither silent nor barred from a new term.
+        has_non_waiting: At least one candidate does not wait.
     """
 
-    __slots__ = ("_items", "_preference", "_size", "_tickets", "has_impatient", "next")
+    __slots__ = ("_items", "_preference", "_size", "_tickets", "has_non_waiting", "next")
 
     def __init__(self, items: Runs = (), size: int = 0, tickets: int = 0, preference: str = "") -> None:
         self._items = items
         self._size = size
         self._tickets = tickets
         self._preference = preference
-        self.next: Candidate | None = self._one(_ABLE, 0) if size else None
-        self.has_impatient = size > 0 and self._one(_IMPATIENT, 0) is not None
+        self.next: Candidate | None = self._candidate(_ELIGIBLE, 0) if size else None
+        self.has_non_waiting = size > 0 and self._candidate(_NON_WAITING, 0) is not None
 
     def __len__(self) -> int:
         return self._size
 
     def __iter__(self) -> Iterator[Candidate]:
-        return (entry.who for entry in self._entries(_ALL, 0))
+        return (entry.candidate for entry in self._entries(_ALL, 0))
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Candidates) and tuple(self) == tuple(other)
@@ -106,34 +111,34 @@ class Candidates:
 
     def get(self, session: int, request: int) -> Candidate | None:
         """Return the candidate of a request."""
-        return self._one(_REQUEST, (session, request))
+        return self._candidate(_REQUEST, (session, request))
 
-    def able(self) -> Iterator[Candidate]:
-        """Yield, in order, the candidates that could have their turn."""
-        return (entry.who for entry in self._entries(_ABLE, 0))
+    def eligible(self) -> Iterator[Candidate]:
+        """Yield, in order, the candidates that are neither silent nor barred from a new term."""
+        return (entry.candidate for entry in self._entries(_ELIGIBLE, 0))
 
-    def impatient(self) -> Iterator[Candidate]:
+    def non_waiting(self) -> Iterator[Candidate]:
         """Yield, in order, the candidates that do not wait."""
-        return (entry.who for entry in self._entries(_IMPATIENT, 0))
+        return (entry.candidate for entry in self._entries(_NON_WAITING, 0))
 
     def with_nonce(self, nonce: str) -> Iterator[Candidate]:
         """Yield, in order, the candidates with this nonce."""
-        return (entry.who for entry in self._entries(_NONCE, nonce))
+        return (entry.candidate for entry in self._entries(_NONCE, nonce))
 
     def named(self, name: str) -> Iterator[Candidate]:
         """Yield, in order, the candidates with this identity."""
-        return (entry.who for entry in self._entries(_NAME, name))
+        return (entry.candidate for entry in self._entries(_NAME, name))
 
     def silent(self, session: int) -> Iterator[Candidate]:
         """Yield the candidates of a session that are skipped because it was silent."""
-        return (entry.who for entry in self._entries(_SILENT, session))
+        return (entry.candidate for entry in self._entries(_SILENT, session))
 
     def of_session(self, session: int) -> Iterator[Candidate]:
         """Yield the candidates of a session."""
         for index, value, _, entry in starting_at(self._items, (_REQUEST, (session,))):
             if index != _REQUEST or value[0] != session:
                 return
-            yield entry.who
+            yield entry.candidate
 
     def has_other_than(self, nonce: str) -> bool:
         """Return whether a candidate has another nonce."""
@@ -151,50 +156,59 @@ class Candidates:
         item = find(self._items, (index, value))
         return item[3] if item is not None and item[0] == index and item[1] == value else None
 
-    def _one(self, index: int, value: Any) -> Candidate | None:
+    def _candidate(self, index: int, value: Any) -> Candidate | None:
         entry = self._entry(index, value)
-        return entry.who if entry is not None else None
+        return entry.candidate if entry is not None else None
 
-    def _found(self, candidates: Iterable[Candidate]) -> list[tuple[_Entry, Candidate]]:
+    def _pair_with_entries(self, candidates: Iterable[Candidate]) -> list[tuple[_Entry, Candidate]]:
         """Pair each of these candidates with the entry of its request, if the queue has one."""
-        requests = {(who.session, who.request): who for who in candidates}
-        return [(entry, who) for key, who in requests.items() if (entry := self._entry(_REQUEST, key))]
+        requests = {(candidate.session, candidate.request): candidate for candidate in candidates}
+        return [(entry, candidate) for key, candidate in requests.items() if (entry := self._entry(_REQUEST, key))]
 
     # --- changing --------------------------------------------------------------------------------------------
 
-    def joined(self, who: Candidate) -> "Candidates":
-        """Return the queue with a new candidate, behind all that rank before it or with it."""
-        group = self._group(who)
+    def joined(self, candidate: Candidate) -> "Candidates":
+        """Return the queue with a new candidate, behind all candidates of a better or equal rank."""
+        group = self._replica_set(candidate)
         sibling = self._entry(_REPLICA, group) if group is not None else None
-        entry = _Entry(who, self._tickets + 1, age_ms=sibling.age_ms if sibling is not None else 0)
-        return self._with((), (entry,))._aged((who,))
+        entry = _Entry(candidate, self._tickets + 1, age_ms=sibling.age_ms if sibling is not None else 0)
+        return self._replace_entries((), (entry,))._with_updated_ages((candidate,))
 
-    def led_by(self, who: Candidate) -> "Candidates":
+    def led_by(self, candidate: Candidate) -> "Candidates":
         """Return the queue with this candidate, which may be new, before all others."""
-        entry = self._entry(_REQUEST, (who.session, who.request))
+        entry = self._entry(_REQUEST, (candidate.session, candidate.request))
         if entry is None:
-            return self.joined(who).led_by(who)
-        return self._with((entry,), (_Entry(entry.who, -self._tickets - 1, True, entry.age_ms),))
+            return self.joined(candidate).led_by(candidate)
+        return self._replace_entries(
+            (entry,),
+            (_Entry(candidate=entry.candidate, ticket=-self._tickets - 1, is_first=True, age_ms=entry.age_ms),),
+        )
 
     def without(self, leaving: Iterable[Candidate]) -> "Candidates":
         """Return the queue without the requests of these candidates."""
-        found = self._found(leaving)
+        found = self._pair_with_entries(leaving)
         if len(found) == self._size:
-            return NOBODY
-        return self._with([entry for entry, _ in found], ())._aged(who for _, who in found)
+            return EMPTY_QUEUE
+        return self._replace_entries([entry for entry, _ in found], ())._with_updated_ages(
+            candidate for _, candidate in found
+        )
 
     def updated(self, candidates: Iterable[Candidate]) -> "Candidates":
-        """Return the queue with new descriptions. A candidate whose rank has changed passes as few others as it can."""
-        found = [(entry, who) for entry, who in self._found(candidates) if entry.who != who]
+        """Return the queue with new descriptions. A candidate whose rank has changed moves as little as possible."""
+        found = [
+            (entry, candidate)
+            for entry, candidate in self._pair_with_entries(candidates)
+            if entry.candidate != candidate
+        ]
         added, count = [], len(found)
-        for number, (entry, who) in enumerate(found, 1):
+        for number, (entry, candidate) in enumerate(found, 1):
             ticket = entry.ticket
-            if entry.who.info != who.info and not entry.is_first:
-                before, after = self._rank(entry.who, entry.age_ms), self._rank(who, entry.age_ms)
+            if entry.candidate.info != candidate.info and not entry.is_first:
+                before, after = self._rank(entry.candidate, entry.age_ms), self._rank(candidate, entry.age_ms)
                 if after != before:
                     ticket = self._tickets + number if after < before else number - self._tickets - count - 1
-            added.append(_Entry(who, ticket, entry.is_first, entry.age_ms))
-        return self._with([entry for entry, _ in found], added)
+            added.append(_Entry(candidate=candidate, ticket=ticket, is_first=entry.is_first, age_ms=entry.age_ms))
+        return self._replace_entries([entry for entry, _ in found], added)
 
     def ranked(self, preference: str, pinned: str) -> "Candidates":
         """Return the queue in the order of a preference. Only holders and the nonce ``pinned`` stay first."""
@@ -205,72 +219,86 @@ class Candidates:
         for entry in islice(queue._entries(_ALL, 0), FIRST_MAX):
             if not entry.is_first:
                 break
-            if not entry.who.held_term and entry.who.nonce != pinned:
+            if not entry.candidate.held_term and entry.candidate.nonce != pinned:
                 moved.append(entry)
-        queue = queue._with(moved, [_Entry(entry.who, entry.ticket, False, entry.age_ms) for entry in moved])
+        queue = queue._replace_entries(
+            moved,
+            [
+                _Entry(candidate=entry.candidate, ticket=entry.ticket, is_first=False, age_ms=entry.age_ms)
+                for entry in moved
+            ],
+        )
         first = queue._entry(_NONCE, pinned) if pinned else None
-        return queue if first is None or first.is_first else queue.led_by(first.who)
+        return queue if first is None or first.is_first else queue.led_by(first.candidate)
 
     def _sorted(self, preference: str) -> "Candidates":
         queue, entries = Candidates(preference=preference), list(self._entries(_ALL, 0))
-        groups = [queue._group(entry.who) for entry in entries]
+        groups = [queue._replica_set(entry.candidate) for entry in entries]
         ages: dict[tuple[str, str] | None, int] = {}
         for group, entry in zip(groups, entries, strict=True):
-            if group is not None and (since_ms := entry.who.info.since_ms):
+            if group is not None and (since_ms := entry.candidate.info.since_ms):
                 ages[group] = min(since_ms, ages.get(group, since_ms))
         added = [
-            _Entry(entry.who, ticket, entry.is_first, ages.get(group, 0))
+            _Entry(candidate=entry.candidate, ticket=ticket, is_first=entry.is_first, age_ms=ages.get(group, 0))
             for ticket, (group, entry) in enumerate(zip(groups, entries, strict=True), 1)
         ]
-        return queue._with((), added)
+        return queue._replace_entries((), added)
 
-    def _aged(self, moved: Iterable[Candidate]) -> "Candidates":
-        """Return the queue with the present age of the ReplicaSets that these candidates have joined or left."""
+    def _with_updated_ages(self, moved: Iterable[Candidate]) -> "Candidates":
+        """Return the queue with the current age of the ReplicaSets that these candidates have joined or left."""
         if self._preference not in BY_AGE:
             return self
         removed, added = [], []
-        for group in dict.fromkeys(filter(None, map(self._group, moved))):
+        for group in dict.fromkeys(filter(None, map(self._replica_set, moved))):
             replicas = list(islice(self._entries(_REPLICA, group), REPLICAS_MAX + 1))
             if len(replicas) <= REPLICAS_MAX:
-                age_ms = min(filter(None, (entry.who.info.since_ms for entry in replicas)), default=0)
+                age_ms = min(filter(None, (entry.candidate.info.since_ms for entry in replicas)), default=0)
                 outdated = [entry for entry in replicas if entry.age_ms != age_ms]
                 removed += outdated
-                added += [_Entry(entry.who, entry.ticket, entry.is_first, age_ms) for entry in outdated]
-        return self._with(removed, added)
+                added += [
+                    _Entry(candidate=entry.candidate, ticket=entry.ticket, is_first=entry.is_first, age_ms=age_ms)
+                    for entry in outdated
+                ]
+        return self._replace_entries(removed, added)
 
-    def _with(self, removed: Sequence[_Entry], added: Sequence[_Entry]) -> "Candidates":
+    def _replace_entries(self, removed: Sequence[_Entry], added: Sequence[_Entry]) -> "Candidates":
         if not removed and not added:
             return self
         items = changed(self._items, self._items_of(removed), self._items_of(added))
-        return Candidates(items, self._size - len(removed) + len(added), self._tickets + len(added), self._preference)
+        return Candidates(
+            items=items,
+            size=self._size - len(removed) + len(added),
+            tickets=self._tickets + len(added),
+            preference=self._preference,
+        )
 
     def _items_of(self, entries: Sequence[_Entry]) -> list[Item]:
         items: list[Item] = []
         for entry in entries:
-            who = entry.who
-            rank = _FIRST if entry.is_first else self._rank(who, entry.age_ms)
+            candidate = entry.candidate
+            rank = _FIRST if entry.is_first else self._rank(candidate, entry.age_ms)
             place = (not entry.is_first, *rank, entry.ticket)
             items += (
                 (_ALL, 0, place, entry),
-                (_REQUEST, (who.session, who.request), place, entry),
-                (_NONCE, who.holder.nonce, place, entry),
-                (_NAME, who.holder.name, place, entry),
+                (_REQUEST, (candidate.session, candidate.request), place, entry),
+                (_NONCE, candidate.holder.nonce, place, entry),
+                (_NAME, candidate.holder.name, place, entry),
             )
-            if who.is_silent:
-                items.append((_SILENT, who.session, place, entry))
-            elif who.held_term or not who.is_barred:
-                items.append((_ABLE, 0, place, entry))
-            if not who.is_waiting:
-                items.append((_IMPATIENT, 0, place, entry))
-            if (group := self._group(who)) is not None:
+            if candidate.is_silent:
+                items.append((_SILENT, candidate.session, place, entry))
+            elif candidate.held_term or not candidate.is_barred:
+                items.append((_ELIGIBLE, 0, place, entry))
+            if not candidate.is_waiting:
+                items.append((_NON_WAITING, 0, place, entry))
+            if (group := self._replica_set(candidate)) is not None:
                 items.append((_REPLICA, group, place, entry))
         return items
 
-    def _rank(self, who: Candidate, age_ms: int) -> Rank:
-        return rank_of(self._preference, who.info, age_ms)
+    def _rank(self, candidate: Candidate, age_ms: int) -> Rank:
+        return rank_of(self._preference, candidate.info, age_ms)
 
-    def _group(self, who: Candidate) -> tuple[str, str] | None:
-        return replica_set(who.info.name) if self._preference in BY_AGE else None
+    def _replica_set(self, candidate: Candidate) -> tuple[str, str] | None:
+        return replica_set(candidate.info.name) if self._preference in BY_AGE else None
 
 
-NOBODY: Final = Candidates()
+EMPTY_QUEUE: Final = Candidates()

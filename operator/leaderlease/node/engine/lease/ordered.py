@@ -12,7 +12,7 @@ from typing import Any, Final
 RUN_ITEMS: Final = 128
 """Length of a new run. A run is split at twice this length."""
 REBUILD_SHARE: Final = 16
-"""A change of more than one in so many items builds all runs again, which is then cheaper."""
+"""If more than 1/REBUILD_SHARE of the items change, all runs are rebuilt, because that is cheaper."""
 
 Item = tuple[Any, ...]
 Runs = tuple[tuple[Item, ...], ...]

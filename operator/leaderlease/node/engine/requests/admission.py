@@ -17,9 +17,9 @@ from leaderlease.node.engine.grants.leases import Leases
 from leaderlease.node.engine.grants.locks import Locks
 from leaderlease.node.engine.grants.preferences import Preferences
 from leaderlease.node.engine.grants.readiness import Readiness
-from leaderlease.node.engine.lease.events import Asked, Redeclared
-from leaderlease.node.engine.lease.state import Candidate, ForCandidate
-from leaderlease.node.engine.lease.turn import key_of
+from leaderlease.node.engine.lease.candidates import request_key
+from leaderlease.node.engine.lease.events import AcquireRequested, CandidatesChanged
+from leaderlease.node.engine.lease.state import Candidate, CandidateAttempt
 from leaderlease.node.engine.requests.auth import Principal, admission_refusal
 from leaderlease.parsing.names import parse_identity, parse_name
 from leaderlease.parsing.values import plain_line
@@ -154,7 +154,7 @@ class Admission:
         chosen = self._driver.chosen
         is_known = chosen.has_heard_of(message.name, message.holder)
         has_released = chosen.has_released(message.name, message.holder)
-        self._leases.take(LEASE + message.name, Asked(self._readiness.marked(who), is_known, has_released))
+        self._leases.take(LEASE + message.name, AcquireRequested(self._readiness.marked(who), is_known, has_released))
 
     def _admit_lock(self, session: Session, message: AcquireRequest, missing: str) -> None:
         """Answer a request for a permanent lock, now that a majority has said whether the era is confirmed (F8)."""
@@ -171,9 +171,9 @@ class Admission:
         lease, spec = self._leases.states.get(LEASE + name), self._declarations.declared.get(name)
         if lease is None or (spec is None and self._declarations.is_automatic):
             return
-        waiting = {key_of(who): who for who in lease.queue}
-        if isinstance(lease.attempt, ForCandidate):
-            waiting.setdefault(key_of(lease.attempt.candidate), lease.attempt.candidate)
+        waiting = {request_key(who): who for who in lease.queue}
+        if isinstance(lease.attempt, CandidateAttempt):
+            waiting.setdefault(request_key(lease.attempt.candidate), lease.attempt.candidate)
         # Refusals and bars hold at once, so that no lease is granted against the declaration.
         is_barred = spec is not None and spec.duration_ms is None and not self._locks.may_be_granted
         admitted, refused = [], []
@@ -190,9 +190,9 @@ class Admission:
                 admitted.append(who)
         is_small = is_barred or len(admitted) <= STEP_ITEMS
         changed = self._apply_declaration(name, admitted if is_small else admitted[:STEP_ITEMS])
-        self._leases.take(LEASE + name, Redeclared(changed, tuple(refused)))
+        self._leases.take(LEASE + name, CandidatesChanged(changed, tuple(refused)))
         if not is_small:
-            later = {key_of(who) for who in admitted[STEP_ITEMS:]}
+            later = {request_key(who) for who in admitted[STEP_ITEMS:]}
             self._driver.background.run(
                 self._leases.update(LEASE + name, later, partial(self._apply_declaration, name))
             )

@@ -24,7 +24,7 @@ from leaderlease.node.engine.grants.readiness import Readiness
 from leaderlease.node.engine.grants.releases import Releases
 from leaderlease.node.engine.grants.renewals import Renewals
 from leaderlease.node.engine.grants.transfers import Transfers
-from leaderlease.node.engine.lease.events import Cancelled, Dropped
+from leaderlease.node.engine.lease.events import AcquireCancelled, LeaseAbandoned
 from leaderlease.node.engine.requests import permissions
 from leaderlease.node.engine.requests.admission import Admission
 from leaderlease.node.engine.requests.auth import ADMIN, KEYS_KEY, Principal, encode_keys, with_previous_issuers
@@ -217,7 +217,7 @@ class Sessions:
             keys = {tenure.nonce: key for key, tenure in session.tenures.items()}
             for nonce in message.dropped:
                 if nonce in keys:
-                    self.leases.take(keys[nonce], Dropped(session.number, nonce))
+                    self.leases.take(keys[nonce], LeaseAbandoned(session.number, nonce))
         if session.waits and not self.driver.is_quorum_connected():
             session.send_away(self.driver.ports.now_ms())
         elif not session.tenures and self.driver.is_disk_stalled():
@@ -239,7 +239,7 @@ class Sessions:
         if key is None and message.is_final:
             key = session.granted.get(message.request)
         if key is not None:
-            self.leases.take(key, Cancelled(session.number, message.request, message.is_final))
+            self.leases.take(key, AcquireCancelled(session.number, message.request, message.is_final))
 
     def _on_release(self, session: Session, message: ReleaseRequest) -> None:
         parse_name(message.name)

@@ -1,0 +1,353 @@
+"""Attempts for a candidate: how they start, and how they end in a grant, a denial or a retry.
+
+Rule 1: a candidate that names a term can only confirm that term. It never waits, and never gets a new term (H18).
+Rule 2: a candidate that has been silent must respond to a probe before the node proposes it.
+"""
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from leaderlease.backoff import doubled
+from leaderlease.node.engine.lease import events, holding, releases, standby
+from leaderlease.node.engine.lease.candidates import Candidate, request_key
+from leaderlease.node.engine.lease.effects import (
+    AnnounceChosen,
+    AnswerRelease,
+    AwaitResponse,
+    BeginTenure,
+    ChosenReason,
+    DenyRequest,
+    FailRequest,
+    StartBallot,
+    StartConfirmation,
+    StopTimers,
+)
+from leaderlease.node.engine.lease.events import Rejections
+from leaderlease.node.engine.lease.state import (
+    Acquiring,
+    Cancel,
+    CandidateAttempt,
+    Confirming,
+    Pause,
+    PendingRelease,
+    Probing,
+    ReleaseKind,
+    Silence,
+    Tenure,
+    Transferring,
+    renew_item,
+)
+from leaderlease.node.engine.lease.step import (
+    BACKOFF_FIRST_MS,
+    BACKOFF_MAX_MS,
+    RECHECK_MS,
+    Step,
+    end_tenure,
+    pause_queue,
+    pin_first,
+    schedule_check,
+    start_ballot,
+    update_tenure,
+)
+from leaderlease.paxos.ballot import Ballot
+from leaderlease.paxos.lease import Value
+from leaderlease.paxos.proposer import Acquire, Outcome
+
+PROBE_TIMEOUT_MS: Final = 300
+"""How long the node waits after phase 1 for a silent candidate to respond."""
+SLOW_SHARE: Final = 4
+"""A grant that took its duration divided by this number, or longer, is renewed once before it is reported."""
+ANOTHER_WAS_GRANTED: Final = "another request of this candidate was granted"
+
+# --- starting ----------------------------------------------------------------------------------------------------
+
+
+def start_attempt(step: Step, candidate: Candidate) -> None:
+    """Start a confirmation, a probe or a ballot for a candidate, or pause the queue if none is possible."""
+    context, value = step.context, step.context.value
+    own_value = value if value is not None and value.nonce == candidate.nonce else None
+    if not context.is_connected:
+        report_no_quorum(step, "")
+    elif own_value is not None and own_value.term == candidate.held_term and context.remaining_ms != 0:
+        # The holder has moved from another node. Renew its value unchanged, which needs no disk write.
+        _start_confirming(step, candidate, context.accepted, own_value)
+    elif context.is_stalled and not candidate.held_term:
+        # The disk may have stalled during the quorum read. A stalled node grants nothing new (H26), but the other
+        # members may still accept a holder's ballot.
+        pause_queue(step, Pause.BACKOFF, BACKOFF_MAX_MS)
+    elif context.silence is None or candidate.held_term:
+        _start_acquiring(step, candidate)
+    elif context.silence is Silence.PRESUMED_DEAD:
+        skip_session(step, candidate.session)
+    elif own_value is None:
+        _start_probing(step, candidate)
+    else:
+        # The ballot of a probe has no nonce, so the guard of this partly accepted candidate would block it.
+        _start_acquiring(step, candidate)
+
+
+def _start_confirming(step: Step, candidate: Candidate, ballot: Ballot, value: Value) -> None:
+    step.lease.attempt = Confirming(candidate, ballot, value)
+    step.effects.append(StartConfirmation(candidate.session, ballot, value))
+
+
+def _start_acquiring(step: Step, candidate: Candidate) -> None:
+    effect = StartBallot(
+        nonce=candidate.nonce,
+        intent=_acquire_intent(step, candidate, candidate.held_term),
+        session=candidate.session,
+        # The value that a prepared ballot found may be older than the term that the holder presents.
+        is_prepared=step.lease.prepared is not None and not candidate.held_term,
+        standby=None if candidate.held_term else standby.usable_promises(step),
+    )
+    start_ballot(step, Acquiring(candidate), effect)
+
+
+def _acquire_intent(step: Step, candidate: Candidate, held_term: int) -> Acquire:
+    return Acquire(
+        holder=candidate.holder,
+        duration_ms=candidate.duration_ms,
+        lock_delay_ms=candidate.lock_delay_ms,
+        acquired_at_ms=step.context.wall_ms,
+        held_term=held_term,
+    )
+
+
+# --- silent candidates -------------------------------------------------------------------------------------------
+
+
+def _start_probing(step: Step, candidate: Candidate) -> None:
+    step.effects.append(AwaitResponse(candidate.session, sends_probe=True))
+    if step.lease.prepared is not None or standby.usable_promises(step) is not None:
+        step.lease.attempt = Probing(candidate, is_prepared=True)
+        schedule_check(step, PROBE_TIMEOUT_MS)
+    else:
+        start_ballot(step, Probing(candidate), StartBallot(nonce="", intent=None))
+
+
+def finish_probe_ballot(step: Step, attempt: Probing, event: events.BallotFinished) -> None:
+    """Handle the end of phase 1 for a probed candidate. Phase 2 starts once the candidate has responded."""
+    if not event.is_prepared:
+        finish_acquiring(step, attempt, event)
+        return
+    step.lease.prepared = event.ballot
+    if attempt.cancel or attempt.is_disconnected:
+        return
+    if attempt.has_responded:
+        _start_acquiring(step, attempt.candidate)
+    else:
+        step.lease.attempt = replace(attempt, is_prepared=True)
+        schedule_check(step, PROBE_TIMEOUT_MS)
+
+
+def on_session_responded(step: Step, event: events.SessionResponded) -> None:
+    """Stop skipping the candidates of a session, and continue an attempt that waits for its response."""
+    lease, attempt = step.lease, step.lease.attempt
+    skipped = lease.queue.silent(event.session)
+    lease.queue = lease.queue.updated(replace(candidate, is_silent=False) for candidate in skipped)
+    if not isinstance(attempt, Probing) or attempt.candidate.session != event.session:
+        return
+    if not attempt.is_prepared:
+        lease.attempt = replace(attempt, has_responded=True)
+    elif attempt.cancel or attempt.is_disconnected:
+        # The request has ended during the probe. The next candidate can use the promises.
+        lease.attempt = None
+    else:
+        lease.check_ms = 0
+        _start_acquiring(step, attempt.candidate)
+
+
+def skip_session(step: Step, session: int) -> None:
+    """Skip the candidates of a silent session until it responds. They keep their places in the queue."""
+    queue = step.lease.queue
+    skipped = (candidate for candidate in queue.of_session(session) if not candidate.held_term)
+    step.lease.queue = queue.updated(replace(candidate, is_silent=True) for candidate in skipped)
+    step.effects.append(AwaitResponse(session, sends_probe=False))
+    pause_queue(step, Pause.YIELDING, 0)
+
+
+# --- results -----------------------------------------------------------------------------------------------------
+
+
+def finish_acquiring(step: Step, attempt: Acquiring | Probing, event: events.BallotFinished) -> None:
+    """Grant the lease, deny it or schedule a retry, depending on the outcome of the candidate's ballot."""
+    lease, candidate, value = step.lease, attempt.candidate, event.value
+    if event.outcome is Outcome.CHOSEN and value is not None:
+        lease.failures = 0
+        _handle_chosen(step, attempt, event, value=value, reason="acquired")
+        return
+    if attempt.cancel is Cancel.FINAL:
+        releases.release_partial_lock(step, candidate.nonce)
+    if event.outcome is Outcome.PREEMPTED:
+        _back_off(step)
+    elif event.outcome is None:
+        _handle_timeout(step, candidate, seen=event.seen, missing=event.missing)
+    elif event.outcome is Outcome.FAILED:
+        # The candidate's term has ended (H18). Waiting cannot change that, so deny it now.
+        _answer_if_queued(step, DenyRequest(candidate, event.seen, retry_after_ms=None))
+        deny_non_waiting(step, event.seen, retry_after_ms=None)
+    else:
+        lease.failures = 0
+        if event.outcome is Outcome.COMPLETED and value is not None:
+            step.effects.append(AnnounceChosen(event.ballot, value, "acquired"))
+        if event.seen is not None and event.seen.nonce == candidate.nonce:
+            # This candidate holds the lease, but the guards of other, unfinished attempts must expire first.
+            _back_off(step)
+        elif not pin_holder(step, event.seen):
+            if candidate.held_term:
+                _answer_if_queued(step, DenyRequest(candidate, event.seen, event.free_in_ms))
+            deny_non_waiting(step, event.seen, event.free_in_ms)
+            pause_while_held(step, event.free_in_ms)
+
+
+def finish_transferring(step: Step, attempt: Transferring, event: events.BallotFinished) -> None:
+    """Grant the lease to the successor. If the ballot failed, fall back to an ordinary release."""
+    released = attempt.released
+    if event.outcome is Outcome.CHOSEN and event.value is not None:
+        _handle_chosen(step, attempt, event, value=event.value, reason="transferred")
+        step.effects.append(AnswerRelease(caller=attempt.caller, term=released.term))
+    elif released.is_permanent:
+        releases.queue_release(step, PendingRelease(released.nonce, ReleaseKind.RELEASED, attempt.caller))
+    else:
+        step.effects.append(StopTimers(attempt.ballots, released, attempt.candidate.holder.name))
+        step.effects.append(AnswerRelease(caller=attempt.caller, term=released.term))
+
+
+def on_confirmation_finished(step: Step, event: events.ConfirmationFinished) -> None:
+    """Grant the lease if a majority has renewed it. If too many members rejected it, try a ballot for the same term."""
+    attempt, step.lease.attempt = step.lease.attempt, None
+    if not isinstance(attempt, Confirming):
+        return
+    candidate = attempt.candidate
+    if attempt.cancel or attempt.is_disconnected:
+        _handle_abandoned_grant(step, attempt, ballot=attempt.ballot, value=attempt.value, is_new=False)
+    elif event.is_renewed:
+        _begin_tenure(step, candidate, ballot=attempt.ballot, value=attempt.value, seq=event.seq)
+        if event.rejections is not Rejections.NONE:
+            holding.schedule_reacquiring(step, attempt.value)
+    elif event.rejections is Rejections.TOO_MANY:
+        intent = _acquire_intent(step, candidate, attempt.value.term)
+        start_ballot(step, Acquiring(candidate), StartBallot(candidate.nonce, intent, candidate.session))
+    else:
+        _handle_timeout(step, candidate, seen=attempt.value, missing=event.missing)
+
+
+# --- grants ------------------------------------------------------------------------------------------------------
+
+
+def _handle_chosen(
+    step: Step, attempt: CandidateAttempt, event: events.BallotFinished, *, value: Value, reason: ChosenReason
+) -> None:
+    """Announce the value that a majority has accepted for a candidate, and grant it."""
+    step.effects.append(AnnounceChosen(event.ballot, value, reason))
+    if attempt.cancel or attempt.is_disconnected:
+        _handle_abandoned_grant(step, attempt, ballot=event.ballot, value=value, is_new=event.seen != value)
+    elif value.duration_ms is not None and event.took_ms * SLOW_SHARE >= value.duration_ms:
+        # Too much of the duration has passed. A renewal restarts it, and needs no disk write.
+        _start_confirming(step, attempt.candidate, event.ballot, value)
+    else:
+        _begin_tenure(step, attempt.candidate, ballot=event.ballot, value=value, seq=event.seq)
+
+
+def _handle_abandoned_grant(
+    step: Step, attempt: CandidateAttempt, *, ballot: Ballot, value: Value, is_new: bool
+) -> None:
+    """Handle a lease that was won for a candidate that has cancelled or disconnected."""
+    tenure = step.lease.tenure
+    if tenure is not None and tenure.value == value:
+        # The same holder has another connection here, which continues under the new ballot.
+        update_tenure(step, tenure, ballot)
+    elif attempt.cancel is Cancel.FINAL:
+        # Release only after a final cancel: nodes treat the release of one ballot as the end of the nonce.
+        releases.release_value(step, value, frozenset({ballot}))
+    elif value.is_permanent and is_new:
+        # The client may never return, and the lock never expires. If the client has resumed it at another node,
+        # that node's ballot is higher than ``at_most``.
+        releases.queue_release(step, PendingRelease(value.nonce, ReleaseKind.REVOKED, at_most=ballot))
+
+
+def _begin_tenure(step: Step, candidate: Candidate, *, ballot: Ballot, value: Value, seq: int) -> None:
+    lease, previous = step.lease, step.lease.tenure
+    if previous is not None and (previous.session, previous.value) != (candidate.session, value):
+        is_same_holder = previous.nonce == candidate.nonce
+        end_tenure(step, "another connection holds it" if is_same_holder else "another candidate holds it")
+    lease.queue = lease.queue.without((candidate,))
+    # Another request of this nonce may be from a connection that its client has left. Granting it would take the
+    # tenure away from that same client. A client that still uses the connection repeats its request (S4).
+    for other in list(lease.queue.with_nonce(candidate.nonce)):
+        _answer_if_queued(step, FailRequest(other, "unknown", ANOTHER_WAS_GRANTED))
+    lease.pinned, lease.pause, lease.failures = "", None, 0
+    lease.consecutive_grants += 1
+    item = renew_item(lease.key, ballot, value)
+    lease.tenure = Tenure(
+        session=candidate.session,
+        request=candidate.request,
+        value=value,
+        ballot=ballot,
+        item=item,
+        info=candidate.info,
+        since_ms=step.context.now_ms,
+    )
+    step.effects.append(BeginTenure(lease.tenure, candidate, seq))
+    deny_non_waiting(step, value, value.duration_ms)
+
+
+# --- denials and retries -----------------------------------------------------------------------------------------
+
+
+def pin_holder(step: Step, seen: Value | None) -> bool:
+    """Move the holder of this value to the head of the queue. Return False if it is not in the queue."""
+    return seen is not None and bool(seen.nonce) and pin_first(step, step.lease.queue.with_nonce(seen.nonce))
+
+
+def pause_while_held(step: Step, remaining_ms: int | None) -> None:
+    """Pause the queue until the blocking guards have expired."""
+    wait_ms = RECHECK_MS if remaining_ms is None else min(RECHECK_MS, max(1, remaining_ms))
+    pause_queue(step, Pause.LEASE_HELD, wait_ms + step.context.yield_ms)
+
+
+def deny_non_waiting(step: Step, seen: Value | None, retry_after_ms: int | None) -> None:
+    """Deny the candidates that do not wait. The others stay in the queue."""
+    if step.lease.queue.has_non_waiting:
+        step.effects += [DenyRequest(candidate, seen, retry_after_ms) for candidate in _remove_non_waiting(step)]
+
+
+def report_no_quorum(step: Step, missing: str) -> None:
+    """Fail the requests of the candidates that do not wait, and pause the queue for the others."""
+    step.effects += [FailRequest(candidate, "quorum", missing) for candidate in _remove_non_waiting(step)]
+    pause_queue(step, Pause.BACKOFF, BACKOFF_MAX_MS)
+
+
+def _remove_non_waiting(step: Step) -> list[Candidate]:
+    """Remove and return the candidates that do not wait, except the one that the current attempt will answer."""
+    lease, attempt = step.lease, step.lease.attempt
+    in_progress = request_key(attempt.candidate) if isinstance(attempt, CandidateAttempt) else None
+    removed = [candidate for candidate in lease.queue.non_waiting() if request_key(candidate) != in_progress]
+    if removed:
+        lease.queue = lease.queue.without(removed)
+    return removed
+
+
+def _answer_if_queued(step: Step, answer: DenyRequest | FailRequest) -> None:
+    lease, candidate = step.lease, answer.candidate
+    if lease.queue.get(candidate.session, candidate.request) is not None:
+        lease.queue = lease.queue.without((candidate,))
+        step.effects.append(answer)
+
+
+def _handle_timeout(step: Step, candidate: Candidate, *, seen: Value | None, missing: str) -> None:
+    if not step.context.is_connected:
+        report_no_quorum(step, missing)
+        return
+    if not candidate.is_waiting:
+        _answer_if_queued(step, FailRequest(candidate, "unknown", f"{missing}; try again with the same identity"))
+    # While members are missing, a holder's guards make the ballots of others time out. So the holder goes first.
+    pin_holder(step, seen)
+    _back_off(step)
+
+
+def _back_off(step: Step) -> None:
+    step.lease.failures += 1
+    limit_ms = doubled(step.lease.failures, first=BACKOFF_FIRST_MS, longest=BACKOFF_MAX_MS)
+    pause_queue(step, Pause.BACKOFF, 1 + step.context.jitter * limit_ms)

@@ -1,0 +1,168 @@
+"""Releases and revocations: they stop the timers, transfer the lease, or write a vacancy to disk.
+
+Rule 1: only the holder can end a timed lease early. If another client releases it, renewals stop and it expires (H23).
+Rule 2: only a durable write ends a permanent lock. Otherwise a restart would restore it.
+"""
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from leaderlease.node.engine.lease import events, vacancy
+from leaderlease.node.engine.lease.candidates import Candidate
+from leaderlease.node.engine.lease.effects import (
+    AbandonBallot,
+    AnnounceChosen,
+    AnswerRelease,
+    ErrorCode,
+    StartBallot,
+    StopTimers,
+)
+from leaderlease.node.engine.lease.state import (
+    CandidateAttempt,
+    PendingRelease,
+    Reacquiring,
+    ReleaseKind,
+    Transferring,
+    Vacating,
+    with_cancel,
+)
+from leaderlease.node.engine.lease.step import Step, end_tenure, pin_first, reject_released_nonce, start_ballot
+from leaderlease.paxos.ballot import Ballot
+from leaderlease.paxos.lease import Value
+from leaderlease.paxos.proposer import Outcome, Transfer, Vacate
+
+PENDING_RELEASES_MAX: Final = 64
+"""Maximum number of releases and revocations of one lease that wait for a ballot."""
+VACATE_RETRIES_MAX: Final = 8
+"""Maximum number of retries of a durable release. After that, the node reports that the outcome is unknown."""
+VACATE_PAUSE_MS: Final = 50
+"""The longest random pause between two retries."""
+
+
+def on_release_requested(step: Step, event: events.ReleaseRequested) -> None:
+    """End the tenure of a nonce, and cancel an attempt that is in progress for it."""
+    lease, tenure, attempt = step.lease, step.lease.tenure, step.lease.attempt
+    if isinstance(attempt, CandidateAttempt) and attempt.candidate.nonce == event.nonce:
+        lease.attempt = with_cancel(attempt, is_final=event.is_holder)
+        if not event.is_holder:
+            # The nonce may already hold the lease through another node.
+            reject_released_nonce(step, event.nonce)
+    if tenure is None or tenure.nonce != event.nonce:
+        # A grant may be in progress, here or at another node. A ballot releases it in either case.
+        queue_release(step, PendingRelease(event.nonce, ReleaseKind.RELEASED, event.caller, is_holder=event.is_holder))
+        return
+    end_tenure(step, "it was released")
+    if not event.is_holder and not tenure.value.is_permanent:
+        # The holder is notified only now and needs time to stop, so the timers keep running (rule 1).
+        step.effects.append(AnswerRelease(caller=event.caller, term=tenure.value.term))
+        return
+    ballots = {tenure.ballot}
+    if step.context.value == tenure.value:
+        ballots.add(step.context.accepted)
+    if isinstance(lease.attempt, Reacquiring):
+        # The release also covers any Accept that this ballot has sent.
+        lease.attempt = None
+        step.effects.append(AbandonBallot(tenure.value))
+    release_value(step, tenure.value, frozenset(ballots), successor=event.successor, caller=event.caller)
+
+
+def release_value(
+    step: Step, value: Value, ballots: frozenset[Ballot], *, successor: str = "", caller: int = 0
+) -> None:
+    """Release a value that was accepted under these ballots. Transfer the lease if the successor waits here."""
+    candidate = _find_successor(step, successor) if successor else None
+    if candidate is not None and step.lease.attempt is None:
+        # Write {successor, term + 1} directly, so that no other candidate can win in between.
+        pin_first(step, (candidate,))
+        intent = Transfer(
+            nonce=value.nonce,
+            to=candidate.holder,
+            duration_ms=candidate.duration_ms,
+            lock_delay_ms=candidate.lock_delay_ms,
+            acquired_at_ms=step.context.wall_ms,
+        )
+        attempt = Transferring(released=value, ballots=ballots, candidate=candidate, caller=caller)
+        start_ballot(step, attempt, StartBallot(value.nonce, intent, candidate.session))
+    elif value.is_permanent:
+        queue_release(step, PendingRelease(value.nonce, ReleaseKind.RELEASED, caller))
+    else:
+        step.effects.append(StopTimers(ballots, value, successor))
+        step.effects.append(AnswerRelease(caller=caller, term=value.term))
+
+
+def _find_successor(step: Step, name: str) -> Candidate | None:
+    return next((candidate for candidate in step.lease.queue.named(name) if not candidate.is_barred), None)
+
+
+def release_partial_lock(step: Step, nonce: str) -> None:
+    """Release a permanent lock that some members accepted for a cancelled request. It would block all candidates."""
+    value = step.context.value
+    if value is not None and value.is_permanent and value.nonce == nonce:
+        queue_release(step, PendingRelease(nonce, ReleaseKind.RELEASED))
+
+
+# --- durable releases --------------------------------------------------------------------------------------------
+
+
+def on_release_queued(step: Step, event: events.ReleaseQueued) -> None:
+    """Queue a release or revocation from another part of the node."""
+    queue_release(step, event.release)
+
+
+def queue_release(step: Step, release: PendingRelease) -> None:
+    """Queue a release for a ballot, or fail it if too many are waiting."""
+    if len(step.lease.pending_releases) < PENDING_RELEASES_MAX:
+        step.lease.pending_releases += (release,)
+    else:
+        _fail_release(step, release, code="unknown", text="too many requests are waiting for this lease; try again")
+
+
+def next_due(step: Step) -> PendingRelease | None:
+    """Return the release to write now, if one is due."""
+    due = [release for release in step.lease.pending_releases if release.due_ms <= step.now_ms]
+    if not due:
+        return None
+    # Release the blocking holder first: while a member is unavailable, no other release can succeed before it.
+    return next((release for release in due if release.nonce == step.lease.blocked_by), due[0])
+
+
+def start_vacating(step: Step, release: PendingRelease) -> None:
+    """Start the ballot that writes a release."""
+    step.lease.pending_releases = tuple(other for other in step.lease.pending_releases if other is not release)
+    intent = Vacate(release.nonce, release.at_most, release.is_holder)
+    start_ballot(step, Vacating(release), StartBallot(release.nonce, intent))
+
+
+def finish_vacating(step: Step, release: PendingRelease, event: events.BallotFinished) -> None:
+    """Answer the caller of a release, or schedule a retry."""
+    lease, tenure = step.lease, step.lease.tenure
+    outcome, seen, value = event.outcome, event.seen, event.value
+    was_written = release.tries > 0 and seen is not None and seen.holder is None
+    if release.kind is ReleaseKind.RELEASED and (was_written or outcome is Outcome.CHOSEN):
+        reject_released_nonce(step, release.nonce)
+    if outcome is Outcome.CHOSEN and value is not None:
+        if tenure is not None and tenure.nonce == release.nonce:
+            end_tenure(step, f"it was {release.kind.value}")
+        step.effects.append(AnnounceChosen(event.ballot, value, release.kind.value))
+        step.effects.append(AnswerRelease(caller=release.caller, term=value.term))
+        vacancy.schedule_next_ballot(step, is_local=True)
+    elif was_written and seen is not None and outcome in (Outcome.COMPLETED, Outcome.FAILED):
+        # An earlier ballot of this request wrote the tombstone. For a permanent lock, this one has completed it.
+        step.effects.append(AnswerRelease(caller=release.caller, term=seen.term))
+    elif outcome is Outcome.FAILED and seen is not None and seen.nonce == release.nonce and not release.is_holder:
+        # The lease is no longer renewed, and will expire (rule 1).
+        step.effects.append(AnswerRelease(caller=release.caller, term=seen.term))
+    elif outcome in (Outcome.FAILED, Outcome.COMPLETED, Outcome.LIVE):
+        _fail_release(step, release, code="not_holder", text="another candidate holds it, or nobody does")
+    elif release.tries < VACATE_RETRIES_MAX:
+        due_ms = step.now_ms + 2 + step.context.jitter * VACATE_PAUSE_MS
+        # Retry after a candidate and the other releases have had their turn: one of them may be blocking this one.
+        pending = (*lease.pending_releases, replace(release, tries=release.tries + 1))
+        lease.pending_releases = tuple(replace(other, due_ms=due_ms) for other in pending)
+    else:
+        _fail_release(step, release, code="unknown", text=f"{event.missing}; try again")
+
+
+def _fail_release(step: Step, release: PendingRelease, *, code: ErrorCode, text: str) -> None:
+    step.effects.append(AnswerRelease(caller=release.caller, term=0, code=code, text=text))

@@ -1,0 +1,86 @@
+"""The working data of one step, and the operations that several handlers share."""
+
+from collections.abc import Iterable
+from typing import Final
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from leaderlease.node.engine.lease.candidates import Candidate
+from leaderlease.node.engine.lease.effects import Effect, EndTenure, FailRequest, StartBallot, UpdateTenure
+from leaderlease.node.engine.lease.state import Lease, LeaseAttempt, Pause, StepContext, Tenure, renew_item
+from leaderlease.paxos.ballot import Ballot
+
+BACKOFF_FIRST_MS: Final = 2
+BACKOFF_MAX_MS: Final = 250
+"""Bounds of the random pause after a ballot was preempted or timed out. The pause doubles with each failure."""
+RECHECK_MS: Final = 10_000
+"""How often a node with candidates reads from a majority, in case it missed a release."""
+HAS_RELEASED: Final = "this nonce has already released the lease; use a new nonce"
+
+
+class Step(Struct):
+    """The handling of one event.
+
+    Attributes:
+        lease: A copy of the state. Handlers change it in place.
+        now_ms: The time of the context, or the due time of a wake timer that fired early.
+        effects: The effects so far, in order.
+    """
+
+    lease: Lease
+    context: StepContext
+    now_ms: float
+    effects: list[Effect]
+
+
+def start_ballot(step: Step, attempt: LeaseAttempt, effect: StartBallot) -> None:
+    """Start a ballot. It uses or replaces any promises that were collected in advance."""
+    lease = step.lease
+    lease.attempt, lease.prepared = attempt, None
+    if lease.standby is not None:
+        # R3: a ballot proposes once.
+        lease.standby = replace(lease.standby, prepared=None)
+    step.effects.append(effect)
+
+
+def schedule_check(step: Step, delay_ms: float) -> None:
+    """Check the lease again after a delay. This replaces the check that was scheduled before."""
+    step.lease.check_ms = step.now_ms + delay_ms
+
+
+def pause_queue(step: Step, reason: Pause, delay_ms: float) -> None:
+    """Pause the queue until the next check."""
+    step.lease.pause = reason
+    schedule_check(step, delay_ms)
+
+
+def pin_first(step: Step, candidates: Iterable[Candidate]) -> bool:
+    """Move the first of these candidates to the head of the queue. Return False if there is none."""
+    candidate = next(iter(candidates), None)
+    if candidate is None:
+        return False
+    step.lease.queue = step.lease.queue.led_by(candidate)
+    step.lease.pinned = candidate.nonce
+    return True
+
+
+def reject_released_nonce(step: Step, nonce: str) -> None:
+    """Reject the queued requests of a nonce that has held and released the lease since it sent them."""
+    lease = step.lease
+    if lease.queue and (stale := list(lease.queue.with_nonce(nonce))):
+        lease.queue = lease.queue.without(stale)
+        step.effects += [FailRequest(candidate, "refused", HAS_RELEASED) for candidate in stale]
+
+
+def update_tenure(step: Step, tenure: Tenure, ballot: Ballot, seq: int = 0) -> None:
+    """Renew the tenure under a new ballot from now on."""
+    step.lease.tenure = replace(tenure, ballot=ballot, item=renew_item(step.lease.key, ballot, tenure.value))
+    step.effects.append(UpdateTenure(step.lease.tenure, seq))
+
+
+def end_tenure(step: Step, reason: str) -> None:
+    """Stop renewing the lease, and notify its holder."""
+    tenure, step.lease.tenure = step.lease.tenure, None
+    if tenure is not None:
+        step.effects.append(EndTenure(tenure, reason))

@@ -1,0 +1,110 @@
+"""The state table lists exactly the transitions that the state machine can make."""
+
+from collections import deque
+from collections.abc import Hashable, Iterator
+from itertools import product
+from typing import get_args
+
+from msgspec.structs import replace
+
+from leaderlease.node.engine.lease import events
+from leaderlease.node.engine.lease.machine import HANDLERS, handle
+from leaderlease.node.engine.lease.phases import phase_of
+from leaderlease.node.engine.lease.state import (
+    CandidateAttempt,
+    Confirming,
+    Lease,
+    PendingRelease,
+    Preparing,
+    Probing,
+    ReleaseKind,
+    Silence,
+    StepContext,
+)
+from leaderlease.paxos.proposer import Outcome
+from support.phases import TABLE, Transition, transitions
+from support.steps import ALICE, BALLOT, BOB, CALLER, DURATION_MS, HELD, NEWER, NOW, TERM, VACANT, lease
+
+CANDIDATES = (replace(ALICE, held_term=TERM), replace(BOB, is_waiting=False))
+CONTEXTS = (
+    StepContext(NOW),
+    StepContext(NOW, accepted=BALLOT, value=HELD, remaining_ms=DURATION_MS),
+    StepContext(NOW, silence=Silence.NEEDS_PROBE),
+    StepContext(NOW, is_connected=False),
+)
+
+
+def _possible_events(state: Lease) -> Iterator[events.Event]:
+    for candidate in CANDIDATES:
+        session, nonce, value = candidate.session, candidate.nonce, replace(HELD, holder=candidate.holder)
+        if not state.queue.get(session, candidate.request):
+            yield events.AcquireRequested(candidate)
+        yield events.AcquireCancelled(session, candidate.request, is_final=True)
+        yield events.CandidatesChanged((), refused=((candidate, "not admitted"),))
+        yield events.SessionClosed(session)
+        yield events.SessionResponded(session)
+        yield events.LeaseAbandoned(session, nonce)
+        yield events.ReleaseRequested(session, nonce, successor="", is_holder=True, caller=CALLER)
+        yield events.ReleaseRequested(session, nonce, successor="bob", is_holder=True, caller=CALLER)
+        yield events.TimersStopped(BALLOT, value, is_local=False)
+        yield events.ValueChosen(NEWER, VACANT, released_nonce=nonce)
+    yield events.ReleaseQueued(PendingRelease(ALICE.nonce, ReleaseKind.REVOKED))
+    yield events.EpochOpened(2)
+    yield events.LeaseExpired(is_local=True)
+    yield events.PrepareAllowed()
+    yield events.WakeTimerFired(state.wake_ms)
+    if state.tenure is not None:
+        yield events.RenewalRejected(state.tenure)
+    if state.is_reading:
+        yield events.ReadFinished(is_available=True, is_vacant=True)
+    yield from _results_of_attempt(state)
+
+
+def _results_of_attempt(state: Lease) -> Iterator[events.Event]:
+    match state.attempt:
+        case None | Probing(is_prepared=True):
+            return
+        case Confirming():
+            yield events.ConfirmationFinished(is_renewed=True)
+            yield events.ConfirmationFinished(is_renewed=False)
+            yield events.ConfirmationFinished(is_renewed=False, rejections=events.Rejections.TOO_MANY)
+        case Preparing() | Probing():
+            yield events.BallotFinished(None, BALLOT, is_prepared=True)
+            yield events.BallotFinished(Outcome.PREEMPTED, BALLOT)
+        case attempt:
+            yield events.BallotFinished(Outcome.FAILED, BALLOT)
+            yield events.BallotFinished(Outcome.PREEMPTED, BALLOT)
+            if isinstance(attempt, CandidateAttempt):
+                value = replace(HELD, holder=attempt.candidate.holder)
+                yield events.BallotFinished(Outcome.CHOSEN, BALLOT, value)
+                yield events.BallotFinished(Outcome.CHOSEN, BALLOT, value, took_ms=DURATION_MS)
+
+
+def _summary(state: Lease) -> Hashable:
+    """The search visits one state for each summary, so it ends although times and counters grow."""
+    probe = state.attempt if isinstance(state.attempt, Probing) else None
+    return (
+        phase_of(state),
+        state.tenure is not None,
+        frozenset(candidate.session for candidate in state.queue),
+        state.is_reading,
+        probe and (probe.is_prepared, probe.has_responded),
+    )
+
+
+def test_table_equals_the_transitions_that_are_reachable_from_idle() -> None:
+    reached: set[Transition] = set()
+    pending, visited = deque([lease()]), {_summary(lease())}
+    while pending:
+        before = pending.popleft()
+        for event, context in product(_possible_events(before), CONTEXTS):
+            after, _ = handle(before, event, context)
+            reached |= transitions(before, event, context, after=after)
+            if (summary := _summary(after)) not in visited:
+                visited.add(summary)
+                pending.append(after)
+    assert reached == TABLE
+
+
+def test_every_event_has_a_handler() -> None:
+    assert set(HANDLERS) == set(get_args(events.Event))
