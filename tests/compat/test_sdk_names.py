@@ -1,5 +1,6 @@
 """The names of the SDK, with their arguments and defaults, are those that each release offered."""
 
+import inspect
 import re
 from functools import partial
 from types import ModuleType
@@ -43,3 +44,18 @@ def test_client_quorum_keeps_its_methods_arguments_and_defaults(prefix: str, mod
 
 def test_the_package_has_a_version() -> None:
     assert re.match(r"\d+\.\d+", leaderlease.__version__)
+
+
+def test_blocking_client_takes_the_arguments_of_the_async_client() -> None:
+    assert inspect.signature(blocking.Client) == inspect.signature(leaderlease.Client)
+
+
+@pytest.mark.parametrize("module", MODULES.values(), ids=list(MODULES))
+@pytest.mark.parametrize(
+    ("method", "implied"), [("change", []), ("add", ["add"]), ("remove", ["remove"]), ("replace", ["add", "remove"])]
+)
+def test_membership_method_takes_the_arguments_of_change_that_it_does_not_imply(
+    module: ModuleType, method: str, implied: list[str]
+) -> None:
+    expected = inspect.signature(leaderlease.connect().quorum.change).parameters.keys() - implied
+    assert inspect.signature(getattr(module.connect().quorum, method)).parameters.keys() - {"name"} == expected

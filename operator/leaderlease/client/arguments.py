@@ -101,12 +101,12 @@ def integer(value: object, field: str, most: int = TERM_MAX, least: int = 0) -> 
     # Beyond TERM_MAX, a float can be the rounded form of another number.
     if isinstance(number, float) and number.is_integer() and abs(number) <= TERM_MAX:
         number = int(number)
-    return parse_integer(number, field, most, least)
+    return parse_integer(number, field, most=most, least=least)
 
 
 def term(value: object, field: str = "term") -> int:
     """Return a term to compare with. One that no lease can have, such as -1, is simply not current."""
-    return integer(value, field, WIRE_INTEGER_MAX, WIRE_INTEGER_MIN)
+    return integer(value, field, most=WIRE_INTEGER_MAX, least=WIRE_INTEGER_MIN)
 
 
 def duration(value: object) -> int | None:
@@ -121,7 +121,7 @@ def span(value: object, field: TimeField) -> int:
 
 def seconds(value: object, field: str = "timeout") -> float:
     """Return a number of seconds. Infinity means no limit, and a negative number means no wait."""
-    return parse_seconds(_as_number(value), field, -math.inf, math.inf)
+    return parse_seconds(_as_number(value), field, least_s=-math.inf, most_s=math.inf)
 
 
 def limit(value: object) -> float:

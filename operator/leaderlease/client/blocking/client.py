@@ -39,8 +39,32 @@ STOP_TIMEOUT_S: Final = 5.0
 class Client:
     """The same as :class:`leaderlease.Client`, with blocking calls; see :func:`connect`. Any thread may call it."""
 
-    def __init__(self, endpoints: str | Sequence[str] | None = None, **options: Any) -> None:
-        self._inner = sdk.Client(endpoints, **options)
+    def __init__(
+        self,
+        endpoints: str | Sequence[str] | None = None,
+        *,
+        tls: sdk.Tls = None,
+        token: sdk.Token = "",
+        name: str | None = "",
+        spread: bool = False,
+        wait: float = 0.0,
+        timeout: float | None = sdk.TIMEOUT_S,
+        pod_uid: str | None = "",
+        priority: int = 0,
+        since: float = 0.0,
+    ) -> None:
+        self._inner = sdk.Client(
+            endpoints,
+            tls=tls,
+            token=token,
+            name=name,
+            spread=spread,
+            wait=wait,
+            timeout=timeout,
+            pod_uid=pod_uid,
+            priority=priority,
+            since=since,
+        )
         self._loop: asyncio.AbstractEventLoop | None = None
         self._thread: threading.Thread | None = None
         self._process = os.getpid()
@@ -415,5 +439,15 @@ def connect(
     since: float = 0.0,
 ) -> Client:
     """Return a client for a ``with`` block. The arguments are those of ``leaderlease.connect``."""
-    who: dict[str, Any] = {"name": name, "pod_uid": pod_uid, "priority": priority, "since": since}
-    return Client(endpoints, tls=tls, token=token, spread=spread, wait=wait, timeout=timeout, **who)
+    return Client(
+        endpoints,
+        tls=tls,
+        token=token,
+        name=name,
+        spread=spread,
+        wait=wait,
+        timeout=timeout,
+        pod_uid=pod_uid,
+        priority=priority,
+        since=since,
+    )

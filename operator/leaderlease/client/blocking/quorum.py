@@ -1,9 +1,10 @@
 """``client.quorum`` of the blocking SDK: lists and changes the members."""
 
-from collections.abc import Coroutine
+from collections.abc import Coroutine, Sequence
 from typing import Any, Protocol, TypeVar
 
 from leaderlease.client import quorum
+from leaderlease.client.quorum import CHANGE_TIMEOUT_S, OnProgress
 from leaderlease.wire.session.members import Members
 
 T = TypeVar("T")
@@ -32,25 +33,68 @@ class Quorum:
         """Return the members, and the nodes that are waiting to join."""
         return self._call(self._inner.members())
 
-    def add(self, name: str, **how: Any) -> Members:
+    def add(
+        self,
+        name: str,
+        *,
+        remove: Sequence[str] = (),
+        dry_run: bool = False,
+        on_progress: OnProgress = lambda members: None,
+        timeout: float | None = CHANGE_TIMEOUT_S,
+    ) -> Members:
         """Add a node that is waiting to join."""
-        return self._call(self._inner.add(name, **how))
+        work = self._inner.add(name, remove=remove, dry_run=dry_run, on_progress=on_progress, timeout=timeout)
+        return self._call(work)
 
-    def remove(self, name: str, **how: Any) -> Members:
+    def remove(
+        self,
+        name: str,
+        *,
+        add: Sequence[str] = (),
+        dry_run: bool = False,
+        on_progress: OnProgress = lambda members: None,
+        timeout: float | None = CHANGE_TIMEOUT_S,
+    ) -> Members:
         """Remove a member."""
-        return self._call(self._inner.remove(name, **how))
+        work = self._inner.remove(name, add=add, dry_run=dry_run, on_progress=on_progress, timeout=timeout)
+        return self._call(work)
 
-    def replace(self, name: str, **how: Any) -> Members:
+    def replace(
+        self,
+        name: str,
+        *,
+        dry_run: bool = False,
+        on_progress: OnProgress = lambda members: None,
+        timeout: float | None = CHANGE_TIMEOUT_S,
+    ) -> Members:
         """Replace a member with the waiting node of the same name."""
-        return self._call(self._inner.replace(name, **how))
+        work = self._inner.replace(name, dry_run=dry_run, on_progress=on_progress, timeout=timeout)
+        return self._call(work)
 
-    def change(self, **how: Any) -> Members:
+    def change(
+        self,
+        *,
+        add: Sequence[str] = (),
+        remove: Sequence[str] = (),
+        dry_run: bool = False,
+        on_progress: OnProgress = lambda members: None,
+        timeout: float | None = CHANGE_TIMEOUT_S,
+    ) -> Members:
         """Change the members, and return when the new configuration is in effect."""
-        return self._call(self._inner.change(**how))
+        work = self._inner.change(add=add, remove=remove, dry_run=dry_run, on_progress=on_progress, timeout=timeout)
+        return self._call(work)
 
-    def compact(self, **how: Any) -> Members:
+    def compact(
+        self,
+        *,
+        dry_run: bool = False,
+        on_progress: OnProgress = lambda members: None,
+        timeout: float | None = CHANGE_TIMEOUT_S,
+        above: int = 0,
+    ) -> Members:
         """Drop vacant leases from all nodes."""
-        return self._call(self._inner.compact(**how))
+        work = self._inner.compact(dry_run=dry_run, on_progress=on_progress, timeout=timeout, above=above)
+        return self._call(work)
 
     def confirm_locks(self, era: int) -> None:
         """Confirm that the holders of permanent locks from before the recovery to ``era`` have stopped."""

@@ -90,15 +90,15 @@ class Kind(msgspec.Struct, frozen=True):
         return path + (f"/{name}" if name else "") + (f"/{sub}" if sub else "")
 
 
-LEADER_LEASE: Final = Kind("LeaderLease", GROUP, VERSION, "leaderleases")
-LEADER_QUORUM: Final = Kind("LeaderQuorum", GROUP, VERSION, "leaderquorums", is_namespaced=False)
-POD: Final = Kind("Pod", "", "v1", "pods")
-STATEFUL_SET: Final = Kind("StatefulSet", "apps", "v1", "statefulsets")
-CONFIG_MAP: Final = Kind("ConfigMap", "", "v1", "configmaps")
-SERVICE: Final = Kind("Service", "", "v1", "services")
-ENDPOINT_SLICE: Final = Kind("EndpointSlice", "discovery.k8s.io", "v1", "endpointslices")
-LEASE: Final = Kind("Lease", "coordination.k8s.io", "v1", "leases")
-EVENT: Final = Kind("Event", "events.k8s.io", "v1", "events")
+LEADER_LEASE: Final = Kind("LeaderLease", group=GROUP, version=VERSION, plural="leaderleases")
+LEADER_QUORUM: Final = Kind("LeaderQuorum", group=GROUP, version=VERSION, plural="leaderquorums", is_namespaced=False)
+POD: Final = Kind("Pod", group="", version="v1", plural="pods")
+STATEFUL_SET: Final = Kind("StatefulSet", group="apps", version="v1", plural="statefulsets")
+CONFIG_MAP: Final = Kind("ConfigMap", group="", version="v1", plural="configmaps")
+SERVICE: Final = Kind("Service", group="", version="v1", plural="services")
+ENDPOINT_SLICE: Final = Kind("EndpointSlice", group="discovery.k8s.io", version="v1", plural="endpointslices")
+LEASE: Final = Kind("Lease", group="coordination.k8s.io", version="v1", plural="leases")
+EVENT: Final = Kind("Event", group="events.k8s.io", version="v1", plural="events")
 CHILDREN: Final = (LEASE, SERVICE, ENDPOINT_SLICE)
 """Kinds that belong to a LeaderLease; watched by ``LABEL_LEASE``."""
 
@@ -213,7 +213,7 @@ def pod_of(body: Mapping[str, Any]) -> Pod:
     metadata, status = body["metadata"], body.get("status") or {}
     conditions = status.get("conditions") or ()
     spec, name = body.get("spec") or {}, application_container(dict(body))
-    containers = [*(spec.get("initContainers") or ()), *(spec.get("containers") or ())]
+    containers = containers_of(spec)
     application: Json = next((one for one in status.get("containerStatuses") or () if one.get("name") == name), {})
     return Pod(
         namespace=metadata["namespace"],

@@ -43,13 +43,13 @@ def failed_event(body: Json, note: str, key: str, now: str) -> Post:
     """Return a warning about one of our objects."""
     # With the version of the object in its name, a second try has the same name.
     key = f"{body['metadata'].get('resourceVersion', '0')}.{key}"
-    return Post(event(body, WRITE_FAILED, "Write", note, key, now, kind="Warning"))
+    return Post(event(body, reason=WRITE_FAILED, action="Write", note=note, key=key, now=now, kind="Warning"))
 
 
 def refused_status_event(body: Json, failure: Failure, now: str) -> Post:
     """Return the Event about a status that cannot be written, and so cannot say that itself."""
     key = f"{zlib.crc32(failure.reason.encode()):08x}.status"
-    return failed_event(body, f"the status is out of date: {failure.message}", key, now)
+    return failed_event(body, f"the status is out of date: {failure.message}", key=key, now=now)
 
 
 def _quote(failure: Failure) -> str:

@@ -131,7 +131,7 @@ def decide(seen: Observed, pods: Iterable[Pod], known: Known, *, now_s: float, u
     """
     silent = {name: until_s for name, until_s in known.silent if until_s > now_s}
     pods = (pod for pod in pods if pod.name not in silent)
-    decision = _decide(seen, pods, replace(known, silent=tuple(silent.items())), now_s, unix_s)
+    decision = _decide(seen, pods, replace(known, silent=tuple(silent.items())), now_s=now_s, unix_s=unix_s)
     if decision.reason:
         return replace(decision, term=seen.history.term)
     if silent and decision.pause_s is not None:
@@ -158,13 +158,13 @@ def _decide(seen: Observed, pods: Iterable[Pod], known: Known, now_s: float, uni
     # Until the nodes have the new rules, they would elect the same pod again.
     elif seen.declared == seen.wanted and dict(known.dismissed).get(pod.uid, holder.nonce) == holder.nonce:
         known = replace(known, dismissed=(*others, (pod.uid, holder.nonce))[-DISMISSED_MAX:])
-        return _ask(known, "is no longer admitted", next_name(), now_s)
+        return _ask(known, reason="is no longer admitted", better=next_name(), now_s=now_s)
     is_ranked = seen.spec.preference.policy == "None" or (seen.quorum is not None and seen.quorum.knows_ready)
     if pod.keeps or not is_ranked:
         return Decision(known)
     if pod.is_ready and not pod.is_terminating:
         return Decision(replace(known, restarts=pod.restarts, was_ready=True, since_s=None))
-    return _unready(pod, next_name(), known, now_s)
+    return _unready(pod, better=next_name(), known=known, now_s=now_s)
 
 
 def _unready(pod: Pod, better: str, known: Known, now_s: float) -> Decision:
@@ -186,13 +186,13 @@ def _unready(pod: Pod, better: str, known: Known, now_s: float) -> Decision:
         reason, wait_s = "is still starting", together_s if known.was_alone else STARTING_S
     if now_s < since_s + wait_s:
         return Decision(known, since_s + wait_s - now_s)
-    return _ask(known, reason, better, now_s)
+    return _ask(known, reason=reason, better=better, now_s=now_s)
 
 
 def _ask(known: Known, reason: str, better: str, now_s: float) -> Decision:
     if known.asked_s is not None and now_s < known.asked_s + ASK_AGAIN_S:
         return Decision(known, known.asked_s + ASK_AGAIN_S - now_s)
-    return Decision(replace(known, asked_s=now_s), ASK_AGAIN_S, reason, better)
+    return Decision(replace(known, asked_s=now_s), pause_s=ASK_AGAIN_S, reason=reason, successor=better)
 
 
 class Handover:

@@ -149,7 +149,9 @@ def events(body: Json, history: list[Json], pods: dict[str, Pod], now: str) -> I
         if seen_term is None or term > seen_term:
             note = f"{entry.get('holder', 'somebody')} is the leader, term {term}"
             pod = pods.get(entry.get("holder", ""))
-            yield event(body, "LeaderElected", "Elect", note, f"{_key(entry)}.elected", now, pod)
+            yield event(
+                body, reason="LeaderElected", action="Elect", note=note, key=f"{_key(entry)}.elected", now=now, pod=pod
+            )
         if entry.get("reason") and term not in ended and seen_term is not None and term >= seen_term:
             yield _end_event(body, entry, pods, now)
 
@@ -163,7 +165,15 @@ def _end_event(body: Json, entry: Json, pods: dict[str, Pod], now: str) -> Json:
     pod, key = pods.get(holder), f"{_key(entry)}.ended"
     if reason in ("Released", "Transferred"):
         verb = "released" if reason == "Released" else "handed over"
-        return event(body, "LeaderStepDown", "StepDown", f"{holder} {verb} term {term}", key, now, pod)
+        return event(
+            body,
+            reason="LeaderStepDown",
+            action="StepDown",
+            note=f"{holder} {verb} term {term}",
+            key=key,
+            now=now,
+            pod=pod,
+        )
     how = {"Expired": "it was not renewed", "Revoked": "it was revoked"}.get(reason, "the reason is unknown")
     note = f"{holder} lost term {term}: {how}"
-    return event(body, "LeaderLost", "Lose", note, key, now, pod, "Warning")
+    return event(body, reason="LeaderLost", action="Lose", note=note, key=key, now=now, pod=pod, kind="Warning")

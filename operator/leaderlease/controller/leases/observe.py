@@ -112,7 +112,7 @@ class Observer:
                 is_ours = found is not None and (_owner_of(found)[1] == uid or _is_adoptable(found, name))
                 first = await self._owner(namespace, found) if found is not None else ""
             except ApiError as error:
-                failures.append(_unread(kind, namespace, child, error))
+                failures.append(_unread(kind, namespace=namespace, name=child, error=error))
                 wanted[kind, child] = Foreign(is_unread=True)
                 continue
             if found is None:
@@ -160,7 +160,7 @@ class Observer:
             try:
                 body = await self._get_pod(namespace, holder.name)
             except ApiError as error:
-                failures.append(_unread(POD, namespace, holder.name, error))
+                failures.append(_unread(POD, namespace=namespace, name=holder.name, error=error))
                 return self._fetched[holder.nonce][0] if holder.nonce in self._fetched else None
             if body is None or body["metadata"]["uid"] != holder.pod_uid:
                 return None
@@ -184,7 +184,9 @@ def _child(wanted: dict[tuple[Kind, str], Child], kind: Kind) -> Child:
 
 
 def _unread(kind: Kind, namespace: str, name: str, error: ApiError) -> Failure:
-    return Failure(Target(READ, kind.name, namespace, name), REFUSED if error.status else NO_ANSWER, str(error))
+    return Failure(
+        Target(READ, kind=kind.name, namespace=namespace, name=name), REFUSED if error.status else NO_ANSWER, str(error)
+    )
 
 
 def _labels(body: Json) -> Json:

@@ -63,7 +63,7 @@ def plan_writes(seen: Observed) -> list[Action]:
     for kind, stray in seen.strays:
         metadata = stray["metadata"]
         if "deletionTimestamp" not in metadata:
-            actions.append(Delete(kind, metadata["namespace"], metadata["name"], metadata["uid"]))
+            actions.append(Delete(kind, namespace=metadata["namespace"], name=metadata["name"], uid=metadata["uid"]))
     return actions
 
 
@@ -108,7 +108,7 @@ def _routing(seen: Observed) -> Iterator[Action]:
     if seen.endpoints is not None and seen.endpoints.get("addressType") != endpoints["addressType"]:
         # The address type of a slice cannot be changed.
         metadata = seen.endpoints["metadata"]
-        yield Delete(ENDPOINT_SLICE, metadata["namespace"], metadata["name"], metadata["uid"])
+        yield Delete(ENDPOINT_SLICE, namespace=metadata["namespace"], name=metadata["name"], uid=metadata["uid"])
         yield Apply(ENDPOINT_SLICE, endpoints)
     else:
         yield from _write(ENDPOINT_SLICE, seen.endpoints, endpoints)
@@ -119,7 +119,7 @@ def _write(kind: Kind, found: Json | None, wanted: Json) -> Iterator[Action]:
     if found is not None and (patch := _removals(found, wanted)):
         metadata = found["metadata"]
         patch["metadata"]["resourceVersion"] = metadata["resourceVersion"]
-        yield Merge(kind, metadata["namespace"], metadata["name"], patch)
+        yield Merge(kind, namespace=metadata["namespace"], name=metadata["name"], body=patch)
     elif not covers(found, wanted):
         yield Apply(kind, wanted)
 

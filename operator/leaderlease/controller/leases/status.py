@@ -39,10 +39,17 @@ def plan_status(seen: Observed) -> list[Action]:
     pods = {pod.name: pod for pod in (*seen.pods, *((seen.holder_pod,) if seen.holder_pod else ()))}
     actions: list[Action] = [Post(one) for one in events(seen.body, status["history"], pods, seen.now)]
     if (failed := find(status, WRITE_FAILED)) and not find(old, WRITE_FAILED):
-        actions.append(failed_event(seen.body, failed["message"], "failed", seen.now))
+        actions.append(failed_event(seen.body, failed["message"], key="failed", now=seen.now))
     metadata = seen.body["metadata"]
-    where = (metadata["namespace"], metadata["name"], metadata["uid"])
-    return [*actions, PatchStatus(LEADER_LEASE, *where, status, metadata.get("resourceVersion", ""))]
+    patch = PatchStatus(
+        LEADER_LEASE,
+        namespace=metadata["namespace"],
+        name=metadata["name"],
+        uid=metadata["uid"],
+        status=status,
+        version=metadata.get("resourceVersion", ""),
+    )
+    return [*actions, patch]
 
 
 def _status(seen: Observed) -> Json:

@@ -22,7 +22,7 @@ from leaderlease.client.sdk import Client
 from leaderlease.client.transport.standing import ask_standing
 from leaderlease.controller.link.endpoints import member_endpoints, pod_endpoints
 from leaderlease.controller.link.lease_histories import LeaseHistories
-from leaderlease.controller.link.quorum_view import LeaseHistory, Member, QuorumView, learners_of, view_of
+from leaderlease.controller.link.quorum_view import LeaseHistory, QuorumView, learners_of, view_of
 from leaderlease.errors import ConnectionFailed, LeaderLeaseError, LeaseRefused
 from leaderlease.wire.reasons import DISKS_LOST
 from leaderlease.wire.session import UNREADY_MAX, NodeStatus, Spec
@@ -365,9 +365,8 @@ class QuorumLink:
         known = {one.member: one for one in answers.values() if isinstance(one, NodeStatus)}
         members = []
         for member in view.members:
-            status = known.get(member.uid)
-            told = (status.version, status.incarnation) if status else (member.version, member.incarnation)
-            members.append(Member(member.name, member.uid, member.health, *told))
+            latest = known.get(member.uid, member)
+            members.append(msgspec.structs.replace(member, version=latest.version, incarnation=latest.incarnation))
         uids = {member.uid for member in members}
         strangers = tuple(
             (endpoint, one.member)
@@ -379,8 +378,8 @@ class QuorumLink:
         return msgspec.structs.replace(view, members=tuple(members), strangers=strangers)
 
     def _lost(self, why: str, is_lost: bool) -> None:
-        changes = {"is_known": False, "is_available": False, "error": why, "is_lost": is_lost}
-        self._see(msgspec.structs.replace(self.view, **changes), is_settled=True)
+        view = msgspec.structs.replace(self.view, is_known=False, is_available=False, error=why, is_lost=is_lost)
+        self._see(view, is_settled=True)
 
     def _see(self, view: QuorumView, *, is_settled: bool) -> None:
         if self._is_lost is not None:

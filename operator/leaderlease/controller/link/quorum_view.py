@@ -65,9 +65,17 @@ def apply_transition(history: LeaseHistory, transition: Transition) -> LeaseHist
     if transition.term < history.term or transition.term == 0:
         return history
     if transition.holder is None:
-        return _ended(history, transition.term, _REASONS.get(transition.kind, "Unknown"), transition.at_ms)
+        return _ended(
+            history, term=transition.term, reason=_REASONS.get(transition.kind, "Unknown"), at_ms=transition.at_ms
+        )
     is_news = transition.kind in ("acquired", "transferred")
-    return _held(history, transition.term, transition.holder, transition.at_ms if is_news else 0, transition.kind)
+    return _held(
+        history,
+        term=transition.term,
+        holder=transition.holder,
+        acquired_ms=transition.at_ms if is_news else 0,
+        kind=transition.kind,
+    )
 
 
 def apply_info(history: LeaseHistory, info: LeaseInfo) -> LeaseHistory:
@@ -75,18 +83,20 @@ def apply_info(history: LeaseHistory, info: LeaseInfo) -> LeaseHistory:
     if info.term < history.term or info.term == 0 or info.state == "in transition":
         return history
     if info.holder is None:
-        return _ended(history, info.term, "Unknown", 0)
-    return _held(history, info.term, info.holder, info.acquired_at_ms, "acquired")
+        return _ended(history, term=info.term, reason="Unknown", at_ms=0)
+    return _held(history, term=info.term, holder=info.holder, acquired_ms=info.acquired_at_ms, kind="acquired")
 
 
 def end_term(history: LeaseHistory) -> LeaseHistory:
     """End the present term, if there is one, for an unknown reason."""
-    return _ended(history, history.term, "Unknown", 0) if history.holder is not None else history
+    return _ended(history, term=history.term, reason="Unknown", at_ms=0) if history.holder is not None else history
 
 
 def _ended(history: LeaseHistory, term: int, reason: str, at_ms: int) -> LeaseHistory:
     if not history.terms or history.term < term:
-        return _push(history, Term(term, None, 0, at_ms, reason), "Unknown", 0)
+        return _push(
+            history, Term(term, holder=None, acquired_ms=0, ended_ms=at_ms, reason=reason), reason="Unknown", at_ms=0
+        )
     latest = history.terms[0]
     if latest.reason:
         return history
@@ -96,7 +106,10 @@ def _ended(history: LeaseHistory, term: int, reason: str, at_ms: int) -> LeaseHi
 def _held(history: LeaseHistory, term: int, holder: Holder, acquired_ms: int, kind: str) -> LeaseHistory:
     if history.term < term:
         return _push(
-            history, Term(term, holder, acquired_ms), "Transferred" if kind == "transferred" else "Unknown", acquired_ms
+            history,
+            Term(term, holder, acquired_ms),
+            reason="Transferred" if kind == "transferred" else "Unknown",
+            at_ms=acquired_ms,
         )
     latest = history.terms[0]
     if latest.holder is not None and latest.holder.nonce != holder.nonce:
@@ -212,9 +225,17 @@ def view_of(status: NodeStatus, before: QuorumView) -> QuorumView:
 
     def member(name: str, uid: str, health: str) -> Member:
         old = known.get(uid)
-        return Member(name, uid, health, old.version if old else "", old.incarnation if old else 0)
+        return Member(
+            name=name,
+            uid=uid,
+            health=health,
+            version=old.version if old else "",
+            incarnation=old.incarnation if old else 0,
+        )
 
-    me = Member(status.name, status.member, "Healthy", status.version, status.incarnation)
+    me = Member(
+        name=status.name, uid=status.member, health="Healthy", version=status.version, incarnation=status.incarnation
+    )
     others = [member(name, uid, "Healthy" if is_up else "Unreachable") for name, uid, is_up, _ in status.peers]
     return QuorumView(
         is_known=True,

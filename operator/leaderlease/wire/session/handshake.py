@@ -1,6 +1,6 @@
 """The messages that open and close a connection, and the levels of the protocol."""
 
-from typing import Any
+from functools import partial
 
 import msgspec
 
@@ -69,9 +69,8 @@ class Hello(SessionMessage, frozen=True, tag="hello"):
         return f"Hello({', '.join(f'{name}={value!r}' for name, value in fields.items())})"
 
 
-def own_hello(role: str, **fields: Any) -> Hello:
-    """Return a hello with the protocol versions and the level of this code, and these other fields."""
-    return Hello(role, PROTOCOL_MIN, PROTOCOL_MAX, level=LEVEL, **fields)
+own_hello = partial(Hello, version_min=PROTOCOL_MIN, version_max=PROTOCOL_MAX, level=LEVEL)
+"""Builds a ``Hello`` with the protocol versions and the level of this code."""
 
 
 class Refused(SessionMessage, frozen=True, tag="refused"):

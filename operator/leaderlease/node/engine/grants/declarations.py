@@ -157,7 +157,7 @@ class Declarations:
 
         until_ms = driver.ports.now_ms() + WRITE_MAX_MS
         if after is not None:
-            self._write(_Writing(key, body, after, True, until_ms, end))
+            self._write(_Writing(key, body, after=after, is_named=True, until_ms=until_ms, on_end=end))
             return
 
         def on_read(reading: Reading) -> None:
@@ -165,12 +165,13 @@ class Declarations:
                 end(0, "quorum", driver.quorum.missing(reading.answered))
             else:
                 term = reading.value.term if reading.value is not None else 0
-                self._write(_Writing(key, body, term, False, until_ms, end))
+                self._write(_Writing(key, body, after=term, is_named=False, until_ms=until_ms, on_end=end))
 
         self._reads.read(key, on_read)
 
-    def _write(self, writing: "_Writing") -> None:
-        driver, (key, body, after, is_named, until_ms, on_end) = self._driver, writing
+    def _write(self, writing: _Writing) -> None:
+        driver = self._driver
+        key, body, after, is_named, until_ms, on_end = writing
 
         def end(attempt: Attempt) -> None:
             seen = attempt.seen()[1]

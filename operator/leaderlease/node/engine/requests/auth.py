@@ -234,14 +234,14 @@ def admission_refusal(principal: Principal, name: str, spec: wire.Spec) -> str:
 
 
 def _pod_of(claims: dict[str, Any]) -> Principal | str:
-    kubernetes = claims.get("kubernetes.io")
     try:
+        kubernetes = claims["kubernetes.io"]
         return Principal(
-            False,
-            str(kubernetes["namespace"]),  # type: ignore[index]
-            str(kubernetes["serviceaccount"]["name"]),  # type: ignore[index]
-            str(kubernetes["pod"]["name"]),  # type: ignore[index]
-            str(kubernetes["pod"]["uid"]),  # type: ignore[index]
+            is_admin=False,
+            namespace=str(kubernetes["namespace"]),
+            service_account=str(kubernetes["serviceaccount"]["name"]),
+            pod_name=str(kubernetes["pod"]["name"]),
+            pod_uid=str(kubernetes["pod"]["uid"]),
         )
     except (KeyError, TypeError):
         return "token: not bound to a pod; use a projected ServiceAccount token"

@@ -181,7 +181,7 @@ class Queries:
         def push(transition: Transition) -> None:
             session.push(_hide_nonce(session, transition))
 
-        watch = Watch(message.request, message.prefix, message.is_exact, push)
+        watch = Watch(message.request, message.prefix, is_exact=message.is_exact, push=push)
         chosen = self._driver.chosen
         if (replaced := session.watches.get(message.request)) is not None:
             chosen.unsubscribe(replaced)
