@@ -106,11 +106,11 @@ async def test_holders_keep_their_leases_while_all_members_move_to_new_hosts(hos
     with blocking.connect(hosts.endpoints(members[0]), tls=hosts.tls) as client:
         lease = client.acquire("shop/blocking", "carol", duration=DURATION)
         async with operator_link(hosts, members) as link:
-            operators = await link._connected().acquire("shop/operator", "operator", duration=DURATION)
+            operators = await link._require_client().acquire("shop/operator", "operator", duration=DURATION)
             await asyncio.to_thread(replace_each, hosts, members)
             await until_async(lambda: link.view.is_available and link.view.epoch == 4)
             # All renew through the new hosts: this grant comes only after the old hosts' last renewals have run out.
-            await outlast_one_duration(link._connected())
+            await outlast_one_duration(link._require_client())
             assert not operators.lost.is_set()
         assert not lease.lost.is_set()
     assert (sidecar.document()["token"], wrapper.is_running, wrapper.output.count("works under")) == (1, True, 1)
@@ -222,6 +222,6 @@ async def test_running_clients_follow_into_a_later_era_and_never_return(hosts: H
         new.kill()
         shutil.rmtree(new.data)
         hosts.start(old, [old])
-        for session in (client._session, link._connected()._session):
+        for session in (client._session, link._require_client()._session):
             await until_async(lambda session=session: "was given up" in str(session.unreachable()))  # type: ignore[misc]
         await until_async(lambda: "was given up" in sidecar.output and not sidecar.is_leader())

@@ -75,15 +75,15 @@ def test_release_by_nonce_at_a_node_of_0_1_0_does_not_free_a_lease_that_is_grant
     with MixedQuorum(tmp_path, [unpack(V0_1_0)] * 3, settings_of=V0_1_0) as quorum:
         until_connected(quorum)
         with blocking.connect(quorum.endpoints) as holder, blocking.connect(quorum.endpoints) as client:
-            ask = client._inner._ask
+            ask = client._inner._send_request
 
-            async def grant_after_the_read(message: object, *rest: Any) -> Any:
-                answer = await ask(message, *rest)
+            async def grant_after_the_read(message: object, *rest: Any, **options: Any) -> Any:
+                answer = await ask(message, *rest, **options)
                 if isinstance(message, GetRequest) and holder.get(name) is None:
                     holder.acquire(name, "alice", duration="1h", nonce=nonce)
                 return answer
 
-            monkeypatch.setattr(client._inner, "_ask", grant_after_the_read)
+            monkeypatch.setattr(client._inner, "_send_request", grant_after_the_read)
             with pytest.raises(NotHolder):
                 client.release(name, nonce=nonce)
             assert not client.try_acquire(name, "bob")

@@ -58,7 +58,7 @@ _LOCKS: Final = (
      f"{C}later_era_wins_and_then_the_higher_ballot"),
     ("the order of copies decides a merge", "_order", "_encode(one.value)", 'b""',
      f"{C}disks_of_an_era_that_was_founded_twice_merge_in_any_order"),
-    ("a declaration stays carried", "Declarations._take", "self.carried.discard(name)", "pass",
+    ("a declaration stays carried", "Declarations._store_declaration", "self.carried.discard(name)", "pass",
      f"{T}declaration_is_listed_as_carried_until_it_is_declared_again"),
 )  # fmt: skip
 

@@ -53,25 +53,25 @@ def declarations(file: Path | None, connection: Connection, output: str) -> None
     leaderlease declarations --apply declarations.yaml
     """
     if file is not None:
-        wanted = _read(file)
+        wanted = _read_export(file)
         connection.run(lambda client: _apply(client, wanted))
-        show(output, _content(wanted, set()), f"declarations applied: {len(wanted)}", wanted)
+        show(output, _export_document(wanted, set()), f"declarations applied: {len(wanted)}", wanted)
         return
     found, carried = connection.run(lambda client: _export(connection, client))
     if not found and output == "table":
         click.echo("no leases are declared", err=True)
         return
-    rows = [_row(name, spec, name in carried) for name, spec in found.items()]
-    show(output, _content(found, carried), Table(COLUMNS, rows, shrinking=("IDENTITIES",), together=3), found)
+    rows = [_table_row(name, spec, name in carried) for name, spec in found.items()]
+    show(output, _export_document(found, carried), Table(COLUMNS, rows, shrinking=("IDENTITIES",), together=3), found)
     if carried:
         click.echo(OUT_OF_DATE.format(len(carried)), err=True)
 
 
-def _content(specs: dict[str, Spec], carried: set[str]) -> dict[str, Any]:
+def _export_document(specs: dict[str, Spec], carried: set[str]) -> dict[str, Any]:
     return {"items": [{"name": name, **plain(spec), "is_carried": name in carried} for name, spec in specs.items()]}
 
 
-def _row(name: str, spec: Spec, is_carried: bool) -> tuple[str, ...]:
+def _table_row(name: str, spec: Spec, is_carried: bool) -> tuple[str, ...]:
     state = "possibly out of date" if is_carried else "current"
     return name, format_duration(spec.duration_ms), spec.mode, ", ".join(spec.identities) or "all", state
 
@@ -114,7 +114,7 @@ async def _for_each(names: Sequence[str], request: Callable[[str], Awaitable[T]]
     return answers
 
 
-def _read(file: Path) -> dict[str, Spec]:
+def _read_export(file: Path) -> dict[str, Spec]:
     """Return the declarations of an export. All are checked before the first is written.
 
     Raises:

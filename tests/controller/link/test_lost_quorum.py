@@ -63,7 +63,7 @@ def test_an_election_is_no_news_of_the_quorum() -> None:
         ({"is_available": False}, 1),
         ({"ballot_highest": 8}, 0),
     ):
-        link._see(
+        link._update_view(
             msgspec.structs.replace(HEALTHY, **{"is_available": link.view.is_available, **changes}), is_settled=True
         )
         assert len(told) == news, changes

@@ -78,7 +78,7 @@ class Client:
         self._process = os.getpid()
         try:
             self._loop = asyncio.new_event_loop()
-            self._thread = threading.Thread(target=_serve, args=(self._loop,), name="leaderlease", daemon=True)
+            self._thread = threading.Thread(target=_run_loop, args=(self._loop,), name="leaderlease", daemon=True)
             self._thread.start()
             self._call(self._inner.__aenter__())
         except BaseException:
@@ -132,7 +132,7 @@ class Client:
 
         def acquire(ticket: Ticket) -> Lease:
             ask = partial(self._inner.acquire, name, identity, duration=duration, timeout=timeout)
-            lease = self._granted(ticket, ask, on_lost)
+            lease = self._request_lease(ticket, ask, on_lost)
             assert isinstance(lease, Lease)
             return lease
 
@@ -155,7 +155,7 @@ class Client:
             ask = partial(
                 self._inner.acquire, name, identity, duration=duration, timeout=timeout, nonce=nonce, ready=ready
             )
-            lease = self._granted(ticket, ask, on_lost)
+            lease = self._request_lease(ticket, ask, on_lost)
             assert isinstance(lease, Lease)
             return lease
         except BaseException:
@@ -176,7 +176,7 @@ class Client:
         ticket = Ticket()
         try:
             ask = partial(self._inner.try_acquire, name, identity, duration=duration, timeout=timeout, nonce=nonce)
-            return self._granted(ticket, ask, on_lost)
+            return self._request_lease(ticket, ask, on_lost)
         except BaseException:
             ticket.void()
             raise
@@ -219,7 +219,7 @@ class Client:
         ticket, worker = Ticket(), Worker("leaderlease remaining", linger_s=0.0)
         try:
             ask = partial(self._inner._resume, name, identity, nonce, remaining, duration=duration, worker=worker)
-            lease = self._granted(ticket, ask, on_lost)
+            lease = self._request_lease(ticket, ask, on_lost)
             assert isinstance(lease, Lease)
             return lease
         except BaseException:
@@ -255,7 +255,7 @@ class Client:
         try:
             while True:
                 try:
-                    transition = self._call(_next(stream))
+                    transition = self._call(_next_item(stream))
                 except StopAsyncIteration:
                     return
                 yield transition
@@ -345,7 +345,7 @@ class Client:
 
     # --- internals -------------------------------------------------------------------------------------------
 
-    def _granted(
+    def _request_lease(
         self,
         ticket: Ticket,
         request: Callable[[], Coroutine[Any, Any, AsyncLease | Denied]],
@@ -358,8 +358,8 @@ class Client:
             if isinstance(answer, Denied):
                 return answer
             lease = Lease(answer, self, on_lost, ticket)
-            answer.on_change = lease._follow
-            lease._follow()
+            answer.on_change = lease._copy_events
+            lease._copy_events()
             return lease
 
         return self._call(ask())
@@ -406,7 +406,7 @@ class Client:
         self._thread.join(STOP_TIMEOUT_S)
 
 
-def _serve(loop: asyncio.AbstractEventLoop) -> None:
+def _run_loop(loop: asyncio.AbstractEventLoop) -> None:
     asyncio.set_event_loop(loop)
     loop.set_exception_handler(lambda _, context: log_later(partial(loop.default_exception_handler, context)))
     try:
@@ -421,7 +421,7 @@ def _serve(loop: asyncio.AbstractEventLoop) -> None:
         loop.close()
 
 
-async def _next(stream: Any) -> Any:
+async def _next_item(stream: Any) -> Any:
     return await anext(stream)
 
 

@@ -34,7 +34,7 @@ def elect(
             propagate.
     """
     arguments.functions(on_started=on_started, on_stopped=on_stopped, on_new_leader=on_new_leader)
-    with _observer(client, name, on_new_leader):
+    with _observe_leaders(client, name, on_new_leader):
         is_done = False
         while not is_done:
             try:
@@ -52,7 +52,7 @@ def elect(
 
 
 @contextmanager
-def _observer(client: Client, name: str, on_new_leader: Callable[[str, int], object] | None) -> Iterator[None]:
+def _observe_leaders(client: Client, name: str, on_new_leader: Callable[[str, int], object] | None) -> Iterator[None]:
     if on_new_leader is None:
         yield
         return

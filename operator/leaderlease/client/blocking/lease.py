@@ -44,12 +44,12 @@ class Lease:
     @property
     def lost(self) -> threading.Event:
         """Set when this process must stop relying on the lease."""
-        return self._event(self._lost)
+        return self._fork_safe_event(self._lost)
 
     @property
     def ending(self) -> threading.Event:
         """Set when the work has to end: the lease is lost, or somebody asks this holder to step down."""
-        return self._event(self._ending)
+        return self._fork_safe_event(self._ending)
 
     @property
     def name(self) -> str:
@@ -122,11 +122,11 @@ class Lease:
         if not elsewhere(self._process):
             self.release(self.successor)
 
-    def _event(self, event: threading.Event) -> threading.Event:
+    def _fork_safe_event(self, event: threading.Event) -> threading.Event:
         """Return ``event``. In a forked child, where no thread would set it, return an event that is already set."""
         return _SET if elsewhere(self._process) else event
 
-    def _follow(self) -> None:
+    def _copy_events(self) -> None:
         """Copy the async lease's events to the threading events. Runs in the client's thread."""
         if self._inner.step_down_requested.is_set():
             self.step_down_requested.set()

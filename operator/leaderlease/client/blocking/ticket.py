@@ -44,9 +44,9 @@ class Ticket:
         self._is_void = True
         if self._loop is not None and not elsewhere(self._process):
             with suppress(RuntimeError):  # the loop is closed, so the client has given up its leases
-                self._loop.call_soon_threadsafe(self._take_back)
+                self._loop.call_soon_threadsafe(self._cancel_or_release)
 
-    def _take_back(self) -> None:
+    def _cancel_or_release(self) -> None:
         if self._task is not None:
             self._task.cancel()
         elif self._lease is not None and self._release is not None:

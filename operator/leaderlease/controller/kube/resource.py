@@ -166,7 +166,7 @@ def lease_names(metadata: Mapping[str, Any]) -> tuple[str, ...]:
     return tuple(dict.fromkeys(name for name in found if name))
 
 
-def _is_on(metadata: Mapping[str, Any], annotation: str) -> bool:
+def _is_annotation_true(metadata: Mapping[str, Any], annotation: str) -> bool:
     """Return whether an annotation is true. The webhook refuses values that are neither true nor false."""
     return SWITCHES.get((metadata.get("annotations") or {}).get(annotation, "").strip().lower(), False)
 
@@ -188,7 +188,7 @@ def sidecar_state(pod: Mapping[str, Any]) -> str:
         return "injected" if annotations.get(ANNOTATION_STATUS) == INJECTED else "own"
     if (metadata.get("labels") or {}).get(LABEL_INJECT, "false") == "false":
         return "off"
-    if spec.get("hostNetwork") and not _is_on(metadata, ANNOTATION_HOST_NETWORK):
+    if spec.get("hostNetwork") and not _is_annotation_true(metadata, ANNOTATION_HOST_NETWORK):
         return "host network"
     selector = spec.get("nodeSelector") or {}
     if "windows" in ((spec.get("os") or {}).get("name"), selector.get("kubernetes.io/os")):
@@ -231,16 +231,16 @@ def pod_of(body: Mapping[str, Any]) -> Pod:
         warning=(metadata.get("annotations") or {}).get(ANNOTATION_WARNING, ""),
         ca_digest=certificates_digest((metadata.get("annotations") or {}).get(ANNOTATION_CA, "")),
         ips=tuple(one["ip"] for one in status.get("podIPs") or () if one.get("ip")),
-        keeps=_is_on(metadata, ANNOTATION_KEEP),
+        keeps=_is_annotation_true(metadata, ANNOTATION_KEEP),
         account=spec.get("serviceAccountName") or "",
-        drains=any(map(_drains, containers)),
+        drains=any(map(_is_draining_sidecar, containers)),
         has_exited=_has_exited(application),
         restarts=application.get("restartCount", 0),
         probe_period_s=max(map(_probe_period_s, containers), default=0),
     )
 
 
-def _drains(container: Json) -> bool:
+def _is_draining_sidecar(container: Json) -> bool:
     """Return whether a container is a sidecar with ``--drain``. People who write it may use any name, or a shell."""
     line = " ".join((*(container.get("command") or ()), *(container.get("args") or ())))
     if container.get("name") != SIDECAR and "sidecar" not in line.split():
@@ -308,11 +308,11 @@ class Selector(msgspec.Struct, frozen=True, rename="camel"):
     def matches(self, labels: Mapping[str, str]) -> bool:
         """Return whether an object with these labels is selected; an empty selector selects all."""
         return all(labels.get(key) == value for key, value in self.match_labels.items()) and all(
-            _meets(requirement, labels) for requirement in self.match_expressions
+            _meets_requirement(requirement, labels) for requirement in self.match_expressions
         )
 
 
-def _meets(requirement: Requirement, labels: Mapping[str, str]) -> bool:
+def _meets_requirement(requirement: Requirement, labels: Mapping[str, str]) -> bool:
     value = labels.get(requirement.key)
     match requirement.operator:
         case "In":

@@ -29,11 +29,11 @@ def failed_condition(failures: Iterable[Failure]) -> Condition | None:
     failures = list(failures)
     events = {one.target.namespace: one for one in reversed(failures) if one.target.kind == EVENT.name}
     others = [one for one in failures if one.target.kind != EVENT.name]
-    quoted = sorted(others, key=lambda one: (not stops_traffic(one), _quote(one)))
-    quoted += sorted(events.values(), key=_quote)
+    quoted = sorted(others, key=lambda one: (not stops_traffic(one), _describe_failure(one)))
+    quoted += sorted(events.values(), key=_describe_failure)
     if not quoted:
         return None
-    quotes = [_quote(one) for one in quoted[:QUOTES_MAX]]
+    quotes = [_describe_failure(one) for one in quoted[:QUOTES_MAX]]
     if len(quoted) > QUOTES_MAX:
         quotes.append(f"and {len(quoted) - QUOTES_MAX} more, which are in the operator's log")
     return Condition(WRITE_FAILED, TRUE, quoted[0].reason, "; ".join(quotes))
@@ -52,7 +52,7 @@ def refused_status_event(body: Json, failure: Failure, now: str) -> Post:
     return failed_event(body, f"the status is out of date: {failure.message}", key=key, now=now)
 
 
-def _quote(failure: Failure) -> str:
+def _describe_failure(failure: Failure) -> str:
     target = failure.target
     name = target.name if target.kind == DECLARATION or not target.namespace else f"{target.namespace}/{target.name}"
     part = "status of " if target.verb == PatchStatus.__name__ else ""

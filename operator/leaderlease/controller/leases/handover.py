@@ -158,16 +158,16 @@ def _decide(seen: Observed, pods: Iterable[Pod], known: Known, now_s: float, uni
     # Until the nodes have the new rules, they would elect the same pod again.
     elif seen.declared == seen.wanted and dict(known.dismissed).get(pod.uid, holder.nonce) == holder.nonce:
         known = replace(known, dismissed=(*others, (pod.uid, holder.nonce))[-DISMISSED_MAX:])
-        return _ask(known, reason="is no longer admitted", better=next_name(), now_s=now_s)
+        return _request_step_down(known, reason="is no longer admitted", better=next_name(), now_s=now_s)
     is_ranked = seen.spec.preference.policy == "None" or (seen.quorum is not None and seen.quorum.knows_ready)
     if pod.keeps or not is_ranked:
         return Decision(known)
     if pod.is_ready and not pod.is_terminating:
         return Decision(replace(known, restarts=pod.restarts, was_ready=True, since_s=None))
-    return _unready(pod, better=next_name(), known=known, now_s=now_s)
+    return _decide_unready_holder(pod, better=next_name(), known=known, now_s=now_s)
 
 
-def _unready(pod: Pod, better: str, known: Known, now_s: float) -> Decision:
+def _decide_unready_holder(pod: Pod, better: str, known: Known, now_s: float) -> Decision:
     """Decide about a holder that is not ready, or terminating. ``better`` names the successor, if there is one."""
     if not better and not known.was_ready:
         return Decision(replace(known, was_alone=True, since_s=None), FORMER_S)
@@ -186,10 +186,10 @@ def _unready(pod: Pod, better: str, known: Known, now_s: float) -> Decision:
         reason, wait_s = "is still starting", together_s if known.was_alone else STARTING_S
     if now_s < since_s + wait_s:
         return Decision(known, since_s + wait_s - now_s)
-    return _ask(known, reason=reason, better=better, now_s=now_s)
+    return _request_step_down(known, reason=reason, better=better, now_s=now_s)
 
 
-def _ask(known: Known, reason: str, better: str, now_s: float) -> Decision:
+def _request_step_down(known: Known, reason: str, better: str, now_s: float) -> Decision:
     if known.asked_s is not None and now_s < known.asked_s + ASK_AGAIN_S:
         return Decision(known, known.asked_s + ASK_AGAIN_S - now_s)
     return Decision(replace(known, asked_s=now_s), pause_s=ASK_AGAIN_S, reason=reason, successor=better)
@@ -207,7 +207,7 @@ class Handover:
         self, pods: Callable[[str], Iterable[Pod]], ask: Callable[[str, str, Decision], Awaitable[None]]
     ) -> None:
         self._pods = pods
-        self._ask = ask
+        self._request_step_down = ask
         self._known: dict[str, Known] = {}
 
     async def check(self, seen: Observed) -> float | None:
@@ -220,7 +220,7 @@ class Handover:
         decision = decide(seen, pods, known, now_s=time.monotonic(), unix_s=time.time())
         if decision.reason:
             try:
-                await self._ask(seen.spec.quorum, seen.name, decision)
+                await self._request_step_down(seen.spec.quorum, seen.name, decision)
             except NotHolder:
                 logger.debug("%s: term %d has ended before its holder was asked", seen.name, decision.term)
             except LeaseRefused as error:

@@ -100,14 +100,14 @@ def merged(history: LeaseHistory, old: list[Json]) -> list[Json]:
     told = {term.term for term in history.terms}
     for term in history.terms:
         if term.holder is not None or term.term in entries:
-            entries[term.term] = _entry(term, entries.get(term.term, {}))
+            entries[term.term] = _build_entry(term, entries.get(term.term, {}))
     for number, entry in entries.items():
         if number not in told and not entry.get("reason") and number != history.term:
             entry["reason"] = "Unknown"
     return [entries[number] for number in sorted(entries, reverse=True)][:TERMS_MAX]
 
 
-def _entry(term: Term, old: Json) -> Json:
+def _build_entry(term: Term, old: Json) -> Json:
     entry: Json = {"term": term.term}
     if grant := old.get("grant") or grant_of(term):
         entry["grant"] = grant
@@ -149,31 +149,23 @@ def events(body: Json, history: list[Json], pods: dict[str, Pod], now: str) -> I
         if seen_term is None or term > seen_term:
             note = f"{entry.get('holder', 'somebody')} is the leader, term {term}"
             pod = pods.get(entry.get("holder", ""))
-            yield event(
-                body, reason="LeaderElected", action="Elect", note=note, key=f"{_key(entry)}.elected", now=now, pod=pod
-            )
+            key = f"{_event_key(entry)}.elected"
+            yield event(body, reason="LeaderElected", action="Elect", note=note, key=key, now=now, pod=pod)
         if entry.get("reason") and term not in ended and seen_term is not None and term >= seen_term:
-            yield _end_event(body, entry, pods, now)
+            yield _build_end_event(body, entry, pods, now)
 
 
-def _key(entry: Json) -> str:
+def _event_key(entry: Json) -> str:
     return ".".join(filter(None, (str(entry["term"]), entry.get("grant", "")[:GRANT_NAME_CHARS])))
 
 
-def _end_event(body: Json, entry: Json, pods: dict[str, Pod], now: str) -> Json:
+def _build_end_event(body: Json, entry: Json, pods: dict[str, Pod], now: str) -> Json:
     holder, term, reason = entry.get("holder", "somebody"), entry["term"], entry["reason"]
-    pod, key = pods.get(holder), f"{_key(entry)}.ended"
+    pod, key = pods.get(holder), f"{_event_key(entry)}.ended"
     if reason in ("Released", "Transferred"):
         verb = "released" if reason == "Released" else "handed over"
-        return event(
-            body,
-            reason="LeaderStepDown",
-            action="StepDown",
-            note=f"{holder} {verb} term {term}",
-            key=key,
-            now=now,
-            pod=pod,
-        )
+        note = f"{holder} {verb} term {term}"
+        return event(body, reason="LeaderStepDown", action="StepDown", note=note, key=key, now=now, pod=pod)
     how = {"Expired": "it was not renewed", "Revoked": "it was revoked"}.get(reason, "the reason is unknown")
     note = f"{holder} lost term {term}: {how}"
     return event(body, reason="LeaderLost", action="Lose", note=note, key=key, now=now, pod=pod, kind="Warning")

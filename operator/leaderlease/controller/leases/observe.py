@@ -81,20 +81,20 @@ class Observer:
         if seen.must_declare:
             return seen  # the plan will only declare, so it needs no other objects
         failures: list[Failure] = []
-        wanted, strays = await self._children(key, entry, spec, failures)
-        holder_pod = await self._holder_pod(namespace, seen.history.holder, failures)
+        wanted, strays = await self._read_children(key, entry, spec, failures)
+        holder_pod = await self._find_holder_pod(namespace, seen.history.holder, failures)
         return msgspec.structs.replace(
             seen,
             pods=tuple(pod for pod in pods if self._cache.owner_of(pod) == name),
             holder_pod=holder_pod,
             lease=wanted[LEASE, name],
-            service=_child(wanted, SERVICE),
-            endpoints=_child(wanted, ENDPOINT_SLICE),
+            service=_child_of_kind(wanted, SERVICE),
+            endpoints=_child_of_kind(wanted, ENDPOINT_SLICE),
             strays=strays,
             failures=tuple(failures),
         )
 
-    async def _children(
+    async def _read_children(
         self, key: Key, entry: Entry, spec: LeaseSpec, failures: list[Failure]
     ) -> tuple[dict[tuple[Kind, str], Child], tuple[tuple[Kind, Json], ...]]:
         """Return the present state of the wanted objects, and our objects that are no longer wanted."""
@@ -110,9 +110,9 @@ class Observer:
                 # The watch reports only objects with our label, and others may have the name.
                 found = self._cache.get(kind, namespace, child) or await self._api.get(kind, namespace, child)
                 is_ours = found is not None and (_owner_of(found)[1] == uid or _is_adoptable(found, name))
-                first = await self._owner(namespace, found) if found is not None else ""
+                first = await self._find_owner(namespace, found) if found is not None else ""
             except ApiError as error:
-                failures.append(_unread(kind, namespace=namespace, name=child, error=error))
+                failures.append(_failure_of_read(kind, namespace=namespace, name=child, error=error))
                 wanted[kind, child] = Foreign(is_unread=True)
                 continue
             if found is None:
@@ -133,7 +133,7 @@ class Observer:
             ]
         return wanted, tuple(strays)
 
-    async def _owner(self, namespace: str, child: Json) -> str:
+    async def _find_owner(self, namespace: str, child: Json) -> str:
         """Return the name of the LeaderLease that an object belongs to; empty if there is none (rule 1)."""
         name, uid = _owner_of(child)
         if not uid:
@@ -144,7 +144,7 @@ class Observer:
             found = await self._api.get(LEADER_LEASE, namespace, name)
         return name if found is not None and found["metadata"]["uid"] == uid else ""
 
-    async def _holder_pod(self, namespace: str, holder: Holder | None, failures: list[Failure]) -> Pod | None:
+    async def _find_holder_pod(self, namespace: str, holder: Holder | None, failures: list[Failure]) -> Pod | None:
         """Find the holder's pod: by its uid, or by its name if the holder reported no uid."""
         if holder is None:
             return None
@@ -160,7 +160,7 @@ class Observer:
             try:
                 body = await self._get_pod(namespace, holder.name)
             except ApiError as error:
-                failures.append(_unread(POD, namespace=namespace, name=holder.name, error=error))
+                failures.append(_failure_of_read(POD, namespace=namespace, name=holder.name, error=error))
                 return self._fetched[holder.nonce][0] if holder.nonce in self._fetched else None
             if body is None or body["metadata"]["uid"] != holder.pod_uid:
                 return None
@@ -179,14 +179,13 @@ class Observer:
             raise
 
 
-def _child(wanted: dict[tuple[Kind, str], Child], kind: Kind) -> Child:
+def _child_of_kind(wanted: dict[tuple[Kind, str], Child], kind: Kind) -> Child:
     return next((child for (one, _), child in wanted.items() if one is kind), None)
 
 
-def _unread(kind: Kind, namespace: str, name: str, error: ApiError) -> Failure:
-    return Failure(
-        Target(READ, kind=kind.name, namespace=namespace, name=name), REFUSED if error.status else NO_ANSWER, str(error)
-    )
+def _failure_of_read(kind: Kind, namespace: str, name: str, error: ApiError) -> Failure:
+    target = Target(READ, kind=kind.name, namespace=namespace, name=name)
+    return Failure(target, REFUSED if error.status else NO_ANSWER, str(error))
 
 
 def _labels(body: Json) -> Json:

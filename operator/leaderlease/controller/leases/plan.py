@@ -55,11 +55,11 @@ def plan_writes(seen: Observed) -> list[Action]:
         service = seen.spec.leader_service
         is_new = seen.service is None and all(one.target.kind != SERVICE.name for one in seen.failures)
         if service is not None and is_new and seen.is_quorum_available:
-            return [*actions, Apply(SERVICE, _service(seen, service))]
-        actions += _routing(seen)
-        actions += _roles(seen)
+            return [*actions, Apply(SERVICE, _build_service(seen, service))]
+        actions += _plan_routing(seen)
+        actions += _plan_role_labels(seen)
     if seen.is_quorum_available:
-        actions += _mirror(seen)
+        actions += _plan_mirror_lease(seen)
     for kind, stray in seen.strays:
         metadata = stray["metadata"]
         if "deletionTimestamp" not in metadata:
@@ -92,31 +92,31 @@ def plan_gone(quorum: str, name: str, declared: Spec | None, pods: tuple[Pod, ..
 # --- traffic -------------------------------------------------------------------------------------------------
 
 
-def _routing(seen: Observed) -> Iterator[Action]:
+def _plan_routing(seen: Observed) -> Iterator[Action]:
     service = seen.spec.leader_service
     if service is None or not seen.is_quorum_available:
         return
     if not isinstance(seen.service, Foreign):
-        yield from _write(SERVICE, seen.service, _service(seen, service))
+        yield from _plan_write(SERVICE, seen.service, _build_service(seen, service))
     elif not (seen.service.is_unread and isinstance(seen.endpoints, dict)):
         return
     # If the holder's pod cannot be read, the slice may well name it already.
     is_pod_unread = any((one.target.verb, one.target.kind) == (READ, POD.name) for one in seen.failures)
     if isinstance(seen.endpoints, Foreign) or (is_pod_unread and seen.holder_pod is None):
         return
-    endpoints = _endpoint_slice(seen, service)
+    endpoints = _build_endpoint_slice(seen, service)
     if seen.endpoints is not None and seen.endpoints.get("addressType") != endpoints["addressType"]:
         # The address type of a slice cannot be changed.
         metadata = seen.endpoints["metadata"]
         yield Delete(ENDPOINT_SLICE, namespace=metadata["namespace"], name=metadata["name"], uid=metadata["uid"])
         yield Apply(ENDPOINT_SLICE, endpoints)
     else:
-        yield from _write(ENDPOINT_SLICE, seen.endpoints, endpoints)
+        yield from _plan_write(ENDPOINT_SLICE, seen.endpoints, endpoints)
 
 
-def _write(kind: Kind, found: Json | None, wanted: Json) -> Iterator[Action]:
+def _plan_write(kind: Kind, found: Json | None, wanted: Json) -> Iterator[Action]:
     """Yield the write that gives an object of ours the wanted fields, if it lacks any (rules 1 and 5)."""
-    if found is not None and (patch := _removals(found, wanted)):
+    if found is not None and (patch := _build_removal_patch(found, wanted)):
         metadata = found["metadata"]
         patch["metadata"]["resourceVersion"] = metadata["resourceVersion"]
         yield Merge(kind, namespace=metadata["namespace"], name=metadata["name"], body=patch)
@@ -124,7 +124,7 @@ def _write(kind: Kind, found: Json | None, wanted: Json) -> Iterator[Action]:
         yield Apply(kind, wanted)
 
 
-def _removals(found: Json, wanted: Json) -> Json:
+def _build_removal_patch(found: Json, wanted: Json) -> Json:
     """Return a patch that replaces an earlier LeaderLease as the owner, or our earlier ports; empty without either."""
     owners, (owner,) = found["metadata"].get("ownerReferences") or (), wanted["metadata"]["ownerReferences"]
     others = [one for one in owners if one["kind"] != LEADER_LEASE.name]
@@ -147,7 +147,7 @@ def _port_key(port: Json) -> tuple[int, str]:
     return port["port"], port["protocol"]
 
 
-def _metadata(seen: Observed, name: str, labels: dict[str, str]) -> Json:
+def _build_metadata(seen: Observed, name: str, labels: dict[str, str]) -> Json:
     owner = seen.body["metadata"]
     return {
         "name": name,
@@ -166,7 +166,7 @@ def _metadata(seen: Observed, name: str, labels: dict[str, str]) -> Json:
     }
 
 
-def _service(seen: Observed, service: LeaderService) -> Json:
+def _build_service(seen: Observed, service: LeaderService) -> Json:
     ports = [
         {"name": p.name, "port": p.port, "targetPort": p.target_port or p.port, "protocol": p.protocol}
         for p in service.ports
@@ -175,20 +175,20 @@ def _service(seen: Observed, service: LeaderService) -> Json:
     return {
         "apiVersion": SERVICE.api_version,
         "kind": SERVICE.name,
-        "metadata": {**_metadata(seen, service.name, {}), "annotations": {ANNOTATION_PORTS: names}},
+        "metadata": {**_build_metadata(seen, service.name, {}), "annotations": {ANNOTATION_PORTS: names}},
         "spec": {"ports": ports},
     }
 
 
-def _family(service: Child, endpoints: Child) -> str:
+def _address_family(service: Child, endpoints: Child) -> str:
     """Return the address family that an EndpointSlice must have: that of its Service, if there is one."""
     if isinstance(service, dict):
         return str(((service.get("spec") or {}).get("ipFamilies") or ("IPv4",))[0])
     return str(endpoints["addressType"]) if isinstance(endpoints, dict) else "IPv4"
 
 
-def _endpoint_slice(seen: Observed, service: LeaderService) -> Json:
-    pod, family = seen.holder_pod, _family(seen.service, seen.endpoints)
+def _build_endpoint_slice(seen: Observed, service: LeaderService) -> Json:
+    pod, family = seen.holder_pod, _address_family(seen.service, seen.endpoints)
     endpoints = []
     address = pod.address(family) if pod is not None else ""
     if pod is not None and address and not pod.is_over:
@@ -208,7 +208,7 @@ def _endpoint_slice(seen: Observed, service: LeaderService) -> Json:
     return {
         "apiVersion": ENDPOINT_SLICE.api_version,
         "kind": ENDPOINT_SLICE.name,
-        "metadata": _metadata(seen, slice_name(service), labels),
+        "metadata": _build_metadata(seen, slice_name(service), labels),
         "addressType": family,
         "endpoints": endpoints,
         "ports": [{"name": p.name, "port": p.target_port or p.port, "protocol": p.protocol} for p in service.ports],
@@ -218,7 +218,7 @@ def _endpoint_slice(seen: Observed, service: LeaderService) -> Json:
 # --- role labels and the mirror Lease ------------------------------------------------------------------------
 
 
-def _roles(seen: Observed) -> list[Label]:
+def _plan_role_labels(seen: Observed) -> list[Label]:
     """Return the role label changes. The old leader comes first, so that two pods are not labelled leader."""
     changes = []
     for pod in seen.pods:
@@ -237,7 +237,7 @@ def _roles(seen: Observed) -> list[Label]:
     return sorted(changes, key=lambda change: change.role == "leader")
 
 
-def _mirror(seen: Observed) -> Iterator[Action]:
+def _plan_mirror_lease(seen: Observed) -> Iterator[Action]:
     if isinstance(seen.lease, Foreign):
         return
     status = seen.body.get("status") or {}
@@ -248,7 +248,7 @@ def _mirror(seen: Observed) -> Iterator[Action]:
     acquired = seen.latest.get("acquireTime") if holder is not None else None
     spec["holderIdentity"] = holder.name if holder is not None else None
     spec["acquireTime"] = acquired.replace("Z", "000Z") if acquired else None
-    metadata = _metadata(seen, seen.body["metadata"]["name"], {})
+    metadata = _build_metadata(seen, seen.body["metadata"]["name"], {})
     metadata["annotations"] = {ANNOTATION_HINT: HINT, f"{GROUP}/term": str(latest_term(seen.history, status))}
     wanted = {"apiVersion": LEASE.api_version, "kind": LEASE.name, "metadata": metadata, "spec": spec}
-    yield from _write(LEASE, seen.lease, wanted)
+    yield from _plan_write(LEASE, seen.lease, wanted)

@@ -33,7 +33,7 @@ from leaderlease.parsing.times import format_duration
 
 def plan_status(seen: Observed) -> list[Action]:
     """Return the Events, and then the status, which says that they were reported; nothing if it is up to date."""
-    status, old = _status(seen), seen.body.get("status") or {}
+    status, old = _build_status(seen), seen.body.get("status") or {}
     if is_same_status(status, old, ignored="quorum"):
         return []
     pods = {pod.name: pod for pod in (*seen.pods, *((seen.holder_pod,) if seen.holder_pod else ()))}
@@ -52,7 +52,7 @@ def plan_status(seen: Observed) -> list[Action]:
     return [*actions, patch]
 
 
-def _status(seen: Observed) -> Json:
+def _build_status(seen: Observed) -> Json:
     old = seen.body.get("status") or {}
     generation = seen.body["metadata"].get("generation", 1)
     is_declared = seen.is_declared_known and seen.declared == seen.wanted
@@ -81,12 +81,12 @@ def _status(seen: Observed) -> Json:
     elif "quorum" in old:
         total = old["quorum"].get("total", 0)
         status["quorum"] = {**QuorumView(total=total).counts, "summary": f"0/{total}"}
-    conditions = _conditions(seen, is_declared)
+    conditions = _build_conditions(seen, is_declared)
     status["conditions"] = merge(old.get("conditions") or [], conditions, generation, seen.now)
     return status
 
 
-def _conditions(seen: Observed, is_declared: bool) -> list[Condition]:
+def _build_conditions(seen: Observed, is_declared: bool) -> list[Condition]:
     quorum, elected, stalled = _quorum_condition(seen), _elected_condition(seen), _stalled_condition(seen)
     if stalled is not None:
         ready = Condition(READY, FALSE, stalled.reason, stalled.message)
@@ -144,7 +144,7 @@ def _elected_condition(seen: Observed) -> Condition:
         return Condition(
             LEADER_ELECTED, FALSE, seen.spec.mode, f"no leader: mode {seen.spec.mode} admits no new holder"
         )
-    if refused := _refused(seen):
+    if refused := _explain_refusal(seen):
         return Condition(LEADER_ELECTED, FALSE, "NotAdmitted", refused)
     if not history.terms:
         return Condition(LEADER_ELECTED, FALSE, "NoCandidate", "no candidate has requested this lease yet")
@@ -156,7 +156,7 @@ def _elected_condition(seen: Observed) -> Condition:
     return Condition(LEADER_ELECTED, FALSE, "NoLeader", message)
 
 
-def _refused(seen: Observed) -> str:
+def _explain_refusal(seen: Observed) -> str:
     """Return why the nodes refuse all candidate pods; empty if they admit one, or if there are none."""
     asking = [pod for pod in seen.pods if seen.body["metadata"]["name"] in pod.injected and not pod.is_over]
     if any(is_admitted(seen.wanted, pod) for pod in asking):

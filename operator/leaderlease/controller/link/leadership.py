@@ -97,11 +97,11 @@ class Leadership:
         """Campaign until cancelled, then release the lease."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._reporter.run(self._is_blind))
-            group.create_task(self._announce())
+            group.create_task(self._announce_write_access())
             group.create_task(self._campaign())
             group.create_task(self._keep_declared())
 
-    async def _announce(self) -> None:
+    async def _announce_write_access(self) -> None:
         while True:
             was_announced, self._is_announced = self._is_announced, self.can_write_status()
             if self._is_announced and not was_announced:
@@ -122,10 +122,10 @@ class Leadership:
                 if link.client is None:
                     continue
                 try:
-                    await self._hold(link)
+                    await self._hold_lease(link)
                 except LeaseRefused:
                     # The quorum is new, or the declaration was withdrawn.
-                    await self._declare(link)
+                    await self._declare_lease(link)
                 except LeaderLeaseError as error:
                     logger.info("%s: %s", self.name, error)
                 await asyncio.sleep(RETRY_S)
@@ -150,15 +150,15 @@ class Leadership:
                 logger.debug("%s: its declaration cannot be read: %s", self.name, error)
                 continue
             if found.spec is None:
-                await self._declare(link)
+                await self._declare_lease(link)
 
-    async def _declare(self, link: QuorumLink) -> None:
+    async def _declare_lease(self, link: QuorumLink) -> None:
         try:
             await link.declare(self.name, Spec(LEASE_DURATION_MS, source=SOURCE))
         except LeaderLeaseError as error:
             logger.warning("%s: cannot be declared: %s", self.name, error)
 
-    async def _hold(self, link: QuorumLink) -> None:
+    async def _hold_lease(self, link: QuorumLink) -> None:
         client = link.client
         if client is None:
             return

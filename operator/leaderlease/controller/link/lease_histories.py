@@ -70,7 +70,7 @@ class LeaseHistories:
         """Forget everything, because the quorum was recreated."""
         self._histories.clear()
         for name in list(self._doubts):
-            self._settle(name)
+            self._clear_doubt(name)
 
     async def follow(self, client: Client) -> None:
         """Watch all leases until cancelled."""
@@ -86,7 +86,7 @@ class LeaseHistories:
         finally:
             reads = list(self._reads.values())
             for name in list(self._doubts):
-                self._settle(name)
+                self._clear_doubt(name)
             await asyncio.gather(*reads, return_exceptions=True)
 
     def take(self, client: Client, transition: Transition) -> None:
@@ -95,14 +95,14 @@ class LeaseHistories:
         if transition.kind not in DECISIONS:
             if self._is_irrelevant(name, transition.holder):
                 self._store(name, apply_transition(before, transition))
-            elif not _agrees(before, transition.term, transition.holder):
-                self._doubt(client, name, transition if transition.holder is None else None)
+            elif not _matches_history(before, transition.term, transition.holder):
+                self._start_doubt(client, name, transition if transition.holder is None else None)
             return
         if transition.kind == "acquired" and transition.term > before.term:
             before = with_expiry(before, self._doubts.get(name, Doubt()))
         after = apply_transition(before, transition)
         if after != self.get(name):
-            self._settle(name)
+            self._clear_doubt(name)
             self._store(name, after)
 
     async def compare(self, client: Client) -> None:
@@ -115,9 +115,9 @@ class LeaseHistories:
         for name in {*listed, *self._histories} - self._doubts.keys():
             info, history = listed.get(name), self.get(name)
             if self._is_irrelevant(name, info.holder if info is not None else None):
-                self._take_listed(name, info)
-            elif history.holder is not None if info is None else not _agrees(history, info.term, info.holder):
-                self._doubt(client, name, None)
+                self._store_listed(name, info)
+            elif history.holder is not None if info is None else not _matches_history(history, info.term, info.holder):
+                self._start_doubt(client, name, None)
 
     async def confirm(self, client: Client, declared: list[str]) -> None:
         """Read from a majority each lease that is declared or held (rule 4).
@@ -132,7 +132,7 @@ class LeaseHistories:
             for name in names:
                 info = listed.get(name)
                 if self._is_irrelevant(name, info.holder if info is not None else None):
-                    self._take_listed(name, info)
+                    self._store_listed(name, info)
                 else:
                     await self._confirm_one(client, name, info)
 
@@ -142,21 +142,21 @@ class LeaseHistories:
 
     async def _confirm_one(self, client: Client, name: str, listed: LeaseInfo | None) -> None:
         before = self.get(name)
-        info = await _read_patiently(client, name)
+        info = await _read_with_retries(client, name)
         if self.get(name) != before:
             return  # A decision or a later read has overtaken this one.
         if info is not None and info.state == "in transition" and before == EMPTY:
-            self._take_listed(name, listed)  # One node's opinion is closer than "never held".
+            self._store_listed(name, listed)  # One node's opinion is closer than "never held".
         history, doubt = resolve(self.get(name), Doubt(self._doubts.get(name, Doubt()).end), info, time.monotonic())
         self._store(name, history)
         if doubt is not None:
-            self._doubt(client, name, None)
+            self._start_doubt(client, name, None)
 
     def _is_irrelevant(self, name: str, holder: Holder | None) -> bool:
         """Return whether a lease needs no read: there may be very many that are vacant and have no LeaderLease."""
         return holder is None and self.get(name).holder is None and not self._is_declared(name)
 
-    def _take_listed(self, name: str, info: LeaseInfo | None) -> None:
+    def _store_listed(self, name: str, info: LeaseInfo | None) -> None:
         if info is None:
             self._histories.pop(name, None)
         else:
@@ -167,25 +167,25 @@ class LeaseHistories:
             self._histories[name] = history
             self._on_lease(name)
 
-    def _settle(self, name: str) -> None:
+    def _clear_doubt(self, name: str) -> None:
         if self._doubts.pop(name, None) is not None:
             self._reads.pop(name).cancel()
 
-    def _doubt(self, client: Client, name: str, end: Transition | None) -> None:
+    def _start_doubt(self, client: Client, name: str, end: Transition | None) -> None:
         """Begin to ask. A read that is under way is cancelled, because its answer may be older than this doubt."""
         known = self._doubts.get(name, Doubt()).end
         is_known_better = known is not None and (end is None or (end.term == known.term and known.kind == "expired"))
-        self._settle(name)
+        self._clear_doubt(name)
         self._doubts[name] = Doubt(known if is_known_better else end)
-        self._reads[name] = asyncio.get_running_loop().create_task(self._ask(client, name))
+        self._reads[name] = asyncio.get_running_loop().create_task(self._resolve_doubt(client, name))
 
-    async def _ask(self, client: Client, name: str) -> None:
+    async def _resolve_doubt(self, client: Client, name: str) -> None:
         for attempts in count():
             info = None
             try:
                 async with self._reading:
                     before = self.get(name)
-                    info = await _read(client, name)
+                    info = await _read_lease(client, name)
             except LeaderLeaseError as error:
                 logger.debug("quorum %s: %s could not be read: %s", self._quorum, name, error)
                 # The nodes may restart, which begins their timers again.
@@ -201,18 +201,18 @@ class LeaseHistories:
             await asyncio.sleep(again_in_s(info, attempts))
 
 
-def _agrees(history: LeaseHistory, term: int, holder: Holder | None) -> bool:
+def _matches_history(history: LeaseHistory, term: int, holder: Holder | None) -> bool:
     return (history.term, history.holder) == (term, holder)
 
 
-async def _read_patiently(client: Client, name: str) -> LeaseInfo | None:
+async def _read_with_retries(client: Client, name: str) -> LeaseInfo | None:
     for _ in range(CONFIRM_ATTEMPTS - 1):
         with contextlib.suppress(QuorumUnavailable):
-            return await _read(client, name)
-    return await _read(client, name)
+            return await _read_lease(client, name)
+    return await _read_lease(client, name)
 
 
-async def _read(client: Client, name: str) -> LeaseInfo | None:
+async def _read_lease(client: Client, name: str) -> LeaseInfo | None:
     """Read one lease from a majority. A name that this version refuses cannot belong to a LeaderLease."""
     try:
         return await client.get(name)

@@ -45,7 +45,7 @@ REPORT_PAUSE_S: Final = 0.05
 logger = logging.getLogger("leaderlease.operator.quorum")
 
 
-class _MadeAnew(Exception):
+class _QuorumRecreated(Exception):
     """None of the known members is in the quorum (rule 3)."""
 
 
@@ -125,7 +125,7 @@ class QuorumLink:
     @property
     def quorum(self) -> Quorum:
         """Its members; raises ``LeaderLeaseError`` without a connection."""
-        return self._connected().quorum
+        return self._require_client().quorum
 
     def history(self, name: str) -> LeaseHistory:
         """Return the known terms of a lease."""
@@ -164,7 +164,7 @@ class QuorumLink:
         """Take in whether the record shows that too many disks are lost; None if there is no record."""
         is_changed, self._is_lost = is_lost != self._is_lost, is_lost
         if is_changed and not self.settled_view.is_available and self.view != QuorumView():
-            self._see(self.view, is_settled=not self.view.is_available)
+            self._update_view(self.view, is_settled=not self.view.is_available)
 
     # --- declarations ----------------------------------------------------------------------------------------
 
@@ -183,24 +183,24 @@ class QuorumLink:
         Raises:
             LeaderLeaseError: It may not have been written, or another replica has declared something since we read.
         """
-        client = self._connected()
-        after = await self._generation(client, name)
+        client = self._require_client()
+        after = await self._read_generation(client, name)
         await declare_spec(client, name, spec, after=after)
         if self.declared is not None:
             self.declared[name] = spec
 
     async def step_down(self, name: str, successor: str, term: int) -> None:
         """Ask the holder of a term to step down for another; raises as :meth:`declare`."""
-        await self._connected().step_down(name, successor, term=term or None)
+        await self._require_client().step_down(name, successor, term=term or None)
 
     async def withdraw(self, name: str) -> None:
         """Withdraw a declaration; raises as :meth:`declare`."""
-        client = self._connected()
-        await client.withdraw(name, after=await self._generation(client, name))
+        client = self._require_client()
+        await client.withdraw(name, after=await self._read_generation(client, name))
         if self.declared is not None:
             self.declared.pop(name, None)
 
-    async def _generation(self, client: Client, name: str) -> int | None:
+    async def _read_generation(self, client: Client, name: str) -> int | None:
         """Return the generation to replace. Raise ``LeaseRefused`` if the declaration has changed since the plan."""
         found = await client.declaration(name)
         if self.declared is not None and self.declared.get(name) != found.spec:
@@ -212,7 +212,7 @@ class QuorumLink:
             )
         return found.generation
 
-    def _connected(self) -> Client:
+    def _require_client(self) -> Client:
         if self.client is None:
             raise LeaderLeaseError(f"quorum {self.name!r}: not connected: {self.view.error}")
         return self.client
@@ -228,32 +228,32 @@ class QuorumLink:
                     logger.info("quorum %s: connected to %s", self.name, client.endpoint)
                     # The client remembers the latest era and the members' endpoints, so it is never replaced.
                     while True:
-                        await self._serve(client)
+                        await self._follow_quorum(client)
             except LeaderLeaseError as error:
-                self._lost(str(error), is_blank([error]))
+                self._mark_unreachable(str(error), is_blank([error]))
             finally:
                 self.client = None
                 self.connected.clear()
             await asyncio.sleep(RETRY_S)
 
-    async def _serve(self, client: Client) -> None:
+    async def _follow_quorum(self, client: Client) -> None:
         """Follow a quorum until it turns out to be recreated. The next call reads everything again."""
-        self._outdate()
+        self._mark_outdated()
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._poll(client))
-                group.create_task(self._report(client))
+                group.create_task(self._report_unready_pods(client))
                 await self._read_declared(client)
                 group.create_task(self._histories.follow(client))
                 group.create_task(self._keep_current(client))
-        except* _MadeAnew:
+        except* _QuorumRecreated:
             logger.warning("quorum %s: recreated with new members: terms start at 1 again", self.name)
 
     async def _read_declared(self, client: Client) -> None:
         """Wait for the declarations, which say which leases matter."""
         while True:
             try:
-                self._know(await client.status())
+                self._record_members(await client.status())
                 self.declared = await client.declared()
             except LeaderLeaseError as error:
                 logger.warning("quorum %s: the declarations cannot be read: %s", self.name, error)
@@ -270,27 +270,27 @@ class QuorumLink:
                 logger.debug("quorum %s: the leases cannot be read: %s", self.name, error)
                 await asyncio.sleep(RETRY_S)
                 if not self.is_history_known:
-                    self._outdate()
+                    self._mark_outdated()
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(self._histories.compare_every_s):
                     await self._outdated.wait()
 
-    def _outdate(self) -> None:
+    def _mark_outdated(self) -> None:
         self.is_history_known = False
         self._outdated.set()
 
-    def _know(self, status: NodeStatus) -> None:
+    def _record_members(self, status: NodeStatus) -> None:
         """Record the members (rule 3)."""
         before = self.members
         self.members = frozenset({status.member, *(uid for _, uid, _, _ in status.peers)})
         if before and not before & self.members:
             self._histories.clear()
-            self._outdate()
-            raise _MadeAnew
+            self._mark_outdated()
+            raise _QuorumRecreated
 
     async def _read_all(self, client: Client) -> None:
         status = await client.status()
-        self._know(status)
+        self._record_members(status)
         if not status.is_quorum_available:
             raise LeaderLeaseError("too few nodes answer")
         self._outdated.clear()
@@ -307,24 +307,24 @@ class QuorumLink:
             try:
                 async with asyncio.timeout(POLL_TIMEOUT_S):
                     status = await client.status()
-                    self._know(status)
-                    view = await self._view_of(client, status)
+                    self._record_members(status)
+                    view = await self._build_view(client, status)
             except (LeaderLeaseError, TimeoutError) as error:
                 misses += 1
                 if misses >= MISSES_MAX:
                     answers = await client.status_all(timeout=POLL_TIMEOUT_S)
-                    self._lost(str(error) or "no answer in time", is_blank(answers.values()))
+                    self._mark_unreachable(str(error) or "no answer in time", is_blank(answers.values()))
                     latest = self.view
             else:
                 misses = 0
                 if polls % MEMBERS_EVERY == 0 or view.members != self.view.members:
-                    view = await self._with_members(view)
+                    view = await self._add_member_details(view)
                 polls += 1
-                self._see(view, is_settled=view.numbers == latest.numbers or not self.settled_view.is_known)
+                self._update_view(view, is_settled=view.numbers == latest.numbers or not self.settled_view.is_known)
                 latest = view
             await asyncio.sleep(POLL_S)
 
-    async def _report(self, client: Client) -> None:
+    async def _report_unready_pods(self, client: Client) -> None:
         """Report to one node which pods are not ready; it informs the others."""
         while True:
             self._readiness_changed.clear()
@@ -339,7 +339,7 @@ class QuorumLink:
                     await self._readiness_changed.wait()
             await asyncio.sleep(REPORT_PAUSE_S)
 
-    async def _view_of(self, client: Client, status: NodeStatus) -> QuorumView:
+    async def _build_view(self, client: Client, status: NodeStatus) -> QuorumView:
         """Describe the quorum. Learners, and the floor of a new epoch, take a second request."""
         view = view_of(status, self.view)
         if not status.learners and (status.epoch == 1 or self._floor_of == (status.cluster, status.epoch)):
@@ -360,7 +360,7 @@ class QuorumLink:
         endpoints = member_endpoints(self.endpoints, self._stateful_set, view)
         return await leaderlease.connect(endpoints, **self._options).status_all(timeout=POLL_TIMEOUT_S)
 
-    async def _with_members(self, view: QuorumView) -> QuorumView:
+    async def _add_member_details(self, view: QuorumView) -> QuorumView:
         answers = await self._ask_members(view)
         known = {one.member: one for one in answers.values() if isinstance(one, NodeStatus)}
         members = []
@@ -377,17 +377,17 @@ class QuorumLink:
         )
         return msgspec.structs.replace(view, members=tuple(members), strangers=strangers)
 
-    def _lost(self, why: str, is_lost: bool) -> None:
+    def _mark_unreachable(self, why: str, is_lost: bool) -> None:
         view = msgspec.structs.replace(self.view, is_known=False, is_available=False, error=why, is_lost=is_lost)
-        self._see(view, is_settled=True)
+        self._update_view(view, is_settled=True)
 
-    def _see(self, view: QuorumView, *, is_settled: bool) -> None:
+    def _update_view(self, view: QuorumView, *, is_settled: bool) -> None:
         if self._is_lost is not None:
             view = msgspec.structs.replace(view, is_lost=self._is_lost and not view.is_available)
         before = self.view.is_available, self.settled_view.shown
         is_outage = is_settled and self.settled_view.is_available and not view.is_available
         if is_outage or (self.view.cluster and (view.cluster, view.era) != (self.view.cluster, self.view.era)):
-            self._outdate()
+            self._mark_outdated()
         self.view = view
         if is_settled:
             self.settled_view = view

@@ -65,11 +65,10 @@ def apply_transition(history: LeaseHistory, transition: Transition) -> LeaseHist
     if transition.term < history.term or transition.term == 0:
         return history
     if transition.holder is None:
-        return _ended(
-            history, term=transition.term, reason=_REASONS.get(transition.kind, "Unknown"), at_ms=transition.at_ms
-        )
+        reason = _REASONS.get(transition.kind, "Unknown")
+        return _record_end(history, term=transition.term, reason=reason, at_ms=transition.at_ms)
     is_news = transition.kind in ("acquired", "transferred")
-    return _held(
+    return _record_holder(
         history,
         term=transition.term,
         holder=transition.holder,
@@ -83,34 +82,29 @@ def apply_info(history: LeaseHistory, info: LeaseInfo) -> LeaseHistory:
     if info.term < history.term or info.term == 0 or info.state == "in transition":
         return history
     if info.holder is None:
-        return _ended(history, term=info.term, reason="Unknown", at_ms=0)
-    return _held(history, term=info.term, holder=info.holder, acquired_ms=info.acquired_at_ms, kind="acquired")
+        return _record_end(history, term=info.term, reason="Unknown", at_ms=0)
+    return _record_holder(history, term=info.term, holder=info.holder, acquired_ms=info.acquired_at_ms, kind="acquired")
 
 
 def end_term(history: LeaseHistory) -> LeaseHistory:
     """End the present term, if there is one, for an unknown reason."""
-    return _ended(history, term=history.term, reason="Unknown", at_ms=0) if history.holder is not None else history
+    return _record_end(history, term=history.term, reason="Unknown", at_ms=0) if history.holder is not None else history
 
 
-def _ended(history: LeaseHistory, term: int, reason: str, at_ms: int) -> LeaseHistory:
+def _record_end(history: LeaseHistory, term: int, reason: str, at_ms: int) -> LeaseHistory:
     if not history.terms or history.term < term:
-        return _push(
-            history, Term(term, holder=None, acquired_ms=0, ended_ms=at_ms, reason=reason), reason="Unknown", at_ms=0
-        )
+        ended = Term(term, holder=None, acquired_ms=0, ended_ms=at_ms, reason=reason)
+        return _add_term(history, ended, reason="Unknown", at_ms=0)
     latest = history.terms[0]
     if latest.reason:
         return history
     return LeaseHistory((msgspec.structs.replace(latest, ended_ms=at_ms, reason=reason), *history.terms[1:]))
 
 
-def _held(history: LeaseHistory, term: int, holder: Holder, acquired_ms: int, kind: str) -> LeaseHistory:
+def _record_holder(history: LeaseHistory, term: int, holder: Holder, acquired_ms: int, kind: str) -> LeaseHistory:
     if history.term < term:
-        return _push(
-            history,
-            Term(term, holder, acquired_ms),
-            reason="Transferred" if kind == "transferred" else "Unknown",
-            at_ms=acquired_ms,
-        )
+        reason = "Transferred" if kind == "transferred" else "Unknown"
+        return _add_term(history, Term(term, holder, acquired_ms), reason=reason, at_ms=acquired_ms)
     latest = history.terms[0]
     if latest.holder is not None and latest.holder.nonce != holder.nonce:
         # A quorum grants a term once, so this is a new quorum, and the known state belongs to the previous one.
@@ -120,7 +114,7 @@ def _held(history: LeaseHistory, term: int, holder: Holder, acquired_ms: int, ki
     return LeaseHistory((Term(term, holder, known_ms), *history.terms[1:]))
 
 
-def _push(history: LeaseHistory, new: Term, reason: str, at_ms: int) -> LeaseHistory:
+def _add_term(history: LeaseHistory, new: Term, reason: str, at_ms: int) -> LeaseHistory:
     older = history.terms
     if older and not older[0].reason:
         older = (msgspec.structs.replace(older[0], ended_ms=at_ms, reason=reason), *older[1:])

@@ -130,7 +130,7 @@ class Reporter:
         body = self._cache.get(LEADER_QUORUM, "", self._quorum)
         if time.monotonic() >= self._unopposed_s and (body is None or self._is_refused):
             return True
-        found = self._found(body)
+        found = self._read_annotation(body)
         # The cache may already know that another replica has taken over.
         return self._standing.role is Role.REPORTER and (found == self._name + REPORTS or found.endswith(CLAIMS))
 
@@ -141,7 +141,7 @@ class Reporter:
             if (blind := is_blind()) is not None:
                 await self._step(is_blind=blind)
 
-    def _found(self, body: Json | None) -> str:
+    def _read_annotation(self, body: Json | None) -> str:
         return str(((body or {}).get("metadata", {}).get("annotations") or {}).get(self._annotation, ""))
 
     async def _step(self, *, is_blind: bool) -> None:
@@ -151,24 +151,24 @@ class Reporter:
         if not self._api.is_reachable:
             self._unanswered_s = now_s
         if body is None:
-            self._do_without(is_blind=is_blind)
+            self._proceed_without_annotation(is_blind=is_blind)
             return
         objection_s = max(OBJECTION_S, self._unanswered_s + OBJECTION_LONG_S - now_s)
-        found = self._found(body)
+        found = self._read_annotation(body)
         standing, wanted = decide(
             self._standing, found, name=self._name, is_blind=is_blind, now_s=now_s, objection_s=objection_s
         )
-        if wanted != found and (now_s < self._retry_s or not await self._write(body, wanted)):
+        if wanted != found and (now_s < self._retry_s or not await self._write_annotation(body, wanted)):
             return
         if standing.role is Role.REPORTER and self._standing.role is not Role.REPORTER:
             logger.warning("quorum %s: no replica reaches a majority, and this one reports that", self._quorum)
         self._standing, self._unopposed_s = standing, math.inf
 
-    def _do_without(self, *, is_blind: bool) -> None:
+    def _proceed_without_annotation(self, *, is_blind: bool) -> None:
         if is_blind:
             self._unopposed_s = min(self._unopposed_s, time.monotonic() + OBJECTION_S)
 
-    async def _write(self, body: Json, wanted: str) -> bool:
+    async def _write_annotation(self, body: Json, wanted: str) -> bool:
         """Store the annotation, or remove it; return whether that succeeded."""
         metadata: Json = {"annotations": {self._annotation: wanted or None}}
         if wanted:
@@ -183,11 +183,11 @@ class Reporter:
             refusal = str(error)
         else:
             self._cache.put(LEADER_QUORUM, stored)
-            if self._found(stored) == wanted:
+            if self._read_annotation(stored) == wanted:
                 self._is_refused = False
                 return True
             refusal = "an admission policy changes it"
         logger.warning("quorum %s: the annotation %s cannot be written: %s", self._quorum, self._annotation, refusal)
         self._is_refused, self._retry_s = True, time.monotonic() + PAUSE_MAX_S
-        self._do_without(is_blind=bool(wanted))
+        self._proceed_without_annotation(is_blind=bool(wanted))
         return False

@@ -92,7 +92,7 @@ def authenticator(mode: str = "tokens", wall_s: float = NOW_S, **keys: Any) -> A
     """Return one that has these keys."""
     made = Authenticator(NoRegisters(), mode, lambda: wall_s)  # type: ignore[arg-type]
     if keys:
-        made._take(Ballot(1, "1", 1), leaderlease_value(encode_keys(ISSUER, "leaderlease", jwks(**keys))))
+        made._store_keys(Ballot(1, "1", 1), leaderlease_value(encode_keys(ISSUER, "leaderlease", jwks(**keys))))
     return made
 
 
@@ -232,7 +232,7 @@ def after_changes(*issuers: str, key: Any = KEY) -> bytes:
 )
 def test_the_previous_issuer_is_accepted_for_a_while(key: Any, later_s: int, is_accepted: bool) -> None:
     made = authenticator(wall_s=NOW_S + later_s)
-    made._take(Ballot(1, "1", 1), leaderlease_value(after_changes(NEW_ISSUER, NEW_ISSUER, key=key)))
+    made._store_keys(Ballot(1, "1", 1), leaderlease_value(after_changes(NEW_ISSUER, NEW_ISSUER, key=key)))
     assert (made.identify(hello(token(now_s=NOW_S + later_s)), False) == POD) is is_accepted
 
 

@@ -54,7 +54,7 @@ _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(Spec)
 
 
-class _Writing(NamedTuple):
+class _WriteRequest(NamedTuple):
     """A write in progress. ``is_named``: the client said which generation it replaces."""
 
     key: str
@@ -65,7 +65,7 @@ class _Writing(NamedTuple):
     on_end: OnEnd
 
 
-class _UnderWay(NamedTuple):
+class _PendingWrite(NamedTuple):
     """The value that is being written to one register, and all callers that have asked for it."""
 
     body: bytes
@@ -95,23 +95,23 @@ class Declarations:
         self._known: dict[str, tuple[Ballot, int]] = {}
         """Ballot and generation of the latest declaration of each lease, even if it was withdrawn."""
         self._undeclared_until_ms: dict[str, int] = {}
-        self._writing: dict[str, _UnderWay] = {}
+        self._writing: dict[str, _PendingWrite] = {}
         for key, register in driver.acceptor.registers.items():
             if key.startswith(SPEC) and register.value is not None:
-                self._take(key, register.accepted, register.value)
+                self._store_declaration(key, register.accepted, register.value)
 
     def look_up(self, name: str, on_spec: OnSpec, *, is_sure: bool = False) -> None:
         """Find the declaration of a lease, here or at a majority; with ``is_sure`` always at a majority."""
         spec = self.declared.get(name)
         until_ms = self._undeclared_until_ms.get(name, 0)
         if is_sure:
-            self._reads.read(SPEC + name, lambda reading: self._found(name, reading, on_spec))
+            self._reads.read(SPEC + name, lambda reading: self._finish_lookup(name, reading, on_spec))
         elif spec is not None:
             on_spec(spec, "")
         elif until_ms > self._driver.ports.now_ms():
             on_spec(AUTOMATIC if self.is_automatic else None, "")
         else:
-            self._reads.read(SPEC + name, lambda reading: self._found(name, reading, on_spec))
+            self._reads.read(SPEC + name, lambda reading: self._finish_lookup(name, reading, on_spec))
 
     def page(self, prefix: str, after: str) -> tuple[tuple[tuple[str, Spec], ...], str]:
         """Return specifications that this node knows, in name order after ``after``, and where the next page begins."""
@@ -149,7 +149,7 @@ class Declarations:
             else:
                 on_end(0, "unknown", f"{key[len(SPEC) :]}: another declaration is being written; try again")
             return
-        self._writing[key] = _UnderWay(body, after, [on_end])
+        self._writing[key] = _PendingWrite(body, after, [on_end])
 
         def end(term: int, code: str, text: str) -> None:
             for tell in self._writing.pop(key).on_ends:
@@ -157,7 +157,7 @@ class Declarations:
 
         until_ms = driver.ports.now_ms() + WRITE_MAX_MS
         if after is not None:
-            self._write(_Writing(key, body, after=after, is_named=True, until_ms=until_ms, on_end=end))
+            self._propose_write(_WriteRequest(key, body, after=after, is_named=True, until_ms=until_ms, on_end=end))
             return
 
         def on_read(reading: Reading) -> None:
@@ -165,11 +165,11 @@ class Declarations:
                 end(0, "quorum", driver.quorum.missing(reading.answered))
             else:
                 term = reading.value.term if reading.value is not None else 0
-                self._write(_Writing(key, body, after=term, is_named=False, until_ms=until_ms, on_end=end))
+                self._propose_write(_WriteRequest(key, body, after=term, is_named=False, until_ms=until_ms, on_end=end))
 
         self._reads.read(key, on_read)
 
-    def _write(self, writing: _Writing) -> None:
+    def _propose_write(self, writing: _WriteRequest) -> None:
         driver = self._driver
         key, body, after, is_named, until_ms, on_end = writing
 
@@ -178,7 +178,7 @@ class Declarations:
             is_over = attempt.outcome in (Outcome.COMPLETED, Outcome.FAILED)
             if attempt.outcome is Outcome.CHOSEN and attempt.decision is not None:
                 if key.startswith(SPEC):
-                    self._take(key, attempt.ballot, attempt.decision.value)
+                    self._store_declaration(key, attempt.ballot, attempt.decision.value)
                 on_end(attempt.decision.value.term, "", "")
             elif is_over and seen is not None and seen.term > after and seen.body == body:
                 on_end(seen.term, "", "")
@@ -193,19 +193,19 @@ class Declarations:
                 )
             elif driver.ports.now_ms() < until_ms:
                 pause_ms = 1 + driver.ports.random() * WRITE_BACKOFF_MS
-                driver.ports.call_later(pause_ms, lambda: self._write(writing))
+                driver.ports.call_later(pause_ms, lambda: self._propose_write(writing))
             else:
                 text = f"{key[len(SPEC) :]}: {attempt.quorum.missing(attempt.accepted or attempt.promises)}; try again"
                 on_end(0, "unknown", text)
 
         driver.start(key, "", Write(body, after), end)
 
-    def _found(self, name: str, reading: Reading, on_spec: OnSpec) -> None:
+    def _finish_lookup(self, name: str, reading: Reading, on_spec: OnSpec) -> None:
         if reading.state is ReadState.UNAVAILABLE:
             on_spec(None, self._driver.quorum.missing(reading.answered))
             return
         if reading.value is not None:
-            self._take(SPEC + name, reading.ballot, reading.value)
+            self._store_declaration(SPEC + name, reading.ballot, reading.value)
         spec = self.declared.get(name)
         if spec is None:
             if len(self._undeclared_until_ms) >= UNDECLARED_MAX:
@@ -226,19 +226,19 @@ class Declarations:
                     self.on_change(name)
             elif register.accepted < ballot:
                 del self._known[name]
-                self._take(SPEC + name, register.accepted, register.value)
+                self._store_declaration(SPEC + name, register.accepted, register.value)
 
     def on_accepted(self, record: Record) -> None:
         """Handle a declaration that this member has accepted."""
         if record.key.startswith(SPEC) and record.value is not None:
-            self._take(record.key, record.accepted, record.value)
+            self._store_declaration(record.key, record.accepted, record.value)
 
     def on_learned(self, key: str, ballot: Ballot, value: Value) -> None:
         """Handle a declaration that others hold and this member had to refuse."""
         if key.startswith(SPEC):
-            self._take(key, ballot, value)
+            self._store_declaration(key, ballot, value)
 
-    def _take(self, key: str, ballot: Ballot, value: Value) -> None:
+    def _store_declaration(self, key: str, ballot: Ballot, value: Value) -> None:
         name = key[len(SPEC) :]
         if ballot < self._known.get(name, (ZERO, 0))[0]:
             # A newer declaration arrived while this read was in progress.
@@ -247,7 +247,7 @@ class Declarations:
         self._undeclared_until_ms.pop(name, None)
         before = self.declared.get(name)
         if value.body:
-            spec = self.declared[name] = _read(name, value.body)
+            spec = self.declared[name] = _decode_spec(name, value.body)
             self.longest_grant_ms = max(self.longest_grant_ms, (spec.duration_ms or 0) + spec.lock_delay_ms)
             if before is None:
                 self._names.added(name)
@@ -261,7 +261,7 @@ class Declarations:
             self.on_change(name)
 
 
-def _read(name: str, body: bytes) -> Spec:
+def _decode_spec(name: str, body: bytes) -> Spec:
     try:
         return _decoder.decode(body)
     except msgspec.DecodeError as error:

@@ -113,7 +113,7 @@ class Authenticator:
             self._ballot, self._keys, self._public = ZERO, None, {}
         elif register.accepted != self._ballot:
             self._ballot = ZERO
-            self._take(register.accepted, register.value)
+            self._store_keys(register.accepted, register.value)
 
     def identify(self, hello: wire.Hello, has_certificate: bool) -> Principal | str:
         """Return the client that sent a hello, or one sentence that says why it may not connect."""
@@ -123,9 +123,9 @@ class Authenticator:
             return "this quorum requires a ServiceAccount token or a client certificate of its CA"
         if self._keys is None:
             return "this node has not received the keys to verify tokens yet: is the operator running?"
-        return self._verify(hello.token, self._keys)
+        return self._verify_token(hello.token, self._keys)
 
-    def _verify(self, token: str, keys: Keys) -> Principal | str:
+    def _verify_token(self, token: str, keys: Keys) -> Principal | str:
         import jwt
 
         if len(token) > TOKEN_BYTES_MAX:
@@ -158,19 +158,19 @@ class Authenticator:
             return f"token: expired {now_s - ends_s:.0f} s ago"
         if begins_s - LEEWAY_S > now_s:
             return f"token: not valid yet, only in {begins_s - now_s:.0f} s; check the clocks"
-        return _pod_of(claims)
+        return _principal_from_claims(claims)
 
     def on_accepted(self, record: Record) -> None:
         """Use the keys that this member has accepted."""
         if record.key == KEYS_KEY and record.value is not None:
-            self._take(record.accepted, record.value)
+            self._store_keys(record.accepted, record.value)
 
     def on_learned(self, key: str, ballot: Ballot, value: Value) -> None:
         """Use the keys that others hold and this member had to refuse."""
         if key == KEYS_KEY:
-            self._take(ballot, value)
+            self._store_keys(ballot, value)
 
-    def _take(self, ballot: Ballot, value: Value) -> None:
+    def _store_keys(self, ballot: Ballot, value: Value) -> None:
         import jwt
 
         if ballot < self._ballot:
@@ -233,7 +233,7 @@ def admission_refusal(principal: Principal, name: str, spec: wire.Spec) -> str:
     return ""
 
 
-def _pod_of(claims: dict[str, Any]) -> Principal | str:
+def _principal_from_claims(claims: dict[str, Any]) -> Principal | str:
     try:
         kubernetes = claims["kubernetes.io"]
         return Principal(

@@ -31,22 +31,22 @@ def status_without_report(pod: Principal, message: wire.StatusRequest) -> str:
 
 def own_release(pod: Principal, message: wire.ReleaseRequest) -> str:
     """Allow a release in the pod's namespace. The nonce of carried locks is public, so it proves nothing (F8)."""
-    return administrators(pod, message) if message.nonce == CARRIED_NONCE else _in_namespace(pod, message.name)
+    return administrators(pod, message) if message.nonce == CARRIED_NONCE else _check_namespace(pod, message.name)
 
 
 def own_lease(pod: Principal, message: wire.StepDownRequest | wire.GetRequest | wire.VerifyRequest) -> str:
     """Allow a request about a lease of the pod's namespace."""
-    return _in_namespace(pod, message.name)
+    return _check_namespace(pod, message.name)
 
 
 def own_prefix(pod: Principal, message: wire.ListRequest | wire.WatchRequest) -> str:
     """Allow a request whose prefix matches only leases of the pod's namespace."""
-    return _in_namespace(pod, message.prefix)
+    return _check_namespace(pod, message.prefix)
 
 
 def own_pod(pod: Principal, message: wire.AcquireRequest) -> str:
     """Allow a pod to ask, under its own uid, for a lease of its namespace. The declaration must admit it, too."""
-    if text := _in_namespace(pod, message.name):
+    if text := _check_namespace(pod, message.name):
         return text
     if message.holder.pod_uid != pod.pod_uid:
         return f"{message.name}: pod uid {message.holder.pod_uid!r} does not belong to {pod}"
@@ -55,10 +55,10 @@ def own_pod(pod: Principal, message: wire.AcquireRequest) -> str:
 
 def own_leases(pod: Principal, message: wire.ResumeRequest) -> str:
     """Allow a request about leases of the pod's namespace. Only those that this pod holds are renewed."""
-    return next(filter(None, (_in_namespace(pod, name) for name, _, _ in message.leases)), "")
+    return next(filter(None, (_check_namespace(pod, name) for name, _, _ in message.leases)), "")
 
 
-def _in_namespace(pod: Principal, wanted: str) -> str:
+def _check_namespace(pod: Principal, wanted: str) -> str:
     if wanted.startswith(f"{pod.namespace}/"):
         return ""
     return f"{wanted or 'all leases'}: {pod} may use only leases of its own namespace"
