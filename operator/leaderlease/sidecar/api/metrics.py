@@ -39,26 +39,56 @@ def render(
     def add(name: str, kind: str, text: str, samples: Iterable[tuple[Mapping[str, str], float]]) -> None:
         lines.extend(_family(f"leaderlease_{name}", kind, text, samples))
 
-    add("is_leader", "gauge", "1 while this process leads.", ((n, float(v.is_leader())) for n, v in named))
-    add("term", "gauge", "Latest known term of the lease.", ((n, v.document().term) for n, v in named))
-    text = "Seconds until this process must stop leading if no renewal succeeds."
-    add("lease_remaining_seconds", "gauge", text, ((n, v.remaining_ms() / 1000) for n, v in named))
-    text = "1 while the state of the lease is recent enough to be reported."
-    add("lease_fresh", "gauge", text, ((n, float(not v.is_stale())) for n, v in named))
-    add("elected_total", "counter", "Elections won by this process.", ((n, v.elected) for n, v in named))
-    text = "Terms that this process lost without releasing them."
-    add("lost_total", "counter", text, ((n, v.lost) for n, v in named))
-    text = "Changes of the leader seen by this process."
-    add("transitions_total", "counter", text, ((n, v.changes) for n, v in named))
+    add(
+        "is_leader",
+        "gauge",
+        "1 while this process leads.",
+        ((labels, float(view.is_leader())) for labels, view in named),
+    )
+    add("term", "gauge", "Latest known term of the lease.", ((labels, view.document().term) for labels, view in named))
+    add(
+        "lease_remaining_seconds",
+        "gauge",
+        "Seconds until this process must stop leading if no renewal succeeds.",
+        ((labels, view.remaining_ms() / 1000) for labels, view in named),
+    )
+    add(
+        "lease_fresh",
+        "gauge",
+        "1 while the state of the lease is recent enough to be reported.",
+        ((labels, float(not view.is_stale())) for labels, view in named),
+    )
+    add(
+        "elected_total", "counter", "Elections won by this process.", ((labels, view.elected) for labels, view in named)
+    )
+    add(
+        "lost_total",
+        "counter",
+        "Terms that this process lost without releasing them.",
+        ((labels, view.lost) for labels, view in named),
+    )
+    add(
+        "transitions_total",
+        "counter",
+        "Changes of the leader seen by this process.",
+        ((labels, view.changes) for labels, view in named),
+    )
     if gate.config is not None:
-        text = "1 while the application is healthy, 0 while it is unhealthy or not checked yet."
-        add("app_healthy", "gauge", text, [({}, float(bool(gate.is_healthy)))])
-        text = "Health checks of the application."
-        add("app_checks_total", "counter", text, (({"result": r}, n) for r, n in gate.checks.items()))
+        add(
+            "app_healthy",
+            "gauge",
+            "1 while the application is healthy, 0 while it is unhealthy or not checked yet.",
+            [({}, float(bool(gate.is_healthy)))],
+        )
+        add(
+            "app_checks_total",
+            "counter",
+            "Health checks of the application.",
+            (({"result": result}, count) for result, count in gate.checks.items()),
+        )
     add("connected", "gauge", "1 while this process is connected to a node.", [({}, float(is_connected))])
-    text = "Responses of the HTTP API."
     codes = (({"code": str(code)}, count) for code, count in sorted(responses.items()))
-    add("http_responses_total", "counter", text, codes)
+    add("http_responses_total", "counter", "Responses of the HTTP API.", codes)
     add("event_streams", "gauge", "Open event streams.", [({}, streams)])
     add("log_lines_dropped_total", "counter", DROPPED_HELP, [({}, dropped_lines())])
     info = {"version": __version__, "python": ".".join(map(str, sys.version_info[:3]))}
@@ -66,8 +96,9 @@ def render(
     usage = resource.getrusage(resource.RUSAGE_SELF)
     cpu = usage.ru_utime + usage.ru_stime
     lines.extend(_family("process_cpu_seconds_total", "counter", "CPU time of this process.", [({}, cpu)]))
-    text = "Resident memory of this process."
-    lines.extend(_family("process_resident_memory_bytes", "gauge", text, [({}, resident_bytes())]))
+    lines.extend(
+        _family("process_resident_memory_bytes", "gauge", "Resident memory of this process.", [({}, resident_bytes())])
+    )
     return ("\n".join(lines) + "\n").encode()
 
 
