@@ -23,15 +23,8 @@ from fuzz.exchange import (
 )
 from fuzz.source import Source
 from leaderlease.client.transport.endpoints import Endpoint
-from leaderlease.http.server import (
-    BODY_BYTES_MAX,
-    HEADER_BYTES_MAX,
-    QUERY_FIELDS_MAX,
-    Request,
-    Response,
-    Server,
-    _Connection,
-)
+from leaderlease.http.messages import Request, Response
+from leaderlease.http.server import BODY_BYTES_MAX, HEADER_BYTES_MAX, QUERY_FIELDS_MAX, Server, _Connection
 from leaderlease.sidecar.agent import Sidecar
 from leaderlease.sidecar.config import SidecarConfig
 

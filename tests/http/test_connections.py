@@ -6,7 +6,8 @@ from collections.abc import Callable
 import pytest
 
 from leaderlease.http import server as http
-from leaderlease.http.server import Response, Server
+from leaderlease.http.messages import Response
+from leaderlease.http.server import Server
 
 
 async def _ends(writer: asyncio.StreamWriter, reader: asyncio.StreamReader) -> bytes:

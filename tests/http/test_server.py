@@ -12,7 +12,8 @@ import pytest
 import uvloop
 
 from leaderlease.http import server as http
-from leaderlease.http.server import Answer, Request, Response, Server
+from leaderlease.http.messages import Answer, Request, Response
+from leaderlease.http.server import Server
 
 GET = b"GET /%d HTTP/1.1\r\nHost: a\r\n\r\n"
 HANG_S = 30.0

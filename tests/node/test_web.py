@@ -14,7 +14,7 @@ from typing import Any, cast
 import pytest
 
 import leaderlease
-from leaderlease.http.server import Request
+from leaderlease.http.messages import Request
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.node.config import NodeConfig
 from leaderlease.node.node import Node

@@ -12,14 +12,23 @@ import asyncio
 import logging
 import re
 from collections import deque
-from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Awaitable
 from http import HTTPStatus
 from typing import Any, Final, cast
 from urllib.parse import parse_qsl, unquote
 
 import h11
-import msgspec
+
+from leaderlease.http.messages import (
+    QUOTED_CHARS_MAX,
+    Answer,
+    Handler,
+    HttpError,
+    Request,
+    Response,
+    Stream,
+    error_response,
+)
 
 HEADER_BYTES_MAX: Final = 64 << 10
 """Request line and headers together, with room for the cookies and tokens that browsers and proxies add."""
@@ -48,59 +57,6 @@ _QUOTED_BYTES: Final = re.compile(r""":? (bytearray\(|b['"]).*""", re.DOTALL)
 """The end of a message of h11, from where it quotes the request."""
 
 log = logging.getLogger("leaderlease.wire.http")  # users filter logs by this name
-
-
-@dataclass(slots=True)
-class Request:
-    """One request, complete."""
-
-    method: str
-    path: str
-    query: dict[str, str]
-    headers: Mapping[str, str]
-    body: bytes
-
-
-@dataclass(slots=True)
-class Response:
-    """One response, JSON by default. A HEAD response has a Content-Length only if the GET response has one."""
-
-    status: int
-    body: bytes
-    content_type: bytes = b"application/json"
-    headers: list[tuple[bytes, bytes]] = field(default_factory=list)
-    has_length: bool = True
-
-
-@dataclass(slots=True)
-class Stream:
-    """A streaming response. ``start`` receives a write function, and ``stop`` is called when the stream ends."""
-
-    start: Callable[[Callable[[bytes], None]], None]
-    stop: Callable[[], None]
-
-
-Answer = Response | Stream
-Handler = Callable[[Request], Answer | Awaitable[Answer]]
-
-
-class HttpError(Exception):
-    """An error that the server returns to the client, with a status and a reason."""
-
-    def __init__(self, status: int, text: str, headers: list[tuple[bytes, bytes]] | None = None) -> None:
-        super().__init__(text)
-        self.status = status
-        self.headers = headers or []
-
-
-def json_response(status: int, content: Any, headers: list[tuple[bytes, bytes]] | None = None) -> Response:
-    """Return a response with ``content`` encoded as JSON."""
-    return Response(status, msgspec.json.encode(content) + b"\n", headers=headers or [])
-
-
-def error_response(error: HttpError) -> Response:
-    """Return the error answer to a request."""
-    return json_response(error.status, {"error": str(error), "status": error.status}, error.headers)
 
 
 class Server:
@@ -351,11 +307,11 @@ class _Connection(asyncio.BufferedProtocol):
         try:
             answer = self._server.handler(_request(self._head, bytes(self._body)))
         except HttpError as error:
-            answer = error_response(error)
+            answer = error.response()
         except Exception:
             # A bug in a handler must not cost the lease.
             log.exception("a request failed")
-            answer = error_response(HttpError(500, BUG))
+            answer = error_response(500, BUG)
         if isinstance(answer, Response | Stream):
             self._respond(answer)
             return
@@ -366,11 +322,11 @@ class _Connection(asyncio.BufferedProtocol):
         try:
             answer = await answering
         except HttpError as error:
-            answer = error_response(error)
+            answer = error.response()
         except Exception:
             # A bug in a handler must not cost the lease.
             log.exception("a request failed")
-            answer = error_response(HttpError(500, BUG))
+            answer = error_response(500, BUG)
         self._task = None
         if self._is_open:
             self._respond(answer)
@@ -380,7 +336,7 @@ class _Connection(asyncio.BufferedProtocol):
             if self._server.streams < STREAMS_MAX:
                 self._open_stream(answer)
                 return
-            answer = error_response(HttpError(503, f"{STREAMS_MAX} streams are already open"))
+            answer = error_response(503, f"{STREAMS_MAX} streams are already open")
         self._server.counts[answer.status] = self._server.counts.get(answer.status, 0) + 1
         is_head = self._head is not None and self._head.method == b"HEAD"
         headers = [
@@ -429,7 +385,7 @@ class _Connection(asyncio.BufferedProtocol):
         """Answer an invalid request, and end the connection (rule 1)."""
         if self._transport is None or not self._is_open:
             return
-        answer = error_response(error)
+        answer = error.response()
         self._server.counts[error.status] = self._server.counts.get(error.status, 0) + 1
         head = f"HTTP/1.1 {error.status} {HTTPStatus(error.status).phrase}\r\n".encode()
         lines = (b"content-type: application/json", b"content-length: %d" % len(answer.body), b"connection: close")
@@ -473,6 +429,8 @@ def _request(head: h11.Request, body: bytes) -> Request:
     names = [name for name, _ in fields]
     for name in names:
         if names.count(name) > 1:
-            raise HttpError(400, f"the query has the field {name[:80]!r} twice")
+            raise HttpError(400, f"the query has the field {name[:QUOTED_CHARS_MAX]!r} twice")
     headers = {name.decode("ascii"): value.decode("latin-1") for name, value in head.headers}
-    return Request(head.method.decode("ascii"), unquote(path), dict(fields), headers, body)
+    return Request(
+        method=head.method.decode("ascii"), path=unquote(path), query=dict(fields), headers=headers, body=body
+    )

@@ -6,7 +6,8 @@ from typing import Any, cast
 
 import pytest
 
-from leaderlease.http.server import HttpError, Request, Response, Server
+from leaderlease.http.messages import HttpError, Request, Response
+from leaderlease.http.server import Server
 from leaderlease.sidecar.api.leases import Api, Parts
 
 LOCAL = "127.0.0.1:4040"

@@ -7,17 +7,28 @@ Rule 4: foreign web pages cannot make a browser change anything here.
 """
 
 import asyncio
-import ipaddress
 import logging
 from collections.abc import Awaitable, Callable
-from typing import Any, Final, Protocol
-from urllib.parse import urlsplit
+from typing import Final, Protocol, TypeVar
 
 import msgspec
 
 from leaderlease.client.sdk import Client
 from leaderlease.errors import ConfigError, LeaderLeaseError, NotHolder
-from leaderlease.http.server import Answer, HttpError, Request, Response, Server, Stream, json_response
+from leaderlease.http import probes
+from leaderlease.http.messages import (
+    QUOTED_CHARS_MAX,
+    Answer,
+    HttpError,
+    Request,
+    Response,
+    Stream,
+    error_response,
+    json_response,
+)
+from leaderlease.http.origin import check_origin
+from leaderlease.http.router import GET, POST, Route, Router, split_path
+from leaderlease.http.server import Server
 from leaderlease.parsing.names import parse_identity, parse_term
 from leaderlease.sidecar.api import metrics
 from leaderlease.sidecar.api.feed import Entry, Feed, event_id, frame, parse_event_id
@@ -27,14 +38,10 @@ from leaderlease.sidecar.view import View
 
 QUORUM_TIMEOUT_S: Final = 3.0
 """Timeout of a request to the quorum. After it, the API answers 503."""
-PATHS: Final = (
-    "/, /leader, /v1/leases, /v1/leases/{name}, /v1/leases/{name}/verify?term=N, /v1/events, "
-    "POST /v1/leases/{name}/release | step-down | transfer, /livez, /readyz, /metrics"
-)
 ACTIONS: Final = ("verify", "release", "step-down", "transfer")
-BROWSER_HEADERS: Final = ("origin", "referer", "sec-fetch-site")
-"""A browser sends Origin with every POST, and a page cannot remove it. Other programs send none of these."""
-_READS: Final = ("GET", "HEAD", "OPTIONS")
+READ: Final = (*GET, "OPTIONS")
+
+Result = TypeVar("Result")
 
 
 class Parts(Protocol):
@@ -69,15 +76,21 @@ class Api:
         self._host = host
         self._is_local = is_local
         self._first = next(iter(parts.candidates))
-        self._fixed: dict[str, Callable[[Request], Answer]] = {
-            "/": lambda request: self._document(self._asked(request).view),
-            "/leader": self._leader,
-            "/v1/leases": self._leases,
-            "/v1/events": self._events,
-            "/livez": lambda request: json_response(200, {"status": "ok"}),
-            "/readyz": lambda request: json_response(200, {"status": "ok"}),
-            "/metrics": self._metrics,
-        }
+        routes: list[Route[Answer | Awaitable[Answer]]] = [
+            Route(READ, "/", self._index),
+            Route(READ, "/leader", self._leader),
+            Route(READ, "/v1/leases", self._leases),
+            Route(READ, "/v1/leases/NAME", self._lease),
+            Route(READ, "/v1/leases/NAME/verify?term=N", self._on_verify),
+            Route(POST, "/v1/leases/NAME/release", self._on_release),
+            Route(POST, "/v1/leases/NAME/step-down", self._on_step_down),
+            Route(POST, "/v1/leases/NAME/transfer", self._on_transfer),
+            Route(READ, "/v1/events", self._events),
+            Route(READ, "/livez", probes.ok_as_json),
+            Route(READ, "/readyz", probes.ok_as_json),
+            Route(READ, "/metrics", self._metrics),
+        ]
+        self._router = Router(routes, split=self._split)
 
     def handle(self, request: Request) -> Answer | Awaitable[Answer]:
         """Answer one request.
@@ -85,40 +98,21 @@ class Api:
         Raises:
             HttpError: The request cannot be answered; the text says why.
         """
-        fixed = self._fixed.get(request.path)
-        if fixed is not None:
-            _allow(request, *_READS)
-            return fixed(request)
-        parts = self._split(request.path)
-        if parts[:3] != ["", "v1", "leases"] or len(parts) not in (4, 5):
-            raise HttpError(404, f"{request.path[:80]!r} does not exist; the paths are {PATHS}")
-        candidate = self._named(parts[3])
-        if len(parts) == 4:
-            _allow(request, *_READS)
-            return self._document(candidate.view, is_hint=True)
-        match parts[4]:
-            case "verify":
-                _allow(request, *_READS)
-                return self._verify(candidate.view, _term(request))
-            case "release" | "step-down" | "transfer" as action:
-                _allow(request, "POST")
-                if not self._is_local:
-                    raise HttpError(403, f"{action} is available only on the local address")
-                _check_origin(request, self._host)
-                if action == "release":
-                    return self._release(candidate, _successor_if_valid(request))
-                return self._step_down(candidate, _successor(request, is_needed=action == "transfer"))
-        raise HttpError(404, f"{request.path[:80]!r} does not exist; the paths are {PATHS}")
+        return self._router.handle(request)
 
     # --- reading ---------------------------------------------------------------------------------------------
 
     def _split(self, path: str) -> list[str]:
         """Split a path, keeping ``namespace/name`` as one part, unless it also reads as ``short name/action``."""
-        parts = path.split("/")
+        parts = split_path(path)
+        if not path.startswith("/v1/leases/"):
+            return parts
         name = "/".join(parts[3:5])
         is_full = any(one.view.name == name for one in self._parts.candidates.values())
         if is_full and not (parts[3] in self._parts.candidates and parts[4] in ACTIONS):
             parts[3:5] = [name]
+        # An unknown lease gets 404 with every method, so look it up before the router checks the method.
+        self._named(parts[3])
         return parts
 
     def _named(self, name: str) -> Candidate:
@@ -127,16 +121,20 @@ class Api:
         candidate = candidates.get(name) or next((one for one in candidates.values() if one.view.name == name), None)
         if candidate is None:
             known = ", ".join(self._parts.candidates)
-            raise HttpError(404, f"lease {name[:80]!r} does not belong to this sidecar; its leases are {known}")
+            raise HttpError(
+                404, f"lease {name[:QUOTED_CHARS_MAX]!r} does not belong to this sidecar; its leases are {known}"
+            )
         return candidate
 
     def _asked(self, request: Request) -> Candidate:
         return self._named(request.query.get("lease", self._first))
 
-    def _document(self, view: View, is_hint: bool = False) -> Response:
-        """Answer with the document: 503 if it is stale, except for requests that always return 200."""
-        document = view.document()
-        return json_response(503 if document.is_stale and not is_hint else 200, document)
+    def _index(self, request: Request) -> Answer:
+        document = self._asked(request).view.document()
+        return json_response(503 if document.is_stale else 200, document)
+
+    def _lease(self, request: Request, name: str) -> Answer:
+        return json_response(200, self._named(name).view.document())
 
     def _leader(self, request: Request) -> Answer:
         document = self._asked(request).view.document()
@@ -159,6 +157,9 @@ class Api:
             streams=sum(server.streams for server in parts.servers),
         )
         return Response(200, body, metrics.CONTENT_TYPE)
+
+    def _on_verify(self, request: Request, name: str) -> Awaitable[Answer]:
+        return self._verify(self._named(name).view, _term(request))
 
     async def _verify(self, view: View, term: int) -> Answer:
         verification = await _ask(self._parts.client.verify(view.name, term))
@@ -206,6 +207,24 @@ class Api:
 
     # --- acting ----------------------------------------------------------------------------------------------
 
+    def _on_release(self, request: Request, name: str) -> Awaitable[Answer]:
+        self._check_sender(request, "release")
+        return self._release(self._named(name), _successor_if_valid(request))
+
+    def _on_step_down(self, request: Request, name: str) -> Awaitable[Answer]:
+        self._check_sender(request, "step-down")
+        return self._step_down(self._named(name), _successor(request, is_needed=False))
+
+    def _on_transfer(self, request: Request, name: str) -> Awaitable[Answer]:
+        self._check_sender(request, "transfer")
+        return self._step_down(self._named(name), _successor(request, is_needed=True))
+
+    def _check_sender(self, request: Request, action: str) -> None:
+        """Reject a change that arrives at the read-only address, or from a foreign web page (rules 3 and 4)."""
+        if not self._is_local:
+            raise HttpError(403, f"{action} is available only on the local address")
+        check_origin(request, self._host)
+
     async def _step_down(self, candidate: Candidate, successor: str) -> Answer:
         view = candidate.view
         favour = f" in favour of {successor}" if successor else ""
@@ -234,13 +253,13 @@ class Api:
             end = (
                 f"the lease does not expire; to end it, run: leaderlease release {name} --revoke --term {released.term}"
             )
-            return json_response(504, {**content, "error": f"{lost}; {end}", "status": 504})
+            return error_response(504, f"{lost}; {end}", details=content)
         after = "one lease duration" if released.duration is None else f"{released.duration:g} s"
         text = f"{lost}; it expires {after} after its last renewal"
         return json_response(202, {**content, "reason": text})
 
 
-async def _ask(question: Awaitable[Any]) -> Any:
+async def _ask(question: Awaitable[Result]) -> Result:
     """Await a quorum request with a timeout, and convert failures to HTTP errors."""
     try:
         async with asyncio.timeout(QUORUM_TIMEOUT_S):
@@ -251,49 +270,6 @@ async def _ask(question: Awaitable[Any]) -> Any:
         raise HttpError(409, str(error)) from None
     except LeaderLeaseError as error:
         raise HttpError(503, str(error)) from None
-
-
-def _allow(request: Request, *methods: str) -> None:
-    if request.method not in methods:
-        allowed = ", ".join(methods)
-        text = f"{request.method} is not allowed for {request.path[:80]!r}; use {allowed}"
-        raise HttpError(405, text, [(b"allow", allowed.encode())])
-
-
-def _check_origin(request: Request, listens_at: str) -> None:
-    """Refuse requests of a browser for a foreign page, and foreign host names that point here (rule 4).
-
-    Other programs can use any host name, such as an alias or that of a proxy. So can a browser, if the server listens
-    on more than loopback.
-    """
-    if not any(name in request.headers for name in BROWSER_HEADERS):
-        return
-    origin = _host(request.headers["origin"]) if "origin" in request.headers else None
-    if origin is not None and _is_loopback(origin):
-        # A page of this machine. For a browser, localhost and 127.0.0.1 are different sites.
-        return
-    host = _host("//" + request.headers.get("host", ""))
-    if request.headers.get("sec-fetch-site", "") == "cross-site":
-        raise HttpError(403, "Sec-Fetch-Site: a web page of another site cannot make this request")
-    if origin is not None and origin != host:
-        raise HttpError(403, f"Origin: {origin[:80] or 'null'!r} is not allowed to make this request")
-    # A name without a dot resolves on this machine or its network, never through an attacker's DNS.
-    if _is_loopback(listens_at) and "." in host and host != listens_at and not _is_loopback(host):
-        raise HttpError(403, f"Host: {host[:80]!r} is not a name of {listens_at}")
-
-
-def _host(url: str) -> str:
-    try:
-        return urlsplit(url).hostname or ""
-    except ValueError:
-        return ""
-
-
-def _is_loopback(host: str) -> bool:
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost" or host.endswith(".localhost")
 
 
 def _term(request: Request) -> int:

@@ -1,0 +1,84 @@
+"""Requests, responses and errors, as handlers see them."""
+
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+import msgspec
+
+QUOTED_CHARS_MAX: Final = 80
+"""The longest part of a request that an error quotes."""
+
+
+@dataclass(slots=True)
+class Request:
+    """One request, complete."""
+
+    method: str
+    path: str
+    query: dict[str, str]
+    headers: Mapping[str, str]
+    body: bytes
+
+
+@dataclass(slots=True)
+class Response:
+    """One response, JSON by default. A HEAD response has a Content-Length only if the GET response has one."""
+
+    status: int
+    body: bytes
+    content_type: bytes = b"application/json"
+    headers: list[tuple[bytes, bytes]] = field(default_factory=list)
+    has_length: bool = True
+
+
+@dataclass(slots=True)
+class Stream:
+    """A streaming response. ``start`` receives a write function, and ``stop`` is called when the stream ends."""
+
+    start: Callable[[Callable[[bytes], None]], None]
+    stop: Callable[[], None]
+
+
+Answer = Response | Stream
+Handler = Callable[[Request], Answer | Awaitable[Answer]]
+
+
+class HttpError(Exception):
+    """An error that the server returns to the client, with a status and a reason."""
+
+    def __init__(self, status: int, text: str, headers: list[tuple[bytes, bytes]] | None = None) -> None:
+        super().__init__(text)
+        self.status = status
+        self.headers = headers or []
+
+    def response(self) -> Response:
+        """Return the response that reports this error."""
+        response = error_response(self.status, str(self))
+        response.headers += self.headers
+        return response
+
+
+def text_response(status: int, text: str) -> Response:
+    """Return a response in plain text."""
+    return Response(status, text.encode(), content_type=b"text/plain; charset=utf-8")
+
+
+def json_response(status: int, content: Any) -> Response:
+    """Return a response with ``content`` encoded as JSON."""
+    return Response(status, msgspec.json.encode(content) + b"\n")
+
+
+def error_response(
+    status: int, text: str, *, details: Mapping[str, object] | None = None, has_status_key: bool = True
+) -> Response:
+    """Return ``{"error": text, "status": status}``.
+
+    Args:
+        details: Further keys.
+        has_status_key: False omits ``status``, for the routes that were released without it.
+    """
+    content = {**(details or {}), "error": text}
+    if has_status_key:
+        content["status"] = status
+    return json_response(status, content)

@@ -1,0 +1,81 @@
+"""Finds the handler of a request in a table of routes."""
+
+from collections.abc import Callable, Sequence
+from typing import Final, Generic, TypeVar
+
+from leaderlease.http.messages import QUOTED_CHARS_MAX, HttpError, Request
+
+GET: Final = ("GET", "HEAD")
+POST: Final = ("POST",)
+
+Result = TypeVar("Result")
+
+
+def split_path(path: str) -> list[str]:
+    """Split a path at every slash. The first segment of an absolute path is empty."""
+    return path.split("/")
+
+
+class Route(Generic[Result]):
+    """One row of the table.
+
+    Args:
+        pattern: A path such as ``/v1/leases/NAME/verify?term=N``. A segment in capitals matches any segment. The query
+            is only an example for users.
+        handler: Receives the request, and one keyword argument for each segment in capitals: here, ``name``.
+    """
+
+    def __init__(self, methods: Sequence[str], pattern: str, handler: Callable[..., Result]) -> None:
+        self.methods = methods
+        self.pattern = pattern
+        self.handler = handler
+        self._segments = split_path(pattern.partition("?")[0])
+
+    def match(self, segments: Sequence[str]) -> dict[str, str] | None:
+        """Return the handler's keyword arguments, or None if the path does not match."""
+        if len(segments) != len(self._segments):
+            return None
+        arguments = {}
+        for expected, given in zip(self._segments, segments, strict=True):
+            if expected.isupper():
+                arguments[expected.lower()] = given
+            elif expected != given:
+                return None
+        return arguments
+
+
+class Router(Generic[Result]):
+    """The routes of one server.
+
+    Args:
+        split: Splits a path into segments. A server whose segments can contain a slash passes its own function.
+
+    Attributes:
+        patterns: The pattern of each route, without duplicates.
+    """
+
+    def __init__(self, routes: Sequence[Route[Result]], *, split: Callable[[str], list[str]] = split_path) -> None:
+        self._routes = routes
+        self._split = split
+        self.patterns = list(dict.fromkeys(route.pattern for route in routes))
+
+    def handle(self, request: Request) -> Result:
+        """Call the handler of the first route that matches the path and the method.
+
+        Raises:
+            HttpError: 404 if no route matches the path. 405 if none of those that match accepts the method; the Allow
+                header lists the methods of the first. Handlers raise it too.
+        """
+        segments = self._split(request.path)
+        allowed = ""
+        for route in self._routes:
+            if (arguments := route.match(segments)) is None:
+                continue
+            if request.method in route.methods:
+                return route.handler(request, **arguments)
+            allowed = allowed or ", ".join(route.methods)
+        path = request.path[:QUOTED_CHARS_MAX]
+        if not allowed:
+            raise HttpError(404, f"{path!r} does not exist; the paths are {', '.join(self.patterns)}")
+        text = f"{request.method[:QUOTED_CHARS_MAX]} is not allowed for {path!r}; use {allowed}"
+        raise HttpError(405, text, [(b"allow", allowed.encode())])

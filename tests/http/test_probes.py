@@ -1,0 +1,27 @@
+"""The responses of ``/readyz`` (``http/probes.py``)."""
+
+from leaderlease.http.messages import Request
+from leaderlease.http.probes import Check, Verdict, readiness, required
+
+
+def readyz(*, quorum, query):
+    checks = [
+        *required({"bootstrap": "ok", "quorum": quorum}),
+        Check("disk", Verdict.WARNING, "slow"),
+        Check("role", Verdict.NOTE, "standby"),
+    ]
+    response = readiness(Request(method="GET", path="/readyz", query=query, headers={}, body=b""), checks)
+    return response.status, response.body.decode()
+
+
+def test_warnings_and_notes_leave_the_process_ready():
+    assert readyz(quorum="ok", query={}) == (200, "ok\n")
+
+
+def test_unready_process_lists_only_its_failed_checks():
+    assert readyz(quorum="lost", query={}) == (503, "quorum: lost\n")
+
+
+def test_verbose_response_lists_every_check_with_its_symbol():
+    lines = "[+] bootstrap: ok\n[-] quorum: lost\n[!] disk: slow\n[ ] role: standby\n"
+    assert readyz(quorum="lost", query={"verbose": ""}) == (503, lines)
