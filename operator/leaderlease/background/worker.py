@@ -16,9 +16,12 @@ import time
 import traceback
 from collections import OrderedDict
 from collections.abc import Callable, Hashable
+from functools import partial
 from itertools import islice
 from pathlib import Path
 from typing import Final, TypeVar
+
+from leaderlease.background.threads import call_on_loop
 
 BRIEF_S: Final = 0.1
 """The allowance of rule 2: the longest wait."""
@@ -118,12 +121,8 @@ class Worker:
 
     async def catch_up(self, timeout_s: float = math.inf) -> bool:
         """Wait for the jobs that were submitted so far, and return whether they have ended in time."""
-        loop, is_done = asyncio.get_running_loop(), asyncio.Event()
-
-        def wake() -> None:
-            with contextlib.suppress(RuntimeError):  # The loop is closed.
-                loop.call_soon_threadsafe(is_done.set)
-
+        is_done = asyncio.Event()
+        wake = partial(call_on_loop, asyncio.get_running_loop(), is_done.set)
         with self._lock:
             if not self.backlog:
                 return True
@@ -143,8 +142,7 @@ class Worker:
         outcome: asyncio.Future[T] = loop.create_future()
 
         def deliver(setter: Callable[[], None]) -> None:
-            with contextlib.suppress(RuntimeError):  # The loop is closed.
-                loop.call_soon_threadsafe(lambda: None if outcome.done() else setter())
+            call_on_loop(loop, lambda: None if outcome.done() else setter())
 
         def run() -> None:
             try:

@@ -5,12 +5,12 @@ when it exits.
 """
 
 import asyncio
-import contextlib
 import contextvars
-import threading
 import time
 from collections.abc import Callable
 from typing import Final, Generic, TypeVar
+
+from leaderlease.background.threads import call_in_thread
 
 STUCK_S: Final = 10.0
 """After this time, another call may begin beside one that has not returned."""
@@ -46,12 +46,10 @@ class Errand(Generic[Result]):
         if len(hung) >= THREADS_MAX or (self.is_busy and time.monotonic() < self._began_s + STUCK_S):
             return hung[-1]
         call: asyncio.Future[Result | Exception] = loop.create_future()
-        self._calls, self._began_s = [*hung, call], time.monotonic()
-        run = contextvars.copy_context().run
-        try:
-            threading.Thread(target=run, args=(self._call, call), name=self._name, daemon=True).start()
-        except RuntimeError as error:  # The pod has no process IDs left.
-            call.set_result(OSError(0, str(error)))
+        self._calls = [*hung, call]
+        self._began_s = time.monotonic()
+        context = contextvars.copy_context()
+        call_in_thread(lambda: context.run(self._work), name=self._name, on_done=call.set_result)
         return call
 
     async def result(self, limit_s: float) -> Result:
@@ -73,12 +71,3 @@ class Errand(Generic[Result]):
         """Wait until the latest call has returned, or is this old."""
         if self.is_busy and (left_s := self._began_s + age_s - time.monotonic()) > 0:
             await asyncio.wait({self._calls[-1]}, timeout=left_s)
-
-    def _call(self, call: "asyncio.Future[Result | Exception]") -> None:
-        outcome: Result | Exception
-        try:
-            outcome = self._work()
-        except Exception as error:  # noqa: BLE001  (``result`` raises it)
-            outcome = error
-        with contextlib.suppress(RuntimeError):  # The loop was closed meanwhile.
-            call.get_loop().call_soon_threadsafe(call.set_result, outcome)

@@ -15,7 +15,6 @@ import asyncio
 import contextlib
 import random
 import socket
-import threading
 import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
@@ -24,6 +23,7 @@ from typing import Any, ClassVar, Final
 
 from aiohappyeyeballs import start_connection
 
+from leaderlease.background.threads import call_in_thread
 from leaderlease.backoff import doubled, jittered
 from leaderlease.wire.reasons import UNANSWERED
 
@@ -44,7 +44,7 @@ Addresses = list[tuple[Any, Any, int, str, Any]]
 """Addresses in the form of ``socket.getaddrinfo``."""
 Place = tuple[str, int]
 """Host and port."""
-Answer = Addresses | OSError | UnicodeError
+Answer = Addresses | Exception
 
 
 @dataclass(frozen=True)
@@ -243,21 +243,12 @@ def _timeout_error() -> OSError:
 
 def _start_resolver(place: Place, on_answer: Callable[[Answer], None]) -> None:
     """Ask the system's resolver in a thread, and report its answer on the running loop."""
-    loop = asyncio.get_running_loop()
+    host, port = place
 
-    def work() -> None:
-        answer: Answer
-        try:
-            answer = socket.getaddrinfo(*place, type=socket.SOCK_STREAM)
-        except (OSError, UnicodeError) as error:
-            answer = error
-        with contextlib.suppress(RuntimeError):  # The loop was closed meanwhile.
-            loop.call_soon_threadsafe(on_answer, answer)
+    def look_up() -> Addresses:
+        return socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
 
-    try:
-        threading.Thread(target=work, name=f"resolve {place[0]}", daemon=True).start()
-    except RuntimeError as error:  # The pod has no process IDs left.
-        loop.call_soon(on_answer, OSError(str(error)))
+    call_in_thread(look_up, name=f"resolve {host}", on_done=on_answer)
 
 
 def _numeric(host: str, port: int) -> Addresses:
