@@ -3,7 +3,7 @@
 import base64
 import logging
 import pickle
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 from typing import Any
 
@@ -48,16 +48,6 @@ async def node() -> AsyncIterator[FakeNode]:
     quorum = FakeQuorum()
     yield await quorum.node()
     await quorum.close()
-
-
-@pytest.fixture(autouse=True)
-def own_log() -> Iterator[None]:
-    """No command's log outlives its test."""
-    root = logging.getLogger()
-    before, level = root.handlers[:], root.level
-    yield
-    root.handlers[:] = before
-    root.setLevel(level)
 
 
 @pytest.mark.parametrize(

@@ -14,6 +14,7 @@ import pytest
 
 from leaderlease.client.blocking.client import Client
 from leaderlease.controller.kube.cache import WATCHED
+from leaderlease.controller.manager import WORKERS
 from support import messages as said
 from support.apiproxy import ApiProxy, Seen
 from support.apiserver import ApiServer
@@ -31,8 +32,6 @@ from support.mirror import (
 from support.operators import Replica, condition
 from support.waiting import PATIENCE_S, until
 
-WORKERS = 8
-"""Objects that the operator looks at, at a time."""
 WRITES_MAX = 30
 """Of a change of one lease and its return: status, mirror, slice, labels, Events, each a few times."""
 THROTTLED = 20

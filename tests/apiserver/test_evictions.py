@@ -11,6 +11,7 @@ import trustme
 
 from leaderlease.local.quorum import LocalQuorum
 from support.apiserver import ApiServer
+from support.certificates import issue_files
 from support.mirror import GROUP, World, serving, start
 from support.operators import Replica
 from support.program import free_ports
@@ -52,10 +53,8 @@ def webhook(api: ApiServer, tmp_path_factory: pytest.TempPathFactory) -> Iterato
     """Run an operator that evicts; yield the configuration of its webhook."""
     home: Path = tmp_path_factory.mktemp("evictions")
     authority, (port,) = trustme.CA(), free_ports(1)
-    issued = authority.issue_cert("127.0.0.1")
-    issued.cert_chain_pems[0].write_to_path(home / "tls.crt")
-    issued.private_key_pem.write_to_path(home / "tls.key")
-    files = ("--webhook-cert", str(home / "tls.crt"), "--webhook-key", str(home / "tls.key"))
+    cert, key, _ = issue_files(authority, home)
+    files = ("--webhook-cert", str(cert), "--webhook-key", str(key))
     replicas: list[Replica] = []
     with serving(LocalQuorum(home / "quorum", 1, auto_declare=False), api, QUORUM):
         try:

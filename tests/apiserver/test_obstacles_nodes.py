@@ -15,6 +15,7 @@ from leaderlease.controller.quorums.record_object import ANNOTATION_RECORD, reco
 from leaderlease.local.quorum import LocalQuorum
 from support.admission import REFUSAL, Admission, Request, change, refuse, resource_of
 from support.apiserver import ApiServer
+from support.certificates import issue_files
 from support.mirror import GROUP
 from support.operators import Replica
 from support.stateful_set import Controller
@@ -152,10 +153,7 @@ def admission(api: ApiServer) -> Iterator[Admission]:
 def scene(api: ApiServer, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
     """One scene for all tests: each leaves it converged."""
     home, authority = tmp_path_factory.mktemp(NAME), trustme.CA()
-    cert, key, ca = home / "cert.pem", home / "key.pem", home / "ca.pem"
-    issued = authority.issue_cert("127.0.0.1")
-    for blob, path in ((issued.cert_chain_pems[0], cert), (issued.private_key_pem, key), (authority.cert_pem, ca)):
-        blob.write_to_path(path)
+    cert, key, ca = issue_files(authority, home)
     tls = ("--tls-cert", str(cert), "--tls-key", str(key), "--tls-ca", str(ca))
     for name in (NAME, f"{NAME}-tenant"):
         api.request("POST", "/api/v1/namespaces", {"metadata": {"name": name}})

@@ -49,3 +49,15 @@ def ask(cli: Cli, endpoints: str, monkeypatch: pytest.MonkeyPatch) -> Cli:
     """Run a command that finds the quorum."""
     monkeypatch.setenv("LEADERLEASE_ENDPOINTS", endpoints)
     return cli
+
+
+@pytest.fixture
+def run_inject(cli: Cli, tmp_path: Path) -> Cli:
+    """Run ``leaderlease inject`` on a text, or on bytes."""
+
+    def inject(text: str | bytes, *options: str) -> Ran:
+        file = tmp_path / "in.yaml"
+        file.write_bytes(text.encode() if isinstance(text, str) else text)
+        return cli("inject", "-f", file, "--endpoints", "node:7400", *options)
+
+    return inject

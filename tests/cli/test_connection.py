@@ -14,6 +14,7 @@ from leaderlease.cli.status import join
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.wire.session import handshake
 from support import messages as said
+from support.certificates import issue_files
 from support.commands import Cli
 from support.refusals import names, refused
 from support.waiting import until
@@ -35,14 +36,8 @@ class Files(NamedTuple):
 
 
 def _authority(folder: Path) -> Files:
-    folder.mkdir()
-    files = Files(folder / "ca.pem", folder / "cert.pem", folder / "key.pem")
-    authority = trustme.CA()
-    issued = authority.issue_cert("127.0.0.1")
-    authority.cert_pem.write_to_path(files.ca)
-    issued.cert_chain_pems[0].write_to_path(files.cert)
-    issued.private_key_pem.write_to_path(files.key)
-    return files
+    cert, key, ca = issue_files(trustme.CA(), folder)
+    return Files(ca=ca, cert=cert, key=key)
 
 
 @pytest.fixture(scope="module")

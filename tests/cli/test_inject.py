@@ -9,7 +9,7 @@ import trustme
 import yaml
 
 from leaderlease.parsing.manifests import load
-from support.commands import Cli, Ran
+from support.commands import Cli
 from support.pods import flags, make
 from support.refusals import names, refused
 
@@ -27,81 +27,69 @@ def workload(kind: str) -> dict[str, Any]:
     return {**body, **template, "kind": "Pod"} if kind == "Pod" else body
 
 
-@pytest.fixture
-def run(cli: Cli, tmp_path: Path) -> Cli:
-    """Run the command on a text."""
-
-    def inject(text: str, *options: str) -> Ran:
-        file = tmp_path / "in.yaml"
-        file.write_text(text)
-        return cli("inject", "-f", file, "--endpoints", "node:7400", *options)
-
-    return inject
-
-
 @pytest.mark.parametrize("kind", ["Pod", *WORKLOADS, "CronJob"])
-def test_command_injects_every_workload(run: Cli, kind: str) -> None:
+def test_command_injects_every_workload(run_inject: Cli, kind: str) -> None:
     """Pods, and the templates of whatever makes pods; a second run changes nothing."""
-    code, out, err = run(yaml.safe_dump(workload(kind)))
+    code, out, err = run_inject(yaml.safe_dump(workload(kind)))
     assert code == 0, err
     assert f"injected: {kind} default/" in err
     assert out.count("restartPolicy: Always") == 1
-    assert run(out)[1] == out
+    assert run_inject(out)[1] == out
 
 
-def test_command_leaves_the_rest_as_it_was(run: Cli) -> None:
+def test_command_leaves_the_rest_as_it_was(run_inject: Cli) -> None:
     """To the letter: comments, order, anchors; and what looks like a date stays a text."""
     other = "# who reads this\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: x}\ndata: {at: 2030-01-01}\n"
     body = "kind: Pod\nmetadata:\n  labels: {leaderlease.dev/inject: b}\nspec:\n  containers:\n"
     body += "  - name: app\n    args: [2030-01-01, 12:30, 'on']\n"
-    code, out, err = run(f"{other}---\n{body}---\n{other}")
+    code, out, err = run_inject(f"{other}---\n{body}---\n{other}")
     assert code == 0, err
     first, middle, last = out.split("---\n")
     assert (first, last) == (other, other)
     assert load(middle, "the output")["spec"]["containers"][0]["args"] == ["2030-01-01", "12:30", "on"]
 
 
-def test_command_warns_if_a_pod_loses_its_class(run: Cli) -> None:
+def test_command_warns_if_a_pod_loses_its_class(run_inject: Cli) -> None:
     body = workload("Pod")
     body["spec"]["containers"][0]["resources"] = {"limits": {"cpu": 1, "memory": "1Gi"}}
-    code, _, err = run(yaml.safe_dump(body))
+    code, _, err = run_inject(yaml.safe_dump(body))
     assert code == 0
     names(err, "Guaranteed", "leaderlease.dev/resources-requests-cpu")
 
 
-def test_command_injects_lists(run: Cli) -> None:
+def test_command_injects_lists(run_inject: Cli) -> None:
     """`kubectl get -o yaml` and kustomize write them."""
     both = yaml.safe_dump({"kind": "List", "items": [workload("Deployment"), {"kind": "Service"}]})
-    code, out, _ = run(both)
+    code, out, _ = run_inject(both)
     assert code == 0
     assert [bool(one.get("spec")) for one in yaml.safe_load(out)["items"]] == [True, False]
     assert "restartPolicy: Always" in out
 
 
-def test_command_labels_on_request(run: Cli) -> None:
+def test_command_labels_on_request(run_inject: Cli) -> None:
     """--lease is for manifests that know nothing of us."""
     body = workload("Deployment")
     del body["spec"]["template"]["metadata"]["labels"]
-    names(run(json.dumps(body)).err, "leaderlease.dev/inject")
-    _, out, _ = run(json.dumps(body), "--lease", "carts")
+    names(run_inject(json.dumps(body)).err, "leaderlease.dev/inject")
+    _, out, _ = run_inject(json.dumps(body), "--lease", "carts")
     template = yaml.safe_load(out)["spec"]["template"]
     assert template["metadata"]["labels"] == {"leaderlease.dev/inject": "carts"}
     assert flags(template)["--lease"] == ["carts"]
 
 
-def test_command_takes_the_authority(run: Cli, tmp_path: Path) -> None:
+def test_command_takes_the_authority(run_inject: Cli, tmp_path: Path) -> None:
     """As clients will take it. A damaged one is refused, and so is a key: the annotation is public."""
     pem = trustme.CA().cert_pem.bytes().decode()
     text = yaml.safe_dump(workload("Deployment"))
     indented = "".join(f"    {line}\r\n" for line in pem.splitlines())
     for saved in (pem.encode(), indented.encode("utf-16"), f"\ufeff# Zürich\n{pem}".encode()):
         (tmp_path / "ca.crt").write_bytes(saved)
-        code, out, err = run(text, "--tls-ca", str(tmp_path / "ca.crt"))
+        code, out, err = run_inject(text, "--tls-ca", str(tmp_path / "ca.crt"))
         assert code == 0, err
         assert pem in yaml.safe_load(out)["spec"]["template"]["metadata"]["annotations"]["leaderlease.dev/ca"]
     for bad in (pem + "-----BEGIN PRIVATE KEY-----\n", pem[:200] + pem[300:], pem[:200], "no certificate"):
         (tmp_path / "bad.crt").write_text(bad)
-        ran = run(text, "--tls-ca", str(tmp_path / "bad.crt"))
+        ran = run_inject(text, "--tls-ca", str(tmp_path / "bad.crt"))
         refused(ran, 2, ("--tls-ca", "bad.crt"))
         assert ran.out == ""
 
@@ -126,9 +114,11 @@ def test_command_takes_the_authority(run: Cli, tmp_path: Path) -> None:
         (yaml.safe_dump({**workload("Job"), "spec": {"template": make(port="0")}}), "Job default/billing"),
     ],
 )
-def test_command_refuses_with_one_sentence_and_writes_nothing(run: Cli, text: str, what: str | tuple[str, ...]) -> None:
+def test_command_refuses_with_one_sentence_and_writes_nothing(
+    run_inject: Cli, text: str, what: str | tuple[str, ...]
+) -> None:
     """A stream that is refused must not be applied by halves."""
-    ran = run(f"kind: ConfigMap\n---\n{text}")
+    ran = run_inject(f"kind: ConfigMap\n---\n{text}")
     refused(ran, 2, what)
     assert ran.out == ""
 
@@ -141,17 +131,19 @@ def test_command_refuses_with_one_sentence_and_writes_nothing(run: Cli, text: st
         '{\n\t"metadata": {"labels": {"leaderlease.dev/inject": "b"}},\n\t"spec": {"containers": [{"name": "a"}]}\n}\n',
     ],
 )
-def test_what_kubectl_takes_is_taken(run: Cli, pod: str) -> None:
+def test_what_kubectl_takes_is_taken(run_inject: Cli, pod: str) -> None:
     """An annotation that says nothing, tabs before comments, and JSON with tabs."""
     text = pod.replace("{\n", '{\n"kind": "Pod",\n', 1) if pod.startswith("{") else f"kind: Pod\n{pod}"
-    code, out, err = run(text)
+    code, out, err = run_inject(text)
     assert code == 0, err
     assert yaml.safe_load(out.replace("\t", "  "))["spec"]["initContainers"]
 
 
-def test_a_number_where_a_text_belongs_is_named(run: Cli) -> None:
+def test_a_number_where_a_text_belongs_is_named(run_inject: Cli) -> None:
     """The key is what people look for."""
     refused(
-        run("kind: Pod\nmetadata: {annotations: {leaderlease.dev/port: 5050}}\nspec: {containers: [{name: a}]}\n"),
+        run_inject(
+            "kind: Pod\nmetadata: {annotations: {leaderlease.dev/port: 5050}}\nspec: {containers: [{name: a}]}\n"
+        ),
         *(2, ("leaderlease.dev/port", "5050", "quotes")),
     )

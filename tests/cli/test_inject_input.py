@@ -14,8 +14,6 @@ from leaderlease.parsing.manifests import load
 from support.commands import Cli, Ran
 from support.refusals import names, refused
 
-Inject = Callable[..., Ran]
-
 LABEL = "leaderlease.dev/inject: billing"
 POD = f"""\
 apiVersion: v1
@@ -33,18 +31,6 @@ JSON_POD = json.dumps(yaml.safe_load(POD))
 OTHER = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: other}\n"
 TEMPLATE = f"{{metadata: {{labels: {{{LABEL}}}}}, spec: {{containers: [{{name: app}}]}}}}"
 BARE_TEMPLATE = "{spec: {containers: [{name: app}]}}"
-
-
-@pytest.fixture
-def run(cli: Cli, tmp_path: Path) -> Inject:
-    """Run the command on a text, or on bytes."""
-
-    def inject(text: str | bytes, *options: str) -> Ran:
-        file = tmp_path / "in.yaml"
-        file.write_bytes(text.encode() if isinstance(text, str) else text)
-        return cli("inject", "-f", file, "--endpoints", "node:7400", *options)
-
-    return inject
 
 
 def injected(ran: Ran, count: int = 1) -> str:
@@ -94,9 +80,9 @@ EXTRAS = {
 
 
 @pytest.mark.parametrize("extra", EXTRAS.values(), ids=EXTRAS)
-def test_unusual_yaml_is_kept_in_a_pod_and_in_other_objects(run: Inject, extra: str) -> None:
+def test_unusual_yaml_is_kept_in_a_pod_and_in_other_objects(run_inject: Cli, extra: str) -> None:
     other = f"{OTHER}data:\n{extra}\n---\n"
-    out = injected(run(f"{other}{POD}{extra}\n"))
+    out = injected(run_inject(f"{other}{POD}{extra}\n"))
     assert out.startswith(other)
     assert keeps_lines(f"{POD}{extra}\n", out), out
 
@@ -112,29 +98,29 @@ STREAMS = {
 
 
 @pytest.mark.parametrize("text", STREAMS.values(), ids=STREAMS)
-def test_yaml_streams_keep_every_line(run: Inject, text: str) -> None:
-    assert keeps_lines(text, injected(run(text), 2))
+def test_yaml_streams_keep_every_line(run_inject: Cli, text: str) -> None:
+    assert keeps_lines(text, injected(run_inject(text), 2))
 
 
 @pytest.mark.parametrize("between", ["", " ", "\n", "\n\n\t", "\nnull\n", "\n---\n", "\n--- # next\n"])
-def test_consecutive_json_objects_stay_json(run: Inject, between: str) -> None:
-    single = injected(run(JSON_POD)).strip()
+def test_consecutive_json_objects_stay_json(run_inject: Cli, between: str) -> None:
+    single = injected(run_inject(JSON_POD)).strip()
     assert json.loads(single)["spec"]["initContainers"]
-    assert injected(run(JSON_POD + between + JSON_POD), 2) == f"{single}{between}{single}\n"
+    assert injected(run_inject(JSON_POD + between + JSON_POD), 2) == f"{single}{between}{single}\n"
 
 
-def test_json_keeps_empty_labels_and_unprintable_characters(run: Inject) -> None:
+def test_json_keeps_empty_labels_and_unprintable_characters(run_inject: Cli) -> None:
     body = json.loads(JSON_POD)
     body["metadata"]["annotations"] = {"empty": None, "odd": "\x7f\x85\ud83d"}
-    annotations = json.loads(injected(run(json.dumps(body))))["metadata"]["annotations"]
+    annotations = json.loads(injected(run_inject(json.dumps(body))))["metadata"]["annotations"]
     assert annotations.items() >= body["metadata"]["annotations"].items()
 
 
-def test_the_last_of_repeated_labels_and_annotations_wins(run: Inject) -> None:
+def test_the_last_of_repeated_labels_and_annotations_wins(run_inject: Cli) -> None:
     more = "    leaderlease.dev/inject: carts\n  annotations: {leaderlease.dev/port: '1'}\n"
     more += "  annotations:\n    leaderlease.dev/port: '2'\n    leaderlease.dev/port: '5050'\n"
     text = POD.replace("spec:\n", f"{more}spec:\n")
-    out = injected(run(text))
+    out = injected(run_inject(text))
     assert keeps_lines(text, out)
     pod = yaml.safe_load(out)
     assert {"carts", "127.0.0.1:5050"} <= set(pod["spec"]["initContainers"][0]["args"])
@@ -142,20 +128,20 @@ def test_the_last_of_repeated_labels_and_annotations_wins(run: Inject) -> None:
 
 
 @pytest.mark.parametrize("field", ["hostNetwork: n", "terminationGracePeriodSeconds: 3e1"])
-def test_booleans_and_integers_are_accepted_in_all_spellings(run: Inject, field: str) -> None:
+def test_booleans_and_integers_are_accepted_in_all_spellings(run_inject: Cli, field: str) -> None:
     text = f"{POD}    ports: [{{containerPort: 80.0}}, {{containerPort: 0o17}}]\n  {field}\n"
-    assert keeps_lines(text, injected(run(text)))
+    assert keeps_lines(text, injected(run_inject(text)))
 
 
 @pytest.mark.parametrize("label", ["a: y", "a: 08", "a: 1234e56", "1: a", "on: a"])
-def test_labels_that_programs_read_differently_stay_as_written(run: Inject, label: str) -> None:
+def test_labels_that_programs_read_differently_stay_as_written(run_inject: Cli, label: str) -> None:
     text = POD.replace("spec:\n", f"    {label}\nspec:\n")
-    assert keeps_lines(text, injected(run(text)))
+    assert keeps_lines(text, injected(run_inject(text)))
 
 
-def test_a_copy_of_an_alias_keeps_the_types_that_kubectl_reads(run: Inject) -> None:
+def test_a_copy_of_an_alias_keeps_the_types_that_kubectl_reads(run_inject: Cli) -> None:
     text = POD.replace("- name: app", "- &app\n    name: app") + "    x: [y, 'y', 1e3, '1e3', {1: a}]\ncopy: *app\n"
-    assert 'copy: {name: app, image: billing, x: [y, "y", 1e3, "1e3", {1: a}]}\n' in injected(run(text))
+    assert 'copy: {name: app, image: billing, x: [y, "y", 1e3, "1e3", {1: a}]}\n' in injected(run_inject(text))
 
 
 SHAPES = {
@@ -171,33 +157,33 @@ SHAPES = {
 
 
 @pytest.mark.parametrize("spec", SHAPES.values(), ids=SHAPES)
-def test_every_shape_of_a_pod_gets_the_same_result_as_json(run: Inject, spec: str) -> None:
+def test_every_shape_of_a_pod_gets_the_same_result_as_json(run_inject: Cli, spec: str) -> None:
     text = f"kind: Pod\nmetadata: {{labels: {{{LABEL}}}}}\nspec:\n  {spec}\n"
-    out = injected(run(text))
-    assert yaml.safe_load(out) == json.loads(injected(run(json.dumps(yaml.safe_load(text)))))
+    out = injected(run_inject(text))
+    assert yaml.safe_load(out) == json.loads(injected(run_inject(json.dumps(yaml.safe_load(text)))))
     assert re.findall("#.*", out) == re.findall("#.*", text)
 
 
-def test_the_label_of_lease_does_not_reach_a_selector_that_shares_the_labels(run: Inject) -> None:
+def test_the_label_of_lease_does_not_reach_a_selector_that_shares_the_labels(run_inject: Cli) -> None:
     spec = "\n  selector: {matchLabels: *l}\n  template:\n    metadata:\n      labels: *l\n"
     text = workload(metadata="labels: &l {app: a}", spec=f"{spec}    spec: {{containers: [{{name: a}}]}}")
-    body = yaml.safe_load(injected(run(text, "--lease", "carts")))
+    body = yaml.safe_load(injected(run_inject(text, "--lease", "carts")))
     assert body["metadata"]["labels"] == body["spec"]["selector"]["matchLabels"] == {"app": "a"}
     assert body["spec"]["template"]["metadata"]["labels"] == {"app": "a", "leaderlease.dev/inject": "carts"}
 
 
-def test_a_ca_does_not_swallow_the_comment_after_it(run: Inject, tmp_path: Path) -> None:
+def test_a_ca_does_not_swallow_the_comment_after_it(run_inject: Cli, tmp_path: Path) -> None:
     pem = trustme.CA().cert_pem.bytes().decode()
     (tmp_path / "ca.crt").write_text(pem)
     text = POD.replace("spec:\n", "          # far right\nspec:\n")
-    out = injected(run(text, "--tls-ca", str(tmp_path / "ca.crt")))
+    out = injected(run_inject(text, "--tls-ca", str(tmp_path / "ca.crt")))
     assert yaml.safe_load(out)["metadata"]["annotations"]["leaderlease.dev/ca"] == pem
 
 
-def test_the_remains_of_an_earlier_injection_are_replaced(run: Inject) -> None:
-    whole = yaml.safe_load(injected(run(POD)))
+def test_the_remains_of_an_earlier_injection_are_replaced(run_inject: Cli) -> None:
+    whole = yaml.safe_load(injected(run_inject(POD)))
     damaged = {**whole, "spec": {**whole["spec"], "initContainers": []}}
-    assert yaml.safe_load(injected(run(yaml.safe_dump(damaged)))) == whole
+    assert yaml.safe_load(injected(run_inject(yaml.safe_dump(damaged)))) == whole
 
 
 @pytest.mark.parametrize(
@@ -209,20 +195,20 @@ def test_the_remains_of_an_earlier_injection_are_replaced(run: Inject) -> None:
     ],
 )
 @pytest.mark.parametrize("dump", [json.dumps, yaml.safe_dump])
-def test_nested_and_typed_lists_are_injected(run: Inject, body: Any, dump: Callable[[Any], str]) -> None:
-    injected(run(dump(body)))
+def test_nested_and_typed_lists_are_injected(run_inject: Cli, body: Any, dump: Callable[[Any], str]) -> None:
+    injected(run_inject(dump(body)))
 
 
-def test_a_custom_kind_with_the_name_of_a_workload_passes(run: Inject) -> None:
-    injected(run(workload(kind="Job", version="batch.volcano.sh/v1alpha1", spec="{tasks: []}") + f"---\n{POD}"))
+def test_a_custom_kind_with_the_name_of_a_workload_passes(run_inject: Cli) -> None:
+    injected(run_inject(workload(kind="Job", version="batch.volcano.sh/v1alpha1", spec="{tasks: []}") + f"---\n{POD}"))
 
 
-def test_a_stream_of_more_than_16_mib_is_accepted(run: Inject) -> None:
-    injected(run(f"{OTHER}data: {'x' * (17 << 20)}\n---\n{POD}"))
+def test_a_stream_of_more_than_16_mib_is_accepted(run_inject: Cli) -> None:
+    injected(run_inject(f"{OTHER}data: {'x' * (17 << 20)}\n---\n{POD}"))
 
 
-def test_bytes_that_are_not_utf_8_are_replaced_with_a_warning(run: Inject) -> None:
-    ran = run(f"{POD}# Zürich\n".encode("latin-1"))
+def test_bytes_that_are_not_utf_8_are_replaced_with_a_warning(run_inject: Cli) -> None:
+    ran = run_inject(f"{POD}# Zürich\n".encode("latin-1"))
     assert ran.code == 0
     names(ran.err, "warning", "line 11", "injected: Pod")
 
@@ -231,8 +217,8 @@ def test_bytes_that_are_not_utf_8_are_replaced_with_a_warning(run: Inject) -> No
     ("text", "line"),
     [(f"{OTHER}...\n{POD}", 5), (f"---\n{JSON_POD}\n{JSON_POD}\n", 3), ("{kind: A}\n{kind: B}\n", 2)],
 )
-def test_text_that_kubectl_ignores_gets_a_warning(run: Inject, text: str, line: int) -> None:
-    ran = run(text)
+def test_text_that_kubectl_ignores_gets_a_warning(run_inject: Cli, text: str, line: int) -> None:
+    ran = run_inject(text)
     assert ran.code == 0
     names(ran.err, f"line {line}:", "kubectl", "---")
 
@@ -276,21 +262,21 @@ FAULTS = {
 
 
 @pytest.mark.parametrize(("text", "line", "what"), FAULTS.values(), ids=FAULTS)
-def test_an_error_names_its_line_in_the_whole_input(run: Inject, text: str, line: int, what: str) -> None:
-    ran = run(f"{POD}---\n" * 4 + f"{text}\n---\n{OTHER}")
+def test_an_error_names_its_line_in_the_whole_input(run_inject: Cli, text: str, line: int, what: str) -> None:
+    ran = run_inject(f"{POD}---\n" * 4 + f"{text}\n---\n{OTHER}")
     refused(ran, 2, what)
     assert re.findall(r"line (\d+)", ran.err) == [str(44 + line)], ran.err
     assert ran.out == ""
 
 
-def test_an_error_in_a_json_stream_names_its_line(run: Inject) -> None:
-    refused(run(f'{JSON_POD}\n{JSON_POD}\n{{"a":\n]}}\n'), 2, "line 4:")
+def test_an_error_in_a_json_stream_names_its_line(run_inject: Cli) -> None:
+    refused(run_inject(f'{JSON_POD}\n{JSON_POD}\n{{"a":\n]}}\n'), 2, "line 4:")
 
 
 @pytest.mark.parametrize("dump", [json.dumps, lambda body: f"# yaml\n{json.dumps(body)}"])
-def test_the_deepest_allowed_value_survives_in_a_container(run: Inject, dump: Callable[[Any], str]) -> None:
+def test_the_deepest_allowed_value_survives_in_a_container(run_inject: Cli, dump: Callable[[Any], str]) -> None:
     deep = "[" * 496 + "]" * 496
-    out = injected(run(dump(json.loads(JSON_POD)).replace('"image"', f'"x": {deep}, "image"')))
+    out = injected(run_inject(dump(json.loads(JSON_POD)).replace('"image"', f'"x": {deep}, "image"')))
     assert load(out, "the output")["spec"]["containers"][0]["x"] == json.loads(deep)
 
 
@@ -337,29 +323,29 @@ SKIPPED = {
 
 
 @pytest.mark.parametrize(("text", "what"), SKIPPED.values(), ids=SKIPPED)
-def test_a_skipped_workload_is_named_with_its_reason(run: Inject, text: str, what: str) -> None:
-    ran = run(f"{POD}---\n{text}")
+def test_a_skipped_workload_is_named_with_its_reason(run_inject: Cli, text: str, what: str) -> None:
+    ran = run_inject(f"{POD}---\n{text}")
     assert ran.code == 0, ran.err
     assert ran.out.endswith(f"---\n{text}")
     (warning,) = [line for line in ran.err.splitlines() if "warning" in line]
     names(warning, "/canary", "line 12:", what)
 
 
-def test_a_pod_that_has_its_sidecar_is_named(run: Inject) -> None:
-    out = injected(run(POD))
-    again = run(out)
+def test_a_pod_that_has_its_sidecar_is_named(run_inject: Cli) -> None:
+    out = injected(run_inject(POD))
+    again = run_inject(out)
     assert (again.code, again.out) == (0, out)
     names(again.err, "Pod default/a", "already")
 
 
-def test_lease_names_an_unknown_kind_that_has_containers(run: Inject) -> None:
-    names(run(workload(kind="Rollout", spec=f"{{template: {BARE_TEMPLATE}}}"), "--lease", "a").err, "Rollout")
+def test_lease_names_an_unknown_kind_that_has_containers(run_inject: Cli) -> None:
+    names(run_inject(workload(kind="Rollout", spec=f"{{template: {BARE_TEMPLATE}}}"), "--lease", "a").err, "Rollout")
 
 
-def test_objects_that_only_select_or_share_the_label_get_no_warning(run: Inject) -> None:
+def test_objects_that_only_select_or_share_the_label_get_no_warning(run_inject: Cli) -> None:
     others = [
         workload(kind="Service", metadata=f"labels: {{{LABEL}}}", spec=f"{{selector: {{{LABEL}}}}}"),
         workload(kind="PodDisruptionBudget", spec=f"{{selector: {{matchLabels: {{{LABEL}}}}}}}"),
         workload(spec=f"{{template: {BARE_TEMPLATE}}}"),
     ]
-    injected(run("---\n".join([*others, POD])))
+    injected(run_inject("---\n".join([*others, POD])))

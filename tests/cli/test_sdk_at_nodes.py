@@ -8,13 +8,7 @@ import pytest
 import leaderlease
 from leaderlease import ConfigError, blocking
 from leaderlease.local.quorum import LocalQuorum
-from leaderlease.wire.session import LeaseInfo
-from support.waiting import PATIENCE_S, until_answer
-
-
-async def until_waiting(client: leaderlease.Client, name: str, identity: str) -> LeaseInfo:
-    """Return the state of a lease as soon as a candidate waits at the client's node."""
-    return await until_answer(lambda: client.get(name), lambda info: identity in info.candidates)
+from support.waiting import PATIENCE_S, until_candidate
 
 
 async def test_an_unready_candidate_goes_last_and_wins_when_nobody_else_waits(quorum: LocalQuorum) -> None:
@@ -22,9 +16,9 @@ async def test_an_unready_candidate_goes_last_and_wins_when_nobody_else_waits(qu
     async with leaderlease.connect(quorum.endpoints[0]) as here, leaderlease.connect(quorum.endpoints[1]) as there:
         first = await here.acquire(name, "alice", duration="1h")
         unready = asyncio.create_task(here.acquire(name, "bob", duration="1h", ready=False))
-        assert (await until_waiting(here, name, "bob")).unready == ("bob",)
+        assert (await until_candidate(here, name, "bob")).unready == ("bob",)
         ready = asyncio.create_task(there.acquire(name, "carol", duration="1h"))
-        assert (await until_waiting(there, name, "carol")).unready == ()
+        assert (await until_candidate(there, name, "carol")).unready == ()
         await first.release()
         done, _ = await asyncio.wait([ready, unready], timeout=PATIENCE_S, return_when=asyncio.FIRST_COMPLETED)
         assert done == {ready}

@@ -14,13 +14,11 @@ from hypothesis import strategies as st
 
 import leaderlease
 from leaderlease import blocking
-from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire
 from support.fakenode import FakeQuorum
 
 HELD = "shop/billing"
 NAME = "shop/carts"
-BOB = Holder("bob", "", "b" * 32)
 
 VALID: dict[str, Any] = {
     "after": None, "audience": "leaderlease", "duration": "3s", "has_ended": False, "identities": ["alice"],

@@ -14,7 +14,7 @@ from compat.promises import PROMISES, missing
 from compat.sdk import KEYS, fields, lease_fields
 from leaderlease import Client
 from support.program import free_ports
-from support.waiting import PATIENCE_S, until_answer, until_async
+from support.waiting import PATIENCE_S, until_async, until_candidate
 
 pytestmark = pytest.mark.compat
 
@@ -29,10 +29,6 @@ async def client(endpoints: str) -> AsyncIterator[Client]:
 async def other(endpoints: str) -> AsyncIterator[Client]:
     async with leaderlease.connect(endpoints) as connected:
         yield connected
-
-
-async def until_candidate(client: Client, name: str, identity: str) -> None:
-    await until_answer(lambda: client.get(name), lambda info: identity in info.candidates)
 
 
 async def test_connect_accepts_every_argument_and_the_client_ends_with_its_block(endpoints: str) -> None:

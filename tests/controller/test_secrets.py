@@ -12,30 +12,16 @@ from typing import Any, cast
 
 import aiohttp
 import pytest
-import yaml
 
 from leaderlease.controller.injection.webhook import Webhook, WebhookSettings
 from leaderlease.controller.kube.apiserver import Api, ApiError, load_configuration
 from leaderlease.controller.kube.resource import LEADER_LEASE
 from leaderlease.controller.kube.watches import session
 from leaderlease.errors import ConfigError, conceal
+from support.kubeconfig import kubeconfig
 
 SECRET = "hunter2hunter2"
 BASIC = base64.b64encode(f"me:{SECRET}".encode()).decode()
-
-
-def kubeconfig(folder: Path, cluster: dict[str, str], user: dict[str, str] | None = None) -> str:
-    """Write a kubeconfig, and return its path."""
-    body = {
-        "apiVersion": "v1",
-        "kind": "Config",
-        "current-context": "one",
-        "clusters": [{"name": "one", "cluster": {"server": "https://127.0.0.1:1", **cluster}}],
-        "users": [{"name": "me", "user": {"token": SECRET} if user is None else user}],
-        "contexts": [{"name": "one", "context": {"cluster": "one", "user": "me"}}],
-    }
-    (folder / "kubeconfig").write_text(yaml.safe_dump(body))
-    return str(folder / "kubeconfig")
 
 
 @contextlib.asynccontextmanager
@@ -56,7 +42,9 @@ async def test_errors_of_a_proxy_show_no_credentials(tmp_path: Path, fault: str)
     """kopf logs the repr of an error, or its traceback."""
     async with answering(b"HTTP/1.1 407 No\r\nContent-Length: 0\r\n\r\n", []) as port:
         at = {"refuses": port, "is down": 1, "has a bad port": "port"}[fault]
-        path = kubeconfig(tmp_path, {"proxy-url": f"http://me:{SECRET}@127.0.0.1:{at}"})
+        path = kubeconfig(
+            tmp_path / "kubeconfig", {"proxy-url": f"http://me:{SECRET}@127.0.0.1:{at}"}, {"token": SECRET}
+        )
         configuration = await load_configuration(path)
         api, watches = Api(configuration), await session(configuration)
         try:
@@ -78,7 +66,7 @@ async def test_watches_send_credentials_of_the_server_url_as_a_header(tmp_path: 
     """kopf logs the URL of each failed request."""
     heads: list[bytes] = []
     async with answering(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n", heads) as port:
-        path = kubeconfig(tmp_path, {"server": f"http://me:{SECRET}@127.0.0.1:{port}"}, {})
+        path = kubeconfig(tmp_path / "kubeconfig", {"server": f"http://me:{SECRET}@127.0.0.1:{port}"}, {})
         watches = await session(await load_configuration(path))
         async with watches.aiohttp_session as client, client.get(watches.server):
             pass

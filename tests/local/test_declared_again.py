@@ -9,7 +9,7 @@ import leaderlease
 from leaderlease.errors import LeaderLeaseError
 from leaderlease.local.quorum import LocalQuorum
 from support import messages as said
-from support.waiting import until_answer
+from support.waiting import until_answer, until_candidate
 
 LEASE = "shop/billing"
 WAIT_S = 10.0
@@ -20,11 +20,6 @@ def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
     """Three nodes that do not declare by themselves."""
     with LocalQuorum(tmp_path_factory.mktemp("quorum"), auto_declare=False) as found:
         yield found
-
-
-async def waiting(client: leaderlease.Client, name: str) -> None:
-    """Wait until the client's node says that this candidate waits."""
-    await until_answer(lambda: client.get(LEASE), lambda info: info is not None and name in info.candidates, WAIT_S)
 
 
 @pytest.mark.parametrize(
@@ -47,7 +42,7 @@ async def test_candidate_that_is_not_admitted_any_more_waits_no_longer(
         await admin.declare(LEASE, duration="2s")
         lease = await first.acquire(LEASE, "alice")
         bob = asyncio.create_task(second.acquire(LEASE, "bob"))
-        await waiting(second, "bob")
+        await until_candidate(second, LEASE, "bob")
         if change is None:
             await admin.withdraw(LEASE)
         else:
@@ -68,7 +63,7 @@ async def test_candidate_that_waits_is_granted_the_new_duration(quorum: LocalQuo
         await admin.declare(LEASE, duration="2s")
         lease = await first.acquire(LEASE, "alice")
         bob = asyncio.create_task(second.acquire(LEASE, "bob"))
-        await waiting(second, "bob")
+        await until_candidate(second, LEASE, "bob")
         await admin.declare(LEASE, duration="1s")
         # Only a majority has it by now. Bob's node applies its own copy, which it also lists.
         await until_answer(lambda: second.declared(LEASE), lambda found: found[LEASE].duration_ms == 1_000, WAIT_S)

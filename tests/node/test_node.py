@@ -12,6 +12,7 @@ from leaderlease.node.server import Server
 from leaderlease.paxos.messages import Ping
 from leaderlease.wire.session import PROTOCOL_MAX, PROTOCOL_MIN, Hello
 from support.nodes import CLUSTER, Cluster
+from support.waiting import until_async
 
 OTHER_CLUSTER = "00000000-0000-4000-8000-000000000002"
 WAIT_S = 30.0
@@ -34,9 +35,7 @@ def _config(data: Path, name: str = "n1", cluster: str = CLUSTER) -> NodeConfig:
 async def _serving(config: NodeConfig) -> tuple[Node, asyncio.Task[None]]:
     node = Node(config)
     task = asyncio.create_task(node.serve())
-    async with asyncio.timeout(WAIT_S):
-        while not node.is_serving and not task.done():  # noqa: ASYNC110  (the node tells nobody)
-            await asyncio.sleep(0.01)
+    await until_async(lambda: node.is_serving or task.done())
     return node, task
 
 

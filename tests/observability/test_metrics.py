@@ -25,6 +25,7 @@ from leaderlease.wire import session as wire
 from leaderlease.wire import tls
 from leaderlease.wire.reload import Reloader
 from leaderlease.wire.session.members import MembersRequest
+from support.certificates import issue_files
 from support.levels import require
 from support.nodes import NAME, Client, Cluster
 
@@ -271,20 +272,10 @@ def test_clock_rates_of_peers_are_served() -> None:
     assert float(rate[1]) == pytest.approx(300, abs=float(doubt[1]))
 
 
-def _issue(authority: trustme.CA, directory: Path) -> tuple[Path, Path, Path]:
-    leaf = authority.issue_cert("127.0.0.1")
-    files = (directory / "tls.crt", directory / "tls.key", directory / "ca.crt")
-    chain = b"".join(blob.bytes() for blob in leaf.cert_chain_pems)
-    for path, blob in zip(files, (chain, leaf.private_key_pem.bytes(), authority.cert_pem.bytes()), strict=True):
-        path.with_suffix(".new").write_bytes(blob)
-        path.with_suffix(".new").rename(path)
-    return files
-
-
 def test_ends_of_certificates_are_those_in_use(tmp_path: Path) -> None:
     """Files that cannot be used change nothing but say so; good ones count."""
     authority = trustme.CA()
-    files = _issue(authority, tmp_path)
+    files = issue_files(authority, tmp_path)
     context = tls.server_context(*files, require_client=True)
     reloader = Reloader(files, (context,))
     node = Cluster()[1]
@@ -297,7 +288,7 @@ def test_ends_of_certificates_are_those_in_use(tmp_path: Path) -> None:
     assert not reloader.poll()
     assert "\nleaderlease_certificate_refused 1.0\n" in _served(node, reloader)
     assert reloader.ends_s() == before
-    _issue(authority, tmp_path)
+    issue_files(authority, tmp_path)
     assert reloader.poll()
     text = _served(node, reloader)
     assert "\nleaderlease_certificate_refused 0.0\n" in text

@@ -7,24 +7,16 @@ from leaderlease.node.engine.core.chosen import Watch
 from leaderlease.node.engine.lease.events import PrepareAllowed
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Value
-from leaderlease.paxos.messages import Accept, Chosen, Prepare, Renew, Renewed
+from leaderlease.paxos.messages import Accept, Chosen, Prepare, Renew, Renewed, SyncRequest
 from leaderlease.wire.session import CancelRequest, Failed, GoAway, Granted, KeptAlive, Lost, Spec, Transition
 from support.core import ALICE, BOB, CHARLIE
-from support.nodes import KEY, NAME, Client, Cluster, answers, lease_at, refuse_renewals_at
-
-
-def _holding(cluster: Cluster, member: int = 1, duration_ms: int = 1_000) -> Client:
-    client = cluster[member].client("alice")
-    client.acquire(ALICE, duration_ms=duration_ms)
-    cluster.run()
-    (granted,) = client.got(Granted)
-    assert granted.term == 1
-    return client
+from support.nodes import KEY, NAME, Client, Cluster, answers, holding, lease_at, of_kind, refuse_renewals_at
+from support.traffic import Traffic
 
 
 def _take_over_under_way(cluster: Cluster) -> Client:
     """Alice holds at node 1, whose renewal was refused; its take-over has sent the Accepts to the others."""
-    alice = _holding(cluster)
+    alice = holding(cluster, duration_ms=1_000)
     refuse_renewals_at(cluster, 2, 3)
     cluster.run(300)
     cluster.holds = lambda source, target, message: isinstance(message, Accept) and target != "1"
@@ -88,7 +80,7 @@ def test_a_holder_that_is_silent_is_not_taken_over_without_a_message_of_its_own(
     A candidate elsewhere has raised the promise, which looks like a lease that must be taken over.
     """
     cluster = Cluster()
-    _holding(cluster)
+    holding(cluster, duration_ms=1_000)
     dave = cluster[1].client("bob")
     dave.acquire(BOB)
     cluster.run(500)
@@ -185,7 +177,7 @@ def test_h16_answers_to_an_earlier_life_count_for_no_renewal_of_the_next() -> No
 def test_h16_a_keepalive_counts_once_a_majority_of_members_acknowledged_it_in_this_attempt() -> None:
     """One member's answer to this attempt and another's to the one before are no majority."""
     cluster = Cluster()
-    alice = _holding(cluster)
+    alice = holding(cluster, duration_ms=1_000)
     cluster.holds = lambda source, target, message: isinstance(message, Renew | Renewed)
     # Of the first attempt node 2 hears, and its answer stays under way; of the second nobody does.
     alice.keepalive()
@@ -210,7 +202,7 @@ def test_h16_a_keepalive_counts_once_a_majority_of_members_acknowledged_it_in_th
 def test_h34_a_keepalive_names_what_a_majority_did_not_acknowledge() -> None:
     """R6, H17: two leases, one refused at two members: the answer renews one, names the other, and takes it over."""
     cluster = Cluster()
-    alice = _holding(cluster)
+    alice = holding(cluster, duration_ms=1_000)
     other = "shop/other"
     alice.acquire(BOB, name=other)
     cluster.run()
@@ -224,7 +216,7 @@ def test_h34_a_keepalive_names_what_a_majority_did_not_acknowledge() -> None:
 def test_a_stranger_acknowledges_no_renewal() -> None:
     """R8: answers count by member uuid, and this one is of no member."""
     cluster = Cluster()
-    alice = _holding(cluster)
+    alice = holding(cluster, duration_ms=1_000)
     cluster.loses = lambda source, target, message: isinstance(message, Renew)
     alice.keepalive()
     cluster.run(1)
@@ -238,7 +230,7 @@ def test_a_member_that_lacks_the_value_is_sent_it_r2() -> None:
     """R2, H2: NEED_VALUE at the first renewal; the Accept follows at once, and the next renewal counts there."""
     cluster = Cluster()
     cluster.loses = lambda source, target, message: target == "3" and isinstance(message, Accept | Chosen)
-    alice = _holding(cluster)
+    alice = holding(cluster, duration_ms=1_000)
     assert cluster[3].holder() == ""
     cluster.loses = lambda source, target, message: False
     alice.keepalive()
@@ -256,7 +248,7 @@ def test_a_member_that_lacks_the_value_is_sent_it_r2() -> None:
 def test_another_epoch_acknowledges_no_renewal() -> None:
     """R8: a member of another configuration says so, and nothing was renewed there."""
     cluster = Cluster()
-    alice = _holding(cluster)
+    alice = holding(cluster, duration_ms=1_000)
     for member in (2, 3):
         cluster[member].driver.acceptor.epoch = 2
     seq = alice.keepalive()
@@ -267,7 +259,7 @@ def test_another_epoch_acknowledges_no_renewal() -> None:
 def test_phase_1_in_advance_meets_the_guard_of_a_holder_whose_timer_lapsed_at_one_node_only() -> None:
     """Node 3 heard no renewal and prepares for nobody: it is promised its own, and the others' guards stand."""
     cluster = Cluster()
-    alice = _holding(cluster)
+    alice = holding(cluster, duration_ms=1_000)
     cluster.loses = lambda source, target, message: target == "3" and isinstance(message, Renew)
     for _ in range(5):
         cluster.run(300)
@@ -285,7 +277,7 @@ def test_phase_1_in_advance_meets_the_guard_of_a_holder_whose_timer_lapsed_at_on
 def test_waiting_candidates_outlast_the_loss_of_the_quorum() -> None:
     """Nobody is told anything while too few nodes answer; with the quorum back the candidate is served."""
     cluster = Cluster()
-    _holding(cluster, 2).cut()
+    holding(cluster, 2, duration_ms=1_000).cut()
     bob = cluster[1].client("bob")
     bob.acquire(BOB)
     cluster.run()
@@ -325,7 +317,7 @@ def test_a_read_that_comes_back_late_does_not_undo_a_newer_declaration() -> None
 def test_a_watch_says_where_it_has_missed_a_term() -> None:
     """H21: node 3 heard of term 1 and then of term 3: its watchers are told to look again."""
     cluster = Cluster()
-    alice = _holding(cluster)
+    alice = holding(cluster, duration_ms=1_000)
     seen: list[Transition] = []
     cluster[3].driver.chosen.subscribe(Watch(1, NAME, True, seen.append), 0)
     cluster.loses = lambda source, target, message: target == "3"
@@ -344,30 +336,24 @@ def test_a_watch_says_where_it_has_missed_a_term() -> None:
 def test_digests_that_never_agree_are_compared_less_and_less_often() -> None:
     """A restarted node may not take what lies below its ceiling: pages that bring nothing are not read for ever."""
     cluster = Cluster()
-    alice = _holding(cluster)
+    alice = holding(cluster, duration_ms=1_000)
     cluster.crash(3)
     alice.release(ALICE)
     cluster.run()
     alice.acquire(BOB)
     cluster.run(100)
     alice.release(BOB)
-    pages = [0]
-
-    def count(source: str, target: str, message: object) -> bool:
-        pages[0] += type(message).__name__ == "SyncRequest" and source == "3"
-        return False
-
-    cluster.holds = count
+    pages = Traffic(cluster, of_kind(SyncRequest, source="3")).messages
     cluster.restart(3)
     cluster.run(3_600_000)
-    assert pages[0] < 60
+    assert len(pages) < 60
 
 
 def test_h30_a_member_that_copies_guards_the_holder_for_a_whole_duration_unless_it_has_released() -> None:
     """It cannot know when the others last heard of her; what they know is that she is done."""
     cluster = Cluster(5)
     cluster.crash(5)
-    alice = _holding(cluster)
+    alice = holding(cluster, duration_ms=1_000)
     cluster.run(500)
     cluster.restart(5)
     cluster.run(10)
@@ -388,7 +374,7 @@ def test_an_orderly_release_waits_for_no_lock_delay() -> None:
     ended: list[object] = []
     cluster[1].sessions.declarations.declare(NAME, Spec(1_000, lock_delay_ms=60_000), lambda *end: ended.append(end))
     cluster.run(100)
-    alice = _holding(cluster)
+    alice = holding(cluster, duration_ms=1_000)
     assert cluster[2].register().remaining_ms(cluster.now_ms) == 61_001
     alice.release(ALICE)
     cluster.run()
@@ -401,7 +387,7 @@ def test_an_orderly_release_waits_for_no_lock_delay() -> None:
 def test_a_node_that_reaches_no_majority_sends_holders_and_candidates_to_others() -> None:
     """The nearest node is cut off from the others, not from its clients: Alice keeps her term through another node."""
     cluster = Cluster()
-    alice, bob = _holding(cluster, duration_ms=3_000), cluster[1].client("bob")
+    alice, bob = holding(cluster, duration_ms=3_000), cluster[1].client("bob")
     bob.acquire(BOB)
     cluster.run(1_000)
     cluster.holds = lambda source, target, message: "1" in (source, target) and source != target
@@ -440,7 +426,7 @@ def test_a_session_that_has_just_come_is_not_sent_away() -> None:
 def test_what_one_restarted_member_refuses_is_taken_over_before_another_one_is_lost() -> None:
     """R5: a restart refuses older ballots. Two keepalives later every member acknowledges, so any one may go."""
     cluster = Cluster()
-    alice = _holding(cluster)
+    alice = holding(cluster, duration_ms=1_000)
     cluster.restart(2)
     for _ in range(2):
         alice.keepalive()

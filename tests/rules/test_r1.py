@@ -8,18 +8,8 @@ from leaderlease.paxos.lease import Holder, Value
 from leaderlease.paxos.messages import Accept, Accepted, Evidence, Guarded, Nack, Peek, Prepare, Promise
 from leaderlease.paxos.proposer import Acquire, Attempt, Outcome, Phase
 from leaderlease.paxos.quorum import quorum_of
+from support.acceptors import VALUE, having_accepted
 from support.core import ALICE, BOB, CHARLIE, DAVE, KEY, World, ballot_of, holder, number_of
-
-VALUE = Value(1, ALICE, 1_000)
-
-
-def _acceptor_with(value: Value = VALUE, number: int = 13, now_ms: int = 0) -> Acceptor:
-    """Return an acceptor that has just accepted ``value`` under ``number``, durably."""
-    acceptor = Acceptor(1, [], 0, now_ms)
-    (persist,) = acceptor.handle("3", Accept(1, KEY, ballot_of(number), value), now_ms)
-    assert isinstance(persist, Persist)
-    acceptor.persisted(persist.record, now_ms)
-    return acceptor
 
 
 def _ask(acceptor: Acceptor, number: int, who: Holder, now_ms: int, seen: tuple[Evidence, ...] = ()) -> object:
@@ -33,7 +23,7 @@ def _ask(acceptor: Acceptor, number: int, who: Holder, now_ms: int, seen: tuple[
 
 def test_h9_a_live_timer_of_another_nonce_refuses_a_higher_ballot() -> None:
     """A contender cannot raise the promise under a holder, however high its ballot."""
-    acceptor = _acceptor_with()
+    acceptor = having_accepted()
     reply = _ask(acceptor, 24, BOB, now_ms=500)
     assert reply == Guarded(KEY, ballot_of(24), 501, ballot_of(13), VALUE)
     assert acceptor.registers[KEY].promised == ballot_of(13), "the holder's renewals go on being acknowledged"
@@ -41,36 +31,36 @@ def test_h9_a_live_timer_of_another_nonce_refuses_a_higher_ballot() -> None:
 
 def test_the_guard_ends_with_the_timer_and_not_a_millisecond_sooner() -> None:
     """Acceptors wait the whole duration, rounded up (H20)."""
-    assert isinstance(_ask(_acceptor_with(), 24, BOB, now_ms=1_000), Guarded)
-    assert isinstance(_ask(_acceptor_with(), 24, BOB, now_ms=1_001), Promise)
+    assert isinstance(_ask(having_accepted(), 24, BOB, now_ms=1_000), Guarded)
+    assert isinstance(_ask(having_accepted(), 24, BOB, now_ms=1_001), Promise)
 
 
 def test_the_lock_delay_is_waited_on_top() -> None:
     """After an unclean loss others wait the duration and the lock delay."""
     value = Value(1, ALICE, 1_000, lock_delay_ms=500)
-    assert isinstance(_ask(_acceptor_with(value), 24, BOB, now_ms=1_500), Guarded)
-    assert isinstance(_ask(_acceptor_with(value), 24, BOB, now_ms=1_501), Promise)
+    assert isinstance(_ask(having_accepted(value), 24, BOB, now_ms=1_500), Guarded)
+    assert isinstance(_ask(having_accepted(value), 24, BOB, now_ms=1_501), Promise)
 
 
 def test_the_holders_own_nonce_passes_the_guard() -> None:
     """Another node that serves the same holder may prepare at any time."""
-    assert isinstance(_ask(_acceptor_with(), 24, ALICE, now_ms=1), Promise)
+    assert isinstance(_ask(having_accepted(), 24, ALICE, now_ms=1), Promise)
 
 
 def test_the_guard_has_no_holder_to_protect_after_a_release() -> None:
     """A value that nobody holds guards nothing."""
-    acceptor = _acceptor_with(Value(1, None, 1_000))
+    acceptor = having_accepted(Value(1, None, 1_000))
     assert isinstance(_ask(acceptor, 24, BOB, now_ms=1), Promise)
 
 
 def test_a_prepare_for_nobody_meets_the_guard() -> None:
     """Phase 1 in advance, with an empty nonce, is a stranger to every holder (H14)."""
-    assert isinstance(_ask(_acceptor_with(), 24, Holder("", "", ""), now_ms=1), Guarded)
+    assert isinstance(_ask(having_accepted(), 24, Holder("", "", ""), now_ms=1), Guarded)
 
 
 def test_h15_the_guard_does_not_stand_in_accept() -> None:
     """A minority with a longer timer must not block what a majority of promises allowed."""
-    acceptor = _acceptor_with()
+    acceptor = having_accepted()
     bob = Value(2, BOB, 1_000)
     (persist,) = acceptor.handle("4", Accept(1, KEY, ballot_of(24), bob), 1)
     assert isinstance(persist, Persist)
@@ -107,13 +97,13 @@ def test_h8_a_peek_is_no_promise_the_decision_is_made_in_prepare() -> None:
 )
 def test_evidence_that_proves_nothing_lifts_no_guard(pair: Evidence, why: str) -> None:
     """Each of these readings breaks exclusion (checked with TLC: ``seensame``, ``seenlower``)."""
-    assert isinstance(_ask(_acceptor_with(), 35, CHARLIE, 1, (pair,)), Guarded), why
+    assert isinstance(_ask(having_accepted(), 35, CHARLIE, 1, (pair,)), Guarded), why
 
 
 def test_a_higher_accepted_ballot_of_another_nonce_lifts_the_guard() -> None:
     """Bob's 24 could only be accepted after a majority had released Alice's 13."""
     pair = Evidence(ballot_of(24), BOB.nonce)
-    assert isinstance(_ask(_acceptor_with(), 35, CHARLIE, 1, (pair,)), Promise)
+    assert isinstance(_ask(having_accepted(), 35, CHARLIE, 1, (pair,)), Promise)
 
 
 def test_two_half_finished_attempts_do_not_block_each_other() -> None:

@@ -15,15 +15,8 @@ from leaderlease.paxos.messages import (
     RenewItem,
 )
 from leaderlease.paxos.proposer import Outcome
+from support.acceptors import VALUE, accept, having_accepted
 from support.core import ALICE, BOB, KEY, World, ballot_of
-
-VALUE = Value(1, ALICE, 1_000)
-
-
-def _accept(acceptor: Acceptor, ballot: Ballot, value: Value, now_ms: int = 0, key: str = KEY) -> None:
-    (persist,) = acceptor.handle(ballot.member, Accept(1, key, ballot, value), now_ms)
-    assert isinstance(persist, Persist)
-    acceptor.persisted(persist.record, now_ms)
 
 
 def _renew(ballot: Ballot, value: Value, attempt: int = 7, epoch: int = 1) -> Renew:
@@ -31,22 +24,16 @@ def _renew(ballot: Ballot, value: Value, attempt: int = 7, epoch: int = 1) -> Re
     return Renew(epoch, attempt, ballot.member, ballot.incarnation, (item,))
 
 
-def _holding() -> Acceptor:
-    acceptor = Acceptor(1, [], 0, 0)
-    _accept(acceptor, ballot_of(13), VALUE)
-    return acceptor
-
-
 def test_a_renewal_of_what_is_durable_restarts_the_timer_and_writes_nothing() -> None:
     """The answer is at once; the whole duration runs again from now."""
-    acceptor = _holding()
+    acceptor = having_accepted()
     assert acceptor.renew(_renew(ballot_of(13), VALUE), 600) == Renewed(7)
     assert acceptor.registers[KEY].remaining_ms(600) == 1_001
 
 
 def test_a_renewal_never_shortens_a_timer() -> None:
     """A clock that is read late on another path cannot take time away."""
-    acceptor = _holding()
+    acceptor = having_accepted()
     acceptor.renew(_renew(ballot_of(13), VALUE), 600)
     acceptor.renew(_renew(ballot_of(13), VALUE), 500)
     assert acceptor.registers[KEY].remaining_ms(600) == 1_001
@@ -54,7 +41,7 @@ def test_a_renewal_never_shortens_a_timer() -> None:
 
 def test_h1_a_renewal_below_a_newer_promise_is_refused() -> None:
     """Once a node has promised 24 to another, Alice's 13 must not restart its timer."""
-    acceptor = _holding()
+    acceptor = having_accepted()
     _prepare_and_promise(acceptor, 24, BOB.nonce, 1_001)
     assert acceptor.renew(_renew(ballot_of(13), VALUE), 1_001) == Renewed(7, nacked=(0,))
     assert not acceptor.registers[KEY].is_live(1_001), "nothing was restarted"
@@ -70,7 +57,7 @@ def _prepare_and_promise(acceptor: Acceptor, number: int, nonce: str, now_ms: in
 
 def test_h1_a_promise_to_the_holder_itself_interrupts_none_of_its_renewals() -> None:
     """Whoever decides next does so for the same holder; a promise to anybody else ends the run, for good."""
-    acceptor = _holding()
+    acceptor = having_accepted()
     _prepare_and_promise(acceptor, 24, ALICE.nonce, 10)
     assert acceptor.renew(_renew(ballot_of(13), VALUE), 20) == Renewed(7)
     assert acceptor.registers[KEY].remaining_ms(20) == 1_001
@@ -118,7 +105,7 @@ def test_h1_in_full_alice_renews_where_bob_was_promised_and_does_not_get_through
 )
 def test_h2_a_renewal_of_anything_but_the_durable_value_is_not_acknowledged(ballot: Ballot, value: Value) -> None:
     """H2, H20: ballot, holder and duration must all be what is on the disk: NEED_VALUE, and no timer moves."""
-    acceptor = _holding()
+    acceptor = having_accepted()
     assert acceptor.renew(_renew(ballot, value), 600) == Renewed(7, unknown=(0,))
     assert acceptor.registers[KEY].remaining_ms(600) == 401
 
@@ -164,7 +151,7 @@ def test_h2_a_renewal_cannot_bring_a_value_to_a_disk_that_restarts_without_it() 
 
 def test_h3_a_renewal_counts_for_what_is_durable_and_not_for_what_is_under_way() -> None:
     """The holder's next ballot is on its way to the disk: the present one is renewed, the next does not exist yet."""
-    acceptor = _holding()
+    acceptor = having_accepted()
     (persist,) = acceptor.handle("4", Accept(1, KEY, ballot_of(24), VALUE), 10)
     assert isinstance(persist, Persist)
     assert acceptor.renew(_renew(ballot_of(24), VALUE), 20) == Renewed(7, unknown=(0,))
@@ -177,7 +164,7 @@ def test_h3_a_renewal_counts_for_what_is_durable_and_not_for_what_is_under_way()
 
 def test_h3_a_renewal_is_refused_while_the_value_of_another_holder_is_under_way() -> None:
     """From the moment its record is handed to the disk: it may be durable, and nobody has said so yet."""
-    acceptor = _holding()
+    acceptor = having_accepted()
     acceptor.handle("4", Accept(1, KEY, ballot_of(24), Value(2, BOB, 1_000)), 10)
     assert acceptor.renew(_renew(ballot_of(13), VALUE), 20).nacked == (0,)
 
@@ -200,7 +187,7 @@ def test_h34_each_item_of_a_batch_has_an_answer_of_its_own() -> None:
     """One refused item among three is named; the two others are renewed."""
     acceptor = Acceptor(1, [], 0, 0)
     for key in ("l/a/a", "l/a/b"):
-        _accept(acceptor, ballot_of(13), VALUE, key=key)
+        accept(acceptor, key, ballot_of(13))
     items = tuple(RenewItem(key, 1, digest(VALUE)) for key in ("l/a/a", "l/a/missing", "l/a/b"))
     assert acceptor.renew(Renew(1, 9, "3", 1, items), 500) == Renewed(9, unknown=(1,))
     assert [acceptor.registers[key].remaining_ms(500) for key in ("l/a/a", "l/a/b")] == [1_001] * 2
@@ -226,9 +213,9 @@ def test_h23_a_late_copy_of_a_renewal_after_a_release_restarts_no_timer() -> Non
 
 def test_h23_a_release_stops_only_the_timer_of_exactly_this_value() -> None:
     """A release that comes late, after the holder changed, does not touch the new one."""
-    acceptor = _holding()
+    acceptor = having_accepted()
     bob = Value(2, BOB, 1_000)
-    _accept(acceptor, ballot_of(24), bob)
+    accept(acceptor, KEY, ballot_of(24), bob)
     assert not acceptor.release(Release(1, KEY, ballot_of(13), digest(VALUE)))
     assert not acceptor.release(Release(1, KEY, ballot_of(24), digest(VALUE)))
     assert not acceptor.release(Release(2, KEY, ballot_of(24), digest(bob))), "another epoch"
@@ -241,14 +228,14 @@ def test_a_volatile_release_does_not_end_a_lock_without_an_end() -> None:
     """It would come back with a restart: such a lock is given back by a durable write."""
     acceptor = Acceptor(1, [], 0, 0)
     value = Value(1, ALICE, None)
-    _accept(acceptor, ballot_of(13), value)
+    accept(acceptor, KEY, ballot_of(13), value)
     assert not acceptor.release(Release(1, KEY, ballot_of(13), digest(value)))
     assert acceptor.registers[KEY].is_live(1 << 50)
 
 
 def test_an_exact_repeat_of_an_accept_restarts_the_timer_without_the_disk() -> None:
     """A repeated Accept is a renewal with the value in it."""
-    acceptor = _holding()
+    acceptor = having_accepted()
     (reply,) = acceptor.handle("3", Accept(1, KEY, ballot_of(13), VALUE), 600)
     assert getattr(reply, "reply", None) == Accepted(KEY, ballot_of(13))
     assert acceptor.registers[KEY].remaining_ms(600) == 1_001
@@ -256,6 +243,6 @@ def test_an_exact_repeat_of_an_accept_restarts_the_timer_without_the_disk() -> N
 
 def test_promises_of_phase_1_are_not_renewals() -> None:
     """A Promise to the holder's own new ballot arms nothing."""
-    acceptor = _holding()
+    acceptor = having_accepted()
     _prepare_and_promise(acceptor, 24, ALICE.nonce, 600)
     assert acceptor.registers[KEY].remaining_ms(600) == 401

@@ -8,17 +8,8 @@ from leaderlease.paxos.ballot import ZERO
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.messages import Accept, Accepted, Nack, Peek, Peeked, Prepare, Promise
 from leaderlease.paxos.proposer import Outcome
+from support.acceptors import VALUE, having_accepted
 from support.core import ALICE, BOB, CHARLIE, KEY, World, ballot_of
-
-VALUE = Value(1, ALICE, 1_000)
-
-
-def _accepted(number: int = 13, value: Value = VALUE) -> Acceptor:
-    acceptor = Acceptor(1, [], 0, 0)
-    (persist,) = acceptor.handle("3", Accept(1, KEY, ballot_of(number), value), 0)
-    assert isinstance(persist, Persist)
-    acceptor.persisted(persist.record, 0)
-    return acceptor
 
 
 def test_h27_an_accept_is_answered_only_by_the_commit_of_its_record() -> None:
@@ -48,7 +39,7 @@ def test_h5_a_promise_above_the_ceiling_is_answered_only_by_the_commit_of_its_re
 
 def test_h10_an_accept_raises_the_promise_in_the_same_record() -> None:
     """After 14 was accepted, without a Prepare of its own here, nothing below 14 is."""
-    acceptor = _accepted(14)
+    acceptor = having_accepted(ballot=ballot_of(14))
     assert acceptor.registers[KEY].promised == ballot_of(14)
     assert acceptor.handle("3", Prepare(1, KEY, ballot_of(13), ALICE.nonce), 0) == [
         Respond("3", Nack(KEY, ballot_of(13), ballot_of(14)))
@@ -176,7 +167,7 @@ def test_h27_records_are_taken_as_durable_in_their_order_or_not_at_all() -> None
     acceptor.handle("3", Accept(1, KEY, ballot_of(13), VALUE), 0)
     with pytest.raises(InvariantViolated):
         acceptor.persisted(Record(KEY, ballot_of(24), ballot_of(24), VALUE), 0)
-    acceptor = _accepted()
+    acceptor = having_accepted()
     with pytest.raises(InvariantViolated):
         acceptor.persisted(Record(KEY, ballot_of(13), ballot_of(13), VALUE), 0)
 
@@ -230,7 +221,7 @@ def test_the_timer_is_armed_when_the_record_is_durable() -> None:
 
 def test_a_shorter_duration_of_the_same_holder_does_not_end_its_running_timer() -> None:
     """H20: the holder may not have heard of the shorter one yet, and counts on the longer."""
-    acceptor = _accepted()
+    acceptor = having_accepted()
     (persist,) = acceptor.handle("4", Accept(1, KEY, ballot_of(24), Value(1, ALICE, 100)), 10)
     assert isinstance(persist, Persist)
     acceptor.persisted(persist.record, 10)
@@ -239,7 +230,7 @@ def test_a_shorter_duration_of_the_same_holder_does_not_end_its_running_timer() 
 
 def test_a_new_holder_does_not_inherit_the_timer_of_the_old_one() -> None:
     """Bob's short lease ends when it ends."""
-    acceptor = _accepted()
+    acceptor = having_accepted()
     (persist,) = acceptor.handle("4", Accept(1, KEY, ballot_of(24), Value(2, BOB, 100)), 10)
     assert isinstance(persist, Persist)
     acceptor.persisted(persist.record, 10)

@@ -11,7 +11,7 @@ from leaderlease.node.config import NodeConfig
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.lifecycle.decision import Exit, Found, Join, Wait
 from leaderlease.node.peer_directory import Directory
-from leaderlease.paxos.acceptor import Acceptor, Persist, Respond
+from leaderlease.paxos.acceptor import Respond
 from leaderlease.paxos.ballot import ZERO, Ballot, first_counter
 from leaderlease.paxos.lease import Value, digest
 from leaderlease.paxos.membership import (
@@ -36,13 +36,13 @@ from leaderlease.paxos.proposer import Acquire, Attempt, Phase
 from leaderlease.paxos.quorum import quorum_of
 from leaderlease.wire.session import PROTOCOL_MAX, PROTOCOL_MIN, Granted, Hello
 from support import messages as said
+from support.acceptors import VALUE, having_accepted
 from support.core import ALICE, BOB, KEY, World, ballot_of
 from support.founders import decision_after
 from support.memory import MemoryDisk, MemoryStorage
 from support.nodes import Cluster
 from support.referee import Violation
 
-VALUE = Value(1, ALICE, 1_000)
 CLUSTER = "6f1c1a52-6a3c-4b0f-8a0b-2f0c7d9e1a11"
 NAMES = {"u1": "n1", "u2": "n2", "u3": "n3"}
 CONFIGURATION = first_configuration(CLUSTER, {uuid: (name, f"{name}:7401") for uuid, name in NAMES.items()})
@@ -55,18 +55,10 @@ def _first(epoch: int) -> Ballot:
     return Ballot(first_counter(epoch) + 1, "3", 1)
 
 
-def _holding(epoch: int = 1) -> Acceptor:
-    acceptor = Acceptor(epoch, [], 0, 0)
-    (persist,) = acceptor.handle("3", Accept(epoch, KEY, _first(epoch), VALUE), 0)
-    assert isinstance(persist, Persist)
-    acceptor.persisted(persist.record, 0)
-    return acceptor
-
-
 @pytest.mark.parametrize("epoch", [0, 1, 3], ids=["none", "older", "newer"])
 def test_h28_requests_of_another_epoch_change_nothing_and_are_told_ours(epoch: int) -> None:
     """Prepare, Accept, Peek, Renew and catch-up alike, and releases of an epoch that has not come (K4)."""
-    acceptor = _holding(2)
+    acceptor = having_accepted(ballot=_first(2), epoch=2)
     first = _first(2)
     item = RenewItem(KEY, first.counter, digest(VALUE))
     assert acceptor.handle("4", Prepare(epoch, KEY, ballot_of(24), ALICE.nonce), 10) == [

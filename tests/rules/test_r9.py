@@ -20,6 +20,7 @@ from leaderlease.wire.session import Granted
 from support.core import ALICE, BOB, CHARLIE
 from support.disks import Owner, record
 from support.nodes import CLUSTER, KEY, Cluster
+from support.waiting import until_async
 
 VALUE = Value(1, ALICE, 1_000)
 
@@ -148,9 +149,7 @@ def _single(tmp_path: Path) -> NodeConfig:
 
 async def _serving(node: Node) -> asyncio.Task[None]:
     task = asyncio.create_task(node.serve())
-    async with asyncio.timeout(30):
-        while not node.is_serving and not task.done():  # noqa: ASYNC110  (the node tells nobody)
-            await asyncio.sleep(0.01)
+    await until_async(lambda: node.is_serving or task.done())
     return task
 
 

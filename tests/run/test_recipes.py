@@ -4,13 +4,14 @@ import shlex
 import signal
 from pathlib import Path
 
-from support.recipes import Recipes, recipe
+from support.manual import block
+from support.recipes import Recipes
 from support.waiting import until
 
 
 def test_a_crontab_line_on_three_hosts_runs_once(recipes: Recipes, tmp_path: Path) -> None:
     """The lease is kept when the job has ended, so late hosts find it held; SIGTERM ends that."""
-    line = next(one for one in recipe("crontab").splitlines() if one.startswith("*"))
+    line = next(one for one in block("run.md", "crontab").splitlines() if one.startswith("*"))
     words = shlex.split(line)[6:]
     log = tmp_path / "log"
     first = recipes.start(words, f"echo $LEASE_TERM >> {log}")
@@ -25,7 +26,7 @@ def test_a_crontab_line_on_three_hosts_runs_once(recipes: Recipes, tmp_path: Pat
 
 def test_a_job_of_ci_needs_no_terminal(recipes: Recipes) -> None:
     """Its output and its exit code are those of the job."""
-    job = recipes.start(shlex.split(recipe("sh")), "tty; echo term $LEASE_TERM; exit 7", "setsid", "--wait")
+    job = recipes.start(shlex.split(block("run.md", "sh")), "tty; echo term $LEASE_TERM; exit 7", "setsid", "--wait")
     assert job.exit_code() == 7
     assert "not a tty" in job.output
     assert "term 1" in job.output

@@ -10,7 +10,8 @@ import pytest
 import yaml
 
 from support.levels import require
-from support.recipes import Recipes, recipe
+from support.manual import block
+from support.recipes import Recipes
 from support.waiting import until
 
 ALONE = ("unshare", "--pid", "--fork", "--kill-child", "--mount-proc")
@@ -23,7 +24,7 @@ require("process", not subprocess.run([*ALONE, "true"], capture_output=True).ret
 
 def test_a_unit_hands_its_socket_to_the_command(recipes: Recipes, tmp_path: Path) -> None:
     """The first connection starts the wrapper, and the socket is the command's."""
-    line = next(one for one in recipe("ini").splitlines() if one.startswith("ExecStart="))
+    line = next(one for one in block("run.md", "ini").splitlines() if one.startswith("ExecStart="))
     place = tmp_path / "socket"
     variables = [word for name in ("PATH", "LEADERLEASE_ENDPOINTS") for word in ("-E", name)]
     unit = recipes.start(
@@ -39,12 +40,12 @@ def test_a_unit_hands_its_socket_to_the_command(recipes: Recipes, tmp_path: Path
 
 def test_a_unit_sends_sigterm_to_the_wrapper_alone() -> None:
     """The wrapper passes it on. By default, systemd would also send it to the command."""
-    assert "KillMode=mixed" in recipe("ini").splitlines()
+    assert "KillMode=mixed" in block("run.md", "ini").splitlines()
 
 
 def test_a_container_needs_no_init(recipes: Recipes) -> None:
     """The wrapper is process 1 there: it passes signals on, and ends with the command's code."""
-    service = yaml.safe_load(recipe("yaml"))["services"]["billing"]
+    service = yaml.safe_load(block("run.md", "yaml"))["services"]["billing"]
     command = "trap 'exit 5' TERM; (sleep 0.1 &); kill -TERM 1; while :; do sleep 0.1; done"
     container = recipes.start(service["command"], command, *ALONE)
     assert container.exit_code() == 5, container.output

@@ -52,7 +52,7 @@ def test_flipped_bit_in_the_database_is_seen_or_harmless(filled: Path) -> None:
     assert read_image(filled).loaded() == whole.loaded()
 
 
-def _crashed_copy(storage: SqliteStorage, directory: Path, target: Path) -> Path:
+def _crashed_copy(directory: Path, target: Path) -> Path:
     """Return what a crash would leave: the log not yet in the database."""
     target.mkdir()
     for name in (DATABASE, wal_of(directory / DATABASE).name):
@@ -72,7 +72,7 @@ def test_flipped_bit_in_the_log_loses_at_most_the_last_transaction(
     """H25: SQLite alone would silently go back to the frame before the damage."""
     samples = [record("l/0", number) for number in range(1, 16)]
     owner.store(storage, *samples)
-    crashed = _crashed_copy(storage, directory, tmp_path / "crashed")
+    crashed = _crashed_copy(directory, tmp_path / "crashed")
     log = wal_of(crashed / DATABASE)
     randomness = random.Random(2)
     for _ in range(FLIPS):
@@ -91,7 +91,7 @@ def test_flipped_bit_in_the_log_loses_at_most_the_last_transaction(
 def test_damaged_log_stays_as_it_is(storage: SqliteStorage, owner: Owner, directory: Path, tmp_path: Path) -> None:
     """A refusal is no repair: the next start must be refused as well."""
     owner.store(storage, *(record("l/0", number) for number in range(1, 6)))
-    crashed = _crashed_copy(storage, directory, tmp_path / "crashed")
+    crashed = _crashed_copy(directory, tmp_path / "crashed")
     log = wal_of(crashed / DATABASE)
     _flip(log, 32 + 24 + 100, 0)
     before = log.read_bytes()
@@ -106,7 +106,7 @@ def test_torn_last_write_is_no_damage(storage: SqliteStorage, owner: Owner, dire
     owner.store(storage, record("l/0", 1))
     size = _written(wal_of(directory / DATABASE))
     owner.store(storage, record("l/0", 2))
-    crashed = _crashed_copy(storage, directory, tmp_path / "crashed")
+    crashed = _crashed_copy(directory, tmp_path / "crashed")
     with wal_of(crashed / DATABASE).open("r+b") as log:
         log.seek(size + 1000)
         log.write(bytes(FRAME_BYTES - 1000))
@@ -138,7 +138,7 @@ def test_blank_log_holds_nothing(owner: Owner, filled: Path) -> None:
 def test_header_that_was_lost_is_damage(storage: SqliteStorage, owner: Owner, directory: Path, tmp_path: Path) -> None:
     """H25: without its header SQLite takes the log for an empty one, and would forget what stands behind it."""
     owner.store(storage, record("l/0", 1))
-    crashed = _crashed_copy(storage, directory, tmp_path / "crashed")
+    crashed = _crashed_copy(directory, tmp_path / "crashed")
     with wal_of(crashed / DATABASE).open("r+b") as log:
         log.write(bytes(HEADER_BYTES))
     with pytest.raises(CorruptRecord, match=said.LOG_HEADER):
@@ -155,7 +155,7 @@ def test_crashed_copy_opens_with_all_of_it(
         storage.append(sample, lambda: done.append(1))
     owner.until(lambda: len(done) == len(samples))
     owner.store(storage, record("l/last", 1))
-    crashed = _crashed_copy(storage, directory, tmp_path / "crashed")
+    crashed = _crashed_copy(directory, tmp_path / "crashed")
     expected = {sample.key: sample for sample in [*samples, record("l/last", 1)]}
     opened = owner.open(crashed)
     loaded = opened.load()
@@ -169,7 +169,7 @@ def test_start_makes_durable_what_it_starts_from(
 ) -> None:
     """H26: a failed fsync may leave a log that only the page cache knows; opening writes it all to the database."""
     owner.store(storage, record("l/0", 1))
-    crashed = _crashed_copy(storage, directory, tmp_path / "crashed")
+    crashed = _crashed_copy(directory, tmp_path / "crashed")
     opened = owner.open(crashed)
     database_alone = tmp_path / "alone"
     database_alone.mkdir()

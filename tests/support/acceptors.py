@@ -6,7 +6,7 @@ from leaderlease.paxos.lease import Value, digest
 from leaderlease.paxos.membership import first_configuration
 from leaderlease.paxos.messages import Accept, Release, Renew, Renewed, RenewItem
 from leaderlease.paxos.register import Record
-from support.core import ALICE
+from support.core import ALICE, KEY
 
 VALUE = Value(1, ALICE, 1_000)
 EXPIRY_MS = 1_001
@@ -23,9 +23,16 @@ def holding(*keys: str) -> Acceptor:
 
 def accept(acceptor: Acceptor, key: str, ballot: Ballot, value: Value = VALUE) -> None:
     """Accept a value durably at time 0."""
-    (effect,) = acceptor.handle("3", Accept(acceptor.epoch, key, ballot, value), 0)
+    (effect,) = acceptor.handle(ballot.member, Accept(acceptor.epoch, key, ballot, value), 0)
     assert isinstance(effect, Persist)
     acceptor.persisted(effect.record, 0)
+
+
+def having_accepted(value: Value = VALUE, ballot: Ballot = BALLOT, *, epoch: int = 1) -> Acceptor:
+    """Return an acceptor that has accepted a value for ``KEY`` at time 0, and has not restarted since."""
+    acceptor = Acceptor(epoch, [], 0, 0)
+    accept(acceptor, KEY, ballot, value)
+    return acceptor
 
 
 def release(acceptor: Acceptor, key: str, ballot: Ballot = BALLOT) -> None:

@@ -12,6 +12,7 @@ import trustme
 
 from leaderlease import LeaderLeaseError, blocking
 from leaderlease.local.ports import free_ports
+from support.certificates import issue_files
 from support.program import Program
 from support.waiting import PATIENCE_S, until
 
@@ -37,7 +38,7 @@ class Hosts:
         self._cluster = str(uuid.uuid4())
         self._host = "localhost" if has_tls else "127.0.0.1"
         self.programs: list[Program] = []
-        self.tls = _issue(home) if has_tls else None
+        self.tls = issue_files(trustme.CA(), home, "localhost") if has_tls else None
         flags = zip(("--tls-cert", "--tls-key", "--tls-ca"), self.tls or (), strict=False)
         self.tls_options = [word for flag, path in flags for word in (flag, str(path))]
 
@@ -105,12 +106,3 @@ class Hosts:
                 return getattr(client.status(), field)
         except LeaderLeaseError:
             return None
-
-
-def _issue(home: Path) -> tuple[Path, Path, Path]:
-    authority, (cert, key, ca) = trustme.CA(), (home / "cert.pem", home / "key.pem", home / "ca.pem")
-    issued = authority.issue_cert("localhost")
-    issued.cert_chain_pems[0].write_to_path(cert)
-    issued.private_key_pem.write_to_path(key)
-    authority.cert_pem.write_to_path(ca)
-    return cert, key, ca

@@ -19,6 +19,7 @@ from typing import Any
 import yaml
 
 from support.apiserver import ApiServer
+from support.helm import pick
 from support.mirror import series
 from support.program import Program
 from support.waiting import until
@@ -113,14 +114,14 @@ class Installation:
         home.mkdir(parents=True, exist_ok=True)
         self.hosts = home / "hosts"
         self._wrap = [*_namespaces(), "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', str(self.hosts)]
-        nodes = self._one("StatefulSet")
+        nodes = pick(self._objects, "StatefulSet")
         self.nodes = [self._node(nodes, i) for i in range(nodes["spec"]["replicas"])]
         service = nodes["spec"]["serviceName"]
         lines = ["127.0.0.1 localhost"]
         lines += [f"{node.address} {node.name}.{service}.{namespace}.svc" for node in self.nodes]
         lines += [f"{self.nodes[0].address} {service.removesuffix('-node')}.{namespace}.svc"]
         self.hosts.write_text("\n".join([*lines, ""]))
-        self.operator = self._operator(self._one("Deployment", "-operator"))
+        self.operator = self._operator(pick(self._objects, "Deployment", "-operator"))
 
     def start(self) -> None:
         """Start everything, and wait until all is ready."""
@@ -172,7 +173,8 @@ class Installation:
 
     def review(self, pod: Mapping[str, Any], bundle: bytes) -> dict[str, Any]:
         """Ask the webhook about a pod, as the API server does, which knows it by this bundle; return the answer."""
-        name = f"{self._one('MutatingWebhookConfiguration')['webhooks'][0]['clientConfig']['service']['name']}"
+        webhook = pick(self._objects, "MutatingWebhookConfiguration")["webhooks"][0]
+        name = webhook["clientConfig"]["service"]["name"]
         kind = {"group": "", "version": "v1", "kind": "Pod"}
         asked = {"uid": "1", "kind": kind, "operation": "CREATE", "namespace": pod["metadata"]["namespace"]}
         body = json.dumps({"apiVersion": "admission.k8s.io/v1", "request": {**asked, "object": dict(pod)}}).encode()
@@ -187,10 +189,6 @@ class Installation:
         return dict(json.loads(answer.partition(b"\r\n\r\n")[2])["response"])
 
     # --- inside ----------------------------------------------------------------------------------------------
-
-    def _one(self, kind: str, suffix: str = "") -> dict[str, Any]:
-        (found,) = [one for one in self._objects if one["kind"] == kind and one["metadata"]["name"].endswith(suffix)]
-        return dict(found)
 
     def _command(self, arguments: list[str]) -> list[str]:
         return [*self._wrap, sys.executable, "-m", "leaderlease", *arguments]
@@ -208,7 +206,7 @@ class Installation:
                 # An optional ConfigMap that does not exist is an empty folder.
                 (self.home / "known" / pod).mkdir(parents=True, exist_ok=True)
                 paths[mount["mountPath"]] = str(self.home / "known" / pod)
-        environ = dict(self._one("ConfigMap", "-node")["data"]) if "envFrom" in container else {}
+        environ = dict(pick(self._objects, "ConfigMap", "-node")["data"]) if "envFrom" in container else {}
         for one in container["env"]:
             if "configMapKeyRef" in one.get("valueFrom", {}):
                 continue  # optional, and absent until a cluster is given up
@@ -231,7 +229,7 @@ class Installation:
     def _operator(self, workload: Mapping[str, Any]) -> Process:
         config = self.home / "config"
         config.mkdir()
-        for name, text in self._one("ConfigMap", "-operator")["data"].items():
+        for name, text in pick(self._objects, "ConfigMap", "-operator")["data"].items():
             (config / name).write_text(text)
         made = self._container(workload, "operator", f"{self._prefix}.5", {"/etc/leaderlease/config": str(config)})
         made._environ["LEADERLEASE_KUBECONFIG"] = str(self.api.kubeconfig)

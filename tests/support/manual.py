@@ -13,7 +13,7 @@ def blocks(page: str, language: str, word: str = "") -> list[str]:
     return [text for text in found if word in text]
 
 
-def block(page: str, language: str, word: str) -> str:
+def block(page: str, language: str, word: str = "") -> str:
     """Return the one block of a language that contains a word."""
     (found,) = blocks(page, language, word)
     return found

@@ -1,7 +1,6 @@
 """The recipes of docs/run.md, run with scripts of the test in place of their commands."""
 
 import os
-import re
 import shlex
 import signal
 import sys
@@ -9,15 +8,6 @@ from pathlib import Path
 
 from support.program import Program
 from support.wrappers import Runs
-
-DOCS = (Path(__file__).parents[2] / "docs" / "run.md").read_text()
-
-
-def recipe(kind: str) -> str:
-    """Return the code block of a kind that comes after the heading of the recipes."""
-    found = re.search(rf"```{kind}\n(.*?)```", DOCS[DOCS.index("## Recipes") :], re.DOTALL)
-    assert found is not None, kind
-    return found[1]
 
 
 class Recipes:

@@ -12,14 +12,9 @@ from leaderlease.local.quorum import LocalQuorum
 from leaderlease.node.config import NodeConfig
 from leaderlease.node.node import Node
 from support.nodes import CLUSTER
+from support.waiting import until_async
 
 WAIT_S = 20.0
-
-
-async def until(condition: Callable[[], object]) -> None:
-    async with asyncio.timeout(WAIT_S):
-        while not condition():  # noqa: ASYNC110  (a node sets no event)
-            await asyncio.sleep(0.01)
 
 
 class Three:
@@ -51,17 +46,17 @@ class Three:
     async def started(self, *numbers: int) -> None:
         """Wait until each node votes or learns; raise what ends one before."""
         for number in numbers:
-            await until(lambda number=number: self.nodes[number].peers or self.tasks[number].done())
+            await until_async(lambda number=number: self.nodes[number].peers or self.tasks[number].done())
             if self.tasks[number].done():
                 await self.ended(number)
 
     async def waits(self, number: int, words: str) -> None:
         """Wait until a node gives this reason for not serving."""
-        await until(lambda: words in self.nodes[number].standing().reason)
+        await until_async(lambda: words in self.nodes[number].standing().reason)
 
     async def joined(self) -> None:
         """Wait until every node has met the present start of the others."""
-        await until(lambda: all(node.peers and node.peers.is_joined() for node in self.nodes.values()))
+        await until_async(lambda: all(node.peers and node.peers.is_joined() for node in self.nodes.values()))
 
     async def ended(self, number: int) -> None:
         """Wait for the end of a node, and raise its error."""
@@ -77,7 +72,7 @@ class Three:
         """Return whether a node has no vote, and wait until a member lists it under its new uuid."""
         hello, changes = self.nodes[number].hello(), self.nodes[0].changes
         assert changes is not None
-        await until(lambda: hello.role != "learner" or hello.member in changes.learners)
+        await until_async(lambda: hello.role != "learner" or hello.member in changes.learners)
         return hello.role == "learner"
 
 

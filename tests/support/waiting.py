@@ -5,6 +5,9 @@ import time
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
+from leaderlease import Client
+from leaderlease.wire.session import LeaseInfo
+
 T = TypeVar("T")
 PATIENCE_S = 60.0
 """For what takes a second or two on a quiet machine; nothing is measured by it."""
@@ -47,3 +50,10 @@ async def until_answer(
     except TimeoutError as error:
         error.add_note(f"last answer: {answer!r}")
         raise
+
+
+async def until_candidate(client: Client, name: str, identity: str) -> LeaseInfo:
+    """Return the state of a lease as soon as the client's node lists this candidate."""
+    info = await until_answer(lambda: client.get(name), lambda info: info is not None and identity in info.candidates)
+    assert info is not None
+    return info

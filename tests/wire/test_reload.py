@@ -12,22 +12,13 @@ from leaderlease.errors import ConfigError
 from leaderlease.wire import tls
 from leaderlease.wire.reload import ClientTls, Reloader
 from leaderlease.wire.tls_dial import dial_options
+from support.certificates import issue_files, write
 from support.refusals import names, raises
-
-
-def write(path: Path, content: bytes) -> Path:
-    """Write a file as a kubelet does: it appears whole."""
-    scratch = path.with_suffix(".new")
-    scratch.write_bytes(content)
-    return scratch.replace(path)
 
 
 async def dial(authority: trustme.CA, home: Path, context: ssl.SSLContext, *, require_client: bool = False) -> bool:
     """Tell whether a node with a certificate of this authority and the sidecar trust each other."""
-    leaf = authority.issue_cert("127.0.0.1")
-    cert = write(home / "node.crt", leaf.cert_chain_pems[0].bytes())
-    key = write(home / "node.key", leaf.private_key_pem.bytes())
-    ca = write(home / "node-ca.crt", authority.cert_pem.bytes())
+    cert, key, ca = issue_files(authority, home / "node")
 
     async def greet(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(b"hello\n")
@@ -62,15 +53,8 @@ async def test_renewed_authority_is_trusted_without_a_restart(tmp_path: Path) ->
 async def test_renewed_client_certificate_is_shown(tmp_path: Path) -> None:
     """A sidecar that shows a certificate shows the new one to nodes of the new authority."""
     old, new = trustme.CA(), trustme.CA()
-
-    def issue(authority: trustme.CA) -> tuple[Path, Path, Path]:
-        leaf = authority.issue_cert("sidecar.example")
-        blobs = (leaf.cert_chain_pems[0], leaf.private_key_pem, authority.cert_pem)
-        paths = [write(tmp_path / name, blob.bytes()) for name, blob in zip(("c", "k", "a"), blobs, strict=True)]
-        return paths[0], paths[1], paths[2]
-
-    authority = ClientTls(*issue(old))
-    issue(new)
+    authority = ClientTls(*issue_files(old, tmp_path, "sidecar.example"))
+    issue_files(new, tmp_path, "sidecar.example")
     assert authority.poll() is True
     assert await dial(new, tmp_path, authority.context, require_client=True)
 
@@ -87,19 +71,6 @@ def test_damaged_file_leaves_the_old_authority(tmp_path: Path, caplog: pytest.Lo
         ClientTls(None, None, path)
 
 
-def _issue(authority: trustme.CA, directory: Path) -> tuple[Path, Path, Path]:
-    """Write a new certificate of the authority, as a kubelet does: each file appears whole, by a rename."""
-    leaf = authority.issue_cert("127.0.0.1")
-    files = tuple(directory / name for name in ("tls.crt", "tls.key", "ca.crt"))
-    blobs = (b"".join(blob.bytes() for blob in leaf.cert_chain_pems), leaf.private_key_pem.bytes(),
-             authority.cert_pem.bytes())  # fmt: skip
-    for path, blob in zip(files, blobs, strict=True):
-        scratch = path.with_suffix(".new")
-        scratch.write_bytes(blob)
-        scratch.replace(path)
-    return files  # type: ignore[return-value]
-
-
 async def _serial(port: int, context: ssl.SSLContext) -> str:
     _, writer = await asyncio.open_connection("127.0.0.1", port, **dial_options(context, "127.0.0.1"))
     shown = writer.get_extra_info("ssl_object").getpeercert()["serialNumber"]
@@ -111,7 +82,7 @@ async def _serial(port: int, context: ssl.SSLContext) -> str:
 async def test_new_connections_see_the_renewed_certificate_and_old_ones_go_on(tmp_path: Path) -> None:
     """Renewed files cost nobody a connection, so it costs nobody a lease."""
     authority = trustme.CA()
-    files = _issue(authority, tmp_path)
+    files = issue_files(authority, tmp_path)
     server = tls.server_context(*files, require_client=False)
     dial = tls.client_context(None, None, files[2])
     files_in_use = Reloader(files, (server,))
@@ -126,7 +97,7 @@ async def test_new_connections_see_the_renewed_certificate_and_old_ones_go_on(tm
         reader, writer = await asyncio.open_connection("127.0.0.1", port, **dial_options(dial, "127.0.0.1"))
         before = await _serial(port, dial)
         assert not files_in_use.poll(), "nothing has changed"
-        _issue(authority, tmp_path)
+        issue_files(authority, tmp_path)
         assert files_in_use.poll()
         assert await _serial(port, dial) != before
         writer.write(b"still here\n")
@@ -140,7 +111,7 @@ def test_files_that_do_not_fit_together_leave_the_old_ones_in_use(
 ) -> None:
     """It is said once, and the next whole state is taken."""
     authority = trustme.CA()
-    files = _issue(authority, tmp_path)
+    files = issue_files(authority, tmp_path)
     files_in_use = Reloader(files, (tls.server_context(*files, require_client=True),))
     whole = files[0].read_bytes()
     files[0].write_bytes(whole[:100])
@@ -151,6 +122,6 @@ def test_files_that_do_not_fit_together_leave_the_old_ones_in_use(
     names(record.message, str(files[0]))
     files[1].unlink()
     assert not files_in_use.poll()
-    _issue(authority, tmp_path)
+    issue_files(authority, tmp_path)
     assert files_in_use.poll()
     assert files_in_use.reloads == 1

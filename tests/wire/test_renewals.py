@@ -21,6 +21,7 @@ from leaderlease.node.listeners import Listeners
 from leaderlease.wire import reload, tls
 from leaderlease.wire.reload import ClientTls, Reloader
 from leaderlease.wire.tls_dial import dial_options
+from support.certificates import write
 from support.nodes import CLUSTER
 from support.waiting import until_async
 
@@ -36,7 +37,7 @@ class Secret:
         self.files = self.cert, self.key, self.ca = tuple(folder / name for name in ("tls.crt", "tls.key", "ca.crt"))
 
     def trust(self, *authorities: trustme.CA) -> None:
-        self._write(self.ca, b"".join(one.cert_pem.bytes() for one in authorities))
+        write(self.ca, b"".join(one.cert_pem.bytes() for one in authorities))
 
     def issue(
         self,
@@ -60,13 +61,9 @@ class Secret:
             serialization.load_pem_private_key(authority.private_key_pem.bytes(), None), hashes.SHA256()
         )
         rest = b"".join(one.bytes() for one in issued.cert_chain_pems[1:chain])
-        self._write(self.cert, leaf.public_bytes(serialization.Encoding.PEM) + rest)
-        self._write(self.key, issued.private_key_pem.bytes())
+        write(self.cert, leaf.public_bytes(serialization.Encoding.PEM) + rest)
+        write(self.key, issued.private_key_pem.bytes())
         return leaf.public_bytes(serialization.Encoding.DER)
-
-    def _write(self, path: Path, content: bytes) -> None:
-        path.with_suffix(".new").write_bytes(content)
-        path.with_suffix(".new").replace(path)
 
 
 class Member(Secret):

@@ -16,6 +16,7 @@ import uvloop
 import leaderlease
 from leaderlease import blocking
 from leaderlease.local.quorum import LocalQuorum
+from support.certificates import issue_files
 
 
 class Secured(NamedTuple):
@@ -36,11 +37,7 @@ class Secured(NamedTuple):
 @pytest.fixture(scope="module")
 def secured(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Secured]:
     home, authority = tmp_path_factory.mktemp("secured"), trustme.CA()
-    cert, key, ca = home / "cert.pem", home / "key.pem", home / "ca.pem"
-    issued = authority.issue_cert("nodes.example")
-    issued.cert_chain_pems[0].write_to_path(cert)
-    issued.private_key_pem.write_to_path(key)
-    authority.cert_pem.write_to_path(ca)
+    cert, key, ca = issue_files(authority, home, "nodes.example")
     options = ("--tls-cert", str(cert), "--tls-key", str(key), "--tls-ca", str(ca), "--tls-client-auth")
     with LocalQuorum(home / "nodes", 3, options=options) as quorum:
         yield Secured(quorum.endpoints, cert, key, ca)

@@ -20,12 +20,6 @@ def world() -> World:
     return World()
 
 
-def sent(world: World, kind: type[Any]) -> list[Any]:
-    """Return the messages of a kind that are to be sent, and forget the others."""
-    messages, world.core.outgoing = world.core.outgoing, []
-    return of(messages, kind)
-
-
 def released(messages: list[Any]) -> list[str]:
     """Return the nonces that are released."""
     return [message.nonce for message in of(messages, wire.ReleaseRequest)]
@@ -76,7 +70,7 @@ def test_r6_h18_a_cancel_ends_its_nonce(world: World) -> None:
     """The node is told that it is final; whoever chose the nonce is told why it cannot ask again."""
     campaign, asked = world.want("a")
     world.core.abandon(campaign, world.now)
-    (cancel,) = sent(world, wire.CancelRequest)
+    (cancel,) = world.sent(wire.CancelRequest)
     assert (cancel.request, cancel.is_final) == (asked.request, True)
     with pytest.raises(ConfigError, match=f"{A}.*was cancelled"):
         world.core.campaign("shop/a", Holder("a", "", A), 3_000, False, world.now)
@@ -214,10 +208,10 @@ def test_a_release_for_somebody_else_is_not_kept(world: World) -> None:
 def test_only_the_unready_campaign_says_so_on_every_connection(world: World) -> None:
     for nonce, is_ready in ((A, False), ("b" * 32, True)):
         world.core.campaign("shop/billing", Holder("alice", "", nonce), 3_000, True, world.now, is_ready=is_ready)
-    first = sent(world, wire.AcquireRequest)
+    first = world.sent(wire.AcquireRequest)
     hello = world.core.hello
     world.core.close("cut", world.now)
     world.core.open(world.now)
     world.core.receive(hello, world.now)
-    for requests in (first, sent(world, wire.AcquireRequest)):
+    for requests in (first, world.sent(wire.AcquireRequest)):
         assert [request.is_unready for request in requests] == [True, False]

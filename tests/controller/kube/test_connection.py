@@ -10,7 +10,6 @@ from typing import Any
 
 import pytest
 import pytest_asyncio
-import yaml
 from aiohttp import web
 
 from leaderlease.controller.kube.apiserver import Api, load_configuration, tls_context
@@ -18,6 +17,7 @@ from leaderlease.controller.kube.resource import LEADER_LEASE
 from leaderlease.controller.kube.watches import session
 from leaderlease.errors import ConfigError
 from support.issuer import Authority
+from support.kubeconfig import kubeconfig
 from support.refusals import refused
 
 NAME = "api.internal.example"
@@ -30,16 +30,6 @@ status = {"token": f"token-{number}", "expirationTimestamp": "2020-01-01T00:00:0
 print(json.dumps({"apiVersion": "client.authentication.k8s.io/v1", "kind": "ExecCredential", "status": status}))
 """
 """Hands out another token at each call, and all of them have ended."""
-
-
-def kubeconfig(path: Path, cluster: Any = None, user: Any = None) -> str:
-    """Write a kubeconfig."""
-    clusters = [{"name": "one", "cluster": {"server": "https://127.0.0.1:1", **(cluster or {})}}]
-    users = [{"name": "me", "user": user or {"token": "t"}}]
-    contexts = [{"name": "one", "context": {"cluster": "one", "user": "me"}}]
-    body = {"apiVersion": "v1", "kind": "Config", "current-context": "one"}
-    path.write_text(yaml.safe_dump({**body, "clusters": clusters, "users": users, "contexts": contexts}))
-    return str(path)
 
 
 @pytest.fixture

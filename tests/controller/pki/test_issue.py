@@ -65,23 +65,18 @@ def test_a_lost_authority_is_trusted_on() -> None:
     found: dict[str, Json | None] = {}
     issue(found)
     tls = ("ll-node-tls", "ll-operator-tls")
-    before = {name: text(found, name, "tls.crt") for name in tls}
+    before = {name: pem(found, name, "tls.crt") for name in tls}
     found["ll-node-ca"] = None
     assert sorted(issue(found)) == ["ll-node-ca", *tls]
-    assert {name: text(found, name, "tls.crt") for name in tls} == before
-    assert text(found, "ll-node-tls", "ca.crt").count(b"BEGIN") == 2
+    assert {name: pem(found, name, "tls.crt") for name in tls} == before
+    assert pem(found, "ll-node-tls", "ca.crt").count(b"BEGIN") == 2
     assert issue(found) == {}
     needed = issue(found, names={**NAMES, "node": ("elsewhere",)})
     assert list(needed) == ["ll-node-tls"]
     assert issue(found, names={**NAMES, "node": ("elsewhere",)}) == {}, "the next one signs what is needed now"
     issue(found, NOW + Lifetimes().overlap)
-    after = {name: text(found, name, "tls.crt") for name in tls}
+    after = {name: pem(found, name, "tls.crt") for name in tls}
     assert not set(after.values()) & set(before.values())
-
-
-def text(found: dict[str, Json | None], name: str, key: str) -> bytes:
-    """Return an entry of a Secret."""
-    return base64.b64decode((found[name] or {})["data"][key])
 
 
 HOUR = datetime.timedelta(hours=1)

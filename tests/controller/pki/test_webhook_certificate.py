@@ -11,17 +11,13 @@ import trustme
 
 from leaderlease.controller.pki.webhook_certificate import Certificate
 from leaderlease.errors import ConfigError
+from support.certificates import issue_files
 from support.refusals import names
 
 
 def write_certificate(home: Path, authority: trustme.CA, **options: Any) -> tuple[Path, Path]:
     """Write a certificate and its key, as a renewed Secret would come."""
-    issued = authority.issue_cert("127.0.0.1", **options)
-    cert, key = home / "tls.crt", home / "tls.key"
-    for path, content in ((cert, issued.cert_chain_pems[0]), (key, issued.private_key_pem)):
-        fresh = path.with_suffix(".new")
-        content.write_to_path(fresh)
-        fresh.replace(path)
+    cert, key, _ = issue_files(authority, home, **options)
     return cert, key
 
 

@@ -18,7 +18,8 @@ from leaderlease.storage.inspect import inspect
 from leaderlease.wire.session import Refused
 from support.disks import Owner
 from support.nodes import CLUSTER
-from support.three import Three, running, until
+from support.three import Three, running
+from support.waiting import until_async
 
 DAMAGE = b"no database"
 
@@ -39,7 +40,7 @@ async def test_a_learner_that_was_given_outdated_members_finds_the_present_ones(
     changes = three.nodes[0].changes
     assert changes is not None
     changes.change(Wanted(remove=("node-2",)))
-    await until(lambda: three.nodes[0].hello().epoch == three.nodes[1].hello().epoch == 2)
+    await until_async(lambda: three.nodes[0].hello().epoch == three.nodes[1].hello().epoch == 2)
     with socket.create_server(("127.0.0.1", 0)) as silent:
         outdated = first_configuration(CLUSTER, {str(uuid4()): ("gone", f"127.0.0.1:{silent.getsockname()[1]}")})
         monkeypatch.setattr("leaderlease.node.lifecycle.start.decide", lambda facts: Join(outdated))
@@ -116,7 +117,7 @@ async def test_the_disk_of_another_member_is_set_aside_only_while_a_majority_wor
     with pytest.raises(WrongDirectory, match="--replace-damaged"):
         await three.start(2, replace_damaged=True)
     await three.start(1)
-    await until(lambda: three.nodes[1].is_serving)
+    await until_async(lambda: three.nodes[1].is_serving)
     await three.start(2, replace_damaged=True)
     assert await three.is_learner(2)
 

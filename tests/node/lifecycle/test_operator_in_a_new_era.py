@@ -5,7 +5,8 @@ import shutil
 
 from leaderlease.controller.link.leadership import Leadership
 from leaderlease.controller.link.quorum_link import QuorumLink
-from support.three import Three, running, until
+from support.three import Three, running
+from support.waiting import until_async
 
 LEASE = "leaderlease-system/operator"
 
@@ -27,13 +28,13 @@ async def test_the_operator_declares_its_own_lease_again_after_all_disks_were_lo
     link.start()
     leading = asyncio.create_task(leadership.run())
     try:
-        await until(lambda: leadership.is_held)
+        await until_async(lambda: leadership.is_held)
         await three.stop(0, 1)
         for data in three.data:
             shutil.rmtree(data)
-        await until(lambda: not leadership.is_held)
+        await until_async(lambda: not leadership.is_held)
         await three.start(0, 1, 2, era=1)
-        await until(lambda: leadership.is_held)
+        await until_async(lambda: leadership.is_held)
         assert leadership.term == (1 << 40) + 1
     finally:
         leading.cancel()

@@ -10,7 +10,8 @@ from leaderlease.cli.connection import Connection
 from leaderlease.cli.survey import survey
 from leaderlease.wire.names import Names
 from support.resolver import Resolver
-from support.three import Three, running, until
+from support.three import Three, running
+from support.waiting import until_async
 
 
 def _named(three: Three) -> tuple[tuple[str, str], ...]:
@@ -50,6 +51,6 @@ async def test_a_node_resolves_addresses_that_it_has_not_needed_yet(
     Resolver(monkeypatch)
     await three.start(2, peers=_named(three))
     names = three.nodes[2].peers.dialer._names
-    await until(lambda: {host for host, _ in names._kept} == {"node-0.test", "node-1.test"})
+    await until_async(lambda: {host for host, _ in names._kept} == {"node-0.test", "node-1.test"})
     await three.stop(2)
     assert not names._kept

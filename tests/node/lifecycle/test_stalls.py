@@ -22,7 +22,8 @@ from leaderlease.node.lifecycle.last_owner import reason_to_wait, wait_for_last_
 from leaderlease.storage import opening
 from leaderlease.wire.standing import WAITING, Inquiry
 from support.nodes import CLUSTER
-from support.three import WAIT_S, Three, running, until
+from support.three import WAIT_S, Three, running
+from support.waiting import until_async
 
 
 @contextlib.contextmanager
@@ -63,7 +64,7 @@ async def test_proof_ends_the_vote_at_once_and_is_durable_before_the_next_start(
     with _stalled_files(monkeypatch):
         node.lifecycle.bar("it was copied")
         assert node.sessions.driver.is_stopped
-        await until(lambda: node.storage is None)
+        await until_async(lambda: node.storage is None)
         done, _ = await asyncio.wait({three.tasks[0]}, timeout=0.3)
         assert not done
     with pytest.raises(Excluded):
@@ -95,7 +96,7 @@ async def test_heir_tells_clients_why_it_waits_and_tells_peers_nothing(
     three.data[1] = crashed
     monkeypatch.setattr(opening, "kernel", lambda: "after a reboot")
     three.launch(1, disk_timeout_s=2)
-    await until(lambda: three.nodes[1].listeners.clients)
+    await until_async(lambda: three.nodes[1].listeners.clients)
     standing = await ask_standing(three.endpoints[1], timeout_s=WAIT_S)
     assert (standing.state, standing.is_ready) == (WAITING, False)
     assert "waiting 50.5 s" in standing.reason

@@ -17,7 +17,8 @@ from leaderlease.storage.inspect import inspect
 from leaderlease.wire import names
 from leaderlease.wire.standing import Permit
 from support.nodes import CLUSTER
-from support.three import WAIT_S, Three, running, until
+from support.three import WAIT_S, Three, running
+from support.waiting import until_async
 
 LEASE = "shop/billing"
 
@@ -59,7 +60,7 @@ async def test_a_learner_of_an_earlier_release_takes_its_mark_from_its_seal(thre
     assert await three.is_learner(2)
     async with _connect(three) as client:
         await client.quorum.compact()
-    await until(lambda: three.nodes[2].membership.known.epoch == 2)
+    await until_async(lambda: three.nodes[2].membership.known.epoch == 2)
     await three.stop(0, 1, 2)
     (three.data[2] / files.MARKS).unlink()
     three.launch(2, peers=three.peers[2:])
@@ -109,7 +110,7 @@ async def test_a_founder_refuses_after_it_has_heard_another_voter(three: Three) 
     three.launch(2, **alone)
     await three.waits(2, "refuses to begin era 1")
     await three.stop(0, 1)
-    await until(lambda: all(answer.standing is None for answer in three.nodes[2].lifecycle.facts.answers))
+    await until_async(lambda: all(answer.standing is None for answer in three.nodes[2].lifecycle.facts.answers))
     assert "refuses to begin era 1" in (await ask_standing(three.endpoints[2], timeout_s=WAIT_S)).reason
     await three.stop(2)
     await three.start(2, **alone)
@@ -158,7 +159,7 @@ async def test_a_running_candidate_waits_for_a_declaration_that_the_recovery_has
         campaign = asyncio.ensure_future(running_client.acquire(LEASE, "alice"))
         _wipe(three, 0, 1, 2)
         await three.start(0, 1, 2, era=1)
-        await until(lambda: campaign.done() or "waiting for a declaration" in caplog.text)
+        await until_async(lambda: campaign.done() or "waiting for a declaration" in caplog.text)
         async with _connect(three) as new_client:
             with pytest.raises(LeaseRefused, match="is not declared"):
                 await new_client.acquire(LEASE, "bob")
@@ -193,7 +194,7 @@ async def test_founders_wait_for_a_permit_that_names_their_disks(three: Three) -
         await ask_standing(three.endpoints[0], timeout_s=WAIT_S, permit=wrong)
         for _ in range(2):
             asked = three.nodes[0].lifecycle.facts.answers
-            await until(lambda asked=asked: three.nodes[0].lifecycle.facts.answers is not asked)
+            await until_async(lambda asked=asked: three.nodes[0].lifecycle.facts.answers is not asked)
         assert three.nodes[0].standing().configuration is None
     await ask_standing(three.endpoints[0], timeout_s=WAIT_S, permit=Permit(0, members))
     await three.started(0, 1, 2)
@@ -213,7 +214,7 @@ async def test_nodes_find_each_other_by_the_hints_of_an_administrator(
     three.launch(0, 1, 2, peers=named)
     for number in range(3):
         await three.waits(number, "unknown host")
-        await until(lambda number=number: three.nodes[number].listeners.clients)
+        await until_async(lambda number=number: three.nodes[number].listeners.clients)
     await ask_standing(three.endpoints[0], timeout_s=WAIT_S, hosts=hosts)
     await three.waits(1, "has founded the cluster with this node")
     for number in (1, 2):
@@ -222,9 +223,9 @@ async def test_nodes_find_each_other_by_the_hints_of_an_administrator(
 
     await three.stop(0, 1, 2)
     await three.start(0, 1, 2, peers=named)
-    await until(lambda: three.nodes[0].is_serving)
+    await until_async(lambda: three.nodes[0].is_serving)
     await ask_standing(three.endpoints[0], timeout_s=WAIT_S, hosts=hosts)
-    await until(lambda: three.nodes[0].sessions.driver.is_quorum_connected())
+    await until_async(lambda: three.nodes[0].sessions.driver.is_quorum_connected())
 
 
 def _unknown_name(place: names.Place, on_answer: Callable[[names.Answer], None]) -> None:
@@ -246,12 +247,12 @@ async def test_every_node_says_that_a_majority_of_the_disks_is_lost(three: Three
 @running
 async def test_members_warn_while_one_of_them_could_found_a_second_quorum(three: Three) -> None:
     await three.start(2, peers=three.peers[2:])
-    await until(lambda: three.nodes[0].standing().warnings)
+    await until_async(lambda: three.nodes[0].standing().warnings)
     (warning,) = (await ask_standing(three.endpoints[0], timeout_s=WAIT_S)).warnings
     assert warning.startswith("node-2 has --bootstrap")
     await three.stop(2)
     await three.start(2, peers=three.peers[2:], bootstrap=False)
-    await until(lambda: not three.nodes[0].standing().warnings)
+    await until_async(lambda: not three.nodes[0].standing().warnings)
 
 
 @running

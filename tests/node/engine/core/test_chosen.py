@@ -5,9 +5,8 @@ from leaderlease.node.engine.core.stats import Stats
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Holder, Value
 from leaderlease.wire.session import Transition
-
-NAME = "shop/lock"
-ALICE, BOB = Holder("alice", "", "a" * 32), Holder("bob", "", "b" * 32)
+from support.core import ALICE, BOB
+from support.nodes import NAME
 
 
 class Watched:

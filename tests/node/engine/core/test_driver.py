@@ -28,9 +28,9 @@ from leaderlease.paxos.messages import (
     Renewed,
 )
 from leaderlease.wire.session import Denied, Granted, KeepAlive
-from node.traffic import Traffic
 from support.core import ALICE, BOB
 from support.nodes import KEY, NAME, Cluster, of_kind
+from support.traffic import Traffic
 
 OTHER = "l/shop/other"
 VALUE = Value(1, ALICE, 1_000)

@@ -6,9 +6,9 @@ from leaderlease.node.engine.core.driver import ATTEMPT_MAX_MS, ATTEMPT_TIMEOUT_
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.messages import Accept, Accepted, Pong, Prepare, Promise
 from leaderlease.paxos.proposer import Acquire, Attempt, Intent, Outcome, Write
-from node.traffic import Traffic, deliver_held
 from support.core import BOB
 from support.nodes import KEY, Cluster, holding, nowhere, of_kind, seal
+from support.traffic import Traffic, deliver_held
 
 FIRST, SECOND, THIRD = "t/first", "t/second", "t/third"
 WRITE = Write(b"body")

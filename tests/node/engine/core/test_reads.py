@@ -1,7 +1,5 @@
 """H21, H34: what a quorum read counts (``node/engine/core/reads.py``), and what a set of answers amounts to."""
 
-from typing import Any
-
 import pytest
 
 from leaderlease.node.engine.core.driver import MOVE_MAX_MS
@@ -12,6 +10,7 @@ from leaderlease.paxos.messages import Peek, Peeked
 from leaderlease.paxos.quorum import quorum_of
 from support.core import ALICE, BOB, ballot_of
 from support.nodes import KEY, Cluster, nowhere, of_kind, seal
+from support.traffic import Traffic
 
 VALUE = Value(1, ALICE, 1_000)
 FOREVER = Value(1, ALICE, None)
@@ -24,17 +23,10 @@ def _peeked(number: int, value: Value | None, remaining_ms: int | None = 500, *,
 
 def _read(cluster: Cluster, member: int = 1) -> tuple[int, list[Reading]]:
     """Begin a read that nobody answers; return its number, and a list that gets the reading."""
-    numbers: list[int] = []
-
-    def ask(source: str, target: str, message: Any) -> bool:
-        if isinstance(message, Peek):
-            numbers.append(message.request)
-        return isinstance(message, Peek)
-
-    cluster.loses = ask
+    peeks = Traffic(cluster, of_kind(Peek), lost=of_kind(Peek)).messages
     readings: list[Reading] = []
     cluster[member].sessions.reads.read(KEY, readings.append)
-    return numbers[0], readings
+    return peeks[0].request, readings
 
 
 def test_h34_an_answer_of_no_member_counts_for_no_read() -> None:

@@ -7,9 +7,9 @@ from leaderlease.paxos.lease import Holder, Value
 from leaderlease.paxos.messages import Accept, CandidateInfo, Chosen, Release, StepDown
 from leaderlease.wire import session as wire
 from leaderlease.wire.codec import CLIENT, NODE
-from node.traffic import Traffic
 from support.core import ALICE, BOB
 from support.nodes import KEY, NAME, Cluster, declare, holding, of_kind
+from support.traffic import Traffic
 
 NAMES = pytest.mark.parametrize(
     ("name", "plain"),

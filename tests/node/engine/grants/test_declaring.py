@@ -11,9 +11,9 @@ from leaderlease.node.engine.grants.declarations import ASKED_MAX, AUTOMATIC, UN
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.messages import Accept, Peek, Peeked, Prepare
 from leaderlease.wire.session import Spec
-from node.traffic import Traffic, deliver_held
 from support.nodes import NAME, Cluster, Filter, holding, nowhere, of_kind
 from support.refusals import names
+from support.traffic import Traffic, deliver_held
 
 OLD, NEW = Spec(1_000), Spec(2_000)
 End = tuple[int, str, str]

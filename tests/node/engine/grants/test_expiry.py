@@ -6,15 +6,7 @@ from leaderlease.paxos.lease import Holder
 from leaderlease.paxos.messages import Chosen, Prepare, Renew
 from leaderlease.wire.session import Granted, Transition
 from support.core import ALICE, BOB
-from support.nodes import KEY, NAME, Client, Cluster
-
-
-def _holding(cluster: Cluster, name: str = NAME, duration_ms: int = 1_000) -> Client:
-    client = cluster[1].client("alice")
-    client.acquire(ALICE, name=name, duration_ms=duration_ms)
-    cluster.run()
-    assert client.got(Granted)
-    return client
+from support.nodes import KEY, NAME, Cluster, holding
 
 
 def _watching(cluster: Cluster, member: int, name: str = NAME) -> list[Transition]:
@@ -30,7 +22,7 @@ def _kinds(seen: list[Transition]) -> list[str]:
 def test_h6_a_node_that_was_restarted_notices_the_end_of_what_its_disk_held() -> None:
     """R5: the timer that was armed at the start ends without a message of anybody."""
     cluster = Cluster()
-    _holding(cluster).cut()
+    holding(cluster, duration_ms=1_000).cut()
     cluster.restart(3)
     cluster[3].driver.chosen.restore(NAME, *_accepted(cluster, 3))
     seen = _watching(cluster, 3)
@@ -46,7 +38,7 @@ def _accepted(cluster: Cluster, member: int) -> tuple:  # type: ignore[type-arg]
 def test_a_node_without_a_majority_does_not_tell_its_isolation_for_an_end() -> None:
     """H21: Alice is renewed by the others all the time; with a majority again, an end is told when there is one."""
     cluster = Cluster()
-    alice = _holding(cluster)
+    alice = holding(cluster, duration_ms=1_000)
     seen = _watching(cluster, 3)
     cluster.loses = lambda source, target, message: "3" in (source, target) and source != target
     for member in "12":
@@ -66,7 +58,7 @@ def test_a_node_without_a_majority_does_not_tell_its_isolation_for_an_end() -> N
 def test_a_renewed_lease_has_not_ended() -> None:
     """H21: the timer that was set at the grant comes up, and the lease lives on; nobody is woken."""
     cluster = Cluster()
-    alice = _holding(cluster)
+    alice = holding(cluster, duration_ms=1_000)
     seen = _watching(cluster, 2)
     for _ in range(10):
         cluster.run(300)
@@ -78,7 +70,7 @@ def test_a_renewed_lease_has_not_ended() -> None:
 def test_a_holder_that_is_gone_is_missed_since_its_last_renewal() -> None:
     """Its work stands still from then on: while the lease runs out, and until a node has a majority to tell that."""
     cluster = Cluster()
-    alice = _holding(cluster, duration_ms=1_000)
+    alice = holding(cluster, duration_ms=1_000)
     cluster.run(300)
     alice.keepalive()
     cluster.run()
@@ -99,8 +91,8 @@ def test_a_holder_that_is_gone_is_missed_since_its_last_renewal() -> None:
 def test_a_short_lease_is_noticed_before_a_long_one_that_was_there_before() -> None:
     """The one timer of the event loop goes by the first end, not by the first lease."""
     cluster = Cluster()
-    _holding(cluster, "shop/long", 60_000)
-    _holding(cluster, duration_ms=1_000)
+    holding(cluster, name="shop/long", duration_ms=60_000)
+    holding(cluster, duration_ms=1_000)
     seen = _watching(cluster, 2)
     cluster.run(1_100)
     assert _kinds(seen) == ["expired"]
@@ -122,7 +114,7 @@ def test_a_register_has_one_entry_however_often_it_changes_hands() -> None:
 def test_a_released_lease_does_not_expire_as_well() -> None:
     """H21: it ended when it was released."""
     cluster = Cluster()
-    alice = _holding(cluster)
+    alice = holding(cluster, duration_ms=1_000)
     seen = _watching(cluster, 2)
     alice.release(ALICE)
     cluster.run(3_000)
@@ -132,7 +124,7 @@ def test_a_released_lease_does_not_expire_as_well() -> None:
 def test_candidates_are_woken_by_the_end_at_their_own_node() -> None:
     """H8: they wait for no message: the one that would tell them may be lost with the holder."""
     cluster = Cluster()
-    _holding(cluster).cut()
+    holding(cluster, duration_ms=1_000).cut()
     bob = cluster[2].client("bob")
     bob.acquire(BOB)
     cluster.loses = lambda source, target, message: isinstance(message, Chosen | Renew)
@@ -143,7 +135,7 @@ def test_candidates_are_woken_by_the_end_at_their_own_node() -> None:
 def test_each_term_of_a_lease_expires_beside_a_longer_lease() -> None:
     """A timer that has fired leaves the others running, and its lease can be watched again."""
     cluster = Cluster()
-    _holding(cluster, "shop/long", 5_000)
+    holding(cluster, name="shop/long", duration_ms=5_000)
     seen, long = _watching(cluster, 3), _watching(cluster, 3, "shop/long")
     for who in (ALICE, BOB):
         cluster[1].client().acquire(who)
@@ -156,8 +148,8 @@ def test_each_term_of_a_lease_expires_beside_a_longer_lease() -> None:
 def test_a_lease_expires_without_any_later_grant() -> None:
     """Only the timer of the shorter lease can start that of the longer one."""
     cluster = Cluster()
-    _holding(cluster, "shop/short", 500)
-    _holding(cluster)
+    holding(cluster, name="shop/short", duration_ms=500)
+    holding(cluster, duration_ms=1_000)
     seen = _watching(cluster, 3)
     cluster.run(1_100)
     assert "expired" in _kinds(seen)
@@ -166,7 +158,7 @@ def test_a_lease_expires_without_any_later_grant() -> None:
 def test_a_short_term_after_a_released_long_one_expires_in_time() -> None:
     """The entry of the long term is still in the heap."""
     cluster = Cluster()
-    _holding(cluster, duration_ms=60_000).release(ALICE)
+    holding(cluster, duration_ms=60_000).release(ALICE)
     cluster[1].client().acquire(BOB)
     cluster.run(50)
     seen = _watching(cluster, 3)
@@ -179,7 +171,7 @@ def test_a_short_term_after_a_released_long_one_expires_in_time() -> None:
 def test_only_terms_with_a_running_timer_are_in_the_heap_and_each_lease_once() -> None:
     """Two terms share an entry, which ends when it finds a permanent lock."""
     cluster = Cluster()
-    client = _holding(cluster)
+    client = holding(cluster, duration_ms=1_000)
     for before, who, duration_ms in ((ALICE, BOB, 1_000), (BOB, Holder("carol", "", "c" * 32), None)):
         client.release(before)
         client.acquire(who, duration_ms=duration_ms)
@@ -194,7 +186,7 @@ def test_only_terms_with_a_running_timer_are_in_the_heap_and_each_lease_once() -
 def test_a_node_without_a_majority_stops_watching_a_released_lease() -> None:
     """Only an expiry needs a majority to be reported."""
     cluster = Cluster()
-    _holding(cluster).release(ALICE)
+    holding(cluster, duration_ms=1_000).release(ALICE)
     cluster.run()
     cluster.crash(1)
     cluster.crash(2)
@@ -205,7 +197,7 @@ def test_a_node_without_a_majority_stops_watching_a_released_lease() -> None:
 def test_a_released_lease_whose_nonce_asks_again_has_no_timer_to_watch() -> None:
     """The promise removes the note of the release, and starts no timer."""
     cluster = Cluster()
-    _holding(cluster).release(ALICE)
+    holding(cluster, duration_ms=1_000).release(ALICE)
     cluster.run()
     cluster[3].driver.on_message("2", Prepare(1, KEY, Ballot(99, "2", 1), ALICE.nonce))
     cluster.crash(1)

@@ -17,6 +17,7 @@ from leaderlease.paxos.quorum import quorum_of
 from leaderlease.wire.session import CancelRequest, Failed, Granted, Lost, Spec
 from support.core import ALICE, BOB, CHARLIE
 from support.nodes import KEY, NAME, Cluster, declare, holding, lease_at, nowhere, of_kind, reacquire, wake
+from support.traffic import Traffic
 
 
 def _ballots(cluster: Cluster) -> int:
@@ -152,14 +153,7 @@ def test_a_take_over_that_has_succeeded_is_not_repeated_r6() -> None:
     """R6: whatever wakes the node afterwards; and the others hear of the new ballot."""
     cluster = Cluster()
     alice = holding(cluster)
-    told: list[Chosen] = []
-
-    def listen(source: str, target: str, message: Any) -> bool:
-        if isinstance(message, Chosen):
-            told.append(message)
-        return False
-
-    cluster.holds = listen
+    told = Traffic(cluster, of_kind(Chosen)).messages
     reacquire(cluster)
     cluster.run()
     assert [(hint.ballot, hint.value.term, hint.reason) for hint in told] == [(_held_ballot(cluster), 1, "")] * 2

@@ -12,9 +12,9 @@ from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Holder, Value
 from leaderlease.paxos.messages import CandidateInfo, Peek, Peeked
 from leaderlease.wire import session as wire
-from node.traffic import Traffic
 from support.core import ALICE
-from support.nodes import KEY, NAME, Client, Cluster, of_kind
+from support.nodes import KEY, NAME, Client, Cluster, declare, of_kind, renew_for
+from support.traffic import Traffic
 
 DURATION_MS = 1_000
 NONCES = {name: digit * 32 for name, digit in zip(("pod-0", "pod-1", "pod-2", "pod-3"), "0123", strict=True)}
@@ -26,27 +26,12 @@ def cluster() -> Cluster:
     return Cluster()
 
 
-def declare(cluster: Cluster, **fields: Any) -> None:
-    """Declare the lease, and let everybody know."""
-    ended: list[Any] = []
-    cluster[1].sessions.declarations.declare(NAME, wire.Spec(DURATION_MS, **fields), lambda *end: ended.append(end))
-    cluster.run(100)
-    assert ended[0][1] == ""
-
-
 def ask(client: Client, name: str, priority: int = 0, since_ms: int = 0) -> Holder:
     """Campaign with what a candidate says of itself."""
     who = Holder(name, "", NONCES.get(name) or f"{abs(hash(name)):032x}"[:32])
     request = 1 + len(client.session.waits) + len(client.inbox)
     client.tell(wire.AcquireRequest(request, 1, NAME, who, 0, True, 0, priority, since_ms))
     return who
-
-
-def keep(cluster: Cluster, client: Client, elapsed_ms: int) -> None:
-    """Let time pass while a client renews."""
-    for _ in range(elapsed_ms // 100):
-        client.keepalive()
-        cluster.run(100)
 
 
 @pytest.mark.parametrize(
@@ -108,7 +93,7 @@ def test_equal_candidates_never_replace_each_other(
 
 def test_best_of_one_queue_is_next(cluster: Cluster) -> None:
     """A released lease goes to the candidate with the highest priority, not to the one that waited longest."""
-    declare(cluster, preference="Priority")
+    declare(cluster, wire.Spec(DURATION_MS, preference="Priority"))
     first, second, third = (cluster[1].client() for _ in range(3))
     holder = ask(first, "pod-0", 9)
     cluster.run(10)
@@ -125,7 +110,7 @@ def test_best_of_one_queue_is_next(cluster: Cluster) -> None:
 @pytest.mark.parametrize("best_at", [1, 2, 3])
 def test_best_of_all_nodes_is_next(cluster: Cluster, best_at: int) -> None:
     """Wherever the best candidate waits, the other nodes leave the vacancy to it."""
-    declare(cluster, preference="Ordinal")
+    declare(cluster, wire.Spec(DURATION_MS, preference="Ordinal"))
     holding = cluster[1].client()
     holder = ask(holding, "pod-0")
     cluster.run(10)
@@ -141,7 +126,7 @@ def test_best_of_all_nodes_is_next(cluster: Cluster, best_at: int) -> None:
 @pytest.mark.parametrize(("low_at", "high_at"), [(1, 3), (3, 1), (1, 2)])
 def test_best_of_all_nodes_follows_a_crash(cluster: Cluster, low_at: int, high_at: int) -> None:
     """A holder that is not heard of any more is followed by the best candidate, within a moment."""
-    declare(cluster, preference="Priority")
+    declare(cluster, wire.Spec(DURATION_MS, preference="Priority"))
     ask(cluster[2].client(), "pod-0", 9)
     cluster.run(10)
     low, high = cluster[low_at].client(), cluster[high_at].client()
@@ -154,7 +139,7 @@ def test_best_of_all_nodes_follows_a_crash(cluster: Cluster, low_at: int, high_a
 
 def test_better_one_that_does_not_come_is_not_waited_for(cluster: Cluster) -> None:
     """A node stands back once: when the better candidate has not taken the lease, the next one does."""
-    declare(cluster, preference="Priority")
+    declare(cluster, wire.Spec(DURATION_MS, preference="Priority"))
     holding = cluster[1].client()
     holder = ask(holding, "pod-0", 9)
     cluster.run(10)
@@ -173,7 +158,7 @@ def test_better_one_that_does_not_come_is_not_waited_for(cluster: Cluster) -> No
 
 def test_named_successor_comes_before_rank(cluster: Cluster) -> None:
     """Whoever the holder names is next, at this node or another, though a better one waits."""
-    declare(cluster, preference="Priority")
+    declare(cluster, wire.Spec(DURATION_MS, preference="Priority"))
     holding = cluster[1].client()
     holder = ask(holding, "pod-0", 9)
     cluster.run(10)
@@ -189,61 +174,61 @@ def test_named_successor_comes_before_rank(cluster: Cluster) -> None:
 
 def test_without_a_preference_nobody_is_asked(cluster: Cluster) -> None:
     """A lease that prefers nobody costs no read."""
-    declare(cluster)
+    declare(cluster, wire.Spec(DURATION_MS))
     holding = cluster[1].client()
     ask(holding, "pod-0")
     ask(cluster[1].client(), "pod-1", 5)
     cluster.run(10)
     reads: list[Any] = []
     cluster.holds = lambda source, target, message: type(message).__name__ == "Peek" and bool(reads.append(message))
-    keep(cluster, holding, 3 * FAILBACK_CHECK_MS)
+    renew_for(cluster, holding, 3 * FAILBACK_CHECK_MS, period_ms=100)
     assert not reads
 
 
 def test_better_candidate_is_named_to_the_holder(cluster: Cluster) -> None:
     """A holder is asked to step down in favour of a better one of another node; once, not with each look."""
-    declare(cluster, preference="Priority")
+    declare(cluster, wire.Spec(DURATION_MS, preference="Priority"))
     holding = cluster[1].client()
     holder = ask(holding, "pod-0", 1)
     cluster.run(10)
     ask(cluster[2].client(), "pod-1", 1)
-    keep(cluster, holding, 3 * FAILBACK_CHECK_MS)
+    renew_for(cluster, holding, 3 * FAILBACK_CHECK_MS, period_ms=100)
     assert not holding.got(wire.StepDownRequested), "an equal one is no reason"
     better = cluster[3].client()
     ask(better, "pod-2", 2)
-    keep(cluster, holding, 3 * FAILBACK_CHECK_MS)
+    renew_for(cluster, holding, 3 * FAILBACK_CHECK_MS, period_ms=100)
     assert holding.got(wire.StepDownRequested) == [wire.StepDownRequested(NAME, holder.nonce, "pod-2")]
     for _ in range(ASK_AGAIN_MS // 1_000):
         better.keepalive()
-        keep(cluster, holding, 1_000)
+        renew_for(cluster, holding, 1_000, period_ms=100)
     assert len(holding.got(wire.StepDownRequested)) == 2
 
 
 def test_holder_is_left_alone_for_the_declared_time(cluster: Cluster) -> None:
     """With noFailback a better candidate waits until the holder has led for so long."""
-    declare(cluster, preference="Ordinal", no_failback_ms=10_000)
+    declare(cluster, wire.Spec(DURATION_MS, preference="Ordinal", no_failback_ms=10_000))
     holding = cluster[1].client()
     ask(holding, "pod-1")
     cluster.run(10)
     ask(cluster[2].client(), "pod-0")
-    keep(cluster, holding, 9_000)
+    renew_for(cluster, holding, 9_000, period_ms=100)
     assert not holding.got(wire.StepDownRequested)
-    keep(cluster, holding, 3_000)
+    renew_for(cluster, holding, 3_000, period_ms=100)
     assert holding.got(wire.StepDownRequested)
 
 
 def test_preference_that_is_declared_later_counts(cluster: Cluster) -> None:
     """A holder and a queue that were there before the preference follow it, too."""
-    declare(cluster)
+    declare(cluster, wire.Spec(DURATION_MS))
     holding = cluster[1].client()
     ask(holding, "pod-0", 1)
     cluster.run(10)
     ask(cluster[1].client(), "pod-1", 1)
     ask(cluster[1].client(), "pod-2", 2)
     cluster.run(10)
-    declare(cluster, preference="Priority")
+    declare(cluster, wire.Spec(DURATION_MS, preference="Priority"))
     assert [info.name for info in cluster[1].driver.hooks.waiting(Peek(1, KEY, 0))] == ["pod-2", "pod-1"]
-    keep(cluster, holding, 2 * FAILBACK_CHECK_MS)
+    renew_for(cluster, holding, 2 * FAILBACK_CHECK_MS, period_ms=100)
     assert [asked.successor for asked in holding.got(wire.StepDownRequested)] == ["pod-2"]
 
 
@@ -274,7 +259,7 @@ def test_an_unready_holder_is_not_replaced_by_an_equal_candidate() -> None:
 def test_a_node_reports_only_its_best_candidates(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """This bounds the answer to a peek."""
     monkeypatch.setattr("leaderlease.node.engine.grants.presence.WAITING_MAX", 2)
-    declare(cluster, preference="Ordinal")
+    declare(cluster, wire.Spec(DURATION_MS, preference="Ordinal"))
     for name in ("pod-0", "pod-3", "pod-2", "pod-1"):
         ask(cluster[1].client(), name)
         cluster.run(10)
@@ -301,14 +286,14 @@ def test_leases_are_checked_in_turn_while_they_are_held(cluster: Cluster, monkey
 @pytest.mark.parametrize("event", ["none", "release", "disconnect", "expiry", "successor", "dropped"])
 def test_a_holder_that_has_gone_during_the_check_is_not_asked_to_step_down(cluster: Cluster, event: str) -> None:
     """The answers that name the better candidate arrive late."""
-    declare(cluster, preference="Ordinal")
+    declare(cluster, wire.Spec(DURATION_MS, preference="Ordinal"))
     client = cluster[1].client()
     holder = ask(client, "pod-1")
     cluster.run()
     ask(cluster[2].client(), "pod-0")
     cluster.run()
     cluster.holds = of_kind(Peeked, target="1")
-    keep(cluster, client, FAILBACK_CHECK_MS)
+    renew_for(cluster, client, FAILBACK_CHECK_MS, period_ms=100)
     if event == "release":
         client.release(holder)
     elif event == "disconnect":

@@ -13,9 +13,9 @@ from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.messages import Accept, Peek
 from leaderlease.wire.session import Failed, Granted, Spec
-from node.traffic import Traffic
 from support.core import ALICE, BOB
 from support.nodes import KEY, NAME, Cluster, declare, of_kind
+from support.traffic import Traffic
 
 PUBLIC = json.loads(ECAlgorithm.to_jwk(ec.generate_private_key(ec.SECP256R1()).public_key()))
 JWKS = json.dumps({"keys": [{**PUBLIC, "kid": "k1"}]}).encode()

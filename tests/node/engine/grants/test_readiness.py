@@ -1,7 +1,5 @@
 """Candidates whose pods are not ready go last: how nodes hear of them, and what that changes."""
 
-from typing import Any
-
 import pytest
 
 from leaderlease.node.engine.grants.preferences import FAILBACK_CHECK_MS
@@ -9,7 +7,7 @@ from leaderlease.node.engine.grants.readiness import VALID_MS
 from leaderlease.paxos.lease import Holder
 from leaderlease.paxos.messages import Ping
 from leaderlease.wire import session as wire
-from support.nodes import KEY, NAME, Client, Cluster
+from support.nodes import KEY, Client, Cluster, declare, renew_for
 from support.refusals import refused
 
 DURATION_MS = 1_000
@@ -26,12 +24,6 @@ def pod(number: int) -> Holder:
     return Holder(f"db-{number}", f"uid-{number}", str(number) * 32)
 
 
-def declare(cluster: Cluster, **fields: Any) -> None:
-    """Declare the lease, and let everybody know."""
-    cluster[1].sessions.declarations.declare(NAME, wire.Spec(DURATION_MS, **fields), lambda *end: None)
-    cluster.run(100)
-
-
 def report(cluster: Cluster, *numbers: int, at: int = 1) -> Client:
     """Tell one node, as an operator does, which pods are not ready."""
     operator = cluster[at].client("operator")
@@ -46,13 +38,6 @@ def ask(cluster: Cluster, number: int, at: int, *, is_unready: bool = False) -> 
     client.acquire(pod(number), is_unready=is_unready)
     cluster.run(10)
     return client
-
-
-def keep(cluster: Cluster, client: Client, elapsed_ms: int) -> None:
-    """Let time pass while a client renews."""
-    for _ in range(elapsed_ms // 100):
-        client.keepalive()
-        cluster.run(100)
 
 
 def test_a_report_reaches_every_node_and_ends(cluster: Cluster) -> None:
@@ -74,7 +59,7 @@ def test_a_report_reaches_every_node_and_ends(cluster: Cluster) -> None:
 @pytest.mark.parametrize("ready_at", [1, 2, 3])
 def test_a_ready_candidate_is_next(cluster: Cluster, preference: str, ready_at: int) -> None:
     """It came last, ranks last, and may wait at another node: it gets the lease all the same."""
-    declare(cluster, preference=preference)
+    declare(cluster, wire.Spec(DURATION_MS, preference=preference))
     holding = ask(cluster, 0, at=1)
     report(cluster, 1, 2)
     unready = [ask(cluster, 1, at=1), ask(cluster, 2, at=2)]
@@ -88,7 +73,7 @@ def test_a_ready_candidate_is_next(cluster: Cluster, preference: str, ready_at: 
 @pytest.mark.parametrize("preference", ["None", "Ordinal"])
 def test_a_ready_candidate_follows_a_crash(cluster: Cluster, preference: str) -> None:
     """Also where nobody released the lease."""
-    declare(cluster, preference=preference)
+    declare(cluster, wire.Spec(DURATION_MS, preference=preference))
     ask(cluster, 0, at=2)
     report(cluster, 1)
     unready, ready = ask(cluster, 1, at=1), ask(cluster, 2, at=3)
@@ -99,7 +84,7 @@ def test_a_ready_candidate_follows_a_crash(cluster: Cluster, preference: str) ->
 
 def test_where_nobody_is_ready_somebody_leads(cluster: Cluster) -> None:
     """At once: some applications are ready only as leader. The preference decides among them."""
-    declare(cluster, preference="Ordinal")
+    declare(cluster, wire.Spec(DURATION_MS, preference="Ordinal"))
     holding = ask(cluster, 3, at=1)
     report(cluster, 1, 2, 3)
     second, first = ask(cluster, 2, at=1), ask(cluster, 1, at=1)
@@ -124,24 +109,24 @@ def test_queues_follow_the_reports(cluster: Cluster) -> None:
 
 def test_a_preferred_one_takes_nothing_before_it_is_ready(cluster: Cluster) -> None:
     """A holder is asked to make room for a lower ordinal when that one can serve, and not before."""
-    declare(cluster, preference="Ordinal")
+    declare(cluster, wire.Spec(DURATION_MS, preference="Ordinal"))
     holding = ask(cluster, 1, at=1)
     report(cluster, 0)
     ask(cluster, 0, at=2)
-    keep(cluster, holding, 3 * FAILBACK_CHECK_MS)
+    renew_for(cluster, holding, 3 * FAILBACK_CHECK_MS, period_ms=100)
     assert not holding.got(wire.StepDownRequested)
     report(cluster)
-    keep(cluster, holding, 3 * FAILBACK_CHECK_MS)
+    renew_for(cluster, holding, 3 * FAILBACK_CHECK_MS, period_ms=100)
     assert [asked.successor for asked in holding.got(wire.StepDownRequested)] == ["db-0"]
 
 
 def test_an_unready_holder_is_not_asked_by_nodes(cluster: Cluster) -> None:
     """It has its time, which the operator counts: a node names only those that are preferred."""
-    declare(cluster, preference="Ordinal")
+    declare(cluster, wire.Spec(DURATION_MS, preference="Ordinal"))
     holding = ask(cluster, 1, at=1)
     report(cluster, 1)
     ask(cluster, 2, at=2)
-    keep(cluster, holding, 3 * FAILBACK_CHECK_MS)
+    renew_for(cluster, holding, 3 * FAILBACK_CHECK_MS, period_ms=100)
     assert not holding.got(wire.StepDownRequested)
 
 
@@ -170,7 +155,7 @@ def test_a_new_declaration_keeps_a_candidate_unready(cluster: Cluster) -> None:
     report(cluster, 1)
     ask(cluster, 0, at=1)
     ask(cluster, 1, at=1)
-    declare(cluster)
+    declare(cluster, wire.Spec(DURATION_MS))
     assert [who.info.is_unready for who in cluster[1].leases.states[KEY].queue] == [True]
 
 
@@ -188,13 +173,13 @@ def test_the_largest_report_reaches_every_node(cluster: Cluster) -> None:
 def test_a_candidate_that_says_it_is_unready_goes_last_without_any_report(
     cluster: Cluster, preference: str, ready_at: int, end: str
 ) -> None:
-    declare(cluster, preference=preference)
+    declare(cluster, wire.Spec(DURATION_MS, preference=preference))
     holding = ask(cluster, 0, at=1)
     unready = [ask(cluster, number, at=number, is_unready=True) for number in (1, 2, 3)]
     ready = ask(cluster, 4, at=ready_at)
     if end == "release":
         holding.release(pod(0))
-    keep(cluster, ready, 100 if end == "release" else DURATION_MS + 100)
+    renew_for(cluster, ready, 100 if end == "release" else DURATION_MS + 100, period_ms=100)
     assert ready.got(wire.Granted)
     assert not any(client.got(wire.Granted) for client in unready)
 
@@ -204,13 +189,13 @@ def test_no_report_and_no_declaration_makes_ready_who_says_it_is_not(cluster: Cl
     ask(cluster, 1, at=1, is_unready=True)
     report(cluster, 1)
     report(cluster)
-    declare(cluster)
+    declare(cluster, wire.Spec(DURATION_MS))
     assert [who.info.is_unready for who in cluster[1].leases.states[KEY].queue] == [True]
 
 
 def test_a_preferred_candidate_that_says_it_is_unready_replaces_no_holder(cluster: Cluster) -> None:
-    declare(cluster, preference="Ordinal")
+    declare(cluster, wire.Spec(DURATION_MS, preference="Ordinal"))
     holding = ask(cluster, 1, at=1)
     ask(cluster, 0, at=2, is_unready=True)
-    keep(cluster, holding, 3 * FAILBACK_CHECK_MS)
+    renew_for(cluster, holding, 3 * FAILBACK_CHECK_MS, period_ms=100)
     assert not holding.got(wire.StepDownRequested)

@@ -14,6 +14,7 @@ from leaderlease.wire.session import Done, Failed, Granted, KeptAlive, Lost, Rel
 from support import messages as said
 from support.core import ALICE, BOB, CHARLIE
 from support.nodes import KEY, NAME, Client, Cluster, holding, lease_at, nowhere, of_kind, reacquire, refuse_renewals_at
+from support.traffic import Traffic
 
 DURATIONS = pytest.mark.parametrize("duration_ms", [60_000, None], ids=["ends", "never"])
 
@@ -260,14 +261,7 @@ def test_a_release_is_told_to_those_who_watch_and_to_those_who_wait() -> None:
 def test_a_late_copy_of_a_release_wakes_and_tells_nobody() -> None:
     """H23: Bob holds; the release of Alice's value that was repeated on the network stops nothing."""
     cluster = Cluster()
-    copies: list[Release] = []
-
-    def listen(source: str, target: str, message: Any) -> bool:
-        if isinstance(message, Release):
-            copies.append(message)
-        return False
-
-    cluster.holds = listen
+    copies = Traffic(cluster, of_kind(Release)).messages
     alice = holding(cluster)
     alice.release(ALICE)
     cluster.run()

@@ -8,9 +8,9 @@ from support import messages as said
 from support.core import ALICE, BOB
 from support.nodes import (
     KEY,
-    Client,
     Cluster,
     between,
+    holding,
     lease_at,
     nowhere,
     of_kind,
@@ -19,18 +19,10 @@ from support.nodes import (
 )
 
 
-def _holding(cluster: Cluster, member: int = 1, duration_ms: int | None = 1_000) -> Client:
-    client = cluster[member].client("alice")
-    client.acquire(ALICE, duration_ms=duration_ms)
-    cluster.run()
-    assert client.got(Granted)[-1].term
-    return client
-
-
 def test_a_take_over_that_meets_another_holder_is_a_loss_and_said_at_once_h18() -> None:
     """R6: three guards of Bob: this nonce will not hold again, so its client should not wait for its time to end."""
     cluster = Cluster()
-    alice = _holding(cluster)
+    alice = holding(cluster, duration_ms=1_000)
     cluster.loses = between("12", "13")
     cluster.run(1_500)
     bob = cluster[2].client("bob")
@@ -48,7 +40,7 @@ def test_a_take_over_that_meets_another_holder_is_a_loss_and_said_at_once_h18() 
 def test_a_node_learns_from_a_hint_that_its_holder_has_lost() -> None:
     """R6: another node had Bob chosen; Alice's node says so at once, and serves her no more."""
     cluster = Cluster()
-    alice = _holding(cluster)
+    alice = holding(cluster, duration_ms=1_000)
     cluster[1].driver.on_message("2", Chosen(1, KEY, Ballot(9, "2", 1), Value(2, BOB, 1_000), "acquired"))
     assert [lost.reason for lost in alice.got(Lost)] == [said.OTHER_HOLDER]
     assert lease_at(cluster).tenure is None
@@ -58,7 +50,7 @@ def test_a_hint_of_an_older_ballot_costs_no_lease() -> None:
     """R6: it comes late, from before Alice's grant."""
     cluster = Cluster()
     cluster[1].driver.proposer.observe(Ballot(7, "1", 1))
-    alice = _holding(cluster)
+    alice = holding(cluster, duration_ms=1_000)
     cluster[1].driver.on_message("2", Chosen(1, KEY, Ballot(1, "2", 1), Value(1, BOB, 1_000), "acquired"))
     assert not alice.got(Lost)
     assert lease_at(cluster).tenure is not None
@@ -67,7 +59,7 @@ def test_a_hint_of_an_older_ballot_costs_no_lease() -> None:
 def test_h18_a_hint_of_another_term_of_the_same_nonce_is_a_loss() -> None:
     """R6: a nonce has one term that was ever believed."""
     cluster = Cluster()
-    alice = _holding(cluster)
+    alice = holding(cluster, duration_ms=1_000)
     cluster[1].driver.on_message("2", Chosen(1, KEY, Ballot(9, "2", 1), Value(3, ALICE, 1_000), "acquired"))
     assert [lost.reason for lost in alice.got(Lost)] == [said.TERM_ENDED]
 
@@ -90,7 +82,7 @@ def test_a_proposer_counts_on_from_a_hint_r3() -> None:
 def test_a_grant_at_a_node_ends_what_it_kept_for_another_holder() -> None:
     """R6: Alice's timers ended unnoticed by her node, which then had Bob chosen: she is told before he is."""
     cluster = Cluster()
-    alice, bob = _holding(cluster), cluster[1].client("bob")
+    alice, bob = holding(cluster, duration_ms=1_000), cluster[1].client("bob")
     bob.acquire(BOB)
     cluster.run(1_200)
     assert bob.got(Granted)[0].term == 2
@@ -101,7 +93,7 @@ def test_a_grant_at_a_node_ends_what_it_kept_for_another_holder() -> None:
 def test_h23_a_session_that_has_gone_is_renewed_and_taken_over_by_nobody() -> None:
     """R6: its leases live until they expire; a timer that still runs for one prolongs nothing."""
     cluster = Cluster()
-    alice = _holding(cluster)
+    alice = holding(cluster, duration_ms=1_000)
     refuse_renewals_at(cluster, 2, 3)
     cluster.loses = of_kind(Prepare, source="1")
     alice.keepalive()
@@ -118,7 +110,7 @@ def test_h23_a_session_that_has_gone_is_renewed_and_taken_over_by_nobody() -> No
 def test_a_take_over_is_tried_again_for_one_duration_after_a_keepalive_r6() -> None:
     """R6: then nobody renews for a holder that says nothing."""
     cluster = Cluster()
-    alice = _holding(cluster)
+    alice = holding(cluster, duration_ms=1_000)
     refuse_renewals_at(cluster, 2, 3)
     cluster.loses = of_kind(Prepare, source="1")
     alice.keepalive()
@@ -132,7 +124,7 @@ def test_a_take_over_is_tried_again_for_one_duration_after_a_keepalive_r6() -> N
 def test_a_keepalive_does_not_extend_the_time_of_a_take_over_that_another_began_r6() -> None:
     """R6: attempts that follow each other count from the keepalive that asked for the first."""
     cluster = Cluster()
-    alice = _holding(cluster)
+    alice = holding(cluster, duration_ms=1_000)
     refuse_renewals_at(cluster, 2, 3)
     cluster.loses = of_kind(Prepare, source="1")
     alice.keepalive()

@@ -1,7 +1,5 @@
 """Grants and the queue of a node (``node/engine/lease/queue.py``): who is told that it holds."""
 
-from typing import Any
-
 import pytest
 
 from leaderlease.node.engine.core.driver import ATTEMPT_MAX_MS
@@ -18,9 +16,9 @@ from support.core import ALICE, BOB, CHARLIE
 from support.nodes import (
     KEY,
     NAME,
-    Client,
     Cluster,
     between,
+    holding,
     lease_at,
     nowhere,
     of_kind,
@@ -28,15 +26,7 @@ from support.nodes import (
     refuse_renewals_at,
     wake,
 )
-
-
-def _holding(cluster: Cluster, member: int = 1, duration_ms: int | None = 1_000) -> Client:
-    client = cluster[member].client("alice")
-    client.acquire(ALICE, duration_ms=duration_ms)
-    cluster.run()
-    assert client.got(Granted)[-1].term
-    return client
-
+from support.traffic import Traffic
 
 # --- grants ------------------------------------------------------------------------------------------------------
 
@@ -70,7 +60,7 @@ def test_h16_a_grant_names_the_message_before_its_round_and_not_a_later_one() ->
 def test_h16_a_take_over_that_succeeds_at_once_names_the_keepalive_that_it_followed() -> None:
     """R6: and none that the client never sent."""
     cluster = Cluster()
-    alice = _holding(cluster)
+    alice = holding(cluster, duration_ms=1_000)
     refuse_renewals_at(cluster, 2, 3)
     cluster[1].driver.proposer.observe(Ballot(50, "3", 1))
     seq = alice.keepalive()
@@ -81,7 +71,7 @@ def test_h16_a_take_over_that_succeeds_at_once_names_the_keepalive_that_it_follo
 def test_h18_a_node_that_is_asked_to_go_on_with_a_term_grants_no_other() -> None:
     """R6, R7: Alice believed term 1 until it ran out; whoever asks for her with that term gets no second one."""
     cluster = Cluster()
-    alice = _holding(cluster)
+    alice = holding(cluster, duration_ms=1_000)
     alice.cut()
     cluster.run(2_000)
     bob = cluster[1].client("bob")
@@ -99,7 +89,7 @@ def test_h18_a_node_that_is_asked_to_go_on_with_a_term_grants_no_other() -> None
 def test_h18_a_take_over_wins_no_other_term() -> None:
     """R6, R7: Alice's node was cut off while her term ended and Bob's began and ended; it goes on for nobody."""
     cluster = Cluster()
-    alice = _holding(cluster)
+    alice = holding(cluster, duration_ms=1_000)
     cluster.loses = between("12", "13")
     cluster.run(1_500)
     bob = cluster[2].client("bob")
@@ -118,7 +108,7 @@ def test_h18_a_take_over_wins_no_other_term() -> None:
 def test_h35_who_asks_for_its_own_lease_is_not_held_up_by_the_guard_of_its_own_node() -> None:
     """R1: Alice's connection was cut, and she asks again at the same node: the guard there is her own."""
     cluster = Cluster()
-    _holding(cluster).cut()
+    holding(cluster, duration_ms=1_000).cut()
     cluster[1].client("bob").acquire(BOB)
     again = cluster[1].client("alice, again")
     again.acquire(ALICE)
@@ -130,7 +120,7 @@ def test_h35_who_asks_for_its_own_lease_passes_guards_that_its_node_has_only_hea
     """R1: node 2 lost the Accept and heard who was chosen; Bob waits there, held off, and Alice need not."""
     cluster = Cluster()
     cluster.loses = of_kind(Accept, target="2")
-    _holding(cluster, duration_ms=60_000).cut()
+    holding(cluster, duration_ms=60_000).cut()
     bob = cluster[2].client("bob")
     bob.acquire(BOB)
     cluster.run(100)
@@ -146,7 +136,7 @@ def test_the_holder_among_the_candidates_goes_first_when_a_majority_names_it_r1(
     """R1: its own node had not even heard of it: Bob's attempt there meets the guards, and names whom to ask for."""
     cluster = Cluster()
     cluster.loses = of_kind(Accept, Chosen, target="2")
-    _holding(cluster, duration_ms=60_000).cut()
+    holding(cluster, duration_ms=60_000).cut()
     bob, again = cluster[2].client("bob"), cluster[2].client("alice, again")
     cluster.loses = nowhere
     bob.acquire(BOB)
@@ -172,7 +162,7 @@ def test_one_attempt_of_a_lease_at_a_time_r3() -> None:
 def test_one_take_over_of_a_lease_at_a_time_r3() -> None:
     """R3: the second keepalive finds it under way."""
     cluster = Cluster()
-    alice = _holding(cluster)
+    alice = holding(cluster, duration_ms=1_000)
     refuse_renewals_at(cluster, 2, 3)
     cluster[1].driver.proposer.observe(Ballot(50, "3", 1))
     cluster.holds = of_kind(Accepted, target="1")
@@ -191,7 +181,7 @@ def test_one_take_over_of_a_lease_at_a_time_r3() -> None:
 def test_h8_a_majority_that_guards_another_is_a_no() -> None:
     """R1: who takes no for an answer gets it from a majority, and no ballot is spent on it."""
     cluster = Cluster()
-    _holding(cluster)
+    holding(cluster, duration_ms=1_000)
     before = sum(cluster[n].driver.stats.ballots_started for n in (1, 2, 3))
     bob = cluster[2].client("bob")
     bob.acquire(BOB, is_waiting=False)
@@ -205,7 +195,7 @@ def test_h8_a_majority_that_guards_another_is_a_no() -> None:
 def test_a_live_guard_of_the_own_node_spares_ballots() -> None:
     """H8: a candidate that waits behind a holder starts none; it would only be refused."""
     cluster = Cluster()
-    _holding(cluster, duration_ms=60_000)
+    holding(cluster, duration_ms=60_000)
     cluster[2].client("bob").acquire(BOB)
     cluster.run(5_000)
     assert cluster[2].driver.stats.ballots_started == 0
@@ -215,7 +205,7 @@ def test_guards_that_refused_an_attempt_are_waited_for() -> None:
     """H8: node 2 knew nothing of Alice; after one refusal it starts no ballot before her guards may have ended."""
     cluster = Cluster()
     cluster.loses = lambda source, target, message: target == "2"
-    _holding(cluster, duration_ms=5_000)
+    holding(cluster, duration_ms=5_000)
     cluster.loses = of_kind(Renew, Chosen, target="2")
     bob = cluster[2].client("bob")
     bob.acquire(BOB)
@@ -245,7 +235,7 @@ def test_a_refused_accept_does_not_wait_for_a_member_that_is_down(is_prepared: b
     """The next ballot follows after a short pause, and not after the limit for slow disks."""
     cluster = Cluster()
     if is_prepared:
-        _holding(cluster).release(ALICE)
+        holding(cluster, duration_ms=1_000).release(ALICE)
         cluster.run(100)
     cluster.crash(3)
     cluster.holds = of_kind(Accept)
@@ -288,19 +278,13 @@ def test_a_lock_without_an_end_that_was_completed_is_announced_r7() -> None:
         ballot = Ballot(int(member), member, 1)
         cluster[member].driver.on_message(member, Accept(1, KEY, ballot, Value(1, who, None)))
     cluster.run()
-    heard: list[tuple[str, Value]] = []
-
-    def listen(source: str, target: str, message: Any) -> bool:
-        if isinstance(message, Chosen):
-            heard.append((target, message.value))
-        return False
-
-    cluster.holds = listen
+    heard = Traffic(cluster, of_kind(Chosen))
     bob = cluster[2].client("bob")
     bob.acquire(BOB, duration_ms=None)
     cluster.run(100)
     assert not bob.got(Granted)
-    assert heard == [("1", Value(1, CHARLIE, None)), ("3", Value(1, CHARLIE, None))]
+    assert heard.targets == ["1", "3"]
+    assert [chosen.value for chosen in heard.messages] == [Value(1, CHARLIE, None)] * 2
     assert cluster[2].driver.chosen.views[NAME].holder == CHARLIE
 
 
@@ -309,7 +293,7 @@ def test_candidates_of_one_lease_and_what_waits_for_its_attempt_are_bounded(monk
     monkeypatch.setattr(queue, "WAITERS_MAX", 2)
     monkeypatch.setattr(releases, "PENDING_RELEASES_MAX", 1)
     cluster = Cluster()
-    alice = _holding(cluster)
+    alice = holding(cluster, duration_ms=1_000)
     names = [cluster[1].client(f"candidate {number}") for number in range(3)]
     for number, client in enumerate(names):
         client.acquire(Holder(f"c{number}", "", f"{number:032x}"))
@@ -327,7 +311,7 @@ def test_candidates_of_one_lease_and_what_waits_for_its_attempt_are_bounded(monk
 def test_a_candidate_that_left_is_not_asked_for() -> None:
     """H8: it cancelled while it waited: the next one gets the lease, and no term goes by."""
     cluster = Cluster()
-    alice = _holding(cluster)
+    alice = holding(cluster, duration_ms=1_000)
     bob, charlie = cluster[1].client("bob"), cluster[1].client("charlie")
     request = bob.acquire(BOB)
     charlie.acquire(CHARLIE)
@@ -341,7 +325,7 @@ def test_a_candidate_that_left_is_not_asked_for() -> None:
 def test_a_candidate_whose_connection_is_cut_does_not_wait_any_more() -> None:
     """H35: nobody would hear of the grant."""
     cluster = Cluster()
-    alice = _holding(cluster)
+    alice = holding(cluster, duration_ms=1_000)
     bob, charlie = cluster[1].client("bob"), cluster[1].client("charlie")
     bob.acquire(BOB)
     charlie.acquire(CHARLIE)
@@ -354,7 +338,7 @@ def test_a_candidate_whose_connection_is_cut_does_not_wait_any_more() -> None:
 def test_a_prepared_vacancy_that_another_ballot_overtook_is_dropped() -> None:
     """R3: its promises are worth nothing any more."""
     cluster = Cluster()
-    alice = _holding(cluster)
+    alice = holding(cluster, duration_ms=1_000)
     alice.release(ALICE)
     cluster.run(100)
     assert lease_at(cluster).prepared is not None
@@ -366,7 +350,7 @@ def test_a_prepared_vacancy_that_another_ballot_overtook_is_dropped() -> None:
 def test_a_lock_without_an_end_is_looked_at_again_from_time_to_time() -> None:
     """H21: the node missed the release, and no timer of its own ends: the candidate is served all the same."""
     cluster = Cluster()
-    alice = _holding(cluster, duration_ms=None)
+    alice = holding(cluster, duration_ms=None)
     bob = cluster[2].client("bob")
     bob.acquire(BOB, duration_ms=None)
     cluster.run(100)
@@ -381,7 +365,7 @@ def test_a_lock_without_an_end_is_looked_at_again_from_time_to_time() -> None:
 def test_no_peek_and_no_ballot_follows_an_answer_that_came_too_late() -> None:
     """H16: a read that was given up counts for nothing when its answers come."""
     cluster = Cluster()
-    _holding(cluster)
+    holding(cluster, duration_ms=1_000)
     bob = cluster[2].client("bob")
     cluster.holds = of_kind(Peeked, target="2")
     bob.acquire(BOB, is_waiting=False)
@@ -395,7 +379,7 @@ def test_no_peek_and_no_ballot_follows_an_answer_that_came_too_late() -> None:
 def test_a_candidate_that_is_tried_for_is_answered_by_that_attempt_alone() -> None:
     """A read that began before the release comes back after it: bob is the successor by then, and is not denied."""
     cluster = Cluster()
-    alice = _holding(cluster)
+    alice = holding(cluster, duration_ms=1_000)
     bob = cluster[1].client("bob")
     cluster.holds = lambda source, target, message: isinstance(message, Peeked | Accepted)
     bob.acquire(BOB, is_waiting=False)

@@ -8,11 +8,11 @@ from leaderlease.node.engine.members import catchup
 from leaderlease.node.engine.members.catchup import DIGEST_PERIOD_MS, PAGE_TIMEOUT_MS
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Value
-from leaderlease.paxos.messages import Accept, DigestReply, DigestRequest, SyncEntry, SyncPage, SyncRequest
+from leaderlease.paxos.messages import DigestReply, DigestRequest, SyncEntry, SyncPage, SyncRequest
 from leaderlease.wire.session import Granted
-from node.traffic import Traffic
 from support.core import ALICE, BOB
 from support.nodes import KEY, Cluster, holding, of_kind
+from support.traffic import Traffic
 
 NAMES = [f"shop/lease-{number}" for number in range(5)]
 
@@ -64,14 +64,7 @@ def test_a_page_that_is_lost_is_asked_for_again() -> None:
     cluster.run(PAGE_TIMEOUT_MS)
     assert _known(cluster) == 5
     cluster.crash(1)
-    asked: list[str] = []
-
-    def listen(source: str, target: str, message: Any) -> bool:
-        if isinstance(message, SyncRequest) and source == "3":
-            asked.append(target)
-        return isinstance(message, SyncPage)
-
-    cluster.loses = listen
+    asked = Traffic(cluster, of_kind(SyncRequest, source="3"), lost=of_kind(SyncPage)).targets
     cluster[3].catchup._ask("1", "")
     cluster.run(3 * PAGE_TIMEOUT_MS)
     assert asked == ["1"]
@@ -107,14 +100,7 @@ def test_what_is_copied_again_moves_no_timer() -> None:
 def test_a_member_that_comes_up_is_copied_from_and_a_stranger_is_not() -> None:
     """R8: only who votes."""
     cluster = Cluster()
-    asked: list[str] = []
-
-    def listen(source: str, target: str, message: Any) -> bool:
-        if isinstance(message, SyncRequest):
-            asked.append(target)
-        return True
-
-    cluster.loses = listen
+    asked = Traffic(cluster, of_kind(SyncRequest), lost=of_kind(object)).targets
     cluster[1].driver.peer_changed("2", True)
     cluster[1].driver.peer_changed("9", True)
     assert asked == ["2"]
@@ -123,7 +109,6 @@ def test_a_member_that_comes_up_is_copied_from_and_a_stranger_is_not() -> None:
 def test_digests_that_differ_for_long_let_the_pages_be_read_again() -> None:
     """R5: an Accept that was lost long ago arrives in the end, and nothing is copied while digests agree."""
     cluster = Cluster()
-    cluster.loses = of_kind(Accept, source="1")
     cluster.loses = lambda source, target, message: target == "3" and not isinstance(message, DigestRequest)
     client = cluster[1].client("alice")
     client.acquire(ALICE, duration_ms=600_000)

@@ -12,10 +12,10 @@ from leaderlease.node.engine.members.changes import LEARNERS_MAX, STEP_MS, WATCH
 from leaderlease.paxos.membership import Member, first_configuration
 from leaderlease.paxos.messages import CopyPage, Following, FollowRequest, Prepare
 from leaderlease.wire.session.members import MemberInfo, Members, MembersRequest
-from node.traffic import Traffic, deliver_held
 from support.core import ALICE
 from support.nodes import CLUSTER, Cluster, holding, of_kind
 from support.refusals import names, raises, refused
+from support.traffic import Traffic, deliver_held
 
 REQUEST = 7
 FORMER_UUID = "00000000-0000-4000-8000-000000000000"

@@ -27,9 +27,9 @@ from leaderlease.paxos.messages import (
     Renew,
     WrongEpoch,
 )
-from node.traffic import Traffic, deliver_held
 from support.core import ALICE
 from support.nodes import KEY, NAME, Cluster, holding, nowhere, of_kind
+from support.traffic import Traffic, deliver_held
 
 
 def _next(cluster: Cluster) -> Configuration:

@@ -14,9 +14,9 @@ from leaderlease.paxos.membership import ERA_BITS, ERA_MAX, Configuration, first
 from leaderlease.paxos.messages import Prepare
 from leaderlease.wire.session import Hello
 from leaderlease.wire.session.members import MembersRequest
-from node.traffic import Traffic
 from support.nodes import CLUSTER, Cluster, of_kind
 from support.refusals import raises, refused
+from support.traffic import Traffic
 
 
 def in_era(era: int) -> Configuration:

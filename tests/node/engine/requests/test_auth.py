@@ -37,6 +37,7 @@ from leaderlease.paxos.ballot import Ballot
 from leaderlease.wire import session as wire
 from leaderlease.wire.codec import PEER
 from support import messages as said
+from support.certificates import issue_files
 from support.refusals import raises
 from support.waiting import PATIENCE_S
 from support.wrappers import Runs, next_line
@@ -255,13 +256,7 @@ class Secured:
     """A quorum that verifies tokens, and what an administrator needs."""
 
     def __init__(self, directory: Path) -> None:
-        authority = trustme.CA()
-        node = authority.issue_cert("127.0.0.1", "localhost")
-        self.ca, self.cert, self.key = (directory / name for name in ("ca.pem", "cert.pem", "key.pem"))
-        authority.cert_pem.write_to_path(self.ca)
-        node.private_key_pem.write_to_path(self.key)
-        for position, blob in enumerate(node.cert_chain_pems):
-            blob.write_to_path(self.cert, append=bool(position))
+        self.cert, self.key, self.ca = issue_files(trustme.CA(), directory, "127.0.0.1", "localhost")
         files = ("--tls-cert", str(self.cert), "--tls-key", str(self.key), "--tls-ca", str(self.ca))
         self.quorum = LocalQuorum(directory / "nodes", 3, auto_declare=False, options=(*files, "--auth", "tokens"))
 
