@@ -39,7 +39,8 @@ def measure(name: str, sizes: Sizes) -> tuple[str, dict[work.Row, float]]:
 @click.option("--json", "path", type=click.Path(dir_okay=False, path_type=Path), required=True)
 def main(systems: tuple[str, ...], runs: int, scale: int, path: Path) -> None:
     """Compare the named systems, or all."""
-    names, sizes = [name for name in SYSTEMS if name in systems or not systems], work.sizes(scale)
+    names = [name for name in SYSTEMS if name in systems or not systems]
+    sizes = work.sizes(scale)
     versions: dict[str, str] = {}
     conditions = {"machine": machine(), "fsync_ms": fsync_ms(BUILT), "scale": scale, "versions": versions}
     found: dict[work.Row, dict[str, list[float]]] = {row: {} for row in work.ROWS}

@@ -23,8 +23,15 @@ def compare(text: str, unit: str, runs: Mapping[str, Sequence[float]]) -> Compar
     medians = {name: statistics.median(values) for name, values in runs.items()}
     peers = sorted(medians.keys() & set(QUORUM_PEERS), key=medians.__getitem__, reverse=unit == "per s")
     if not peers or LeaderLease.name not in medians:
-        return Comparison(text, unit, runs, medians, None, None)
-    return Comparison(text, unit, runs, medians, peers[0], medians[LeaderLease.name] / medians[peers[0]])
+        return Comparison(text=text, unit=unit, runs=runs, medians=medians, best_peer=None, ratio=None)
+    return Comparison(
+        text=text,
+        unit=unit,
+        runs=runs,
+        medians=medians,
+        best_peer=peers[0],
+        ratio=medians[LeaderLease.name] / medians[peers[0]],
+    )
 
 
 def table(rows: Sequence[Comparison], systems: Sequence[str]) -> str:

@@ -76,7 +76,9 @@ class LeaderLease(System):
 
     def start(self) -> None:
         self._quorum = self._stack.enter_context(LocalQuorum(self._home, MEMBERS))
-        self.endpoints, self.generator, self.version = self._quorum.endpoints, GENERATOR, __version__
+        self.endpoints = self._quorum.endpoints
+        self.generator = GENERATOR
+        self.version = __version__
 
     def kill_one(self) -> None:
         self._quorum.kill(self._quorum.nodes[0])
@@ -95,8 +97,10 @@ class Etcd(System):
         for i, (client, peer) in enumerate(zip(self._urls, urls[MEMBERS:], strict=True)):
             self._launch(
                 *(str(BUILT / "etcd"), f"--name=m{i}", "--log-level=error", f"--initial-cluster={cluster}"),
-                *(f"--listen-client-urls={client}", f"--advertise-client-urls={client}"),
-                *(f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}"),
+                f"--listen-client-urls={client}",
+                f"--advertise-client-urls={client}",
+                f"--listen-peer-urls={peer}",
+                f"--initial-advertise-peer-urls={peer}",
             )
         self._wait(self._leaders)
         self.version = self._status(urls[0])["version"]

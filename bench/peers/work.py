@@ -40,7 +40,8 @@ def cycles(bench: Bench, seconds: float) -> float:
 
 
 def _renewals(bench: Bench, leases: int) -> float:
-    sessions, seconds = bench.sizes.renew_sessions, bench.sizes.renew_s
+    sessions = bench.sizes.renew_sessions
+    seconds = bench.sizes.renew_s
     return _rate(
         bench.run("renewals", prefix=fresh("renew"), sessions=sessions, leases=leases, seconds=seconds, pace=leases)
     )

@@ -32,9 +32,14 @@ def create(cluster: Cluster) -> None:
     run("openssl", "genrsa", "-out", "sa.key", "2048", cwd=cluster.pki)
     run("openssl", "rsa", "-in", "sa.key", "-pubout", "-out", "sa.pub", cwd=cluster.pki)
     names = ",".join([f"IP:{API_SERVICE_ADDRESS}", f"IP:{CONTROL_ADDRESS}", *(f"DNS:{name}" for name in API_NAMES)])
-    _issue(cluster, "apiserver", "/CN=kube-apiserver", f"subjectAltName={names}\nextendedKeyUsage=serverAuth")
+    _issue(
+        cluster,
+        name="apiserver",
+        subject="/CN=kube-apiserver",
+        extensions=f"subjectAltName={names}\nextendedKeyUsage=serverAuth",
+    )
     for user, subject in USERS.items():
-        _issue(cluster, user, subject, "extendedKeyUsage=clientAuth")
+        _issue(cluster, name=user, subject=subject, extensions="extendedKeyUsage=clientAuth")
         _write_kubeconfig(cluster, user)
     for node in cluster.nodes:
         extensions = f"subjectAltName=DNS:{node.name},IP:{node.address}\nextendedKeyUsage=clientAuth,serverAuth"

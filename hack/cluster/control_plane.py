@@ -61,7 +61,8 @@ def _start(cluster: Cluster, name: str, command: Sequence[str | Path]) -> None:
 
 
 def _start_etcd(cluster: Cluster) -> None:
-    clients, peers = f"http://127.0.0.1:{ETCD_PORT}", f"http://127.0.0.1:{ETCD_PEER_PORT}"
+    clients = f"http://127.0.0.1:{ETCD_PORT}"
+    peers = f"http://127.0.0.1:{ETCD_PEER_PORT}"
     command = (
         f"{programs.kubernetes(cluster.version)}/etcd",
         f"--data-dir={cluster.folder}/etcd",

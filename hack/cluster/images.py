@@ -62,7 +62,8 @@ def build(context: Path, name: str, *, target: str | None, dockerfile: Path | No
     programs.cached("images/base", BASE_RECIPE, _make_base)
     _buildah(
         *("bud", "--quiet", "--layers", "--network=host", "--isolation=chroot", f"--volume={TRUSTED}:{TRUSTED}:ro"),
-        *(f"--build-arg=BASE={BASE}", f"--tag={name}"),
+        f"--build-arg=BASE={BASE}",
+        f"--tag={name}",
         *([f"--target={target}"] if target else []),
         *([f"--file={dockerfile}"] if dockerfile else []),
         context,

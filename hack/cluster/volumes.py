@@ -33,7 +33,8 @@ def create_classes(api: Api) -> None:
 
 def volume_for(claim: Body, root: Path) -> Body | None:
     """Return the volume that a claim needs now, in a folder below ``root``; None if it needs none."""
-    metadata, spec = claim["metadata"], claim["spec"]
+    metadata = claim["metadata"]
+    spec = claim["spec"]
     host = metadata.get("annotations", {}).get(SELECTED_NODE)
     storage_class = spec.get("storageClassName")
     if spec.get("volumeName") or "deletionTimestamp" in metadata:

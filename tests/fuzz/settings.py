@@ -349,7 +349,7 @@ def _run(command: click.Command, arguments: list[str]) -> None:
             if command is sidecar:
                 settings = dict(context.params)
                 del settings["log_level"]
-                configure(settings)
+                configure(**settings)
             elif not context.protected_args and not context.args:
                 command.invoke(context)
 

@@ -64,7 +64,7 @@ EPOCHS: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      "max(register.promised, msg.ballot)", "msg.ballot",
      (f"{F8}a_learned_value_keeps_the_promise_and_is_not_renewed",)),
     ("renewals continue beside a learned value", "R5c", "Acceptor.learn",
-     "record), None", "record), register.since",
+     "register.since = None", "pass",
      (f"{F8}the_previous_holder_is_not_renewed_while_a_learned_value_is_written",)),
     ("a learned value shortens its holder's timer", "R4e", "Acceptor._install_learned",
      "register.expires_ms if is_same_nonce else 0", "0",

@@ -161,8 +161,8 @@ MUTANTS = (
            ("contract/test_storage.py::test_every_opening_is_a_new_life_of_the_same_member",)),
     # --- R4 -------------------------------------------------------------------------------------------------------
     Mutant("Accept does not raise the promise", "R4a H10", "Acceptor._accept.record",
-           "Record(msg.key, msg.ballot, msg.ballot, msg.value)",
-           "Record(msg.key, register.promised, msg.ballot, msg.value)",
+           "promised=msg.ballot",
+           "promised=register.promised",
            (f"{R4}::test_h10_an_accept_raises_the_promise_in_the_same_record",)),
     Mutant("Accept below the promise", "R4a H10", "Acceptor._accept",
            "        if msg.ballot < register.promised:", "        if False:",
@@ -258,7 +258,7 @@ MUTANTS = (
            "            elif campaign.name not in failed:", "            else:",
            ("client/core/test_session.py::test_keepalive_renews_up_to_its_ordinal_only",)),
     Mutant("a release leaves the belief until it is answered", "R6g H23", "Campaign.released",
-           "            self.phase, self.is_released, self.retry = Phase.ENDED, True, None\n", "",
+           "self.phase = Phase.ENDED\nself.is_released = True\nself.retry = None", "",
            ("client/core/test_session.py::test_release_ends_belief_before_anything_is_sent",)),
     Mutant("a refusal takes an acceptance back", "R6b H34", "Attempt.on_nack.yes",
            "yes = self.accepted if self.phase is Phase.ACCEPTING else self.promises - self.nacks",
@@ -290,7 +290,7 @@ MUTANTS = (
            "            return Decision(Value(next_term, to,", "            return Decision(Value(term, to,",
            (f"{R7}::test_a_hand_over_is_a_grant_and_raises_the_term",)),
     Mutant("a tombstone resets the term", "R7c H22", "decide",
-           "Value(term, None, seen.duration_ms, 0, 0)", "Value(0, None, seen.duration_ms, 0, 0)",
+           "Value(term=term, holder=None", "Value(term=0, holder=None",
            (f"{R7}::test_h22_a_tombstone_keeps_the_term",)),
     Mutant("holders are compared by name", "R7d H19", "decide",
            "            if seen is not None and nonce == holder.nonce:",
@@ -419,10 +419,10 @@ MUTANTS = (
            "        if quorum.is_met(members):", "        if members:",
            (f"{READS}::test_h21_two_that_differ_are_in_transition",)),
     Mutant("a look restarts the timer", "H21", "Acceptor._peek",
-           "            return Peeked(msg.key, msg.request, self._floor, ZERO, None, 0)\n",
-           "            return Peeked(msg.key, msg.request, self._floor, ZERO, None, 0)\n"
-           "        if register.value is not None:\n"
-           "            register.expires_ms = max(register.expires_ms, expiry(register.value, now_ms))\n",
+           "        remaining_ms=0)",
+           "remaining_ms=0)\n"
+           "if register.value is not None:\n"
+           "    register.expires_ms = max(register.expires_ms, expiry(register.value, now_ms))",
            (f"{READS}::test_h21_a_peek_changes_neither_ballots_nor_timers_nor_the_disk",)),
     Mutant("a token of a lease that has run out is verified", "H21 H32", "Queries._verify.on_read",
            "is_current = is_held and not reading.is_vacant and", "is_current = is_held and",

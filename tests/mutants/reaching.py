@@ -41,7 +41,7 @@ REACHING: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      " and not _failure(in_use, trial, trial.trusted_before)", "",
      (f"{RENEWALS}a_fault_that_the_old_certificate_has_too_refuses_nothing",)),
     ("refused files are not tried again", BESIDES, "Reloader._refuse",
-     "self._told, self.is_refused = (stamp, why), True", "self._told, self._seen = (stamp, why), stamp",
+     "self.is_refused = True", "self._seen = stamp",
      (f"{RENEWALS}a_certificate_that_peers_would_refuse_leaves_the_old_one",)),
     ("a refused certificate keeps a new CA out", BESIDES, "Reloader.poll", "self._add_new_cas()", "pass",
      (f"{RENEWALS}a_new_ca_is_trusted_beside_a_refused_certificate",)),

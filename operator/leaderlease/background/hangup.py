@@ -17,7 +17,8 @@ def catch_hangup() -> None:
 
 async def repeat(check: Callable[[], Awaitable[object]], period_s: float) -> NoReturn:
     """Await ``check`` after each period and after each SIGHUP, also one that comes during a check, until cancelled."""
-    loop, is_asked = asyncio.get_running_loop(), asyncio.Event()
+    loop = asyncio.get_running_loop()
+    is_asked = asyncio.Event()
 
     def wake() -> None:
         with contextlib.suppress(RuntimeError):  # The loop is closed.

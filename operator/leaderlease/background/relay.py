@@ -36,6 +36,7 @@ def _divert(record: logging.LogRecord) -> bool:
         return True
     text = record.getMessage()
     if (line := printable_line(text)) != text:
-        record.msg, record.args = line, ()
+        record.msg = line
+        record.args = ()
     log_later(lambda: logging.getLogger(record.name).handle(record))
     return False

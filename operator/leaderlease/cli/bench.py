@@ -98,13 +98,29 @@ ROWS: Final = (
 @click.argument(
     "scenarios", nargs=-1, type=click.Choice(list(SCENARIOS), case_sensitive=False), metavar="[SCENARIO]..."
 )
-@click.option("--endpoints", envvar="LEADERLEASE_ENDPOINTS", default="", show_envvar=True,
-              help="host:port,... of a running quorum.  [default: start one on this machine]")  # fmt: skip
-@click.option("--runs", type=click.IntRange(1, RUNS_MAX), default=1, show_default=True,
-              help="Runs of each scenario; the report shows the median.")  # fmt: skip
+@click.option(
+    "--endpoints",
+    envvar="LEADERLEASE_ENDPOINTS",
+    default="",
+    show_envvar=True,
+    help="host:port,... of a running quorum.  [default: start one on this machine]",
+)
+@click.option(
+    "--runs",
+    type=click.IntRange(1, RUNS_MAX),
+    default=1,
+    show_default=True,
+    help="Runs of each scenario; the report shows the median.",
+)
 @click.option("--quick", is_flag=True, help="Run each scenario briefly to check that it works; do not use the figures.")
-@click.option("-o", "--output", type=click.Choice(["table", "json"], case_sensitive=False), default="table",
-              show_default=True, help="Format of the standard output.")  # fmt: skip
+@click.option(
+    "-o",
+    "--output",
+    type=click.Choice(["table", "json"], case_sensitive=False),
+    default="table",
+    show_default=True,
+    help="Format of the standard output.",
+)
 @click.option(
     "--json",
     "json_path",

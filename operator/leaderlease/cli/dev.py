@@ -41,12 +41,21 @@ COLUMNS: Final = (("TIME", 12), ("LEASE", 24), ("WHAT", 11), ("TERM", 5), ("LEAD
 
 
 @click.command()
-@click.option("--nodes", type=click.IntRange(1, MEMBERS_MAX),
-              help=f"Number of nodes.  [default: as many as --data holds, else {SIZE}]")  # fmt: skip
-@click.option("--data", type=click.Path(path_type=Path, file_okay=False),
-              help="Directory that keeps terms and declarations for the next run.")  # fmt: skip
-@click.option("--port", type=click.IntRange(1, 65_535),
-              help=f"First port; each node uses three.  [default: as in --data, else {PORT_FIRST}]")  # fmt: skip
+@click.option(
+    "--nodes",
+    type=click.IntRange(1, MEMBERS_MAX),
+    help=f"Number of nodes.  [default: as many as --data holds, else {SIZE}]",
+)
+@click.option(
+    "--data",
+    type=click.Path(path_type=Path, file_okay=False),
+    help="Directory that keeps terms and declarations for the next run.",
+)
+@click.option(
+    "--port",
+    type=click.IntRange(1, 65_535),
+    help=f"First port; each node uses three.  [default: as in --data, else {PORT_FIRST}]",
+)
 @output_option
 def dev(nodes: int | None, data: Path | None, port: int | None, output: str) -> int:
     """Run a quorum on this machine until Ctrl-C; leases need not be declared.
@@ -67,8 +76,9 @@ def dev(nodes: int | None, data: Path | None, port: int | None, output: str) -> 
 async def _serve(nodes: int | None, data: Path | None, port: int | None, output: str) -> None:
     is_for_people = output == "table"
     probe = Console(stderr=not is_for_people)
-    console = Output(stderr=not is_for_people, highlight=False, soft_wrap=True,
-                      width=None if probe.is_terminal else PLAIN_WIDTH)  # fmt: skip
+    console = Output(
+        stderr=not is_for_people, highlight=False, soft_wrap=True, width=None if probe.is_terminal else PLAIN_WIDTH
+    )
     with _directory(data) as folder:
         remembered = remembered_quorum(folder)
         size = nodes or (len(remembered[1]) if remembered is not None else SIZE)
@@ -157,8 +167,12 @@ class Dev:
     def _introduce(self, is_kept: bool) -> None:
         size = len(self._quorum.nodes)
         where = f"terms are kept in {shlex.quote(str(self._quorum.data))}" if is_kept else "all data is deleted on exit"
-        lines = [Text.assemble((f"LeaderLease: a quorum of {size} node{'s' if size > 1 else ''}", "bold cyan"),
-                               (f"; {where}; press Ctrl-C to stop", "bright_black"))]  # fmt: skip
+        lines = [
+            Text.assemble(
+                (f"LeaderLease: a quorum of {size} node{'s' if size > 1 else ''}", "bold cyan"),
+                (f"; {where}; press Ctrl-C to stop", "bright_black"),
+            )
+        ]
         for node in self._quorum.nodes:
             lines.append(Text(f"   {node.name}   clients {node.endpoint}   http://127.0.0.1:{node.http_port}"))
         lines += [Text(), Text("In another terminal:", "bold")]

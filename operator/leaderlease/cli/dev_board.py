@@ -86,10 +86,18 @@ def merge(views: Iterable[Sequence[LeaseInfo]]) -> list[LeaseInfo]:
         if best is None or _age_key(info) > _age_key(best):
             newest[info.name] = info
     return [
-        LeaseInfo(i.name, i.state, i.holder, i.term, i.duration_ms, i.remaining_ms, i.acquired_at_ms,
-                  tuple(candidates[name]))
+        LeaseInfo(
+            name=i.name,
+            state=i.state,
+            holder=i.holder,
+            term=i.term,
+            duration_ms=i.duration_ms,
+            remaining_ms=i.remaining_ms,
+            acquired_at_ms=i.acquired_at_ms,
+            candidates=tuple(candidates[name]),
+        )
         for name, i in sorted(newest.items())
-    ]  # fmt: skip
+    ]
 
 
 def _age_key(info: LeaseInfo) -> tuple[int, bool, float]:

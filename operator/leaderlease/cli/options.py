@@ -34,15 +34,35 @@ def _options() -> list[Callable[[Any], Any]]:
             metavar="HOST:PORT,...",
             help=f"Client ports of the nodes, nearest first.  [default: {ENDPOINTS_DEFAULT}]",
         ),
-        click.option("--tls-ca", type=path, envvar="LEADERLEASE_TLS_CA", show_envvar=True,
-                     help="PEM file: CA of the nodes' certificates. Enables TLS."),
-        click.option("--tls-cert", type=path, envvar="LEADERLEASE_TLS_CERT", show_envvar=True,
-                     help="PEM file: client certificate for the nodes."),
-        click.option("--tls-key", type=path, envvar="LEADERLEASE_TLS_KEY", show_envvar=True,
-                     help="PEM file: private key of the certificate."),
-        click.option("--token-file", type=path, envvar="LEADERLEASE_TOKEN_FILE", show_envvar=True,
-                     help="File with a bearer token for nodes that require one; read for each connection."),
-    ]  # fmt: skip
+        click.option(
+            "--tls-ca",
+            type=path,
+            envvar="LEADERLEASE_TLS_CA",
+            show_envvar=True,
+            help="PEM file: CA of the nodes' certificates. Enables TLS.",
+        ),
+        click.option(
+            "--tls-cert",
+            type=path,
+            envvar="LEADERLEASE_TLS_CERT",
+            show_envvar=True,
+            help="PEM file: client certificate for the nodes.",
+        ),
+        click.option(
+            "--tls-key",
+            type=path,
+            envvar="LEADERLEASE_TLS_KEY",
+            show_envvar=True,
+            help="PEM file: private key of the certificate.",
+        ),
+        click.option(
+            "--token-file",
+            type=path,
+            envvar="LEADERLEASE_TOKEN_FILE",
+            show_envvar=True,
+            help="File with a bearer token for nodes that require one; read for each connection.",
+        ),
+    ]
 
 
 def tls_paths(cert: Path | None, key: Path | None, ca: Path | None) -> Tls | None:

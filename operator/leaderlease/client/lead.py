@@ -74,7 +74,8 @@ class _Block:
 
     async def leave(self, kind: type[BaseException] | None, error: BaseException | None) -> None:
         """Release the lease. Raise ``LeaseLost`` if it was lost, or if a step-down cancelled the work."""
-        lease, worker = self._lease, self.worker
+        lease = self._lease
+        worker = self.worker
         if elsewhere(lease._process):
             return
         lease.on_change = None
@@ -100,12 +101,15 @@ class _Block:
             self.worker.cancel()
 
     def _worker_ended(self, ended: "asyncio.Task[Any]") -> None:
-        lease, caller = self._lease, self._caller
+        lease = self._lease
+        caller = self._caller
         if caller is None or caller.done():
             logger.error("%s: %s", lease.name, WORK_NOT_STOPPED)
             lease.disown(WORK_NOT_STOPPED)
             return
-        self.worker, self._cancelling, self._is_cancelled = caller, caller.cancelling(), False
+        self.worker = caller
+        self._cancelling = caller.cancelling()
+        self._is_cancelled = False
         if lease.lost.is_set() or lease.step_down_requested.is_set():
             self._stop()
 

@@ -102,12 +102,13 @@ def target_of(action: Action) -> Target:
     verb = type(action).__name__
     match action:
         case Declare() | Withdraw():
-            return Target(verb, DECLARATION, action.quorum, action.name)
+            return Target(verb=verb, kind=DECLARATION, namespace=action.quorum, name=action.name)
         case ChangeMembers() | Compact():
-            return Target(verb, LEADER_QUORUM.name, "", action.quorum)
+            return Target(verb=verb, kind=LEADER_QUORUM.name, namespace="", name=action.quorum)
         case Apply() | Post():
-            kind, metadata = action.kind if isinstance(action, Apply) else EVENT, action.body["metadata"]
-            return Target(verb, kind.name, metadata.get("namespace", ""), metadata["name"])
+            kind = action.kind if isinstance(action, Apply) else EVENT
+            metadata = action.body["metadata"]
+            return Target(verb=verb, kind=kind.name, namespace=metadata.get("namespace", ""), name=metadata["name"])
         case Merge() | Delete() | PatchStatus():
             return Target(verb, action.kind.name, action.namespace, action.name)
         case Label() | Annotate():
@@ -156,13 +157,29 @@ def after_success(known: Attempts | None, action: Action, now_s: float) -> Attem
     if written <= REPEATS_MAX:
         return Attempts(action, now_s, written=written)
     message = "somebody else keeps changing what the operator writes; see metadata.managedFields, or the audit log"
-    return Attempts(action, now_s, now_s + _pause_s(written - REPEATS_MAX), 0, written, UNDONE, message)
+    return Attempts(
+        action=action,
+        at_s=now_s,
+        due_s=now_s + _pause_s(written - REPEATS_MAX),
+        failed=0,
+        written=written,
+        reason=UNDONE,
+        message=message,
+    )
 
 
 def after_failure(known: Attempts | None, action: Action, now_s: float, reason: str, message: str) -> Attempts:
     """Record a write that failed (rule 1)."""
     failed = known.failed + 1 if known is not None else 1
-    return Attempts(action, now_s, now_s + _pause_s(failed), failed, 0, reason, message)
+    return Attempts(
+        action=action,
+        at_s=now_s,
+        due_s=now_s + _pause_s(failed),
+        failed=failed,
+        written=0,
+        reason=reason,
+        message=message,
+    )
 
 
 def after_conflict(known: Attempts | None, action: Action, now_s: float, message: str) -> Attempts:

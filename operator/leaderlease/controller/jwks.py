@@ -117,7 +117,8 @@ class KeyCourier:
     async def run(self) -> None:
         """Run until cancelled."""
         served: set[tuple[QuorumLink, int]] = set()
-        due_s, retry_s = -math.inf, 0.0
+        due_s = -math.inf
+        retry_s = 0.0
         while True:
             await asyncio.sleep(PERIOD_S)
             links = self._reachable()

@@ -41,9 +41,11 @@ class Metrics:
             "leaderlease_api_requests", "Requests to the API server.", ["verb", "kind", "code"], registry=self.registry
         )
         self.injections = Counter(
-            "leaderlease_injections", "Pods reviewed by the webhook, by result.", ["result"],
+            "leaderlease_injections",
+            "Pods reviewed by the webhook, by result.",
+            ["result"],
             registry=self.registry,
-        )  # fmt: skip
+        )
         self.gaps = Counter(
             "leaderlease_reconcile_gaps",
             "Full lists made because a watch may have missed events.",

@@ -112,7 +112,8 @@ class Reconciler:
             actions += await self._plan_own_quorum(name)
             await self._write(subject, actions)
         finally:
-            body, link = self._cache.get(LEADER_QUORUM, "", name), self._links.get(name)
+            body = self._cache.get(LEADER_QUORUM, "", name)
+            link = self._links.get(name)
             self._writer.keep(subject, [*map(target_of, actions), _status_of(LEADER_QUORUM.name, "", name)])
             if body is not None and link is not None:
                 nodes = self._installation.nodes_of(name)
@@ -178,7 +179,8 @@ class Reconciler:
 
     def _plan_withdrawals(self, key: Key, quorum: str) -> list[Action]:
         """Return the withdrawals from the quorums that a LeaderLease no longer names."""
-        name, actions = "/".join(key), []
+        name = "/".join(key)
+        actions = []
         for link in self._links.values():
             declared = (link.declared or {}).get(name)
             if link.name != quorum and declared is not None and declared.source == SOURCE:
@@ -213,7 +215,9 @@ class Reconciler:
             self._on_pod(namespace, pod.name)
         actions: list[Action] = []
         for link in self._links.values():
-            actions += plan_gone(link.name, "/".join(key), (link.declared or {}).get("/".join(key)), pods)
+            actions += plan_gone(
+                quorum=link.name, name="/".join(key), declared=(link.declared or {}).get("/".join(key)), pods=pods
+            )
         self._writer.keep(subject, map(target_of, actions))
         self._writer.drop_events(subject)
         if not any(self._writer.is_due(subject, action) for action in actions):
@@ -290,7 +294,8 @@ class Reconciler:
         kind, namespace, name = subject
         if kind == "pod":
             pod = self._cache.pod(namespace, name)
-            kind, name = "lease", self._cache.owner_of(pod) if pod is not None else ""
+            kind = "lease"
+            name = self._cache.owner_of(pod) if pod is not None else ""
         if kind == "quorum" or (kind == "lease" and self._cache.lease((namespace, name)) is not None):
             return (kind, namespace, name)
         return self._quorum_key

@@ -104,7 +104,8 @@ class Writer:
         Raises:
             NotLeading: Another replica writes.
         """
-        target, now_s = target_of(action), time.monotonic()
+        target = target_of(action)
+        now_s = time.monotonic()
         if not self._permits(action) or self._ending.get(_owner_uid(action), 0.0) > now_s:
             return False
         if not attempts.is_due(self._known.get(subject, {}).get(target), action, now_s):
@@ -174,7 +175,8 @@ class Writer:
 
     def keep(self, subject: QueueKey, wanted: Iterable[Target]) -> None:
         """Forget the failures of writes that are no longer wanted (rule 3)."""
-        wanted, now_s = set(wanted), time.monotonic()
+        wanted = set(wanted)
+        now_s = time.monotonic()
         for target, known in list(self._known.get(subject, {}).items()):
             is_unwanted = known.failed and target not in wanted and not isinstance(known.action, Post)
             if is_unwanted or attempts.is_forgotten(known, now_s):
@@ -260,7 +262,10 @@ class Writer:
                 self.on_end(subject)
 
     async def _attempt(self, subject: QueueKey, action: Action) -> None:
-        target, reason, message, began_s = target_of(action), "", "", time.monotonic()
+        target = target_of(action)
+        reason = ""
+        message = ""
+        began_s = time.monotonic()
         known = self._known.get(subject, {}).get(target)
         try:
             if not self._permits(action):
@@ -278,9 +283,12 @@ class Writer:
                 self._record(subject, attempts.after_conflict(known, action, time.monotonic(), str(error)))
                 return
             if not error.status and isinstance(action, PatchStatus | Post) and time.monotonic() < began_s + PATIENCE_S:
-                self._record(subject, attempts.after_failure(known, action, time.monotonic(), "", ""))
+                self._record(
+                    subject, attempts.after_failure(known, action, now_s=time.monotonic(), reason="", message="")
+                )
                 return
-            reason, message = attempts.REFUSED if error.status else attempts.NO_ANSWER, str(error)
+            reason = attempts.REFUSED if error.status else attempts.NO_ANSWER
+            message = str(error)
         except LeaderLeaseError as error:
             reason, message = attempts.REFUSED, str(error)
         except Exception as error:
@@ -294,7 +302,8 @@ class Writer:
 
     def _record(self, subject: QueueKey, known: Attempts) -> None:
         self._sweep()
-        target, all_known = target_of(known.action), self._known.setdefault(subject, {})
+        target = target_of(known.action)
+        all_known = self._known.setdefault(subject, {})
         before = all_known.get(target, Attempts(known.action, 0.0))
         all_known[target] = known
         for old in self._refused_events(subject)[:-EVENTS_MAX]:

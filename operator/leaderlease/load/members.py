@@ -107,7 +107,8 @@ def _measure_clients(bench: Bench) -> Iterator[dict[str, float]]:
 
 def _rate_during(bench: Bench, work: Callable[[], object]) -> tuple[float, float]:
     """Return how long ``work`` takes, and the acquires per second of clients meanwhile."""
-    load, started = _start_steady_load(bench), time.monotonic()
+    load = _start_steady_load(bench)
+    started = time.monotonic()
     try:
         work()
         seconds = time.monotonic() - started
@@ -119,7 +120,8 @@ def _rate_during(bench: Bench, work: Callable[[], object]) -> tuple[float, float
 def _caught_up(bench: Bench) -> LocalNode:
     """Start a learner, and wait until it has copied everything."""
     assert bench.quorum is not None
-    learner, deadline = bench.quorum.start_learner(), time.monotonic() + WAIT_S
+    learner = bench.quorum.start_learner()
+    deadline = time.monotonic() + WAIT_S
     with connect(bench.endpoints) as client:
         while not any(0 < node.registers <= node.copied for node in client.quorum.members().nodes):
             learner.check_started()
@@ -160,5 +162,6 @@ async def _write_released(directories: list[Path], count: int) -> None:
 
 
 def _released(number: int, member: str) -> Record:
-    ballot, value = Ballot(number + 1, member, 1), Value(1, Holder("bench", "", secrets.token_hex(16)))
-    return Record(f"{LEASE}dead/job-{number}", ballot, ballot, value, released=True)
+    ballot = Ballot(number + 1, member, 1)
+    value = Value(1, Holder("bench", "", secrets.token_hex(16)))
+    return Record(key=f"{LEASE}dead/job-{number}", promised=ballot, accepted=ballot, value=value, released=True)

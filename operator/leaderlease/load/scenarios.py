@@ -97,6 +97,9 @@ QUICK: Final = Sizes(
     compact_registers=10_000,
 )
 
+Argument = str | float | Sequence[str]
+"""An argument of a load process, which gets it as JSON."""
+
 
 class Load:
     """One load process.
@@ -107,7 +110,7 @@ class Load:
         arguments: Arguments of that function.
     """
 
-    def __init__(self, kind: str, generator: Sequence[str] = GENERATOR, **arguments: Any) -> None:
+    def __init__(self, kind: str, generator: Sequence[str] = GENERATOR, **arguments: Argument) -> None:
         self._kind = kind
         # A pipe could fill up, because this output is read only at the end.
         self._errors = tempfile.TemporaryFile("w+")  # noqa: SIM115
@@ -194,11 +197,11 @@ class Bench:
         """The local nodes that run."""
         return [node for node in self.quorum.nodes if node.is_running] if self.quorum is not None else []
 
-    def start(self, kind: str, **arguments: Any) -> Load:
+    def start(self, kind: str, **arguments: Argument) -> Load:
         """Start one load process, by default against all endpoints."""
         return Load(kind, self.generator, **{"endpoints": self.endpoints, **arguments})
 
-    def run(self, kind: str, **arguments: Any) -> Any:
+    def run(self, kind: str, **arguments: Argument) -> Any:
         """Run one load process against the endpoints and return its result."""
         return self.start(kind, **arguments).result()
 
@@ -275,7 +278,8 @@ def crash(bench: Bench) -> dict[str, float]:
 
 
 def _crash_wave(bench: Bench, prefix: str, count: int) -> list[float]:
-    endpoints, duration_ms = bench.endpoints, bench.sizes.crash_ms
+    endpoints = bench.endpoints
+    duration_ms = bench.sizes.crash_ms
     names = [f"bench/{prefix}-{i}" for i in range(count)]
     holders = [bench.start("holder", name=name, duration_ms=duration_ms) for name in names]
     killed: dict[str, float] = {}
@@ -305,7 +309,8 @@ def release(bench: Bench) -> dict[str, float]:
 
 def node_kill(bench: Bench) -> dict[str, float]:
     """Kill one node while clients of all nodes acquire, release and hold leases."""
-    sizes, quorum = bench.sizes, bench.quorum
+    sizes = bench.sizes
+    quorum = bench.quorum
     assert quorum is not None
     load = bench.start("steady", prefix=fresh("steady"), clients=sizes.node_kill_clients, held=sizes.node_kill_held)
     load.wait_for("ready")
@@ -363,7 +368,8 @@ def _idle_percent(bench: Bench, sessions: int, leases: int) -> float:
     load = bench.start("hold", prefix=fresh("idle"), sessions=sessions, leases=leases, duration_ms=3000)
     load.wait_for("ready")
     time.sleep(min(2.0, sizes.idle_s))
-    before, started = [cpu_seconds([node]) for node in bench.nodes], time.monotonic()
+    before = [cpu_seconds([node]) for node in bench.nodes]
+    started = time.monotonic()
     time.sleep(sizes.idle_s)
     elapsed = time.monotonic() - started
     shares = [cpu_seconds([node]) - b for node, b in zip(bench.nodes, before, strict=True)]

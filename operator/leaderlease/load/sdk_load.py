@@ -187,7 +187,8 @@ def main() -> None:
     """Run one kind of load and print its result."""
     import uvloop
 
-    kind, arguments = sys.argv[1], json.loads(sys.argv[2])
+    kind = sys.argv[1]
+    arguments = json.loads(sys.argv[2])
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         result = runner.run(_run(kind, arguments))
     print(json.dumps(result), flush=True)

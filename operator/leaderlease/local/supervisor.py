@@ -38,7 +38,8 @@ class Supervisor:
         await asyncio.gather(*map(self._keep_running, self._quorum.nodes))
 
     async def _keep_running(self, node: LocalNode) -> None:
-        pause_s, began_s = PAUSE_FIRST_S, time.monotonic()
+        pause_s = PAUSE_FIRST_S
+        began_s = time.monotonic()
         while True:
             while node.is_running:  # noqa: ASYNC110 (a process sets no event)
                 await asyncio.sleep(POLL_S)

@@ -51,7 +51,8 @@ def own_endpoint(member: str, *, listen_client: str, peer_address: str, bound_po
     """
     host, port = parse_listen(listen_client, "--listen-client")
     peer_host = peer_address.strip().rpartition(":")[0].strip("[]")
-    host, port = peer_host if _is_unspecified(host) else host, port or bound_port
+    host = peer_host if _is_unspecified(host) else host
+    port = port or bound_port
     if not port or _is_unspecified(host):
         return MemberEndpoint(member)
     return MemberEndpoint(member, f"[{host}]:{port}" if ":" in host else f"{host}:{port}", peer_host)

@@ -35,7 +35,8 @@ class Dialer:
 
     def keep(self, addresses: Iterable[str]) -> None:
         """Replace the addresses whose names are resolved ahead. An invalid one fails when it is dialled."""
-        before, self._kept = self._kept, set(addresses)
+        before = self._kept
+        self._kept = set(addresses)
         if before == self._kept:
             return
         places = []

@@ -79,7 +79,9 @@ class Handshakes:
             self._loop.remove_reader(one.fileno())
         for one in (*self._listening, *self._silent, *(client for client, _ in self._queue)):
             one.close()
-        self._listening, self._silent, self._queue = [], {}, deque()
+        self._listening = []
+        self._silent = {}
+        self._queue = deque()
 
     def _watch(self, listener: socket.socket) -> None:
         if listener in self._listening:
@@ -142,9 +144,12 @@ class Handshakes:
         with contextlib.suppress(OSError):  # The client learns the reason from TLS.
             client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             await self._loop.connect_accepted_socket(
-                self._accept, client,
-                ssl=self._tls, ssl_handshake_timeout=self._limit_s, ssl_shutdown_timeout=self._limit_s,
-            )  # fmt: skip
+                self._accept,
+                client,
+                ssl=self._tls,
+                ssl_handshake_timeout=self._limit_s,
+                ssl_shutdown_timeout=self._limit_s,
+            )
 
 
 def _off_processor_s() -> float:

@@ -46,11 +46,22 @@ _ASK_MEMBERS: Final = frozenset(
         wire.RevokeRequest,
     }
 )
-_PASSED_BY_KEEPALIVES: Final = frozenset({
-    wire.AcquireRequest, wire.ReleaseRequest, wire.StepDownRequest, wire.RevokeRequest, wire.GetRequest,
-    wire.ListRequest, wire.WatchRequest, wire.UnwatchRequest, wire.VerifyRequest, wire.DeclareRequest,
-    wire.SpecsRequest, wire.StatusRequest,
-})  # fmt: skip
+_PASSED_BY_KEEPALIVES: Final = frozenset(
+    {
+        wire.AcquireRequest,
+        wire.ReleaseRequest,
+        wire.StepDownRequest,
+        wire.RevokeRequest,
+        wire.GetRequest,
+        wire.ListRequest,
+        wire.WatchRequest,
+        wire.UnwatchRequest,
+        wire.VerifyRequest,
+        wire.DeclareRequest,
+        wire.SpecsRequest,
+        wire.StatusRequest,
+    }
+)
 
 
 class TurnBudget:
@@ -89,13 +100,16 @@ class TurnBudget:
 
     def _next_turn(self) -> None:
         self._is_planned = False
-        self._messages, self._spent_us = 0, 0
+        self._messages = 0
+        self._spent_us = 0
         self._work()
 
     def _work(self) -> None:
-        waiting, now_us = self._waiting, self._now_us()
+        waiting = self._waiting
+        now_us = self._now_us()
         if now_us - self._ended_us >= IDLE_US:
-            self._messages, self._spent_us = 0, 0
+            self._messages = 0
+            self._spent_us = 0
         began_us = now_us - self._spent_us
         self._is_working = True
         try:
@@ -108,7 +122,8 @@ class TurnBudget:
                 now_us = self._now_us()
         finally:
             self._is_working = False
-            self._spent_us, self._ended_us = now_us - began_us, now_us
+            self._spent_us = now_us - began_us
+            self._ended_us = now_us
             if waiting:
                 self._is_planned = True
                 waiting[0].loop.call_soon(self._next_turn)

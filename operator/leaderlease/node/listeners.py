@@ -51,7 +51,9 @@ class Listeners:
         Raises:
             ConfigError: It cannot be opened.
         """
-        self.peers = await _listen("--listen-peer", self._config.listen_peer, self._peer_tls, accept)
+        self.peers = await _listen(
+            flag="--listen-peer", address=self._config.listen_peer, tls=self._peer_tls, accept=accept
+        )
 
     async def open_for_clients(self, accept: Accept) -> None:
         """Open the client port, unless it is open already.
@@ -61,8 +63,10 @@ class Listeners:
         """
         if self.clients is not None:
             return
-        flag, address, tls = "--listen-client", self._config.listen_client, self._client_tls
-        self.clients = await _listen(flag, address, None, accept, is_serving=tls is None)
+        flag = "--listen-client"
+        address = self._config.listen_client
+        tls = self._client_tls
+        self.clients = await _listen(flag, address, tls=None, accept=accept, is_serving=tls is None)
         if tls is not None:
             # The peer port needs no queue, so members never wait behind clients.
             sockets = [one.dup() for one in self.clients.sockets]
@@ -109,8 +113,14 @@ async def _listen(
     limit_s = HELLO_TIMEOUT_S if tls is not None else None
     try:
         return await asyncio.get_running_loop().create_server(
-            accept, host, port, start_serving=is_serving,
-            ssl=tls, ssl_handshake_timeout=limit_s, ssl_shutdown_timeout=limit_s, backlog=LISTEN_BACKLOG,
-        )  # fmt: skip
+            accept,
+            host,
+            port,
+            start_serving=is_serving,
+            ssl=tls,
+            ssl_handshake_timeout=limit_s,
+            ssl_shutdown_timeout=limit_s,
+            backlog=LISTEN_BACKLOG,
+        )
     except OSError as error:
         raise cannot_listen(flag, address, error) from error

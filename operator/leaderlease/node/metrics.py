@@ -59,14 +59,18 @@ class NodeCollector(Collector):
         yield from _counters(sessions)
         yield from _quorum(self._node, sessions)
         yield from _leases(sessions)
-        stats, storage = sessions.driver.stats, sessions.driver.storage
+        stats = sessions.driver.stats
+        storage = sessions.driver.storage
         stats.committed(storage.fsync_seconds())
         phases = [(durations, {"phase": phase}) for phase, durations in stats.phase_seconds.items()]
         yield _histogram(
             "phase_duration_seconds", "Time from the first message of a Paxos phase until a majority answered.", phases
         )
-        yield _histogram("failover_seconds", "Time from the end of one holder to the next, as seen by this node.",
-                         [(stats.failover_seconds, {})])  # fmt: skip
+        yield _histogram(
+            "failover_seconds",
+            "Time from the end of one holder to the next, as seen by this node.",
+            [(stats.failover_seconds, {})],
+        )
         yield _histogram("fsync_duration_seconds", "Duration of disk commits.", [(stats.fsync_seconds, {})])
 
 
@@ -173,15 +177,20 @@ def _leases(sessions: Sessions) -> Iterator[Metric]:
     driver = sessions.driver
     now_ms = driver.ports.now_ms()
     waiting = {key: len(lease.queue) for key, lease in sessions.leases.states.items() if lease.queue}
-    acceptor, declarations = driver.acceptor, sessions.declarations
+    acceptor = driver.acceptor
+    declarations = sessions.declarations
     # The work must not grow with the vacant leases: there may be a million, and keepalives wait meanwhile.
-    held, registers = acceptor.count_held(now_ms), acceptor.registers
+    held = acceptor.count_held(now_ms)
+    registers = acceptor.registers
     wanted = {key: registers[key] for key in waiting if key in registers and not registers[key].is_live(now_ms)}
     vacant = acceptor.vacant + len(acceptor.guarded) - held
     states = [(held, {"state": "held"}), (vacant, {"state": "vacant"})]
     yield _gauge("leases", "Leases known to this node.", states)
     yield _gauge("leases_wanted", "Leases without a holder that have waiting candidates at this node.", len(wanted))
-    leaders, terms, candidates, taken = [], [], [], []
+    leaders = []
+    terms = []
+    candidates = []
+    taken = []
     # Alerts need the leases that are held or wanted, but not withdrawn ones.
     active = dict(islice(acceptor.live(now_ms), LEASE_SERIES_MAX)) | wanted
     keys = acceptor.registers if declarations.is_automatic else (LEASE + name for name in declarations.declared)

@@ -63,7 +63,8 @@ class Document:
         for step in path:
             node = node.target or node
             if isinstance(node.value, dict) and (entry := node.entry(step)):
-                index, node = entry[0].start, entry[1]
+                index = entry[0].start
+                node = entry[1]
             elif isinstance(node.value, list) and isinstance(step, int) and step < len(node.parts):
                 node = node.parts[step]
                 index = node.start
@@ -126,11 +127,13 @@ def _read_section(section: str) -> Iterator[tuple[str, Any, bool]]:
         yield section[start:end], value, is_ignored
         yield section[end:after], None, False
         # After a separator, kubectl reads JSON as YAML.
-        position, is_ignored = after, section.startswith("---")
+        position = after
+        is_ignored = section.startswith("---")
     for mark in _END.finditer(section, position):
         yield from _read_yaml(section[position : mark.start()], is_ignored=is_ignored)
         yield mark[0], None, False
-        position, is_ignored = mark.end(), True
+        position = mark.end()
+        is_ignored = True
     yield from _read_yaml(section[position:], is_ignored=is_ignored)
 
 
@@ -144,7 +147,8 @@ def _read_json(text: str, position: int, *, is_ignored: bool = False) -> tuple[J
     except json.JSONDecodeError:
         return None
     except RecursionError:
-        value, end = None, len(text)
+        value = None
+        end = len(text)
     depth = 0
     for token in _JSON_TOKEN.finditer(text, start, end):
         depth += (token[0] in "[{") - (token[0] in "]}")

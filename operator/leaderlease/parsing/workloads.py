@@ -116,7 +116,8 @@ def items(document: Any) -> Iterator[Item]:
     Raises:
         BadField: A List has no list of items, or aliases repeat too many objects.
     """
-    seen, repeated = set(), 0
+    seen = set()
+    repeated = 0
 
     def visit(value: Any, path: Path, lists: tuple[str, ...]) -> Iterator[Item]:
         nonlocal repeated
@@ -191,7 +192,8 @@ def checked_pod(item: Item) -> Json:
     """
     _check_shape(item.body, _Object, item.path)
     inner = TEMPLATES[item.kind]
-    path, pod = (*item.path, *inner), value_at(item.body, inner)
+    path = (*item.path, *inner)
+    pod = value_at(item.body, inner)
     if not value_at(pod, ("spec", "containers")):
         field = ".".join((*inner, "spec", "containers"))
         raise BadField((*path, "spec", "containers"), f"{field} is missing, so this object is not a workload")

@@ -119,7 +119,8 @@ class _Editor:
         self._changed: set[Node] = set()
 
     def result(self) -> str:
-        pieces, position = [], 0
+        pieces = []
+        position = 0
         for start, end, new in sorted(self._edits, key=lambda one: one[:2]):
             pieces += [self._text[position:start], new]
             position = end
@@ -138,20 +139,22 @@ class _Editor:
             if (entry := node.entry(key)) is None:
                 added[key] = value
             else:
-                self._put(node, entry, before.get(key), value)
+                self._put(parent=node, entry=entry, before=before.get(key), after=value)
         # At the end, new keys win over those of a merge key.
         self._insert(node, len(node.parts), added)
 
     def _update_list(self, node: Node, before: list[Any], after: list[Any]) -> None:
-        old, added = 0, list[Any]()
+        old = 0
+        added = list[Any]()
         for value in after:
             if len(before) != len(after) and (old == len(before) or not _is_same(before[old], value)):
                 added.append(value)
                 continue
             self._insert(node, old, added)
             if not _is_equal(before[old], value):
-                self._put(node, (None, node.parts[old]), before[old], value)
-            old, added = old + 1, []
+                self._put(parent=node, entry=(None, node.parts[old]), before=before[old], after=value)
+            old = old + 1
+            added = []
         self._insert(node, old, added)
 
     def _put(self, parent: Node, entry: tuple[Node | None, Node], before: Any, after: Any) -> None:

@@ -51,7 +51,8 @@ class Verbatim(str):
     def of(cls, text: str, *, spelling: str, meaning: Any) -> Self:
         """Return the scalar for a text."""
         found = cls(text)
-        found.spelling, found.meaning = spelling, meaning
+        found.spelling = spelling
+        found.meaning = meaning
         return found
 
 

@@ -82,7 +82,13 @@ class Configuration(msgspec.Struct, frozen=True, array_like=True):
         _check_size(len(listed))
         if len({member.name for member in listed}) != len(listed):
             raise ConfigError("members: each needs a name of its own")
-        return Configuration(self.cluster, self.epoch + 1, listed, self.members, max(self.floor, floor))
+        return Configuration(
+            cluster=self.cluster,
+            epoch=self.epoch + 1,
+            members=listed,
+            before=self.members,
+            floor=max(self.floor, floor),
+        )
 
 
 def first_configuration(cluster: str, members: Mapping[str, tuple[str, str]], era: int = 0) -> Configuration:

@@ -32,31 +32,50 @@ DISPUTE_MS: Final = 200
 
 def copy_page(acceptor: Acceptor, msg: CopyRequest, now_ms: int) -> CopyPage:
     """Return a page of a member's registers that have changed since ``msg.after``."""
-    changes, after = acceptor.changes, max(msg.after, acceptor.changes.first)
+    changes = acceptor.changes
+    after = max(msg.after, acceptor.changes.first)
     entries: list[Copied] = []
     size = 0
     for key, number in changes.after(after):
         if len(entries) >= COPY_PAGE_MAX or size > COPY_BYTES_MAX:
             break
         entries.append(_copied(acceptor, key))
-        value, after = entries[-1].value, number
+        value = entries[-1].value
+        after = number
         size += len(key) + (len(value.body) if value is not None else 0)
     else:
         after = changes.last
-    is_end, is_from_start = after == changes.last, msg.after < changes.first
-    position = (after, is_end, is_from_start, len(changes))
+    is_end = after == changes.last
+    is_from_start = msg.after < changes.first
     is_compacting = acceptor.spared is not None
     timers = Timers((), (), UNREAD, is_first=False)
     if msg.epoch and msg.epoch == acceptor.epoch + acceptor.is_sealed:
         timers = report(acceptor, entries, msg.below, now_ms, is_end=is_end)
-    return CopyPage(msg.request, acceptor.epoch, acceptor.is_sealed, tuple(entries), *position, is_compacting, timers)
+    return CopyPage(
+        request=msg.request,
+        epoch=acceptor.epoch,
+        is_sealed=acceptor.is_sealed,
+        entries=tuple(entries),
+        after=after,
+        is_end=is_end,
+        is_from_start=is_from_start,
+        registers=len(changes),
+        is_compacting=is_compacting,
+        timers=timers,
+    )
 
 
 def _copied(acceptor: Acceptor, key: str) -> Copied:
     register = acceptor.registers.get(key)
     if register is None or register.value is None:
         return Copied(key, ZERO, None)
-    return Copied(key, register.accepted, register.value, register.is_released, acceptor.is_vacant(key))
+    return Copied(
+        key=key,
+        ballot=register.accepted,
+        value=register.value,
+        released=register.is_released,
+        is_vacant=acceptor.is_vacant(key),
+    )
 
 
 def to_write(acceptor: Acceptor, copies: Mapping[str, Copied]) -> Iterator[Record]:
@@ -66,7 +85,7 @@ def to_write(acceptor: Acceptor, copies: Mapping[str, Copied]) -> Iterator[Recor
             continue
         register = acceptor.registers.get(key)
         if register is None or register.accepted != copied.ballot or register.value != copied.value:
-            yield Record(key, copied.ballot, copied.ballot, copied.value)
+            yield Record(key=key, promised=copied.ballot, accepted=copied.ballot, value=copied.value)
 
 
 class Copy:
@@ -113,12 +132,18 @@ class Copy:
         if page.is_from_start:
             self.entries.clear()
             self.differing.clear()
-            self._began, self._compared, self._unread = own.changes.last, 0, page.registers
+            self._began = own.changes.last
+            self._compared = 0
+            self._unread = page.registers
         self._unread -= len(page.entries)
         for entry in page.entries:
             self._put(entry, own)
-        self.epoch, self.is_sealed, self.has_ended = page.epoch, page.is_sealed, page.is_end
-        self.after, self.registers, self.is_compacting = page.after, page.registers, page.is_compacting
+        self.epoch = page.epoch
+        self.is_sealed = page.is_sealed
+        self.has_ended = page.is_end
+        self.after = page.after
+        self.registers = page.registers
+        self.is_compacting = page.is_compacting
 
     def compare(self, own: Acceptor, limit: int | None = None) -> bool:
         """Compare up to ``limit`` of the reader's changed registers with the copy; return whether none is left."""
@@ -163,7 +188,9 @@ class Copy:
 def own_state(acceptor: Acceptor) -> Copy:
     """Return a member's own epoch and seal state, as a ``Copy`` without entries."""
     copy = Copy()
-    copy.epoch, copy.is_sealed, copy.has_ended = acceptor.epoch, acceptor.is_sealed, True
+    copy.epoch = acceptor.epoch
+    copy.is_sealed = acceptor.is_sealed
+    copy.has_ended = True
     return copy
 
 
@@ -251,7 +278,8 @@ def plan(acceptor: Acceptor, target: Configuration, others: Sequence[Copy], now_
         copy.compare(acceptor)
         keys |= copy.differing
     timers = _Timers(acceptor, others, now_ms, len(target.before) // 2 + 1, is_source=is_source)
-    copies, ends_ms = {}, {}
+    copies = {}
+    ends_ms = {}
     for key in keys:
         entries = [copy.get(key) for copy in others]
         if is_source:

@@ -119,7 +119,8 @@ class CheckWatchdog:
 
     async def _receive(self, link: socket.socket) -> bytes:
         """Return the next message. Unlike ``sock_recv``, this loses none if it is cancelled."""
-        loop, is_readable = asyncio.get_running_loop(), asyncio.Event()
+        loop = asyncio.get_running_loop()
+        is_readable = asyncio.Event()
         descriptor = link.fileno()
         loop.add_reader(descriptor, is_readable.set)
         try:

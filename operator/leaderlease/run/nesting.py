@@ -60,7 +60,8 @@ class OuterRuns:
 
 def find_outer_runs() -> OuterRuns:
     """Return the wrappers around this process, as far as this user can see them."""
-    marks, identities = set(os.environ.get(VARIABLE, "").split()), set()
+    marks = set(os.environ.get(VARIABLE, "").split())
+    identities = set()
     for pid, name, parent in _ancestors():
         if name == processes.WATCHDOG_NAME:
             identities.add(default_identity(parent))

@@ -206,7 +206,8 @@ class _Watchdog:
         self._link = link
         self._argv = list(argv)
         self._libc = ctypes.CDLL(None, use_errno=True)
-        self._pid, self._wrapper = os.getpid(), os.getppid()
+        self._pid = os.getpid()
+        self._wrapper = os.getppid()
         self._child = 0
         self._report = -1
         self._pending: list[int] = []

@@ -123,7 +123,9 @@ class LeaderFile:
     def _apply(self) -> None:
         assert self._path is not None
         with self._lock:
-            change, self._next, before = self._next, None, self._claims
+            change = self._next
+            self._next = None
+            before = self._claims
             if change is None:
                 return
             self._claims = before + change.claims
@@ -139,7 +141,8 @@ class LeaderFile:
                 after = [] if is_useless and self._unlink(self._path) else before
                 self._is_failing = True
             else:
-                after, self._is_failing = change.claims, False
+                after = change.claims
+                self._is_failing = False
         with self._lock:
             self._claims = after
 

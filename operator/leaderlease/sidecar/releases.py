@@ -157,7 +157,8 @@ class Releases:
             retry_s = grown(retry_s, first=RETRY_FIRST_S, longest=RETRY_MAX_S)
 
     async def _try_release(self, term: Term, lease: Lease | None, successor: str) -> str:
-        name, problem = self._view.name, ""
+        name = self._view.name
+        problem = ""
         try:
             if lease is None:
                 await self._client.release_for(name, term.nonce, successor)

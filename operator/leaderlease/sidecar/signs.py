@@ -62,7 +62,8 @@ async def watch_port(port: int, report: Callable[[bool], None]) -> None:
     """Report whether the port is open, at the start and after each change, until cancelled."""
     was_open: bool | None = None
     is_failing = False
-    worker, look = Worker("app-port"), partial(is_listening, port)
+    worker = Worker("app-port")
+    look = partial(is_listening, port)
     while True:
         try:
             # Read twice: a listener is skipped if an earlier one closes during the read.
@@ -114,7 +115,8 @@ class LockFile:
         while True:
             if not await worker.call(partial(self._try_lock, keeps=not is_free_reported)):
                 log.info("the application holds the lock file")
-                self.is_held, is_free_reported = True, False
+                self.is_held = True
+                is_free_reported = False
                 await report(True)
                 await worker.call(partial(fcntl.flock, self._handle, fcntl.LOCK_EX))
                 self.is_held = False
@@ -130,7 +132,8 @@ class LockFile:
         """Return whether the lock on the present file is free. With ``keeps``, this process then holds it."""
         if not self._is_current():
             with contextlib.suppress(OSError):
-                replaced, self._handle = self._handle, self._open()
+                replaced = self._handle
+                self._handle = self._open()
                 os.close(replaced)
         try:
             fcntl.flock(self._handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -149,7 +152,8 @@ class LockFile:
 
 async def watch_termination(state_dir: Path, report: Callable[[], None]) -> None:
     """Report once that the pod is being deleted. A native sidecar gets SIGTERM only after its application has ended."""
-    path, worker = state_dir / FILE_TERMINATING, Worker("termination")
+    path = state_dir / FILE_TERMINATING
+    worker = Worker("termination")
     # The hook also runs before a restart of this container.
     with contextlib.suppress(OSError):
         await worker.call(path.unlink)

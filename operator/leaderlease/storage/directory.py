@@ -121,7 +121,8 @@ def explain(directory: Path, error: Exception) -> StorageError:
     if isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT, errno.EIO):
         return DiskFailed(f"{directory}: {error}. {_KEEP}")
     if isinstance(error, OSError) or code in _REFUSALS:
-        reason, advice = str(error), "Mount it read-write, and give this user read and write permission"
+        reason = str(error)
+        advice = "Mount it read-write, and give this user read and write permission"
         if isinstance(error, OSError) and error.strerror:
             reason = error.strerror
         if isinstance(error, NotADirectoryError | FileExistsError):
@@ -193,7 +194,8 @@ def format_directory(directory: Path, member: str) -> None:
     Raises:
         CorruptRecord: A log without its database: somebody removed one of the two.
     """
-    target, scratch = directory / DATABASE, directory / f"{DATABASE}.new"
+    target = directory / DATABASE
+    scratch = directory / f"{DATABASE}.new"
     if wal_of(target).exists():
         raise corrupt(directory, [f"{wal_of(target).name} exists, but {DATABASE} is missing"])
     for leftover in directory.glob(f"{scratch.name}*"):

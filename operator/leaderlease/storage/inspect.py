@@ -61,14 +61,14 @@ def inspect(directory: Path) -> Inspection:
     finally:
         lock.release()
     return Inspection(
-        str(directory),
-        contents.format,
-        contents.identity if contents.mine is not None else None,
-        contents.configuration,
-        contents.ceiling,
-        tuple(contents.records),
-        contents.peers,
-        contents.checked,
-        tuple(contents.problems),
-        contents.timeout_s,
+        directory=str(directory),
+        format=contents.format,
+        identity=contents.identity if contents.mine is not None else None,
+        configuration=contents.configuration,
+        ceiling=contents.ceiling,
+        registers=tuple(contents.records),
+        peers=contents.peers,
+        checked=contents.checked,
+        problems=tuple(contents.problems),
+        timeout_s=contents.timeout_s,
     )

@@ -81,7 +81,8 @@ class Hold:
 
     def __init__(self, directory: Path, copied: int, stored_s: float | None) -> None:
         self._directory = directory
-        last, own = read_mark(directory), kernel()
+        last = read_mark(directory)
+        own = kernel()
         if last is None and stored_s is not None:
             last = UNKNOWN
         self.wait_s = heir_wait_s(stored_s) if last is not None and last.kernel != own else 0.0

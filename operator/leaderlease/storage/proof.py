@@ -71,7 +71,8 @@ class Proof:
     def holds(self) -> bool:
         """Return whether this process may still act as this member (rule 1)."""
         # This runs before every socket write, so it does only two clock reads and two comparisons.
-        reading, ends = self.clock(), self._ends
+        reading = self.clock()
+        ends = self._ends
         return reading[0] <= ends[0] and reading[-1] <= ends[-1]
 
     def take(self, began: Instant) -> None:

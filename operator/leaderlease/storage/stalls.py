@@ -28,7 +28,8 @@ class Stalls:
             yield
         finally:
             with self._mutex:
-                self._ended_total_s, self._began_s = self.total_s(), None
+                self._ended_total_s = self.total_s()
+                self._began_s = None
 
     def present_s(self) -> float:
         """Return how long the present stall has lasted; 0.0 if there is none."""

@@ -69,7 +69,8 @@ def read_wal(path: Path) -> Wal:
         if size:
             pages |= unfinished
             unfinished.clear()
-            page_count, committed = size, index + 1
+            page_count = size
+            committed = index + 1
     if _continues_behind_a_commit(data, starts[committed:], salts):
         return Wal(pages, page_count, "the write-ahead log is damaged before its end")
     return Wal(pages, page_count)

@@ -169,7 +169,8 @@ class Decoder(Generic[Receives]):
 
     def _frames(self, data: bytes) -> list[Receives]:
         messages: list[Receives] = []
-        start, size = 0, len(data)
+        start = 0
+        size = len(data)
         while size - start >= HEADER_BYTES:
             length, version, checksum = _unpack_from(data, start)
             if version != FRAME_VERSION or length > BODY_BYTES_MAX:

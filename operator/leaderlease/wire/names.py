@@ -103,7 +103,8 @@ class Names:
 
     def keep(self, endpoints: Iterable[Place]) -> None:
         """Replace the set of endpoints that are resolved ahead and refreshed (rule 1). Call it on the event loop."""
-        before, self._kept = self._kept, {(host, port) for host, port in endpoints if _is_name(host)}
+        before = self._kept
+        self._kept = {(host, port) for host, port in endpoints if _is_name(host)}
         for place in before - self._kept:
             self._names[place].stop_refreshing()
         for place in self._kept - before:
@@ -130,7 +131,8 @@ class Names:
         first = _numeric(ip, port) if ip else []
         if numeric := _numeric(host, port):
             return await _connect(first + numeric, limit_s)
-        lookup, name = self._look_up((host, port)), self._names[host, port]
+        lookup = self._look_up((host, port))
+        name = self._names[host, port]
         found = name.known.found or await self._reuse_recent_answer((host, port), lookup)
         known = first + [one for one in found if one not in first]
         until_s = name.asked_s + limit_s if known else asyncio.get_running_loop().time() + LOOKUP_MAX_S
@@ -144,7 +146,8 @@ class Names:
         """
         if numeric := _numeric(host, port):
             return numeric
-        lookup, name = self._look_up((host, port)), self._names[host, port]
+        lookup = self._look_up((host, port))
+        name = self._names[host, port]
         await asyncio.wait({lookup}, timeout=PATIENCE_S if name.known.found else LOOKUP_MAX_S)
         if name.known.found:
             return name.known.found
@@ -173,7 +176,8 @@ class Names:
 
     def _answered(self, place: Place, name: _Name, lookup: "asyncio.Future[Answer]", answer: Answer) -> None:
         loop = lookup.get_loop()
-        name.known, name.lookup = after(name.known, answer, loop.time()), None
+        name.known = after(name.known, answer, loop.time())
+        name.lookup = None
         lookup.set_result(answer)
         if isinstance(answer, list):
             others = [one for one in Names._recent.items() if one[0] != place][-OTHERS_MAX:]

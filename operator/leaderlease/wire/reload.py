@@ -93,7 +93,9 @@ class Reloader:
         except ConfigError as error:
             self._refuse(stamp, str(self._explain(error)))
             return False
-        self._seen, self._told, self.is_refused = stamp, None, False
+        self._seen = stamp
+        self._told = None
+        self.is_refused = False
         if is_new:
             self.reloads += 1
             logger.info("new connections use the renewed certificates")
@@ -138,7 +140,8 @@ class Reloader:
     def _refuse(self, stamp: tls.Stamp, why: str) -> None:
         if self._told != (stamp, why):
             logger.error("the renewed certificates are invalid, so the old ones stay in use: %s", why)
-        self._told, self.is_refused = (stamp, why), True
+        self._told = (stamp, why)
+        self.is_refused = True
 
     def pem(self, kind: str) -> bytes:
         """Return the ``leaf`` or ``authority`` file as it was when it was loaded; empty if there is none."""

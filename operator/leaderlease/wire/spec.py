@@ -118,7 +118,9 @@ def can_retry(*, period_ms: int, deadline_ms: int) -> bool:
 
 
 def _check_renewal(spec: Spec) -> None:
-    duration_ms, deadline_ms, period_ms = spec.duration_ms, spec.renew_deadline_ms, spec.retry_period_ms
+    duration_ms = spec.duration_ms
+    deadline_ms = spec.renew_deadline_ms
+    period_ms = spec.retry_period_ms
     if not deadline_ms and not period_ms:
         return
     duration, deadline, period = map(format_duration, (duration_ms, deadline_ms, period_ms))

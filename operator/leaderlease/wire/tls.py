@@ -122,8 +122,8 @@ def read(files: Files, *, waits: bool = True) -> Pems:
     bundle = read_ca_bundle(ca, waits=waits) if ca is not None else ""
     if cert is None or key is None:
         return Pems(files, ca=bundle)
-    chain, _ = _read(CERT_FLAG, cert, ("CERTIFICATE",), "certificate", waits=waits)
-    secret, text = _read(KEY_FLAG, key, _KEY_MARKS, "private key", waits=waits)
+    chain, _ = _read(flag=CERT_FLAG, path=cert, marks=("CERTIFICATE",), what="certificate", waits=waits)
+    secret, text = _read(flag=KEY_FLAG, path=key, marks=_KEY_MARKS, what="private key", waits=waits)
     for flag, path, content in ((CERT_FLAG, cert, chain), (KEY_FLAG, key, secret)):
         if not _BEGIN.search(content):
             raise ConfigError(
@@ -132,7 +132,7 @@ def read(files: Files, *, waits: bool = True) -> Pems:
             )
     if "ENCRYPTED" in text:
         raise ConfigError(f"{KEY_FLAG} {key} is encrypted: use a key without a password")
-    return Pems(files, chain, secret, bundle)
+    return Pems(files=files, cert=chain, key=secret, ca=bundle)
 
 
 def read_ca_bundle(ca: Path, *, waits: bool = True) -> str:
@@ -141,7 +141,7 @@ def read_ca_bundle(ca: Path, *, waits: bool = True) -> str:
     Raises:
         ConfigError: The file cannot be read, or contains no certificate.
     """
-    _, text = _read(CA_FLAG, ca, ("CERTIFICATE",), "certificate", waits=waits)
+    _, text = _read(flag=CA_FLAG, path=ca, marks=("CERTIFICATE",), what="certificate", waits=waits)
     return "".join(f"{line.strip()}\n" for line in text.encode("ascii", "ignore").decode().splitlines())
 
 
@@ -214,7 +214,7 @@ def _load(context: "ssl.SSLContext", pems: Pems) -> None:
 def _read(flag: str, path: Path, marks: tuple[str, ...], what: str, *, waits: bool) -> tuple[bytes, str]:
     """Return the content and the text of a PEM file. OpenSSL's own errors name neither the file nor the problem."""
     content = read_bytes(path, flag, PEM_BYTES_MAX, waits=waits)
-    text = decode(content, f"{flag} {path}", PEM_BYTES_MAX, "replace")
+    text = decode(content, what=f"{flag} {path}", most=PEM_BYTES_MAX, errors="replace")
     if not any(f"-----BEGIN {mark}-----" in text for mark in marks):
         raise ConfigError(f"{flag} {path} must hold a {what} in PEM format")
     return content, text

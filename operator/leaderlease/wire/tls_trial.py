@@ -63,10 +63,13 @@ def why_worse(renewed: Pems, in_use: Pems, trials: Iterable[Trial]) -> str:
 
 def _failure(pems: Pems, trial: Trial, trusted: str) -> str:
     """Return why the other side of a handshake refuses this certificate, or an empty string."""
-    server, client = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    client.check_hostname, client.verify_mode = bool(trial.name), ssl.CERT_REQUIRED
+    server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    client.check_hostname = bool(trial.name)
+    client.verify_mode = ssl.CERT_REQUIRED
     own, judge = (server, client) if trial.is_server else (client, server)
-    own.verify_mode, judge.verify_mode = ssl.CERT_NONE, ssl.CERT_REQUIRED
+    own.verify_mode = ssl.CERT_NONE
+    judge.verify_mode = ssl.CERT_REQUIRED
     for context in (server, client):
         context.minimum_version = ssl.TLSVersion.TLSv1_3
         tls.load_pair(context, pems)

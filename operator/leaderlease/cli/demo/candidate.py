@@ -36,9 +36,17 @@ class Event(msgspec.Struct, omit_defaults=True):
     text: str = ""
 
 
-def _write_event(kind: str, *, at_s: float | None = None, endpoint: str = "", term: int = 0, remaining_s: float = 0.0,
-         text: str = "") -> None:  # fmt: skip
-    event = Event(kind, time.monotonic() if at_s is None else at_s, endpoint, term, remaining_s, text)
+def _write_event(
+    kind: str, *, at_s: float | None = None, endpoint: str = "", term: int = 0, remaining_s: float = 0.0, text: str = ""
+) -> None:
+    event = Event(
+        kind=kind,
+        at_s=time.monotonic() if at_s is None else at_s,
+        endpoint=endpoint,
+        term=term,
+        remaining_s=remaining_s,
+        text=text,
+    )
     sys.stdout.buffer.write(msgspec.json.encode(event) + b"\n")
     sys.stdout.buffer.flush()
 

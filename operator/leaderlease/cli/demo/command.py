@@ -227,7 +227,8 @@ class Story:
 
     def _record_leader(self, leader: Candidate, term: int) -> None:
         _check(term > self._term, f"{leader.identity} was elected with term {term} after term {self._term}")
-        self._leader, self._term = leader, term
+        self._leader = leader
+        self._term = term
         self._told.append((term, leader.identity))
 
     async def _check_token(self, old_term: int) -> None:
@@ -254,7 +255,8 @@ class Story:
 
     async def _keep_leading(self, dead: LocalNode) -> tuple[LocalNode, float]:
         """Watch the leader for twice the lease's duration; return the node that serves it now, and the seconds."""
-        leader, began_s = self._leader, time.monotonic()
+        leader = self._leader
+        began_s = time.monotonic()
         with self._say.bar() as bar:
             while True:
                 report = await self._cast.ask(leader, "report", "report", STEP_TIMEOUT_S)

@@ -107,10 +107,31 @@ class Campaign:
     """
 
     __slots__ = (
-        "belief", "duration_ms", "early_step_down", "failures", "holder", "is_inherited", "is_released", "is_unready",
-        "is_waiting", "lock_delay_ms", "may_be_granted", "name", "obstacle", "owner", "phase", "reason",
-        "renew_deadline_ms", "request", "retry", "retry_period_ms", "rho_ppm", "successor", "term", "unused_term",
-    )  # fmt: skip
+        "belief",
+        "duration_ms",
+        "early_step_down",
+        "failures",
+        "holder",
+        "is_inherited",
+        "is_released",
+        "is_unready",
+        "is_waiting",
+        "lock_delay_ms",
+        "may_be_granted",
+        "name",
+        "obstacle",
+        "owner",
+        "phase",
+        "reason",
+        "renew_deadline_ms",
+        "request",
+        "retry",
+        "retry_period_ms",
+        "rho_ppm",
+        "successor",
+        "term",
+        "unused_term",
+    )
 
     def __init__(self, name: str, holder: Holder, duration_ms: int | None, is_waiting: bool, rho_ppm: int) -> None:
         self.name = name
@@ -137,9 +158,18 @@ class Campaign:
     def message(self, seq: int, priority: int, since_ms: int) -> AcquireRequest:
         """Return the message that acquires or resumes the lease, with the number ``request``."""
         is_held = self.phase is Phase.HELD
-        who = (self.request, seq, self.name, self.holder, self.duration_ms)
-        rank = (priority, since_ms, self.is_unready)
-        return AcquireRequest(*who, self.is_waiting or is_held, self.term if is_held else self.unused_term, *rank)
+        return AcquireRequest(
+            request=self.request,
+            seq=seq,
+            name=self.name,
+            holder=self.holder,
+            duration_ms=self.duration_ms,
+            is_waiting=self.is_waiting or is_held,
+            term=self.term if is_held else self.unused_term,
+            priority=priority,
+            since_ms=since_ms,
+            is_unready=self.is_unready,
+        )
 
     @property
     def pace(self) -> Pace:
@@ -197,8 +227,10 @@ class Campaign:
                 return self._schedule_retry(now)
             self.failures = 0
             return self.renewed(grant.seq, basis, now)
-        self.duration_ms, self.lock_delay_ms = grant.duration_ms, grant.lock_delay_ms
-        self.renew_deadline_ms, self.retry_period_ms = grant.renew_deadline_ms, grant.retry_period_ms
+        self.duration_ms = grant.duration_ms
+        self.lock_delay_ms = grant.lock_delay_ms
+        self.renew_deadline_ms = grant.renew_deadline_ms
+        self.retry_period_ms = grant.retry_period_ms
         if basis is not None:
             self.believe(grant.seq, basis)
         is_first = grant.term != self.unused_term
@@ -206,9 +238,12 @@ class Campaign:
             self.failures = 0
         if self._is_too_late(now) or (is_first and self._is_overdue(now)):
             # The client never relied on this grant, so a new round may confirm it (H17, H18).
-            self.belief, self.may_be_granted, self.unused_term = None, True, grant.term
+            self.belief = None
+            self.may_be_granted = True
+            self.unused_term = grant.term
             return self._schedule_retry(now)
-        self.term, self.unused_term = grant.term, 0
+        self.term = grant.term
+        self.unused_term = 0
         self.failures = 0
         self.phase = Phase.HELD
         if self.early_step_down is not None and self.early_step_down[0] == self.term:
@@ -253,21 +288,27 @@ class Campaign:
     def cancelled(self) -> tuple[Do, ...]:
         """Cancel a request that is still waiting, or drop an inherited lease that the caller will not use."""
         if self.is_inherited and self.phase in (Phase.WANTED, Phase.HELD):
-            self.phase, self.retry = Phase.ENDING, None
+            self.phase = Phase.ENDING
+            self.retry = None
             return (Do.DROP,)
         return (Do.CANCEL, *self._end()) if self.phase is Phase.WANTED else ()
 
     def released(self) -> tuple[Do, ...]:
         """Handle a release by the caller, whose work under the lease has ended."""
         if self.phase is Phase.HELD:
-            self.phase, self.is_released, self.retry = Phase.ENDED, True, None
+            self.phase = Phase.ENDED
+            self.is_released = True
+            self.retry = None
             return (Do.CANCEL, Do.RELEASE)
         return self._finish_ending()
 
     def disconnected(self) -> None:
         """Handle a lost connection. The node may still grant a pending request."""
         self.may_be_granted = self.may_be_granted or self.request != 0
-        self.request, self.retry, self.obstacle, self.unused_term = 0, None, "", 0
+        self.request = 0
+        self.retry = None
+        self.obstacle = ""
+        self.unused_term = 0
 
     def woken(self, now: Instant) -> tuple[Do, ...]:
         """Handle the deadline or retry that is due."""
@@ -301,7 +342,8 @@ class Campaign:
     def _lose(self, reason: str) -> tuple[Do, ...]:
         # A permanent lock has no deadline by which its work must have stopped.
         self.phase = Phase.ENDING if self.duration_ms is not None else Phase.ENDED
-        self.reason, self.retry = reason, None
+        self.reason = reason
+        self.retry = None
         return (Do.DROP, Do.LAPSED)
 
     def _finish_ending(self) -> tuple[Do, ...]:
@@ -312,7 +354,8 @@ class Campaign:
 
     def _end(self) -> tuple[Do, ...]:
         """Cancel a request that was never granted here. If a node has granted it, the lease is released."""
-        self.phase, self.retry = Phase.ENDED, None
+        self.phase = Phase.ENDED
+        self.retry = None
         return (Do.RELEASE,) if self.may_be_granted and not self.is_inherited else ()
 
     def _schedule_retry(self, now: Instant) -> tuple[Do, ...]:

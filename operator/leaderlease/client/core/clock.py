@@ -31,7 +31,8 @@ Clock = Callable[[], Instant]
 
 def elapsed_ms(since: Instant, now: Instant) -> float:
     """Return an upper bound on the milliseconds elapsed between two readings (rule 1)."""
-    boot_ms, raw_ms = now.boot_ms - since.boot_ms, now.raw_ms - since.raw_ms
+    boot_ms = now.boot_ms - since.boot_ms
+    raw_ms = now.raw_ms - since.raw_ms
     return boot_ms if boot_ms > raw_ms else raw_ms
 
 
@@ -43,7 +44,8 @@ def system_clock() -> tuple[Clock, int]:
     no clock is known to count it, the wall clock serves as the second clock: it can shorten the validity, but never
     extend it.
     """
-    boot, raw = getattr(time, "CLOCK_BOOTTIME", None), getattr(time, "CLOCK_MONOTONIC_RAW", None)
+    boot = getattr(time, "CLOCK_BOOTTIME", None)
+    raw = getattr(time, "CLOCK_MONOTONIC_RAW", None)
     gettime = getattr(time, "clock_gettime_ns", None)
     rho_ppm = RHO_PPM_WITHOUT_RAW_CLOCK
     counting: Callable[[], int]
@@ -51,11 +53,14 @@ def system_clock() -> tuple[Clock, int]:
     if gettime is None:
         counting = steady = time.monotonic_ns
     elif raw is None:
-        counting, steady = time.time_ns if boot is None else partial(gettime, boot), time.monotonic_ns
+        counting = time.time_ns if boot is None else partial(gettime, boot)
+        steady = time.monotonic_ns
     elif boot is None:
         counting = steady = partial(gettime, raw)
     else:
-        counting, steady, rho_ppm = partial(gettime, boot), partial(gettime, raw), RHO_PPM_DEFAULT
+        counting = partial(gettime, boot)
+        steady = partial(gettime, raw)
+        rho_ppm = RHO_PPM_DEFAULT
 
     def both() -> Instant:
         reading = counting()

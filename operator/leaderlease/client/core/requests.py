@@ -54,7 +54,8 @@ class Request:
     def __init__(self, message: Any, is_repeatable: bool) -> None:
         self.next: DeclareRequest | None = None
         if isinstance(message, DeclareRequest) and message.after is None:
-            self.next, message = message, SpecsRequest(message.request, message.name, is_exact=True)
+            self.next = message
+            message = SpecsRequest(message.request, message.name, is_exact=True)
         self.message = message
         self.is_repeatable = is_repeatable
         self.is_kept = False
@@ -75,7 +76,8 @@ class Request:
             return False
         # Nodes of earlier versions neither report nor compare generations.
         after = answer.generations[0] if answer.generations else None
-        self.message, self.next = msgspec.structs.replace(self.next, after=after), None
+        self.message = msgspec.structs.replace(self.next, after=after)
+        self.next = None
         self.is_sent = False
         return True
 
@@ -108,7 +110,8 @@ class Watch:
 
     def take(self, transition: Transition) -> bool:
         """Buffer a transition, unless it is known; return whether there is something new."""
-        name, term = transition.name, transition.term
+        name = transition.name
+        term = transition.term
         known = self._terms.get(name)
         if known is not None and term < known:
             return False
@@ -125,11 +128,15 @@ class Watch:
         elif kind != "resync" and kind in kinds:
             return False
         if self.is_resumed and known is not None and term > known + 1 and kind != "resync":
-            transition = Transition(self.id, name, "resync", term, transition.holder, transition.at_ms)
+            transition = Transition(
+                request=self.id, name=name, kind="resync", term=term, holder=transition.holder, at_ms=transition.at_ms
+            )
         self._remember(name, term, kinds | {kind})
         if len(self.buffer) >= WATCH_BUFFER_MAX:
             self.buffer.clear()
-            transition = Transition(self.id, name, "resync", term, transition.holder, transition.at_ms)
+            transition = Transition(
+                request=self.id, name=name, kind="resync", term=term, holder=transition.holder, at_ms=transition.at_ms
+            )
         self.buffer.append(transition)
         return True
 

@@ -70,7 +70,8 @@ class Resumes:
         self, campaigns: Sequence[Campaign], seq: int, now: Instant, next_request: Callable[[], int]
     ) -> list[ResumeRequest]:
         """Return what renews these leases: one request, unless they do not fit into it."""
-        self._sent, self.renewed = now if campaigns else None, None
+        self._sent = now if campaigns else None
+        self.renewed = None
         self.failed = 0
         requests = []
         for part in _parts(campaigns):
@@ -81,7 +82,8 @@ class Resumes:
 
     def answered(self, answer: Resumed) -> tuple[Asked, list[Campaign]]:
         """Return a request with the leases that its answer extends (rule 1), and the leases that it does not."""
-        asked, names = self._asked.pop(answer.request), frozenset(answer.failed)
+        asked = self._asked.pop(answer.request)
+        names = frozenset(answer.failed)
         renewed = [campaign for campaign in asked.campaigns if campaign.name not in names]
         failed = [campaign for campaign in asked.campaigns if campaign.name in names]
         self.renewed = (self.renewed or 0) + len(renewed)
@@ -105,7 +107,8 @@ def _parts(campaigns: Sequence[Campaign]) -> Iterator[list[Campaign]]:
         needed = len(campaign.name) + LEASE_BYTES
         if size + needed > REQUEST_BYTES_MAX or len(part) == RESUMED_MAX:
             yield part
-            part, size = [], 0
+            part = []
+            size = 0
         part.append(campaign)
         size += needed
     if part:

@@ -85,7 +85,8 @@ class SessionCore(Exchange):
     ) -> None:
         super().__init__()
         self.rho_ppm = rho_ppm
-        self._priority, self._since_ms = priority, since_ms
+        self._priority = priority
+        self._since_ms = since_ms
         self.is_greeted = False
         """The node of the current or last connection has said hello."""
         self.reason = ""
@@ -149,11 +150,15 @@ class SessionCore(Exchange):
         self._on_hello(hello, now)
 
     def _begin(self, resumes: Resumes, now: Instant) -> None:
-        self.is_open, self.is_ready, self.is_greeted = True, False, False
+        self.is_open = True
+        self.is_ready = False
+        self.is_greeted = False
         self._opened = now
         self._keepalives.reset()
         self.trust.begin()
-        self._tenures, self._resumes, self._is_vouching = Tenures(), resumes, False
+        self._tenures = Tenures()
+        self._resumes = resumes
+        self._is_vouching = False
         self._counted = self._listing = 0
         self.outgoing = []
 
@@ -206,9 +211,9 @@ class SessionCore(Exchange):
             case wire.Granted():
                 self._on_granted(message, now)
             case wire.Denied() if message.request in self._asks:
-                self._on_refused(message.request, message, None, now)
+                self._on_refused(message.request, denied=message, error=None, now=now)
             case wire.Failed() if message.request in self._asks:
-                self._on_refused(message.request, None, error_of(message), now)
+                self._on_refused(message.request, denied=None, error=error_of(message), now=now)
             case wire.Waits():
                 if (campaign := self._asks.get(message.request)) is not None:
                     self._block(campaign, message.text)
@@ -428,7 +433,7 @@ class SessionCore(Exchange):
         self._carry_out(campaign, [do for do in steps if do is not Do.RELEASE], now)
         if Do.RELEASE not in steps:
             return None
-        message = wire.ReleaseRequest(0, campaign.name, campaign.holder.nonce, successor)
+        message = wire.ReleaseRequest(request=0, name=campaign.name, nonce=campaign.holder.nonce, successor=successor)
         return self.ask(message, is_repeatable=True)
 
     def let_expire(self, campaign: Campaign, now: Instant) -> None:
@@ -510,7 +515,8 @@ class SessionCore(Exchange):
         basis = self._keepalives.basis(message.seq)
         if basis is None:
             return
-        failed, is_renewed = frozenset(message.failed), False
+        failed = frozenset(message.failed)
+        is_renewed = False
         for nonce in self._confirmed_nonces(message, now):
             campaign = self._campaigns.get(nonce)
             if campaign is None:
@@ -569,7 +575,8 @@ class SessionCore(Exchange):
     # --- leases: actions -------------------------------------------------------------------------------------
 
     def _carry_out(self, campaign: Campaign, steps: "tuple[Do, ...] | list[Do]", now: Instant) -> None:
-        name, nonce = campaign.name, campaign.holder.nonce
+        name = campaign.name
+        nonce = campaign.holder.nonce
         for do in steps:
             match do:
                 case Do.ASK if self.is_ready:

@@ -37,7 +37,9 @@ class Trust:
 
     def begin(self) -> None:
         """Start with another node."""
-        self.is_confirmed, self.has_gaps, self.sent_away = False, False, ""
+        self.is_confirmed = False
+        self.has_gaps = False
+        self.sent_away = ""
 
     def won(self, basis: Instant, *, is_first: bool) -> None:
         """Record a new lease whose validity counts from ``basis``."""

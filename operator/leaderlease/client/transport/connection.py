@@ -83,7 +83,8 @@ class Connection(asyncio.Protocol):
 
     def drop(self, reason: str) -> None:
         """End the attempt or the connection now."""
-        self._reason, self._is_dropped = self._reason or reason, True
+        self._reason = self._reason or reason
+        self._is_dropped = True
         if self._transport is not None:
             self._transport.abort()
         else:
@@ -117,7 +118,8 @@ class Connection(asyncio.Protocol):
             hint = "may require a client certificate, or not accept this one" if self.has_tls else "may require TLS"
             reason = f"{CLOSED} before its hello: it {hint}"
         if self._transport is not None:
-            self._reason, self._transport = self._reason or reason, None
+            self._reason = self._reason or reason
+            self._transport = None
             self._end_if_over(self._dialing)
 
     # --- internals -------------------------------------------------------------------------------------------

@@ -71,7 +71,8 @@ class TokenFunction:
         raise latest.with_traceback(None)
 
     def _read(self) -> None:
-        number, self._thread.is_reading = next(self._numbers), True
+        number = next(self._numbers)
+        self._thread.is_reading = True
         latest: str | Exception | None
         try:
             latest = self._function()
@@ -82,7 +83,8 @@ class TokenFunction:
         self._failures = self._failures + 1 if isinstance(latest, Exception) else 0
         with contextlib.suppress(ConfigError):
             self._good = arguments.token(latest) or self._good
-        self.returned, self._latest = number, latest
+        self.returned = number
+        self._latest = latest
 
 
 class Credentials:

@@ -49,7 +49,10 @@ class Dialing:
 
     def begin(self, first: Route) -> None:
         """Forget all failures, because the connection on this route has worked for a while."""
-        self._first, self._turn, self._wait, self._is_pausing = first, 0, None, False
+        self._first = first
+        self._turn = 0
+        self._wait = None
+        self._is_pausing = False
         self._failed.clear()
 
     def found(self) -> None:

@@ -129,13 +129,15 @@ class Links:
     def reached(self, link: Link, now: Instant) -> None:
         """Record that TCP is connected."""
         if link.stage is Stage.DIALED:
-            link.stage, link.since = Stage.REACHED, now
+            link.stage = Stage.REACHED
+            link.since = now
 
     def opened(self, link: Link, now: Instant, *, sends_token: bool = True) -> None:
         """Say hello on a connection that can carry messages."""
         if link.stage >= Stage.OPEN:
             return
-        link.stage, link.since = Stage.OPEN, now
+        link.stage = Stage.OPEN
+        link.since = now
         if self.current is None:
             self._make_current(link)
             self.core.open(now, sends_token=sends_token)
@@ -226,7 +228,9 @@ class Links:
         link.is_probed = False
         match message:
             case wire.Hello() if link.hello is None:
-                link.stage, link.since, link.hello = Stage.GREETED, now, message
+                link.stage = Stage.GREETED
+                link.since = now
+                link.hello = message
                 return self.core.why_unusable(message)
             case wire.Refused():
                 return f"{REFUSES}: {message.text}"
@@ -284,7 +288,8 @@ class Links:
                 return None
             # A node closes a connection that is silent for long.
             link.outgoing.append(wire.ResumeRequest(0, ()))
-            link.since, link.is_probed = now, True
+            link.since = now
+            link.is_probed = True
             reserve.found()
         return link
 
@@ -356,7 +361,8 @@ class Links:
 
     def _next_choice_ms(self, now: Instant) -> float:
         """Return the milliseconds until time alone can make a spare better, or a spare must renew again."""
-        pace, times = self.core.pace, list(self.core.patience_ms(now))
+        pace = self.core.pace
+        times = list(self.core.patience_ms(now))
         for link in self.spares:
             if link.can_resume:
                 times.append(link.resumes.due_ms(pace.period_ms, now))

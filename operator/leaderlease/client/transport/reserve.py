@@ -55,7 +55,8 @@ class Reserve:
 
     def cancel(self) -> None:
         """Forget the planned attempt."""
-        self._wait, self._has_turn = None, False
+        self._wait = None
+        self._has_turn = False
 
     def due_ms(self, now: Instant) -> float:
         """Return the milliseconds until ``next`` must be called again, or infinity if no attempt is planned."""
@@ -67,7 +68,8 @@ class Reserve:
             pause_ms = doubled(self._attempts, first=PAUSE_FIRST_MS, longest=PAUSE_MAX_MS)
             self._wait = (now, pause_ms * (1 + 2 * self._chance()) / 3)
         if self.due_ms(now) <= 0 and not self._has_turn:
-            self._wait, self._has_turn = (now, self._turns.take(now)), True
+            self._wait = (now, self._turns.take(now))
+            self._has_turn = True
         if self.due_ms(now) > 0:
             return None
         self.cancel()

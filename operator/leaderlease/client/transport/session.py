@@ -193,7 +193,8 @@ class Session:
 
     def pause_behind(self, campaign: Campaign) -> Pause | None:
         """Return the pause of this process that caused the loss of this lease; None if no pause did."""
-        pause, belief = self.pause, campaign.belief
+        pause = self.pause
+        belief = campaign.belief
         if pause is None or belief is None or campaign.duration_ms is None:
             return None
         is_recent = elapsed_ms(pause.ended, self.clock()) < belief.validity_ms
@@ -213,7 +214,10 @@ class Session:
                     links.settle(now)
                 if not links.actions and not self.core.events:
                     break
-                actions, events, links.actions, self.core.events = links.actions, self.core.events, [], []
+                actions = links.actions
+                events = self.core.events
+                links.actions = []
+                self.core.events = []
                 for action in actions:
                     self._carry_out(action)
                 for event in events:
@@ -276,7 +280,14 @@ class Session:
     def _carry_out(self, action: Action) -> None:
         match action:
             case Dial(link, limit_ms):
-                link.owner = Connection(self, link, self._names, limit_ms / 1000, self._tls, self._refresh)
+                link.owner = Connection(
+                    owner=self,
+                    link=link,
+                    names=self._names,
+                    limit_s=limit_ms / 1000,
+                    tls=self._tls,
+                    refresh=self._refresh,
+                )
                 self._connections.add(link.owner)
             case HangUp(link, reason):
                 link.owner.drop(reason)
@@ -292,7 +303,8 @@ class Session:
         match event:
             case Ready():
                 logger.log(self.log_level, "connected to %s", self.endpoint)
-                self._is_up, self._left_at = True, None
+                self._is_up = True
+                self._left_at = None
                 self._reasons.clear()
                 self._report_first_attempt(True)
             case Announced(endpoints):
@@ -302,7 +314,8 @@ class Session:
                     self.on_learned()
             case Ended():
                 if self._is_up:
-                    self._is_up, self._left_at = False, asyncio.get_running_loop().time()
+                    self._is_up = False
+                    self._left_at = asyncio.get_running_loop().time()
             case Replied(request, message):
                 if request.owner is not None and not request.owner.done():
                     request.owner.set_result(message)

@@ -58,11 +58,18 @@ async def ask_standing(
         return answer.standing
     if isinstance(answer, Hello):
         return Standing(
-            answer.name, answer.address, answer.member, VOTING,
-            origin=answer.origin or answer.cluster, has_data=True, mark=answer.era, era=answer.era, is_inferred=True,
-        )  # fmt: skip
+            answer.name,
+            answer.address,
+            answer.member,
+            VOTING,
+            origin=answer.origin or answer.cluster,
+            has_data=True,
+            mark=answer.era,
+            era=answer.era,
+            is_inferred=True,
+        )
     if answer.code in ("disks_lost", "waiting"):
-        return Standing("", "", "", WAITING, is_inferred=True, reason=answer.text)
+        return Standing(name="", address="", member="", state=WAITING, is_inferred=True, reason=answer.text)
     raise ConnectionFailed(f"{endpoint} refuses this client: {answer.text}", {endpoint: answer.text})
 
 

@@ -145,7 +145,7 @@ class Evictions:
         if not obstacle:
             self._progress[workload] = evicted(pods, progress, time.monotonic())
             note = "the pod had no sidecar, so it could never lead: it was evicted, and its replacement gets one"
-            await self._post_event(pod, "EvictedForInjection", note, "evicted")
+            await self._post_event(pod, reason="EvictedForInjection", note=note, key="evicted")
             return
         self._progress[workload] = progress = postponed(progress, time.monotonic())
         if progress.retry_s >= QUIET_RETRY_S and obstacle != OF_ANOTHER:
@@ -168,11 +168,13 @@ class Evictions:
         if self._reported.get(workload) != obstacle:
             self._reported[workload] = obstacle
             note = f"the pod has no sidecar, but is not evicted: {obstacle}"
-            await self._post_event(pod, "EvictionSkipped", note, f"{zlib.crc32(obstacle.encode()):08x}.skipped")
+            await self._post_event(
+                pod, reason="EvictionSkipped", note=note, key=f"{zlib.crc32(obstacle.encode()):08x}.skipped"
+            )
 
     async def _post_event(self, pod: Pod, reason: str, note: str, key: str) -> None:
         logger.warning("%s/%s: %s", pod.namespace, pod.name, note)
         try:
-            await self._apply([pod_event(pod, reason, "Evict", note, key, now_text())])
+            await self._apply([pod_event(pod, reason, action="Evict", note=note, key=key, now=now_text())])
         except LeaderLeaseError as error:
             logger.warning("%s/%s: the Event %s cannot be created: %s", pod.namespace, pod.name, reason, error)

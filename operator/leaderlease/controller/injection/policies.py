@@ -8,8 +8,8 @@ from leaderlease.controller.injection.sizing import Policies
 from leaderlease.controller.kube.apiserver import Api, ApiError
 from leaderlease.controller.kube.resource import Kind
 
-LIMIT_RANGE: Final = Kind("LimitRange", "", "v1", "limitranges")
-RESOURCE_QUOTA: Final = Kind("ResourceQuota", "", "v1", "resourcequotas")
+LIMIT_RANGE: Final = Kind(name="LimitRange", group="", version="v1", plural="limitranges")
+RESOURCE_QUOTA: Final = Kind(name="ResourceQuota", group="", version="v1", plural="resourcequotas")
 TIMEOUT_S: Final = 0.5
 """Half of the shortest time that the API server can be told to wait for a webhook."""
 

@@ -64,7 +64,8 @@ def probes(spec: Json, container: Json) -> Iterator[Probe]:
 
 def default_app_port(pod: Json, ours: Collection[int]) -> int | None:
     """Return the port of the application's first probe, except ``ours`` and the ports of other containers."""
-    spec, name = pod.get("spec") or {}, application_container(pod)
+    spec = pod.get("spec") or {}
+    name = application_container(pod)
     # On the host network, the listener may belong to another pod.
     if not name or spec.get("hostNetwork") or (name in LOG_SHIPPERS and len(spec["containers"]) > 1):
         return None

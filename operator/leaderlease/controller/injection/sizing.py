@@ -122,7 +122,8 @@ def fit(spec: Json, wanted: Json, fixed: Collection[str], policies: Policies) ->
             "this pod only as BestEffort: give all its containers resources"
         ]
     found = {kind: dict(values) for kind, values in wanted.items()}
-    warnings, usual = [], {}
+    warnings = []
+    usual = {}
     for name in NAMES:
         bounds = _bounds(spec, name, policies, is_demanded=f"limits.{name}" in demanded)
         usual[name] = bounds.usual_limit(name)

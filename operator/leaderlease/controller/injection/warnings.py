@@ -47,9 +47,11 @@ def plan_pod(pod: Pod, existing: Collection[str], *, is_injecting: bool, own_nam
             why = "the webhook was unavailable when the pod was created, or another webhook removed the sidecar"
             why += "; delete the pod, so that its replacement gets one"
         note = f"the pod has the label {LABEL_INJECT} but no sidecar, so it can never lead: {why}"
-        found.append(pod_event(pod, "InjectionMissed", "Inject", note, "missed", now))
+        found.append(pod_event(pod, reason="InjectionMissed", action="Inject", note=note, key="missed", now=now))
     if pod.sidecar == "injected" and pod.warning:
-        found.append(pod_event(pod, "InjectionWarning", "Inject", pod.warning, "warning", now))
+        found.append(
+            pod_event(pod, reason="InjectionWarning", action="Inject", note=pod.warning, key="warning", now=now)
+        )
     missing = sorted(pod.injected - set(existing)) if pod.sidecar in ("injected", "own") else []
     if missing:
         names = ", ".join(f"{pod.namespace}/{name}" for name in missing)
@@ -58,7 +60,14 @@ def plan_pod(pod: Pod, existing: Collection[str], *, is_injecting: bool, own_nam
             "the label"
         )
         found.append(
-            pod_event(pod, "LeaseNotFound", "Elect", note, f"{'.'.join(missing)[:40].rstrip('-.')}.notfound", now)
+            pod_event(
+                pod,
+                reason="LeaseNotFound",
+                action="Elect",
+                note=note,
+                key=f"{'.'.join(missing)[:40].rstrip('-.')}.notfound",
+                now=now,
+            )
         )
     return found
 
@@ -96,7 +105,8 @@ class InjectionWarnings:
         if pod is None or pod.is_over or pod.is_terminating:
             return
         existing = [one for one in pod.injected if self._cache.lease((namespace, one)) is not None]
-        is_injecting, own = self._is_injecting, self._own_namespace
+        is_injecting = self._is_injecting
+        own = self._own_namespace
         for post in plan_pod(pod, existing, is_injecting=is_injecting, own_namespace=own, now=now):
             told = post.body["metadata"]["name"]
             if told not in self._told:
@@ -109,7 +119,16 @@ class InjectionWarnings:
 def pod_event(pod: Pod, reason: str, action: str, note: str, key: str, now: str) -> Post:
     """Return a warning Event about a pod; ``key`` makes its name unique for that pod."""
     metadata = {"name": pod.name, "namespace": pod.namespace, "uid": pod.uid}
-    body = event({"kind": POD.name, "metadata": metadata}, reason, action, note, key, now, None, "Warning")
+    body = event(
+        body={"kind": POD.name, "metadata": metadata},
+        reason=reason,
+        action=action,
+        note=note,
+        key=key,
+        now=now,
+        pod=None,
+        kind="Warning",
+    )
     body["regarding"]["apiVersion"] = POD.api_version
     body["metadata"]["name"] = f"{pod.name[:NAME_CHARS_MAX].rstrip('-.')}.{pod.uid[:8]}.{key}"
     return Post(body)

@@ -226,7 +226,7 @@ class Api:
     async def get(self, kind: Kind, namespace: str, name: str) -> Json | None:
         """Return an object; None if there is none."""
         try:
-            found: Json = await self.request("GET", "get", kind, kind.path(namespace, name))
+            found: Json = await self.request(method="GET", verb="get", kind=kind, path=kind.path(namespace, name))
         except ApiError as error:
             if error.status == NOT_FOUND:
                 return None
@@ -241,12 +241,13 @@ class Api:
             selector: Label selector.
         """
         items: list[Json] = []
-        token, version = "", 0
+        token = ""
+        version = 0
         for _ in range(PAGES_MAX):
             query = [("limit", str(PAGE_ITEMS))]
             query += [("labelSelector", selector)] if selector else []
             query += [("continue", token)] if token else []
-            page = await self.request("GET", "list", kind, kind.path(namespace), query=query)
+            page = await self.request(method="GET", verb="list", kind=kind, path=kind.path(namespace), query=query)
             items += items_of(kind, page)
             version = version or int(page["metadata"]["resourceVersion"])
             token = (page.get("metadata") or {}).get("continue") or ""
@@ -259,31 +260,51 @@ class Api:
         metadata = body["metadata"]
         path = kind.path(metadata.get("namespace", ""), metadata["name"], sub)
         query = [("fieldManager", MANAGER), ("force", "true")]
-        found: Json = await self.request("PATCH", "apply", kind, path, body, query=query, content=APPLY)
+        found: Json = await self.request(
+            method="PATCH", verb="apply", kind=kind, path=path, body=body, query=query, content=APPLY
+        )
         return found
 
     async def merge(self, kind: Kind, namespace: str, name: str, body: Json, manager: str = MANAGER) -> Json:
         """Merge a patch into an object that exists."""
-        path, query = kind.path(namespace, name), [("fieldManager", manager)]
-        found: Json = await self.request("PATCH", "patch", kind, path, body, query=query, content=MERGE)
+        path = kind.path(namespace, name)
+        query = [("fieldManager", manager)]
+        found: Json = await self.request(
+            method="PATCH", verb="patch", kind=kind, path=path, body=body, query=query, content=MERGE
+        )
         return found
 
     async def scale(self, kind: Kind, namespace: str, name: str, replicas: int) -> None:
         """Set the replicas of an object through its scale subresource."""
-        path, query = kind.path(namespace, name, "scale"), [("fieldManager", MANAGER)]
-        await self.request("PATCH", "scale", kind, path, {"spec": {"replicas": replicas}}, query=query, content=MERGE)
+        path = kind.path(namespace, name, "scale")
+        query = [("fieldManager", MANAGER)]
+        await self.request(
+            method="PATCH",
+            verb="scale",
+            kind=kind,
+            path=path,
+            body={"spec": {"replicas": replicas}},
+            query=query,
+            content=MERGE,
+        )
 
     async def create(self, kind: Kind, body: Json) -> Json:
         """Create an object."""
         path = kind.path(body["metadata"].get("namespace", ""))
         query = [("fieldManager", MANAGER)]
-        found: Json = await self.request("POST", "create", kind, path, body, query=query)
+        found: Json = await self.request(method="POST", verb="create", kind=kind, path=path, body=body, query=query)
         return found
 
     async def delete(self, kind: Kind, namespace: str, name: str, uid: str) -> None:
         """Delete the object with this uid. A new object with its name is left alone."""
         try:
-            await self.request("DELETE", "delete", kind, kind.path(namespace, name), {"preconditions": {"uid": uid}})
+            await self.request(
+                method="DELETE",
+                verb="delete",
+                kind=kind,
+                path=kind.path(namespace, name),
+                body={"preconditions": {"uid": uid}},
+            )
         except ApiError as error:
             if error.status not in (NOT_FOUND, CONFLICT):
                 raise
@@ -294,14 +315,18 @@ class Api:
         body = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": metadata}
         body["deleteOptions"] = {"preconditions": {"uid": uid}}
         try:
-            await self.request("POST", "evict", POD, POD.path(namespace, name, EVICTION), body)
+            await self.request(
+                method="POST", verb="evict", kind=POD, path=POD.path(namespace, name, EVICTION), body=body
+            )
         except ApiError as error:
             if error.status not in (NOT_FOUND, CONFLICT, TOO_MANY):
                 raise
 
     async def raw(self, path: str) -> bytes:
         """Return the body of any path of the API server."""
-        found: bytes = await self._send("GET", path, None, (), "application/json", "*/*")
+        found: bytes = await self._send(
+            method="GET", path=path, body=None, query=(), content="application/json", accept="*/*"
+        )
         return found
 
     async def request(

@@ -206,7 +206,7 @@ class Cache:
         if kind is LEADER_LEASE:
             self._names[namespace].discard(name)
         if kind in CHILDREN:
-            self._index_child(kind, (namespace, name), entry, None)
+            self._index_child(kind, key=(namespace, name), before=entry, body=None)
         self._announce(kind, (namespace, name), entry.body, is_urgent=True)
         service = name if kind is SERVICE else ""
         if kind is LEADER_LEASE and entry.spec is not None and entry.spec.leader_service is not None:

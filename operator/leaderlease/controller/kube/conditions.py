@@ -7,7 +7,9 @@ import msgspec
 
 from leaderlease.controller.kube.resource import Json
 
-TRUE, FALSE, UNKNOWN = "True", "False", "Unknown"
+TRUE = "True"
+FALSE = "False"
+UNKNOWN = "Unknown"
 
 READY: Final = "Ready"
 LEADER_ELECTED: Final = "LeaderElected"

@@ -185,7 +185,8 @@ class Lists:
         for kind in scope.kinds:
             bodies, version = await self._api.list(kind, scope.namespace, self._selector(kind))
             self.store(kind, bodies, version, scope.namespace)
-        scope.is_listed, scope.failures = True, 0
+        scope.is_listed = True
+        scope.failures = 0
         scope.readable.set()
         scope.tried.set()
         if self._refusals.pop(scope.namespace, None) is not None:

@@ -22,7 +22,8 @@ def proxy_for(server: str, environment: Mapping[str, str]) -> str | None:
         host, port = url.hostname or "", url.port or PORTS[url.scheme]
     except (ValueError, KeyError):
         return None  # the first request reports the invalid URL
-    proxy, address = _variable(environment, f"{url.scheme}_proxy"), _address(host)
+    proxy = _variable(environment, f"{url.scheme}_proxy")
+    address = _address(host)
     if not proxy or host == "localhost" or (address is not None and address.is_loopback):
         return None
     if any(_matches(entry.strip(), host, port) for entry in _variable(environment, "no_proxy").lower().split(",")):

@@ -103,8 +103,10 @@ class Queue(Generic[Key]):
             delay_s: The pause.
             is_routine: This is a periodic check, not a retry after a failure.
         """
-        loop, scheduled = asyncio.get_running_loop(), self._delayed.get(key)
-        at_s, tenant = loop.time() + delay_s, self._tenants.get(self._tenant_of(key))
+        loop = asyncio.get_running_loop()
+        scheduled = self._delayed.get(key)
+        at_s = loop.time() + delay_s
+        tenant = self._tenants.get(self._tenant_of(key))
         if (tenant is not None and key in tenant.dirty) or (scheduled is not None and scheduled.when() <= at_s):
             return
         if scheduled is not None:

@@ -222,7 +222,8 @@ class Watches:
         kind, namespace = watch
         try:
             page = msgspec.json.decode(raw)
-            bodies, version = items_of(kind, page), int(page["metadata"]["resourceVersion"])
+            bodies = items_of(kind, page)
+            version = int(page["metadata"]["resourceVersion"])
         except (ValueError, KeyError, TypeError, RecursionError) as error:
             await self._refuse(watch, f"the list cannot be read: {error}")
         self._on_list(kind, bodies, version, namespace)
@@ -258,10 +259,12 @@ class Watches:
 
     def _count(self, watch: Watch, why: str) -> int:
         """Count a failure, and return the number of consecutive ones (rule 2). Without a reason, log nothing."""
-        failures, now_s = self._failures.get(watch), time.monotonic()
+        failures = self._failures.get(watch)
+        now_s = time.monotonic()
         if failures is None or now_s - failures.last_s >= STEADY_S:
             failures = self._failures[watch] = _Failures()
-        failures.count, failures.last_s = failures.count + 1, now_s
+        failures.count = failures.count + 1
+        failures.last_s = now_s
         if why and not failures.is_logged:
             failures.is_logged = True
             logger.warning("the watch of %s failed, and is retried: %s", _name(watch), why)

@@ -81,7 +81,8 @@ class CaBundle:
 
     async def run(self) -> None:
         """Poll the file until cancelled."""
-        reading, told = Errand("read CAs", self.poll), self.pem
+        reading = Errand("read CAs", self.poll)
+        told = self.pem
         while True:
             with contextlib.suppress(OSError):  # The read hangs, which the operator's own certificates report.
                 await reading.result(PERIOD_S)

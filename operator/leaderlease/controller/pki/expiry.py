@@ -60,7 +60,8 @@ def plan_expiry(
         annotations: Those of the LeaderQuorum.
         now_s: The current time, in Unix seconds.
     """
-    mode, text = annotations.get(ANNOTATION_MODE, ""), annotations.get(ANNOTATION_RENEW_BEFORE, "")
+    mode = annotations.get(ANNOTATION_MODE, "")
+    text = annotations.get(ANNOTATION_RENEW_BEFORE, "")
     renew_before_s = int(text) if text.isascii() and text.isdigit() else 0
     overdue: dict[str, float] = {}
     for name, one in sorted(found, key=lambda pair: (pair[1].ends_s, pair[0])):

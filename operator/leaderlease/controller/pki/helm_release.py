@@ -111,7 +111,9 @@ async def write(api: Api, release: str, wanted: Json, found: Json | None, now: d
     body = plan_write(release, wanted, found, now)
     if found is None:
         return await api.create(SECRET, body)
-    return await api.merge(SECRET, wanted["metadata"]["namespace"], wanted["metadata"]["name"], body)
+    return await api.merge(
+        kind=SECRET, namespace=wanted["metadata"]["namespace"], name=wanted["metadata"]["name"], body=body
+    )
 
 
 async def disown(api: Api, found: Json | None) -> None:
@@ -121,8 +123,9 @@ async def disown(api: Api, found: Json | None) -> None:
         ApiError: The write was refused.
     """
     if found is not None and (patch := plan_disown(found)) is not None:
-        kind, metadata = SECRET if found["kind"] == SECRET.name else WEBHOOKS, found["metadata"]
-        await api.merge(kind, metadata.get("namespace", ""), metadata["name"], patch)
+        kind = SECRET if found["kind"] == SECRET.name else WEBHOOKS
+        metadata = found["metadata"]
+        await api.merge(kind, namespace=metadata.get("namespace", ""), name=metadata["name"], body=patch)
 
 
 def _describe(data: Json) -> dict[str, str]:

@@ -29,9 +29,13 @@ from leaderlease.controller.actions import Action, Apply
 from leaderlease.controller.kube.resource import GROUP, LABEL_MANAGED, MANAGER, Json, Kind
 from leaderlease.errors import ConfigError
 
-SECRET: Final = Kind("Secret", "", "v1", "secrets")
+SECRET: Final = Kind(name="Secret", group="", version="v1", plural="secrets")
 WEBHOOKS: Final = Kind(
-    "MutatingWebhookConfiguration", "admissionregistration.k8s.io", "v1", "mutatingwebhookconfigurations", False
+    name="MutatingWebhookConfiguration",
+    group="admissionregistration.k8s.io",
+    version="v1",
+    plural="mutatingwebhookconfigurations",
+    is_namespaced=False,
 )
 WEBHOOK_NAMES: Final = tuple(f"{name}.{GROUP}" for name in ("inject", "replicas", "namespaces", "certificates"))
 ANNOTATION_ROTATE: Final = f"{GROUP}/rotate"
@@ -134,14 +138,20 @@ def next_ca(kind: str, found: CA, asked: str, lifetimes: Lifetimes, now: datetim
     if found.coming is not None:
         if not is_over:
             return found
-        return CA(found.coming, None, found.signer.certificate, now, found.rotated)
+        return CA(signer=found.coming, coming=None, previous=found.signer.certificate, since=now, rotated=found.rotated)
     if found.previous:
         # The previous CA's expiry does not matter: its certificates were replaced when the overlap began.
         is_over = found.since is None or now >= found.since + lifetimes.overlap
         return CA(found.signer, rotated=found.rotated) if is_over else found
     if asked in ("", found.rotated) and now < end - lifetimes.ca_renew_before:
         return found
-    return CA(found.signer, new_ca(_name_of(kind), now, lifetimes.ca_days), b"", now, asked)
+    return CA(
+        signer=found.signer,
+        coming=new_ca(_name_of(kind), now, lifetimes.ca_days),
+        previous=b"",
+        since=now,
+        rotated=asked,
+    )
 
 
 def plan_certificates(
@@ -186,12 +196,13 @@ def plan_certificates(
             actions.append(Apply(SECRET, _ca_secret(namespace, name, after)))
         cas[kind] = after
     for kind, wanted in names.items():
-        name, ca = f"{prefix}-{kind}-tls", cas[CA_OF[kind]]
+        name = f"{prefix}-{kind}-tls"
+        ca = cas[CA_OF[kind]]
         pair = _pair_of(name, found.get(name))
         soon = now + datetime.timedelta(days=lifetimes.renew_before_days)
         is_good = pair is not None and any(_is_good(pair, wanted, one, soon) for one in (ca.signer, ca.issuer))
         if pair is None or not is_good:
-            pair = new_certificate(ca.issuer, kind, wanted, now, lifetimes.certificate_days)
+            pair = new_certificate(ca=ca.issuer, kind=kind, names=wanted, now=now, days=lifetimes.certificate_days)
         if not is_good or _text(found.get(name), "ca.crt") != ca.bundle:
             actions.append(Apply(SECRET, _secret(namespace, name, pair, ca.bundle)))
     return actions, cas["webhook"].bundle
@@ -214,7 +225,7 @@ def new_ca(name: str, now: datetime.datetime, days: int) -> Pair:
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
     public = key.public_key()
     identifier = x509.SubjectKeyIdentifier.from_public_key(public)
-    usage = x509.KeyUsage(True, False, False, False, False, True, True, False, False)
+    usage = _key_usage(is_ca=True)
     builder = (
         _builder(subject, subject, public, now, days)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
@@ -239,7 +250,7 @@ def new_certificate(ca: Pair, kind: str, names: tuple[str, ...], now: datetime.d
     except x509.ExtensionNotFound:
         identifier = x509.SubjectKeyIdentifier.from_public_key(signer.public_key())
     by = x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(identifier)
-    usage = x509.KeyUsage(True, False, False, False, False, False, False, False, False)
+    usage = _key_usage(is_ca=False)
     builder = (
         _builder(subject, issuer.subject, public, now, days)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
@@ -250,6 +261,20 @@ def new_certificate(ca: Pair, kind: str, names: tuple[str, ...], now: datetime.d
         .add_extension(x509.SubjectAlternativeName(_general_names(names)), critical=False)
     )
     return _pair(builder.sign(signer, hashes.SHA256()), key)
+
+
+def _key_usage(*, is_ca: bool) -> x509.KeyUsage:
+    return x509.KeyUsage(
+        digital_signature=True,
+        content_commitment=False,
+        key_encipherment=False,
+        data_encipherment=False,
+        key_agreement=False,
+        key_cert_sign=is_ca,
+        crl_sign=is_ca,
+        encipher_only=False,
+        decipher_only=False,
+    )
 
 
 def _builder(
@@ -267,8 +292,10 @@ def _builder(
 
 
 def _pair(certificate: x509.Certificate, key: ec.EllipticCurvePrivateKey) -> Pair:
-    formats = (serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
-    return Pair(certificate.public_bytes(serialization.Encoding.PEM), key.private_bytes(*formats))
+    key_pem = key.private_bytes(
+        serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+    )
+    return Pair(certificate.public_bytes(serialization.Encoding.PEM), key_pem)
 
 
 def _general_names(names: tuple[str, ...]) -> list[x509.GeneralName]:
@@ -322,18 +349,19 @@ def _pair_of(name: str, secret: Json | None, certificate: str = "tls.crt", key: 
 
 
 def _ca_of(name: str, secret: Json | None) -> CA | None:
-    signer, coming = _pair_of(name, secret), _pair_of(name, secret, "next.crt", "next.key")
+    signer = _pair_of(name, secret)
+    coming = _pair_of(name, secret, certificate="next.crt", key="next.key")
     if signer is None and coming is not None:
         signer = Pair(_text(secret, "tls.crt"), b"")
     if signer is None:
         return None
     since = _annotation(secret, ANNOTATION_SINCE)
     return CA(
-        signer,
-        coming,
-        _text(secret, "previous.crt"),
-        datetime.datetime.fromtimestamp(int(since), datetime.UTC) if since.isdigit() else None,
-        _annotation(secret, ANNOTATION_ROTATED),
+        signer=signer,
+        coming=coming,
+        previous=_text(secret, "previous.crt"),
+        since=datetime.datetime.fromtimestamp(int(since), datetime.UTC) if since.isdigit() else None,
+        rotated=_annotation(secret, ANNOTATION_ROTATED),
     )
 
 

@@ -141,7 +141,9 @@ class Installation:
                 with step("post refused Events"):
                     await self.after_check()
             else:
-                self.nodes, self.restart, self.progress = None, Restart(), ""
+                self.nodes = None
+                self.restart = Restart()
+                self.progress = ""
                 self._recoverer.plan = None
                 if (link := self._link()) is not None:
                     link.note_lost(None)
@@ -192,7 +194,8 @@ class Installation:
         if nodes is not None and nodes.is_rebalanced:
             nodes = replace(nodes, rebalance_note=self._rebalancer.note)
         if (nodes, restart) != (self.nodes, self.restart):
-            self.nodes, self.restart = nodes, restart
+            self.nodes = nodes
+            self.restart = restart
             self._on_change()
 
     async def _next_restart(self, nodes: NodeSet | None, link: QuorumLink | None, view: QuorumView) -> Restart:
@@ -235,16 +238,25 @@ class Installation:
         self._rebalancer.attempts = move.attempts
         note = f"{pod.name} was evicted, so that it leaves the shared host {pod.host}"
         logger.info("%s", note)
-        await self._objects.post(event(body, "NodeMoved", "Rebalance", note, f"{pod.uid}.moved", now_text()))
+        await self._objects.post(
+            event(body, reason="NodeMoved", action="Rebalance", note=note, key=f"{pod.uid}.moved", now=now_text())
+        )
 
     async def _compact(self, link: QuorumLink, body: Json, nodes: NodeSet) -> None:
         report = await link.quorum.members()
-        if is_compaction_due(self._compact_threshold, report, nodes, time.monotonic() - self._compacted_at):
+        if is_compaction_due(
+            threshold=self._compact_threshold,
+            report=report,
+            nodes=nodes,
+            since_last_s=time.monotonic() - self._compacted_at,
+        ):
             self._compacted_at = time.monotonic()
             await self._apply([Compact(self._quorum)])
             note = f"the quorum was compacted, because {report.vacant} leases had no holder"
             key = f"{report.cluster[:8]}.{report.epoch}.compacted"
-            await self._objects.post(event(body, "QuorumCompacted", "Compact", note, key, now_text()))
+            await self._objects.post(
+                event(body, reason="QuorumCompacted", action="Compact", note=note, key=key, now=now_text())
+            )
 
     async def _resize(self, link: QuorumLink, body: Json, nodes: NodeSet) -> None:
         """Take one step towards ``spec.replicas``. The peers are written first: a new pod must be among them."""
@@ -252,7 +264,9 @@ class Installation:
         recorded = len(split_list(own_data(found).get(KEY_PEERS, "")))
         if self._leadership.is_held and link.view.is_available:
             report = await link.quorum.members()
-            move = plan_resize(quorum_spec(body).replicas, nodes, report, link.view.epoch)
+            move = plan_resize(
+                wanted=quorum_spec(body).replicas, nodes=nodes, report=report, open_epoch=link.view.epoch
+            )
         else:
             move = plan_restore(nodes, max(recorded, self._recoverer.pods_wanted), link.view)
         if move.pods is not None:
@@ -304,4 +318,12 @@ def _scale_undone(body: Json, nodes: NodeSet, replicas: int) -> Json:
         f"StatefulSet {nodes.name} had {nodes.replicas} replicas, and was set back to {replicas}. To change the number "
         f"of nodes: kubectl scale leaderquorum {body['metadata']['name']} --replicas=N"
     )
-    return event(body, "ScaleUndone", "Resize", note, f"{time.time_ns()}.scaled", now_text(), kind="Warning")
+    return event(
+        body,
+        reason="ScaleUndone",
+        action="Resize",
+        note=note,
+        key=f"{time.time_ns()}.scaled",
+        now=now_text(),
+        kind="Warning",
+    )

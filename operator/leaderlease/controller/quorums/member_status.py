@@ -37,19 +37,35 @@ def member_events(body: Json, status: Json, now: str) -> Iterator[Json]:
         return  # a new era has other members, and replaces none
     known = {one["name"]: one for one in old.get("members") or ()}
     for member in status["members"]:
-        name, uid = member["name"], member["uid"]
+        name = member["name"]
+        uid = member["uid"]
         before = known.get(name, member)
         had_vote = before.get("role") != "Learner" or before["health"] != "Healthy"
         is_replaced = had_vote and before["uid"] != uid
         if (_is_lost(member) or is_replaced) and not _is_lost(before):
             note = f"{name} lost its disk, and started with an empty one"
-            yield event(body, "MemberLost", "Watch", note, f"{before['uid']}.lost", now, kind="Warning")
+            yield event(
+                body,
+                reason="MemberLost",
+                action="Watch",
+                note=note,
+                key=f"{before['uid']}.lost",
+                now=now,
+                kind="Warning",
+            )
         if is_replaced:
             note = f"{name} lost its disk, and is a member again with a new one"
-            yield event(body, "MemberReplaced", "Watch", note, f"{uid}.replaced", now)
+            yield event(body, reason="MemberReplaced", action="Watch", note=note, key=f"{uid}.replaced", now=now)
     if "total" in old and old["total"] != status["total"]:
         note = f"the number of members changed from {old['total']} to {status['total']} in epoch {status['epoch']}"
-        yield event(body, "QuorumResized", "Resize", note, f"{status['clusterUID'][:8]}.{status['epoch']}.resized", now)
+        yield event(
+            body,
+            reason="QuorumResized",
+            action="Resize",
+            note=note,
+            key=f"{status['clusterUID'][:8]}.{status['epoch']}.resized",
+            now=now,
+        )
 
 
 def _is_lost(member: Json) -> bool:

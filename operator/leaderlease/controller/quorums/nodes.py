@@ -126,7 +126,9 @@ class Restart(msgspec.Struct, frozen=True):
 
 def node_set_of(body: Mapping[str, Any], pods: Iterable[Mapping[str, Any]], now_s: float = math.inf) -> NodeSet:
     """Read a StatefulSet and its pods. With ``now_s``, in Unix seconds, a pod that is still starting has no trouble."""
-    metadata, spec, status = body["metadata"], body["spec"], body.get("status") or {}
+    metadata = body["metadata"]
+    spec = body["spec"]
+    status = body.get("status") or {}
     annotations = metadata.get("annotations") or {}
     asked = annotations.get(ANNOTATION_UPDATE, "")
     is_ours = asked.isdigit() and (spec.get("updateStrategy") or {}).get("type") == "OnDelete"
@@ -158,7 +160,8 @@ def _is_owned(pod: Mapping[str, Any], uid: str) -> bool:
 
 
 def _pod(body: Mapping[str, Any], now_s: float) -> NodePod:
-    metadata, status = body["metadata"], body.get("status") or {}
+    metadata = body["metadata"]
+    status = body.get("status") or {}
     containers = status.get("containerStatuses") or ()
     states = [state for one in containers for state in (one.get("state"), one.get("lastState")) if state]
     ready = next((c for c in status.get("conditions") or () if c["type"] == "Ready" and c["status"] == "True"), None)
@@ -250,7 +253,8 @@ def confirm_restart(
 def failures_tolerated(nodes: NodeSet, view: QuorumView) -> int:
     """Count the host failures that the quorum tolerates, if the hosts with the most members fail first."""
     healthy = {member.name for member in view.members if member.health == "Healthy"}
-    left, failures = len(healthy), 0
+    left = len(healthy)
+    failures = 0
     for _, members in Counter(pod.host for pod in nodes.pods if pod.name in healthy).most_common():
         left -= members
         if left <= view.total // 2:

@@ -23,7 +23,9 @@ from leaderlease.errors import ConfigError, LeaderLeaseError
 from leaderlease.parsing.files import read_text
 from leaderlease.parsing.manifests import load
 
-CLUSTER_ROLE: Final = Kind("ClusterRole", "rbac.authorization.k8s.io", "v1", "clusterroles", is_namespaced=False)
+CLUSTER_ROLE: Final = Kind(
+    name="ClusterRole", group="rbac.authorization.k8s.io", version="v1", plural="clusterroles", is_namespaced=False
+)
 LABEL_OPERATOR: Final = "leaderlease.dev/operator"
 """On a LeaderQuorum: the namespace of the operator that is responsible."""
 ANNOTATION_REPLICAS: Final = "leaderlease.dev/installed-replicas"
@@ -90,7 +92,7 @@ def plan_own_quorum(wanted: Json, found: Json | None, owner_uid: str) -> list[Ac
     # Clients try the endpoints in order, so replace the whole list: an apply would keep entries added by mistake.
     return [
         Apply(LEADER_QUORUM, body),
-        Merge(LEADER_QUORUM, "", body["metadata"]["name"], {"spec": {"endpoints": endpoints}}),
+        Merge(kind=LEADER_QUORUM, namespace="", name=body["metadata"]["name"], body={"spec": {"endpoints": endpoints}}),
     ]
 
 

@@ -27,7 +27,8 @@ def hosts_for(pod_spec: Json, volumes: Sequence[Json], hosts: Iterable[Json]) ->
 
 
 def _accepts(host: Json, pod_spec: Json) -> bool:
-    spec, conditions = host.get("spec") or {}, (host.get("status") or {}).get("conditions") or ()
+    spec = host.get("spec") or {}
+    conditions = (host.get("status") or {}).get("conditions") or ()
     taints = [taint for taint in spec.get("taints") or () if taint["effect"] != "PreferNoSchedule"]
     return (
         any(one["type"] == "Ready" and one["status"] == "True" for one in conditions)
@@ -46,7 +47,8 @@ def _tolerates(toleration: Json, taint: Json) -> bool:
 
 
 def _is_selected(host: Json, selector: Json) -> bool:
-    labels, fields = host["metadata"].get("labels") or {}, {"metadata.name": host["metadata"]["name"]}
+    labels = host["metadata"].get("labels") or {}
+    fields = {"metadata.name": host["metadata"]["name"]}
     return any(
         bool(term)
         and all(_matches(labels, one) for one in term.get("matchExpressions") or ())
@@ -57,7 +59,8 @@ def _is_selected(host: Json, selector: Json) -> bool:
 
 def _matches(labels: Json, requirement: Json) -> bool:
     operator: str = requirement["operator"]
-    value, values = labels.get(requirement["key"]), requirement.get("values") or []
+    value = labels.get(requirement["key"])
+    values = requirement.get("values") or []
     if operator in ("In", "NotIn"):
         return (value in values) == (operator == "In")
     if operator in ("Exists", "DoesNotExist"):

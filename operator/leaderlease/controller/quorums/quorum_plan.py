@@ -90,20 +90,57 @@ def plan_quorum(
     key = "".join(c for c in before.get("lastTransitionTime", "") if c.isdigit())
     if before.get("status") == TRUE and after["status"] != TRUE:
         note = after["message"]
-        actions.append(Post(event(body, "QuorumLost", "Watch", note, f"{key}.lost", now, kind="Warning")))
+        actions.append(
+            Post(
+                event(body, reason="QuorumLost", action="Watch", note=note, key=f"{key}.lost", now=now, kind="Warning")
+            )
+        )
     elif before.get("reason", STARTING) != STARTING and before["status"] != TRUE and after["status"] == TRUE:
-        actions.append(Post(event(body, "QuorumRestored", "Watch", after["message"], f"{key}.restored", now)))
+        actions.append(
+            Post(
+                event(
+                    body, reason="QuorumRestored", action="Watch", note=after["message"], key=f"{key}.restored", now=now
+                )
+            )
+        )
     before, after = find(old, ACCEPTOR_AMNESIA), find(status, UNKNOWN_MEMBER)
     if before.get("status") != TRUE and after["status"] == TRUE:
         key = "".join(c for c in before.get("lastTransitionTime", "") if c.isdigit()) or "first"
-        actions.append(Post(event(body, "MemberLost", "Watch", after["message"], f"{key}.member", now, kind="Warning")))
+        actions.append(
+            Post(
+                event(
+                    body,
+                    reason="MemberLost",
+                    action="Watch",
+                    note=after["message"],
+                    key=f"{key}.member",
+                    now=now,
+                    kind="Warning",
+                )
+            )
+        )
     actions += map(Post, member_events(body, status, now))
     before, after = find(old, SPREAD), find(status, SPREAD)
     if before.get("status") != FALSE and after.get("status") == FALSE:
         key = "".join(c for c in before.get("lastTransitionTime", "") if c.isdigit()) or "first"
-        actions.append(Post(event(body, "SharedHost", "Watch", after["message"], f"{key}.host", now, kind="Warning")))
+        actions.append(
+            Post(
+                event(
+                    body,
+                    reason="SharedHost",
+                    action="Watch",
+                    note=after["message"],
+                    key=f"{key}.host",
+                    now=now,
+                    kind="Warning",
+                )
+            )
+        )
     actions += _problem_events(body, problems, now)
-    return [*actions, PatchStatus(LEADER_QUORUM, "", metadata["name"], metadata["uid"], status)]
+    return [
+        *actions,
+        PatchStatus(kind=LEADER_QUORUM, namespace="", name=metadata["name"], uid=metadata["uid"], status=status),
+    ]
 
 
 def _problem_events(body: Json, problems: Sequence[Condition], now: str) -> Iterator[Post]:
@@ -111,7 +148,9 @@ def _problem_events(body: Json, problems: Sequence[Condition], now: str) -> Iter
         if find(body.get("status") or {}, problem.type).get("reason") != problem.reason:
             # The name of the Event contains the version of the status, so a second try has the same name.
             key = f"{body['metadata']['resourceVersion']}.{zlib.crc32(problem.type.encode()):08x}"
-            yield Post(event(body, problem.type, "Watch", problem.message, key, now, kind="Warning"))
+            yield Post(
+                event(body, reason=problem.type, action="Watch", note=problem.message, key=key, now=now, kind="Warning")
+            )
 
 
 def _failing(nodes: NodeSet | None, old: Json) -> list[Condition]:

@@ -10,9 +10,9 @@ from leaderlease.controller.quorums.nodes import NodeSet
 from leaderlease.controller.quorums.placement import claims_of, hosts_for
 from leaderlease.controller.quorums.rebalance import Attempts, Move, plan_move, shared_pairs, still_failed
 
-HOST: Final = Kind("Node", "", "v1", "nodes", is_namespaced=False)
-CLAIM: Final = Kind("PersistentVolumeClaim", "", "v1", "persistentvolumeclaims")
-VOLUME: Final = Kind("PersistentVolume", "", "v1", "persistentvolumes", is_namespaced=False)
+HOST: Final = Kind(name="Node", group="", version="v1", plural="nodes", is_namespaced=False)
+CLAIM: Final = Kind(name="PersistentVolumeClaim", group="", version="v1", plural="persistentvolumeclaims")
+VOLUME: Final = Kind(name="PersistentVolume", group="", version="v1", plural="persistentvolumes", is_namespaced=False)
 PAUSE_PER_HOST_S: Final = 0.5
 """Pause between two lists of the hosts, for each host: the list of a large cluster is expensive."""
 

@@ -170,13 +170,15 @@ def observe(record: Record | None, site: Site) -> Record:
 def _with_members(record: Record, site: Site) -> Record:
     """Return the record with the latest members that any pod knows, and with their hosts."""
     answers = site.answers.values()
-    members, epoch = [(one.name, one.identity) for one in record.members], record.epoch
+    members = [(one.name, one.identity) for one in record.members]
+    epoch = record.epoch
     known = [one.configuration for one in answers if one.configuration and one.configuration.era == record.founded]
     latest = max(known, key=lambda one: one.epoch, default=None)
     if record.is_permitted:
         pass
     elif latest is not None and (latest.epoch >= epoch or _voting_era(site) == record.founded):
-        members, epoch = [(one.name, one.uuid) for one in latest.members], latest.epoch
+        members = [(one.name, one.uuid) for one in latest.members]
+        epoch = latest.epoch
     elif latest is None and _voting_era(site) == record.founded:
         # Nodes of earlier releases do not tell their configuration.
         present = {pod.name for pod in site.pods}
@@ -212,12 +214,14 @@ def works(record: Record, site: Site, *, counts_ready: bool = False) -> bool:
 
 def era_among(origin: str, clusters: Iterable[str]) -> int:
     """Return the highest era of a cluster whose UUID is among these."""
-    left, found = {one.lower() for one in clusters if one}, NO_ERA
+    left = {one.lower() for one in clusters if one}
+    found = NO_ERA
     for era in range(ERAS_SEARCHED_MAX):
         if not left:
             break
         if (cluster := cluster_of(origin, era)) in left:
-            left, found = left - {cluster}, era
+            left = left - {cluster}
+            found = era
     return found
 
 

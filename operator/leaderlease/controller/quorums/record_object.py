@@ -75,7 +75,7 @@ def plan_store(found: Json | None, record: Record, *, origin: str, quorum: str, 
     annotations = {ANNOTATION_RECORD: msgspec.json.encode(record).decode()}
     version = found["metadata"]["resourceVersion"]
     changes = {"resourceVersion": version, "labels": labels, "annotations": annotations}
-    return Merge(LEADER_QUORUM, "", name, {"metadata": changes})
+    return Merge(kind=LEADER_QUORUM, namespace="", name=name, body={"metadata": changes})
 
 
 def _annotation(body: Json, name: str) -> str:

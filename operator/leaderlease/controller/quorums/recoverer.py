@@ -79,14 +79,20 @@ class Recoverer:
             await self._objects.write(SUFFIX_CLUSTERS, clusters, plan.data)
         for pod in plan.restart:
             with step(f"restart {pod.name}"):
-                await self._objects.apply([Evict(self._objects.namespace, pod.name, pod.uid, True)])
+                await self._objects.apply(
+                    [Evict(namespace=self._objects.namespace, name=pod.name, uid=pod.uid, is_free=True)]
+                )
         if plan.permit is not None:
             await link.standings(_addresses(nodes), plan.permit)
         if plan.confirms == link.view.era and link.view.is_available and link.view.locks_wait:
             with step("confirm that the holders of permanent locks have stopped"):
                 await link.quorum.confirm_locks(plan.era)
                 note = f"permanent locks from before era {plan.era} have ended, and the quorum grants them again"
-                await self._objects.post(event(body, "LocksEnded", "Recover", note, f"{plan.era}.locks", now_text()))
+                await self._objects.post(
+                    event(
+                        body, reason="LocksEnded", action="Recover", note=note, key=f"{plan.era}.locks", now=now_text()
+                    )
+                )
 
     async def _settle(self, site: Site, body: Json) -> Plan:
         """Plan until the record is stored, or cannot be."""
@@ -140,7 +146,14 @@ class Recoverer:
             installation=nodes.uid,
             size=nodes.replicas,
             pods=tuple(
-                Pod(pod.name, pod.uid, pod.host, answers.get(pod.name), bool(pod.ready_s), pod.is_disk_lost)
+                Pod(
+                    name=pod.name,
+                    uid=pod.uid,
+                    host=pod.host,
+                    standing=answers.get(pod.name),
+                    is_ready=bool(pod.ready_s),
+                    is_disk_lost=pod.is_disk_lost,
+                )
                 for pod in pods
             ),
             give_up=annotations.get(ANNOTATION_GIVE_UP, ""),
@@ -181,15 +194,27 @@ def _is_of(origin: str, standing: Standing) -> bool:
 
 def _events(body: Json, before: Record | None, plan: Plan, site: Site) -> list[Json]:
     """Return the Events about a change of the record."""
-    before, era, verdict = before or Record(), plan.era, plan.verdict
+    before = before or Record()
+    era = plan.era
+    verdict = plan.verdict
     is_judged = verdict is not None and verdict not in before.verdicts
     if verdict is not None and is_judged and verdict.refusal:
         key = f"{zlib.crc32(verdict.value.encode()):08x}.refused"
-        return [event(body, "GiveUpRefused", "Recover", plan.refusal, key, now_text(), kind="Warning")]
+        return [
+            event(
+                body,
+                reason="GiveUpRefused",
+                action="Recover",
+                note=plan.refusal,
+                key=key,
+                now=now_text(),
+                kind="Warning",
+            )
+        ]
     if era == before.era or not plan.record.is_founding:
         return []
     reason, cause = "QuorumGivenUp", "the cluster is given up"
     if not is_judged and (before.installation != site.installation or not before.has_begun):
         reason, cause = "QuorumReinstalled", "the disks of the earlier installation are gone"
     note = f"{cause}: era {era} begins when its longest lease has ended"
-    return [event(body, reason, "Recover", note, f"{era}.era", now_text(), kind="Warning")]
+    return [event(body, reason, action="Recover", note=note, key=f"{era}.era", now=now_text(), kind="Warning")]

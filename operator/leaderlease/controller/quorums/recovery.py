@@ -119,7 +119,8 @@ def plan_recovery(stored: Record | None, site: Site) -> Plan:
 
 def fresh_value(record: Record, origin: str) -> str:
     """Return a value of ``give-up`` for the latest cluster that was never judged."""
-    cluster, judged = cluster_of(origin, max(0, record.founded)), {one.value for one in record.verdicts}
+    cluster = cluster_of(origin, max(0, record.founded))
+    judged = {one.value for one in record.verdicts}
     values = (cluster, *(f"{cluster}/{number}" for number in range(2, VERDICTS_MAX + 2)))
     return next(value for value in values if value not in judged)
 
@@ -211,7 +212,8 @@ def _is_reinstalled_blank(record: Record, site: Site) -> bool:
             return False
     elif site.predecessor is None:
         return False
-    answers, identities = site.answers, {one.identity for one in record.members}
+    answers = site.answers
+    identities = {one.identity for one in record.members}
     return (
         site.may_found
         and len(answers) >= site.size

@@ -66,7 +66,7 @@ def first_records(carried: Iterable[Carried], configuration: Configuration) -> l
     if configuration.era:
         values[LOCKS_KEY] = UNCONFIRMED
     ballot, _ = configuration_value(configuration)
-    return [Record(key, ballot, ballot, values[key]) for key in sorted(values)]
+    return [Record(key=key, promised=ballot, accepted=ballot, value=values[key]) for key in sorted(values)]
 
 
 def _survives(key: str, value: Value) -> bool:

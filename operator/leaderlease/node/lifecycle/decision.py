@@ -149,7 +149,8 @@ def _as_barred(facts: Facts, proof: str) -> Decision:
 
 
 def _as_blank(facts: Facts) -> Decision:
-    settings, latest = facts.settings, _latest(facts)
+    settings = facts.settings
+    latest = _latest(facts)
     if latest is not None and latest.era < settings.era:
         return Wait(reasons.later_era(facts, latest), needs_person=True)
     if latest is not None and settings.join:

@@ -75,7 +75,7 @@ async def store_configuration(storage: Storage, configuration: Configuration, re
     """
     durable = asyncio.get_running_loop().create_future()
     ballot, value = configuration_value(configuration)
-    for record in (*records, Record(MEMBER_KEY, ballot, ballot, value)):
+    for record in (*records, Record(key=MEMBER_KEY, promised=ballot, accepted=ballot, value=value)):
         storage.append(record, lambda: None)
     storage.configure(configuration, lambda: None if durable.done() else durable.set_result(None))
     await durable
@@ -100,5 +100,6 @@ def _check_owner(config: NodeConfig, member: str, configuration: Configuration) 
     if names != set(dict(config.peers)):
         logger.warning(
             "--peers names %s, and the members are %s: `leaderlease quorum` changes them",
-            ", ".join(dict(config.peers)), ", ".join(sorted(names)),
-        )  # fmt: skip
+            ", ".join(dict(config.peers)),
+            ", ".join(sorted(names)),
+        )

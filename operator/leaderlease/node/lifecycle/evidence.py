@@ -75,7 +75,8 @@ def proof_against(facts: Facts) -> str:
 
 def note_own_disk(facts: Facts) -> Facts:
     """Return the facts with what the memory must keep of this disk and these settings (F4, F8)."""
-    memory, configuration = replace(facts.memory, mark=facts.mark), facts.disk.configuration
+    memory = replace(facts.memory, mark=facts.mark)
+    configuration = facts.disk.configuration
     if configuration is not None and facts.settings.locks_ended and facts.settings.era <= configuration.era:
         memory = replace(memory, locks_flag_era=_first(memory.locks_flag_era, configuration.era))
     return replace(facts, memory=memory)

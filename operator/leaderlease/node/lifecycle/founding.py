@@ -40,7 +40,8 @@ def is_ready(facts: Facts) -> bool:
 
 def obstacle(facts: Facts, answer: Answer) -> str:
     """Return why the founder at one address of ``--peers`` is not ready; empty if it is."""
-    settings, peer = facts.settings, answer.standing
+    settings = facts.settings
+    peer = answer.standing
     if peer is None:
         return answer.silence
     if peer.state == VOTING and peer.configuration is not None:

@@ -43,7 +43,8 @@ def record_eras(path: Path | None, origin: str, configuration: Configuration) ->
     """
     if path is None:
         return
-    era, listed = configuration.era, _read(path)
+    era = configuration.era
+    listed = _read(path)
     is_derived = cluster_of(origin, era) == configuration.cluster
     earlier = sorted({0, *range(max(era - ERAS_NEARBY, 0), era)} - {era}) if is_derived else []
     wanted = [*(cluster_of(origin, one) for one in earlier), configuration.cluster.lower()]

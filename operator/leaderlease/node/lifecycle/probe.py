@@ -85,7 +85,8 @@ async def fetch_carried(
 
 def part_of(carried: tuple[Carried, ...], start: int) -> CarriedPart:
     """Return the answer to a founder that asks for the carried registers from one byte on."""
-    data, start = msgspec.msgpack.encode(carried), max(start, 0)
+    data = msgspec.msgpack.encode(carried)
+    start = max(start, 0)
     return CarriedPart(len(data), google_crc32c.value(data), data[start : start + PART_BYTES])
 
 

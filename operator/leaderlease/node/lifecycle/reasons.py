@@ -30,7 +30,8 @@ def vetoed(facts: Facts) -> str:
 
 def founders_missing(facts: Facts, obstacles: Mapping[str, str]) -> str:
     """Other founders are silent or not ready."""
-    settings, addresses = facts.settings, dict(facts.settings.peers)
+    settings = facts.settings
+    addresses = dict(facts.settings.peers)
     missing = "; ".join(f"{name} ({addresses[name]}): {why}" for name, why in obstacles.items())
     if not settings.era:
         return f"all initial members must be reachable and blank; missing: {missing}"
@@ -100,7 +101,8 @@ def listed(facts: Facts) -> str:
 def has_run_before(facts: Facts) -> str:
     """The node is blank, its era was founded, and it hears no majority."""
     settings = facts.settings
-    blank, others = [], []
+    blank = []
+    others = []
     for name, address in settings.peers:
         answer = facts.answer_of(name)
         if name == settings.name or (answer.standing is not None and answer.standing.configuration is None):

@@ -18,7 +18,8 @@ from leaderlease.wire.standing import LEARNING, STOPPED, VOTING, WAITING, Standi
 
 def standing_of(facts: Facts, state: str = WAITING) -> Standing:
     """Return the standing of this node. ``state`` is ``VOTING`` or ``LEARNING`` once it has decided so."""
-    settings, disk = facts.settings, facts.disk
+    settings = facts.settings
+    disk = facts.disk
     return Standing(
         name=settings.name,
         address=settings.address,

@@ -112,12 +112,14 @@ class Lifecycle:
             if not config.replace_damaged:
                 raise
             await self.close()
-            self._damage, disk = error, Disk(is_damaged=True)
+            self._damage = error
+            disk = Disk(is_damaged=True)
         facts = replace(self.facts, disk=disk)
         try:
             self.facts = replace(facts, memory=files.read_memory(config.data, facts.origin))
         except CorruptRecord:
-            self.facts, self._has_damaged_marks = facts, True
+            self.facts = facts
+            self._has_damaged_marks = True
         source = source_of_copy(self.storage) if self.storage and disk.configuration is None else None
         if source is not None and is_era_of(facts.origin, source):
             self._note_copy(source)
@@ -160,7 +162,8 @@ class Lifecycle:
             needs_person = isinstance(decision, Stop) or decision.needs_person
             if decision.reason != self.reason:
                 logger.log(logging.ERROR if needs_person else logging.INFO, "waiting: %s", decision.reason)
-                self.reason, changed_s = decision.reason, now_s()
+                self.reason = decision.reason
+                changed_s = now_s()
             if isinstance(decision, Stop) or not decision.is_timed:
                 untimed_s = now_s()
             elif now_s() - untimed_s >= self._config.bootstrap_timeout_s:
@@ -191,7 +194,9 @@ class Lifecycle:
     async def _found_cluster(self, decision: Found) -> str:
         """Store a first configuration with the carried registers of all founders; return what prevents that."""
         assert self.storage is not None
-        data, origin, configuration = self._config.data, self.facts.origin, decision.configuration
+        data = self._config.data
+        origin = self.facts.origin
+        configuration = decision.configuration
         copies = [] if decision.is_copy else [files.read_copy(data, files.OWN_COPY, origin)]
         hello = report.hello_without_vote(self.facts, self.standing())
         for address in decision.sources if configuration.era else ():
@@ -212,7 +217,8 @@ class Lifecycle:
 
     async def set_aside(self, decision: SetAside) -> None:
         """Close the disk, and move its data into a folder."""
-        facts, data = self.facts, self._config.data
+        facts = self.facts
+        data = self._config.data
         configuration = facts.disk.configuration
         if decision.carries and self.storage is not None:
             era = configuration.era if configuration else facts.memory.copied[1]
@@ -257,7 +263,9 @@ class Lifecycle:
         self._read_known_clusters()
         self._copies = {name: self._read_copy(name) for name in (files.OWN_COPY, files.MERGED_COPY)}
         self._memory_writer = MemoryWriter(self._config.data, self._on_failure)
-        self.state, self.reason, self._entered = state, "", configuration
+        self.state = state
+        self.reason = ""
+        self._entered = configuration
         return configuration
 
     def _note_copy(self, source: Configuration) -> None:
@@ -354,7 +362,8 @@ class Lifecycle:
         if not proof and facts.latest_era > entered.era:
             proof = f"it learns from era {entered.era}, which was given up for era {facts.latest_era}"
         if proof:
-            self._entered, self.state = None, WAITING
+            self._entered = None
+            self.state = WAITING
             self._on_proof(f"{self._config.data}: {proof}")
 
     def _remember(self, facts: Facts) -> None:
