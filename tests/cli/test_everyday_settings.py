@@ -29,7 +29,7 @@ def configs(monkeypatch: pytest.MonkeyPatch) -> list[NodeConfig]:
 
 def _sidecar(*words: str) -> SidecarConfig:
     with sidecar.make_context("sidecar", ["--lease", "a", *words]) as context:
-        return configure({name: value for name, value in context.params.items() if name != "log_level"})
+        return configure(**{name: value for name, value in context.params.items() if name != "log_level"})
 
 
 def _choices(command: click.Command, context: click.Context) -> Iterator[tuple[click.Parameter, click.Context]]:

@@ -72,7 +72,7 @@ def test_sidecar_takes_its_settings() -> None:
     arguments = sidecar(inject(make("billing.reports", None, **every), INJECTION))["args"][1:]
     settings = dict(sidecar_command.make_context("sidecar", arguments).params)
     settings.pop("log_level")
-    config = configure(settings)
+    config = configure(**settings)
     assert config.leases == ("default/billing", "default/reports")
     assert (config.gate and config.gate.failures, config.drain, config.drain_timeout_s) == (2, "health", 9.0)
     assert config.preference == "lowest-ordinal"
