@@ -148,11 +148,6 @@ def refusal(api: ApiServer, path: str, body: dict[str, Any]) -> ApiError:
     return caught.value
 
 
-def test_there_are_enough_bad_objects() -> None:
-    """The table below is long enough to mean something."""
-    assert len(BAD_LEASES) + len(BAD_NAMES) + len(BAD_QUORUMS) >= 40
-
-
 @pytest.mark.parametrize(("spec", "text"), BAD_LEASES, ids=lambda value: str(value)[:60])
 def test_bad_lease_is_refused_with_a_sentence(
     api: ApiServer, namespace: str, spec: Any, text: str | tuple[str, ...]

@@ -6,12 +6,14 @@ from leaderlease.client.blocking.client import connect
 from leaderlease.controller.manager import WORKERS
 from leaderlease.local.quorum import LocalQuorum
 from support.apiserver import ApiServer
-from support.mirror import World, declared, holder
+from support.mirror import World, declared, holder, series
 from support.operators import Replica
 from support.waiting import until
 
 LEASES = 24
 FORBIDDEN = 403
+REFUSALS_MAX = 10
+"""Of one lease in a namespace that goes: the end of the namespace, the declaration, and what its quorum tells."""
 
 pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(300)]
 
@@ -32,6 +34,11 @@ def test_a_namespace_that_goes_is_left_alone(
         for lease in held:
             lease.release()
         until("it has tried", lambda: any(code == FORBIDDEN for _, _, code in operator.writes(api, since)))
+        ending = 'leaderlease_reconcile_total{kind="lease",result="ending"}'
+        until("it has counted the refusal", lambda: ending in operator.http("/metrics"))
         until("it has looked at all", lambda: "queue_depth 0.0" in operator.http("/metrics"))
     refused = [path for _, path, code in operator.writes(api, since) if code == FORBIDDEN]
     assert len(refused) <= WORKERS
+    metrics = operator.http("/metrics")
+    assert 'kind="lease",result="error"' not in metrics
+    assert series(metrics, ending) < REFUSALS_MAX * LEASES

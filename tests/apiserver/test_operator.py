@@ -30,8 +30,6 @@ SETTLE, ROUNDS = 10, 60
 LOOKS = 3
 """How often everything is looked at again in a stretch, at least."""
 STRETCH_MAX_S = 90.0
-REFUSALS_MAX = 10
-"""Of one lease in a namespace that goes: the end of the namespace, the declaration, and what its quorum tells."""
 
 pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(180)]
 
@@ -328,23 +326,6 @@ def test_restart_writes_nothing(
     # Other tests may have left something to be told in their namespaces.
     writes = [write for write in second.writes(api) if f"/namespaces/{world.namespace}/" in write[1]]
     assert "endpointslices" in writes[0][1], writes
-
-
-def test_namespace_that_goes_is_left_alone(world: World, api: ApiServer, operator: Replica, client: Client) -> None:
-    """What cannot be made any more is not tried again and again: 300 leases would ask thousands of times in vain."""
-    world.apply()
-    until("declared", lambda: declared(world))
-    api.request("DELETE", f"/api/v1/namespaces/{world.namespace}")  # it stays so: nobody here removes its finalizer
-    lease = client.acquire(f"{world.namespace}/billing", "billing-0")
-    refusals = 'leaderlease_reconcile_total{kind="lease",result="ending"}'
-    until("told that it goes", lambda: refusals in operator.http("/metrics"))
-
-    depth = "leaderlease_reconcile_queue_depth"
-    until("nothing waits to be tried again", lambda: series(operator.http("/metrics"), depth) == 0)
-    metrics = operator.http("/metrics")
-    assert 'kind="lease",result="error"' not in metrics
-    assert series(metrics, refusals) < REFUSALS_MAX
-    lease.release()
 
 
 def test_health_and_metrics(operator: Replica) -> None:

@@ -238,12 +238,8 @@ def test_transfer_to_a_candidate_with_the_identity_of_the_holder_succeeds(ask: C
 
 def test_transfer_that_is_not_done_in_time_says_who_holds(ask: Cli) -> None:
     """A holder that goes on is named; the exit code is that of an open outcome."""
-    refused(ask("transfer", NAME, "--wait", "100ms"), 75, (NAME, "alice", "term 1"))
-
-
-def test_transfer_that_is_not_done_in_time_says_that_the_request_stands_and_what_helps(ask: Cli) -> None:
     remedies = ("`release`", "--max-remaining", "max-remaining-seconds", "--wait")
-    refused(ask("transfer", NAME, "--wait", "100ms"), 75, ("request stands", *remedies))
+    refused(ask("transfer", NAME, "--wait", "100ms"), 75, (NAME, "alice", "term 1", "request stands", *remedies))
 
 
 def test_transfer_of_a_permanent_lock_says_that_it_waits_for_the_application(ask: Cli) -> None:

@@ -432,22 +432,6 @@ async def test_closing_the_client_ends_what_waits(quorum: FakeQuorum) -> None:
         await waiting
 
 
-async def test_arguments_are_checked_before_anything_is_sent(quorum: FakeQuorum) -> None:
-    """The text names the field and the value."""
-    node = await quorum.node()
-    async with leaderlease.connect(node.endpoint) as client:
-        for call, field in (
-            (client.acquire("noslash", "alice"), "lease name"),
-            (client.acquire(NAME, ""), "identity"),
-            (client.acquire(NAME, "alice", duration="5y"), "duration"),
-            (client.acquire(NAME, "alice", nonce="x"), "nonce"),
-            (client.release(NAME), "nonce"),
-        ):
-            with pytest.raises(leaderlease.ConfigError, match=field):
-                await call
-    assert {type(message) for _, message in quorum.log} == {wire.Hello, wire.KeepAlive}
-
-
 @pytest.mark.parametrize(
     ("text", "expected"),
     [

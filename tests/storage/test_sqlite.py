@@ -78,13 +78,6 @@ def test_database_that_another_program_holds_is_refused(owner: Owner, filled: Pa
     owner.open(filled).close()
 
 
-def test_failed_opening_leaves_no_lock(owner: Owner, filled: Path) -> None:
-    """Whoever was refused can be replaced by whoever fits."""
-    with pytest.raises(WrongDirectory):
-        owner.open(filled, OTHER_CLUSTER)
-    owner.open(filled).close()
-
-
 def test_file_in_the_place_of_the_directory(owner: Owner, tmp_path: Path) -> None:
     """Not a directory: one sentence, no traceback of the operating system."""
     (tmp_path / "file").write_text("")

@@ -150,14 +150,6 @@ def test_release_is_repeated_until_a_majority_has_answered(world: World) -> None
     assert not [m for m in world.connect() if isinstance(m, wire.ReleaseRequest)]
 
 
-def test_grant_that_nobody_wants_any_more_is_released(world: World) -> None:
-    """The candidate left the queue; the grant crossed its message."""
-    campaign, asked = world.ask()
-    world.core.abandon(campaign, world.now)
-    assert world.sent(wire.CancelRequest)[0].request == asked.request
-    assert [type(m) for m in world.hear(granted(asked))] == [wire.ReleaseRequest]
-
-
 def test_grant_that_came_too_late_is_released_when_its_campaign_is_given_up(world: World) -> None:
     """The node serves it, and every keepalive of this session would renew it for nobody (simulator, seed 404)."""
     campaign, asked = world.ask(is_waiting=True)
@@ -178,14 +170,6 @@ def test_unknown_outcome_is_asked_for_again_under_the_same_nonce(world: World) -
     world.hear(wire.Failed(again.request, "refused", "not declared"))
     assert campaign.phase is Phase.ENDED
     assert str(world.told(Rejected)[-1].error) == "not declared"
-
-
-def test_denied_ends_a_campaign_that_does_not_wait(world: World) -> None:
-    """The hint is handed on."""
-    campaign, asked = world.ask(is_waiting=False)
-    world.hear(wire.Denied(asked.request, NAME, BOB, 4, 900))
-    assert campaign.phase is Phase.ENDED
-    assert world.told(Rejected)[-1].denied.term == 4
 
 
 def test_lost_is_believed_at_once_and_only_for_its_nonce(world: World) -> None:

@@ -46,6 +46,7 @@ def test_a_denial_ends_only_a_campaign_that_does_not_wait() -> None:
     campaign, asked = world.ask(is_waiting=False)
     world.hear(_denied(asked))
     assert world.told(Rejected) == [Rejected(campaign, _denied(asked), None)]
+    assert campaign.phase is Phase.ENDED
     campaign, asked = world.ask(is_waiting=True)
     world.hear(_denied(asked))
     assert (campaign.phase, len(world.told(Rejected))) == (Phase.WANTED, 1)
@@ -116,13 +117,17 @@ def test_h23_the_work_under_a_lost_lease_has_exactly_its_validity_to_stop() -> N
     assert campaign.due_ms(world.now) == math.inf
 
 
-def test_a_cancelled_request_is_not_answered_and_its_late_grant_is_released() -> None:
+@pytest.mark.parametrize("is_denied_first", [False, True])
+def test_a_cancelled_request_is_not_answered_and_its_late_grant_is_released(is_denied_first: bool) -> None:
     world = World()
     campaign, asked = world.ask()
     world.core.abandon(campaign, world.now)
-    world.hear(_denied(asked))
-    assert (world.told(Rejected), campaign.request) == ([], 0)
-    assert _releases(world.hear(granted(asked))) == [(NAME, ALICE.nonce)]
+    assert [cancel.request for cancel in world.sent(wire.CancelRequest)] == [asked.request]
+    if is_denied_first:
+        world.hear(_denied(asked))
+        assert (world.told(Rejected), campaign.request) == ([], 0)
+    (answer,) = world.hear(granted(asked))
+    assert _releases([answer]) == [(NAME, ALICE.nonce)]
 
 
 def test_a_request_is_answered_once() -> None:

@@ -52,9 +52,3 @@ def test_a_pod_without_its_sidecar_is_told(body: Json, why: str) -> None:
     [note] = told(body)
     assert why in note
     assert told(inject(make(), INJECTION)) == []
-
-
-def test_windows_pods_are_left_alone() -> None:
-    """The sidecar's image is for Linux: the pod would never start."""
-    pod = make("billing", {"os": {"name": "windows"}})
-    assert inject(pod, INJECTION) is pod

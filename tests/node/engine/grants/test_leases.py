@@ -8,6 +8,7 @@ from leaderlease.node.engine.grants import prepared as prepared_leases
 from leaderlease.node.engine.grants.leases import _free_in_ms
 from leaderlease.node.engine.lease.events import PrepareAllowed, ReleaseQueued
 from leaderlease.node.engine.lease.state import PendingRelease, ReleaseKind
+from leaderlease.node.engine.lease.step import RECHECK_MS
 from leaderlease.node.engine.lease.vacancy import CONSECUTIVE_GRANTS_MAX
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Holder, Value
@@ -192,7 +193,7 @@ def test_a_lock_without_an_end_is_asked_for_from_time_to_time() -> None:
     cluster.run(100)
     cluster.loses = of_kind(Accept, Chosen, SyncPage, DigestReply, target="3")
     alice.release(ALICE)
-    cluster.run(25_000)
+    cluster.run(1_000 + 2 * RECHECK_MS)
     assert [granted.term for granted in bob.got(Granted)] == [2]
 
 

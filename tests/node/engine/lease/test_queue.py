@@ -7,7 +7,6 @@ from leaderlease.node.engine.core.reads import READ_MAX_MS
 from leaderlease.node.engine.lease import queue, releases
 from leaderlease.node.engine.lease.events import ReleaseQueued
 from leaderlease.node.engine.lease.state import PendingRelease, ReleaseKind
-from leaderlease.node.engine.lease.step import RECHECK_MS
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Holder, Value
 from leaderlease.paxos.messages import Accept, Accepted, Chosen, Peeked, Prepare, Promise, Renew
@@ -345,21 +344,6 @@ def test_a_prepared_vacancy_that_another_ballot_overtook_is_dropped() -> None:
     cluster[2].client("bob").acquire(BOB)
     cluster.run(100)
     assert lease_at(cluster).prepared is None
-
-
-def test_a_lock_without_an_end_is_looked_at_again_from_time_to_time() -> None:
-    """H21: the node missed the release, and no timer of its own ends: the candidate is served all the same."""
-    cluster = Cluster()
-    alice = holding(cluster, duration_ms=None)
-    bob = cluster[2].client("bob")
-    bob.acquire(BOB, duration_ms=None)
-    cluster.run(100)
-    cluster.loses = lambda source, target, message: target == "2"
-    alice.release(ALICE)
-    cluster.run(1_000)
-    cluster.loses = nowhere
-    cluster.run(2 * RECHECK_MS)
-    assert [granted.term for granted in bob.got(Granted)] == [2]
 
 
 def test_no_peek_and_no_ballot_follows_an_answer_that_came_too_late() -> None:
