@@ -1,5 +1,6 @@
 """The operator against a real API server and a real quorum of three processes."""
 
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -339,9 +340,13 @@ def test_health_and_metrics(operator: Replica) -> None:
 
 
 def test_orderly_stop_hands_over_at_once(
-    api: ApiServer, operator: Replica, replicas: list[Replica], tmp_path: Path
+    api: ApiServer, operator: Replica, replicas: list[Replica], client: Client, tmp_path: Path
 ) -> None:
     """SIGTERM releases the operator's own lease, and ends with code 0."""
     second = start(api, replicas, tmp_path)
+    name = "leaderlease-system/operator"
+    term = client.get(name).term
     assert operator.stop() == 0
     until("the other writes", lambda: second.is_active)
+    with closing(client.watch(name, since=term)) as transitions:
+        assert next(transitions).kind == "released"

@@ -253,6 +253,7 @@ def test_definitions_are_the_source_and_are_kept(helm: Helm) -> None:
 
 def test_the_quorum_that_the_operator_applies_has_the_nodes_uuid(helm: Helm) -> None:
     """Nodes and LeaderQuorum are told the same cluster, and it is the same in every rendering."""
+    uuids = set()
     for _ in range(2):
         objects = [one for one in yaml.safe_load_all(helm.text({})) if one]
         quorum = yaml.safe_load(pick(objects, "ConfigMap", "-operator")["data"]["quorum.yaml"])
@@ -263,6 +264,8 @@ def test_the_quorum_that_the_operator_applies_has_the_nodes_uuid(helm: Helm) -> 
         assert environ["LEADERLEASE_CLUSTER"] == quorum["spec"]["clusterUID"]
         assert environ["LEADERLEASE_BOOTSTRAP"] == "true"
         assert len(quorum["spec"]["endpoints"]) == 4, "the nodes, and the Service"
+        uuids.add(environ["LEADERLEASE_CLUSTER"])
+    assert len(uuids) == 1
 
 
 @pytest.mark.parametrize(
@@ -364,9 +367,16 @@ def test_every_value_is_documented_and_known_to_the_schema() -> None:
     text = (CHART / "values.yaml").read_text()
     told = render.descriptions(text)
     templates = "".join(path.read_text() for path in (CHART / "templates").rglob("*") if path.is_file())
+    schema = json.loads((CHART / "values.schema.json").read_text())
     for path, _ in render.leaves(yaml.safe_load(text), told):
         assert path in told, f"{path} has no comment"
-        assert re.search(rf"\.{path.rpartition('.')[2]}\b|toYaml .*(Probe|retention)", templates), f"{path} is not used"
+        keys, known = path.split("."), schema
+        for key in keys:
+            assert key in known["properties"], f"{path} is not in the schema"
+            known = known["properties"][key]
+        # Templates copy probes and the retention policy as a whole.
+        used = next((key for key in keys if key.endswith(("Probe", "retention"))), keys[-1])
+        assert re.search(rf"\.{used}\b", templates), f"{path} is not used"
 
 
 def test_the_schema_is_closed_everywhere() -> None:

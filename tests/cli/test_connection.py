@@ -93,7 +93,7 @@ def test_status_of_an_unreachable_endpoint_has_the_reason(cli: Cli, quorum: Loca
     assert ran.out.count("seen by node-0") == 2
 
 
-def test_a_member_that_is_down_has_one_row(cli: Cli, quorum: LocalQuorum) -> None:
+def test_a_member_that_is_down_has_one_row() -> None:
     """Its endpoint does not answer, and the others miss it: that is the same one."""
     peer = {
         "name": "node-2",

@@ -48,7 +48,7 @@ def test_help_of_a_command_without_a_page_is_its_own(cli) -> None:
 
 def test_help_refuses_an_unknown_topic(cli) -> None:
     """It suggests the nearest page."""
-    refused(cli("help", "sidecarr"), 2, ("'sidecarr'", "sidecar"))
+    refused(cli("help", "sidcar"), 2, ("'sidcar'", "sidecar"))
 
 
 def test_every_page_that_the_program_names_exists() -> None:

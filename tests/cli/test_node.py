@@ -236,7 +236,9 @@ def test_directory_of_a_newer_format(cli: Cli, copy: Path) -> None:
     connection = sqlite3.connect(copy / DATABASE)
     connection.execute("PRAGMA user_version=9")
     connection.close()
+    before = (copy / DATABASE).read_bytes()
     refused(cli(*_node(copy)), 78, ("format 9", "1"))
+    assert (copy / DATABASE).read_bytes() == before
 
 
 def test_directory_that_is_in_use(cli: Cli, quorum: LocalQuorum) -> None:

@@ -7,17 +7,21 @@ import uuid
 from collections.abc import Callable
 from decimal import Decimal
 from fractions import Fraction
+from pathlib import Path
 from typing import Any
 
 import pytest
+import trustme
 
 import leaderlease
 from leaderlease import blocking
 from leaderlease.client.transport.credentials import Credentials
 from leaderlease.client.transport.endpoints import parse_endpoints
 from leaderlease.wire import session as wire
+from support.certificates import issue_files
 from support.fakenode import FakeNode, FakeQuorum
 from support.refusals import raises
+from support.session import BOB
 
 NAME = "shop/billing"
 UID = uuid.UUID(int=5)
@@ -148,9 +152,13 @@ async def test_an_empty_restriction_is_refused(quorum: FakeQuorum, node: FakeNod
         lambda client: client.list(UID),
     ],
 )
-async def test_a_prefix_that_no_lease_has_finds_nothing(node: FakeNode, call: Callable[[Any], Any]) -> None:
+async def test_a_prefix_that_no_lease_has_finds_nothing(
+    quorum: FakeQuorum, node: FakeNode, call: Callable[[Any], Any]
+) -> None:
+    quorum.take(NAME, BOB)
     async with leaderlease.connect(node.endpoint) as client:
         assert await call(client) == []
+        assert len(await client.list()) == 1
 
 
 @pytest.mark.parametrize("given", [["a:1\n", " b:2\r\n"], {"a:1": "near", "b:2": "far"}, "a:1," + " " * 30_000 + "b:2"],
@@ -159,7 +167,12 @@ def test_endpoints_come_from_lines_and_mappings(given: Any) -> None:
     assert parse_endpoints(given) == (("a", 1), ("b", 2))
 
 
-def test_tls_true_verifies_nodes_with_the_trust_store_of_the_system() -> None:
+def test_tls_true_verifies_nodes_with_the_trust_store_of_the_system(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    _, _, ca = issue_files(trustme.CA(), tmp_path)
+    monkeypatch.setenv("SSL_CERT_FILE", str(ca))
     context = Credentials(True).tls
     assert context is not None
     assert (context.verify_mode, context.check_hostname) == (ssl.CERT_REQUIRED, True)
+    assert ssl.PEM_cert_to_DER_cert(ca.read_text()) in context.get_ca_certs(binary_form=True)

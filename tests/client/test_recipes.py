@@ -26,6 +26,17 @@ pytestmark = pytest.mark.thorough
 ROOT = Path(__file__).parents[2]
 RECIPES = ROOT / "examples" / "python"
 PROGRAM = re.compile(r"^```python\n(.*?)^```", re.MULTILINE | re.DOTALL)
+SUBMIT_REPORTS = """
+import time
+from celery_app import client, report
+
+with client, client.acquire("shop/report", "other", duration="never"):
+    first = report.delay("first")
+    while (state := first.state) == "PENDING":
+        time.sleep(0.02)
+print(state, [first.get(timeout=60), *(report.delay(f"{n}").get(timeout=60) for n in range(3))])
+"""
+"""Submits one Celery task while another process holds the lease, and three more afterwards."""
 
 
 @pytest.fixture(scope="module")
@@ -142,11 +153,10 @@ def test_celery_tasks_run_one_after_the_other(environment: dict[str, str], tmp_p
     worker = Program("celery", tmp_path / "log")
     command = [sys.executable, "-m", "celery", "--app", "celery_app", "worker", "--concurrency", "2"]
     worker.launch(command, environment, tmp_path)
-    ask = "import celery_app as c; print([c.report.delay(f'{n}').get(timeout=60) for n in range(4)])"
     try:
-        asked = [sys.executable, "-c", ask]
+        asked = [sys.executable, "-c", SUBMIT_REPORTS]
         done = subprocess.run(asked, env=environment, cwd=tmp_path, capture_output=True, text=True, timeout=120)
-        assert done.stdout == "[1, 2, 3, 4]\n", done.stderr + worker.tail()
+        assert done.stdout == "RETRY [2, 3, 4, 5]\n", done.stderr + worker.tail()
     finally:
         assert worker.stop() == 0, worker.tail()
 

@@ -50,6 +50,7 @@ def test_hold_at_least_keeps_the_lease_after_the_command_has_exited(shell: Shell
     assert holder.is_running
 
 
-def test_hold_at_least_exits_with_the_code_of_the_command_when_its_time_is_over(shell: Shell) -> None:
-    ran = shell.run("run", "--lease", "run/over", "--hold-at-least", "0.5s", "--", "true")
-    assert ran.code == 0, ran.err
+@pytest.mark.parametrize("code", [0, 7])
+def test_hold_at_least_exits_with_the_code_of_the_command_when_its_time_is_over(shell: Shell, code: int) -> None:
+    ran = shell.run("run", "--lease", "run/over", "--hold-at-least", "0.5s", "--", "sh", "-c", f"exit {code}")
+    assert ran.code == code, ran.err

@@ -84,6 +84,7 @@ def test_a_declaration_refuses_other_identities_until_it_is_withdrawn(client: bl
     with pytest.raises(LeaseRefused):
         client.try_acquire("blocking/declared", "bob")
     assert client.withdraw("blocking/declared") == 2
+    assert client.try_acquire("blocking/declared", "bob", duration="2s")
 
 
 def test_declare_and_withdraw_accept_the_current_generation(client: blocking.Client) -> None:

@@ -97,7 +97,9 @@ def test_a_removed_directory_is_replaced(quorum: LocalQuorum, tmp_path: Path) ->
 
 def test_a_compaction_reports_what_it_dropped(quorum: LocalQuorum) -> None:
     """No vacant lease is left."""
-    assert re.match(r"vacant leases: \d+ before, 0 now; ", output(printed("cli.md", "quorum compact"))[-1])
+    with blocking.connect(quorum.endpoints) as client:
+        client.acquire("shop/once", "alice", duration="never").release()
+    assert re.match(r"vacant leases: 1 before, 0 now; ", output(printed("cli.md", "quorum compact"))[-1])
 
 
 def test_run_starts_the_command(quorum: LocalQuorum, tmp_path: Path) -> None:

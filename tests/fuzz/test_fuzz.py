@@ -61,8 +61,9 @@ def test_a_broken_property_is_found_and_printed_with_its_input(capsys: pytest.Ca
 def test_the_same_seed_makes_the_same_inputs(target: str) -> None:
     """Without atheris a failure is found again by its seed alone."""
     samples = load(target).SAMPLES
-    first, second = ([mutate(random.Random(7), samples) for _ in range(50)] for _ in range(2))
+    first, second = ([mutate(source, samples) for _ in range(50)] for source in (random.Random(7), random.Random(7)))
     assert first == second
+    assert len(set(first)) > 1
     assert all(0 < len(data) <= INPUT_BYTES_MAX for data in samples)
 
 

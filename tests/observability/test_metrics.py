@@ -97,7 +97,7 @@ def test_the_page_tells_what_the_operator_serves() -> None:
     """Its own registry, and the gauges that it reads when it is scraped."""
     metrics = Metrics()
     folder = ROOT / "operator/leaderlease/controller"
-    source = (folder / "manager.py").read_text() + (folder / "installation.py").read_text()
+    source = "".join(path.read_text() for path in folder.rglob("*.py"))
     gauges = re.findall(r'"(leaderlease_\w+)": \(', source)
     metrics.gauges(lambda: dict.fromkeys(gauges, ("", 0.0)))
     metrics.certificates([lambda: ({"leaf": 1.0, "webhook": 2.0}, False)])
@@ -135,7 +135,7 @@ def test_a_lost_member_and_its_learner_are_counted() -> None:
     assert read() == [1, 1, 0]
 
 
-def test_leases_that_are_held_have_series_first() -> None:
+def test_leases_that_are_held_have_series_first(monkeypatch: pytest.MonkeyPatch) -> None:
     """Names that were used once and withdrawn have none, however early they stand in the list."""
     cluster = Cluster(1)
     node = cluster[1]
@@ -162,6 +162,9 @@ def test_leases_that_are_held_have_series_first() -> None:
     assert 'lease="a-1"' not in text
     assert f'lease="{once.partition("/")[2]}"' in text
     assert "\nleaderlease_lease_series_dropped 0.0\n" in text
+
+    monkeypatch.setattr("leaderlease.node.metrics.LEASE_SERIES_MAX", 1)
+    assert re.findall(r'\nleaderlease_has_leader\{lease="(.*?)"', _served(node)) == ["zzz"]
 
 
 def test_a_scrape_of_many_leases_is_small() -> None:

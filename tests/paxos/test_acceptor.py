@@ -122,16 +122,23 @@ def test_a_register_begins_with_nothing() -> None:
 
 
 @pytest.mark.parametrize(
-    ("number", "expected"),
-    [(12, Renewed(7, nacked=(0,))), (42, Renewed(7, unknown=(0,))), (34, Renewed(7, nacked=(0,)))],
-    ids=["below the promise", "above the promise", "the value is another"],
+    ("number", "value", "expected"),
+    [
+        (12, VALUE, Renewed(7, nacked=(0,))),
+        (42, VALUE, Renewed(7, unknown=(0,))),
+        (34, VALUE, Renewed(7, nacked=(0,))),
+        (11, Value(1, BOB, 1_000), Renewed(7, nacked=(0,))),
+    ],
+    ids=["below the promise", "above the promise", "same counter as the promise", "the value is another"],
 )
-def test_a_renewal_of_something_else_is_refused_or_wants_the_value_r2(number: int, expected: Renewed) -> None:
+def test_a_renewal_of_something_else_is_refused_or_wants_the_value_r2(
+    number: int, value: Value, expected: Renewed
+) -> None:
     """R2: below the promise it is a refusal; above, the proposer should send the value (NEED_VALUE)."""
     acceptor = _with(KEY)
     _persist(acceptor, acceptor.handle("4", Prepare(1, KEY, ballot_of(35), ALICE.nonce), 0))
     ballot = ballot_of(number)
-    item = RenewItem(KEY, ballot.counter, digest(VALUE))
+    item = RenewItem(KEY, ballot.counter, digest(value))
     assert acceptor.renew(Renew(1, 7, ballot.member, 1, (item,)), 1) == expected
 
 

@@ -1,6 +1,7 @@
 """R7: the new term is that of the highest-ballot value seen, plus one; registers are never deleted; tokens rise."""
 
 import itertools
+import re
 
 import pytest
 
@@ -204,7 +205,8 @@ def test_a_register_that_restarts_has_the_term_of_its_disk() -> None:
     assert value is not None
     assert value.term == 9
     assert acceptor.registers[KEY].accepted > ZERO
-    assert not [name for name in dir(acceptor) if any(word in name for word in ("delete", "purge", "reset", "drop_"))]
+    removers = [name for name in dir(acceptor) if re.search("delete|purge|reset|drop(?!ped)", name)]
+    assert removers == ["drop"], "only a compaction deletes registers"
 
 
 @pytest.mark.parametrize("seen", [None, Value(7, BOB, 1_000), Value(7, None, 1_000), Value(7, ALICE, 1_000)])

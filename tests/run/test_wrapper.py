@@ -45,7 +45,6 @@ print("the worker ended with", worker.wait(), flush=True)
 """
 RSS_MAX_KIB = (36 if sys.version_info >= (3, 14) else 32) * 1024
 """The same imports take 3 to 4 MiB more under Python 3.14 than under 3.11."""
-"""The budget of what runs beside the work (architecture)."""
 
 
 # --- the plain course ----------------------------------------------------------------------------------------

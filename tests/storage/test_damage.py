@@ -74,6 +74,7 @@ def test_flipped_bit_in_the_log_loses_at_most_the_last_transaction(
     owner.store(storage, *samples)
     crashed = _crashed_copy(directory, tmp_path / "crashed")
     log = wal_of(crashed / DATABASE)
+    second_last = _written(log) - 2 * FRAME_BYTES
     randomness = random.Random(2)
     for _ in range(FLIPS):
         position, bit = randomness.randrange(_written(log)), randomness.randrange(8)
@@ -83,7 +84,9 @@ def test_flipped_bit_in_the_log_loses_at_most_the_last_transaction(
         except StorageError:
             pass
         else:
-            assert found.problems or found.records[0] in samples[-3:], f"byte {position} bit {bit}"
+            # Damage to the header of the second-last frame can hide its commit, so two transactions look like one.
+            lost_max = 2 if 0 <= position - second_last < FRAME_HEADER_BYTES else 1
+            assert found.problems or found.records[0] in samples[-1 - lost_max :], f"byte {position} bit {bit}"
         _flip(log, position, bit)
     assert read_image(crashed).records == [samples[-1]]
 

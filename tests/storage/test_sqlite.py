@@ -210,6 +210,11 @@ def test_inspection_shows_everything_and_writes_nothing(filled: Path) -> None:
     }
     assert found.checked == 45
     assert {path.name: path.read_bytes() for path in filled.iterdir()} == before
+    copy = filled.with_name("without-lock-file")
+    copy.mkdir()
+    shutil.copy(filled / DATABASE, copy)
+    assert inspect(copy).registers == found.registers
+    assert [path.name for path in copy.iterdir()] == [DATABASE]
 
 
 @pytest.mark.parametrize("is_there", [True, False], ids=["empty", "missing"])

@@ -39,8 +39,8 @@ def framed(body: bytes, version: int = 1) -> bytes:
     return struct.pack(">IBI", len(body), version, google_crc32c.value(body)) + body
 
 
-def ping_then(rest: bytes) -> bytes:
-    """Begin a body of one Ping, correct but for what follows its two fields, as if the array had one more."""
+def with_extra_field(rest: bytes) -> bytes:
+    """Return a body with one DigestRequest, whose two fields are followed by an unknown third."""
     return b"\x91\x94\xa1g\x01\x02" + rest
 
 
@@ -137,10 +137,10 @@ def test_a_flipped_bit_never_makes_a_message(bit: int) -> None:
             f"length <= {MESSAGES_PER_FRAME_MAX}",
             id="too many messages",
         ),
-        pytest.param(framed(ping_then(b"\x91" * 100_000)), "msgpack", id="deep nesting, cut"),
+        pytest.param(framed(with_extra_field(b"\x91" * 100_000)), "msgpack", id="deep nesting, cut"),
         # As deep as a frame allows: from Python 3.14 on, the size of the stack is the only limit.
-        pytest.param(framed(ping_then(b"\x91" * 1_000_000 + b"\x01")), "msgpack", id="deep nesting"),
-        pytest.param(framed(ping_then(b"\x81\x01" * 500_000 + b"\x01")), "msgpack", id="deep maps"),
+        pytest.param(framed(with_extra_field(b"\x91" * 1_000_000 + b"\x01")), "msgpack", id="deep nesting"),
+        pytest.param(framed(with_extra_field(b"\x81\x01" * 500_000 + b"\x01")), "msgpack", id="deep maps"),
     ],
 )
 def test_bad_frames_are_refused_for_good(data: bytes, what: str) -> None:
@@ -185,7 +185,7 @@ def test_the_largest_length_is_awaited() -> None:
         b"\xdd\xff\xff\xff\xff",
         renew_with(b"\xdd\xff\xff\xff\xff"),
         renew_with(b"\xdd\x00\xff\xff\xff\x93"),
-        ping_then(b"\xdf\xff\xff\xff\xff"),
+        with_extra_field(b"\xdf\xff\xff\xff\xff"),
         b"\x91\x93\xa1v\xdb\xff\xff\xff\xff",
         b"\x91\x93\xa1v\xdb\x7f\xff\xff\xff",
     ],

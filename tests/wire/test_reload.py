@@ -59,14 +59,16 @@ async def test_renewed_client_certificate_is_shown(tmp_path: Path) -> None:
     assert await dial(new, tmp_path, authority.context, require_client=True)
 
 
-def test_damaged_file_leaves_the_old_authority(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+async def test_damaged_file_leaves_the_old_authority(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     """It is said once; at the start it is refused."""
-    path = write(tmp_path / "ca.crt", trustme.CA().cert_pem.bytes())
+    old = trustme.CA()
+    path = write(tmp_path / "ca.crt", old.cert_pem.bytes())
     authority = ClientTls(None, None, path)
     write(path, b"no certificate")
     assert (authority.poll(), authority.poll()) == (False, False)
     (record,) = caplog.records
     names(record.message, f"--tls-ca {path}")
+    assert await dial(old, tmp_path, authority.context)
     with raises(ConfigError, f"--tls-ca {path}"):
         ClientTls(None, None, path)
 

@@ -235,13 +235,14 @@ def test_command_under_way_is_unknown_when_the_connection_is_lost(world: World) 
     read = world.core.ask(wire.GetRequest(0, NAME), is_repeatable=True)
     command = world.core.ask(wire.RevokeRequest(0, NAME, 1), is_repeatable=False)
     world.sent()
-    unsent = SessionCore(rho_ppm=500)
-    unsent.ask(wire.RevokeRequest(0, NAME, 1), is_repeatable=False)
     world.core.close("cut", world.now)
+    unsent = world.core.ask(wire.RevokeRequest(0, NAME, 2), is_repeatable=False)
     again = world.connect()
     assert world.told(Failure)[-1].request is command
     assert isinstance(world.told(Failure)[-1].error, OutcomeUnknown)
     assert read.message in again
+    assert unsent.message in again
+    assert command.message not in again
 
 
 def test_readings_are_bounded_and_never_later_than_the_send() -> None:

@@ -72,13 +72,14 @@ def test_r6_a_release_changes_the_copy_when_the_node_says_so(world: World) -> No
 
 def test_r6_an_answer_that_was_overtaken_extends_nothing(world: World) -> None:
     """Its changes are forgotten, so nothing tells any more whether it vouches for a lease; nor does it cost a list."""
-    world.win("a")
+    first = world.win("a")
     earlier = world.node.kept(world.keepalive(1_000))
+    world.pause(100)
     campaign = world.win("b")
     world.hear(world.node.kept(world.core._keepalives.message(world.now)))
-    before = world.left(campaign)
+    before = world.left(first, campaign)
     assert world.hear(earlier) == []
-    assert world.left(campaign) == before
+    assert world.left(first, campaign) == before
 
 
 def test_r6_a_round_that_renewed_nothing_extends_nothing(world: World) -> None:

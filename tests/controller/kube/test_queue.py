@@ -101,9 +101,10 @@ async def test_failure_comes_again_later_and_a_change_cuts_the_pause_short() -> 
     worker = asyncio.create_task(queue.work(look))
     queue.add("a")
     await settle()
-    assert len(queue) == 1
+    assert (looks, len(queue)) == (1, 1)
     queue.add("a")
     await settle()
+    assert (looks, len(queue)) == (2, 0)
     assert "a" not in queue._failures
     worker.cancel()
     queue.stop()

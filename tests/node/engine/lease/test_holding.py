@@ -131,7 +131,9 @@ def test_a_keepalive_does_not_extend_the_time_of_a_take_over_that_another_began_
     cluster.run(10)
     tenure = lease_at(cluster).tenure
     assert tenure is not None
-    cluster.run(900)
+    cluster.run(400)
+    alice.keepalive()
+    cluster.run(500)
     later = lease_at(cluster).tenure
     assert later is not None
     assert later.reacquire_until_ms == tenure.reacquire_until_ms

@@ -9,7 +9,7 @@ from leaderlease.node.engine.lease.events import ReleaseQueued
 from leaderlease.node.engine.lease.state import PendingRelease, ReleaseKind
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Holder, Value
-from leaderlease.paxos.messages import Accept, Accepted, Chosen, Peeked, Prepare, Promise, Renew
+from leaderlease.paxos.messages import Accept, Accepted, Chosen, Peek, Peeked, Prepare, Promise, Renew
 from leaderlease.wire.session import CancelRequest, Denied, Failed, Granted, LeaseConfirmed, Lost
 from support.core import ALICE, BOB, CHARLIE
 from support.nodes import (
@@ -355,9 +355,11 @@ def test_no_peek_and_no_ballot_follows_an_answer_that_came_too_late() -> None:
     bob.acquire(BOB, is_waiting=False)
     cluster.run(READ_MAX_MS)
     assert [type(answer) for answer in bob.inbox] == [Failed]
+    sent = Traffic(cluster, of_kind(Peek, Prepare, source="2"))
     cluster.let_through()
     cluster.run(10)
     assert [type(answer) for answer in bob.inbox] == [Failed]
+    assert sent.messages == []
 
 
 def test_a_candidate_that_is_tried_for_is_answered_by_that_attempt_alone() -> None:

@@ -1,5 +1,6 @@
 """Catch-up (``node/engine/members/catchup.py``): a member that was away copies what the others accepted."""
 
+from itertools import pairwise
 from typing import Any
 
 import pytest
@@ -192,3 +193,12 @@ def test_a_member_is_caught_up_with_a_peer_that_keeps_changing() -> None:
         request = dict(zip(sent.targets, sent.messages, strict=True))[peer]
         cluster[3].driver.on_message(peer, SyncPage(request.request, (), "", cursor, last))
     assert cluster[3].catchup.is_caught_up()
+
+
+def test_pause_between_copies_doubles_up_to_a_limit_while_digests_differ() -> None:
+    cluster = Cluster()
+    requests = Traffic(cluster, of_kind(SyncRequest, source="3", target="1"))
+    cluster[1].driver.acceptor.digest ^= 1
+    cluster.run(3 * catchup.MISMATCHES_MAX * DIGEST_PERIOD_MS)
+    pauses = [(later - earlier) // DIGEST_PERIOD_MS for earlier, later in pairwise([0, *requests.times_ms])]
+    assert pauses == [2, 4, 8, 16, 32, 64, 128, 256, 256]
