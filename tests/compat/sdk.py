@@ -120,9 +120,6 @@ def _arguments_lost(old: list[list[str]], new: list[list[str]], where: str) -> P
         if (name, kind) == ("how", "VAR_KEYWORD"):
             # A later version may name these arguments. test_members.py passes each of them.
             continue
-        if (name, kind) == ("options", "VAR_KEYWORD") and where == "leaderlease.blocking.Client.__init__":
-            # These were passed to the async client. test_sdk_names.py compares the two constructors.
-            continue
         if name not in new_names:
             if kind in POSITIONAL or not takes_any_keyword:
                 yield argument, "is gone"

@@ -11,6 +11,7 @@ import leaderlease
 from compat import sdk
 from compat.promises import PROMISES
 from leaderlease import blocking
+from leaderlease.client.blocking.client import ClientOptions
 
 pytestmark = pytest.mark.compat
 
@@ -47,7 +48,7 @@ def test_the_package_has_a_version() -> None:
 
 
 def test_blocking_client_takes_the_arguments_of_the_async_client() -> None:
-    assert inspect.signature(blocking.Client) == inspect.signature(leaderlease.Client)
+    assert ["endpoints", *ClientOptions.__annotations__] == list(inspect.signature(leaderlease.Client).parameters)
 
 
 @pytest.mark.parametrize("module", MODULES.values(), ids=list(MODULES))

@@ -14,7 +14,7 @@ from concurrent.futures import CancelledError
 from contextlib import suppress
 from functools import partial
 from types import TracebackType
-from typing import Any, Final, Self, TypeVar
+from typing import Any, Final, Self, TypedDict, TypeVar, Unpack
 
 from leaderlease.background.relay import log_later
 from leaderlease.background.worker import Worker
@@ -36,35 +36,25 @@ STOP_TIMEOUT_S: Final = 5.0
 """How long ``close`` waits for the thread. The thread is a daemon, so it never keeps the process alive."""
 
 
+class ClientOptions(TypedDict, total=False):
+    """The keyword arguments of :class:`leaderlease.Client`, which defines their defaults."""
+
+    tls: sdk.Tls
+    token: sdk.Token
+    name: str | None
+    spread: bool
+    wait: float
+    timeout: float | None
+    pod_uid: str | None
+    priority: int
+    since: float
+
+
 class Client:
     """The same as :class:`leaderlease.Client`, with blocking calls; see :func:`connect`. Any thread may call it."""
 
-    def __init__(
-        self,
-        endpoints: str | Sequence[str] | None = None,
-        *,
-        tls: sdk.Tls = None,
-        token: sdk.Token = "",
-        name: str | None = "",
-        spread: bool = False,
-        wait: float = 0.0,
-        timeout: float | None = sdk.TIMEOUT_S,
-        pod_uid: str | None = "",
-        priority: int = 0,
-        since: float = 0.0,
-    ) -> None:
-        self._inner = sdk.Client(
-            endpoints,
-            tls=tls,
-            token=token,
-            name=name,
-            spread=spread,
-            wait=wait,
-            timeout=timeout,
-            pod_uid=pod_uid,
-            priority=priority,
-            since=since,
-        )
+    def __init__(self, endpoints: str | Sequence[str] | None = None, **options: Unpack[ClientOptions]) -> None:
+        self._inner = sdk.Client(endpoints, **options)
         self._loop: asyncio.AbstractEventLoop | None = None
         self._thread: threading.Thread | None = None
         self._process = os.getpid()
