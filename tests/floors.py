@@ -10,8 +10,10 @@ PROJECT = Path(__file__).parents[1] / "pyproject.toml"
 def floors() -> list[str]:
     """Return ``name==version`` for what users install; tools for development are not held back."""
     project = tomllib.loads(PROJECT.read_text())["project"]
-    found = [re.match(r"([\w.-]+)(?:\[\w+\])?>=([\d.]+)", one) for one in
-             (*project["dependencies"], *project["optional-dependencies"]["operator"])]  # fmt: skip
+    found = [
+        re.match(r"([\w.-]+)(?:\[\w+\])?>=([\d.]+)", one)
+        for one in (*project["dependencies"], *project["optional-dependencies"]["operator"])
+    ]
     return [f"{one[1]}=={one[2]}" for one in found if one]
 
 

@@ -384,8 +384,7 @@ def test_guaranteed_pod_is_told_how_to_keep_its_class(api: ApiServer, shop: str)
 
 def test_best_effort_pod_gets_a_sidecar_that_does_not_starve(api: ApiServer, shop: str) -> None:
     assert outcome(create(api, shop, pod())) == (DEFAULT, "Burstable", "")
-    zeros = {"resources_requests_cpu": "0", "resources_limits_memory": "0"}
-    assert outcome(create(api, shop, pod(**zeros)))[1] == "BestEffort"
+    assert outcome(create(api, shop, pod(resources_requests_cpu="0", resources_limits_memory="0")))[1] == "BestEffort"
 
 
 @pytest.mark.parametrize(

@@ -132,8 +132,10 @@ async def server(api: ApiServer) -> AsyncIterator[Server]:
 def placed(seen: Observed, world: World) -> Observed:
     """Create the LeaderLease and the pods of an observation; return it with what the API server made of them."""
     body = world.apply(**{"quorum": "default", **seen.body["spec"]})
-    about = {"namespace": world.namespace, "version": ""}
-    pods = tuple(msgspec.structs.replace(one, uid=world.pod(one.name, "10.0.0.10"), **about) for one in seen.pods)
+    pods = tuple(
+        msgspec.structs.replace(one, uid=world.pod(one.name, "10.0.0.10"), namespace=world.namespace, version="")
+        for one in seen.pods
+    )
     leads = seen.holder_pod.name if seen.holder_pod is not None else ""
     holder_pod = next((one for one in pods if one.name == leads), None)
     return msgspec.structs.replace(seen, body=body, spec=lease_spec(body), pods=pods, holder_pod=holder_pod)

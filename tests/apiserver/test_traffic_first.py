@@ -40,8 +40,10 @@ def test_endpoints_of_all_leases_go_first(
             until("all are served again", lambda: addresses(world) == ["10.0.0.11"] * MOVED)
             moved = time.monotonic()
             until("all is told", lambda: "queue_depth 0.0" in operator.http("/metrics"))
-            print(f"{MOVED} leases: granted within {granted - began:.1f} s, served after {moved - granted:.1f} s more, "
-                  f"told after {time.monotonic() - granted:.1f} s")  # fmt: skip
+            print(
+                f"{MOVED} leases: granted within {granted - began:.1f} s, served after {moved - granted:.1f} s more, "
+                f"told after {time.monotonic() - granted:.1f} s"
+            )
             paths = [path for _, path, _ in operator.writes(api, since) if f"/{world.namespace}/" in path]
             last = max(i for i, path in enumerate(paths) if "/endpointslices/" in path)
             told = [path for path in paths[:last] if "/endpointslices/" not in path]

@@ -14,8 +14,7 @@ pytestmark = pytest.mark.chart
 def test_the_oldest_kubernetes_gets_no_field_that_it_does_not_know(helm: Helm) -> None:
     """Selectable fields came with 1.30; strict clients refuse unknown ones."""
     for version, is_there in (("1.29.0", False), ("1.30.0", True), ("v1.29.9-eks-1234567", False)):
-        where = ("--namespace", NAMESPACE, "--kube-version", version)
-        found = helm.run("template", "leaderlease", str(CHART), *where)
+        found = helm.run("template", "leaderlease", str(CHART), "--namespace", NAMESPACE, "--kube-version", version)
         assert found.returncode == 0, found.stderr
         objects = [one for one in yaml.safe_load_all(found.stdout) if one]
         [definition] = pick(objects, "CustomResourceDefinition", "leaderleases.leaderlease.dev")["spec"]["versions"]

@@ -129,9 +129,19 @@ def test_status_without_a_majority_fails(cli: Cli, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    "command", [["get"], ["get", "a/b"], ["get", "-w"], ["verify", "a/b", "1"], ["declare", "a/b"], ["withdraw", "a/b"],
-                ["transfer", "a/b"], ["release", "a/b", "--revoke", "--term", "1"], ["status"]]
-)  # fmt: skip
+    "command",
+    [
+        ["get"],
+        ["get", "a/b"],
+        ["get", "-w"],
+        ["verify", "a/b", "1"],
+        ["declare", "a/b"],
+        ["withdraw", "a/b"],
+        ["transfer", "a/b"],
+        ["release", "a/b", "--revoke", "--term", "1"],
+        ["status"],
+    ],
+)
 def test_no_endpoint_answers(cli: Cli, command: list[str]) -> None:
     """Which endpoints, why, and what to look at; the same for every command."""
     ran = cli(*command, "--endpoints", f"{NOBODY},no.such.host.invalid", "--timeout", "2")

@@ -12,10 +12,18 @@ from leaderlease.cli.declarations import REQUESTS_MAX
 from support.commands import Cli
 
 EVERYTHING: dict[str, Any] = {
-    "duration": "90s", "lock_delay": "1500ms", "identities": ["Doe, Jane", "no", "1e3", "\u00e4: b"], "mode": "Paused",
-    "service_accounts": ["billing"], "pods": [], "source": "kubernetes", "renew_deadline": "1m", "retry_period": "10s",
-    "preference": "Priority", "no_failback": "87600h",
-}  # fmt: skip
+    "duration": "90s",
+    "lock_delay": "1500ms",
+    "identities": ["Doe, Jane", "no", "1e3", "\u00e4: b"],
+    "mode": "Paused",
+    "service_accounts": ["billing"],
+    "pods": [],
+    "source": "kubernetes",
+    "renew_deadline": "1m",
+    "retry_period": "10s",
+    "preference": "Priority",
+    "no_failback": "87600h",
+}
 GOOD = {"name": "refused/good", "duration_ms": 1_000}
 
 

@@ -35,11 +35,24 @@ def voter(disk: str, of: Configuration, *, works: bool = True, origin: str = ORI
     name, total = disk.lower(), len(of.members)
     healthy = total if works else 1
     status = NodeStatus(
-        request=0, name=name, member=disk, cluster=of.cluster, incarnation=1, epoch=of.epoch, version="",
-        ballot_highest=0, fsync_p99_ms=0.0, leases_held=0, sessions=0, members_total=total, members_healthy=healthy,
-        can_lose=healthy - total // 2 - 1, is_quorum_available=works, era=of.era,
+        request=0,
+        name=name,
+        member=disk,
+        cluster=of.cluster,
+        incarnation=1,
+        epoch=of.epoch,
+        version="",
+        ballot_highest=0,
+        fsync_p99_ms=0.0,
+        leases_held=0,
+        sessions=0,
+        members_total=total,
+        members_healthy=healthy,
+        can_lose=healthy - total // 2 - 1,
+        is_quorum_available=works,
+        era=of.era,
         peers=tuple((one.name, one.uuid, works, 0.0) for one in of.members if one.uuid != disk),
-    )  # fmt: skip
+    )
     return Seen(f"{disk}:7400", status, Standing(name, "", disk, VOTING, origin, of, True, mark=of.era, **standing))
 
 
@@ -71,12 +84,14 @@ def test_two_quorums_with_one_uuid_fail_the_status(nodes: list[Seen]) -> None:
         pytest.param([voter("a", founded("a")), voter("b", changed(founded("a"), "b"))], id="the only member moves"),
         pytest.param([voter("a", founded("abc")), voter("b", GROWN)], id="a member is behind"),
         pytest.param([voter("x", founded("xyz"), works=False), voter("b", GROWN)], id="a removed member is behind"),
-        pytest.param([waiter("a", STOPPED, configuration=founded("abc"), mark=1), voter("A", founded("ABC", 1))],
-                     id="a node of the old era has stopped"),
+        pytest.param(
+            [waiter("a", STOPPED, configuration=founded("abc"), mark=1), voter("A", founded("ABC", 1))],
+            id="a node of the old era has stopped",
+        ),
         pytest.param([voter("a", founded("abc")), waiter("B", era=1)], id="a node only asks for the next era"),
         pytest.param([voter("a", founded("abc")), waiter("x", origin=OTHER, mark=3)], id="another cluster's mark"),
     ],
-)  # fmt: skip
+)
 def test_one_history_is_not_reported_as_two(nodes: list[Seen]) -> None:
     assert second_quorum(nodes) == ""
 

@@ -145,5 +145,6 @@ def test_a_number_where_a_text_belongs_is_named(run_inject: Cli) -> None:
         run_inject(
             "kind: Pod\nmetadata: {annotations: {leaderlease.dev/port: 5050}}\nspec: {containers: [{name: a}]}\n"
         ),
-        *(2, ("leaderlease.dev/port", "5050", "quotes")),
+        2,
+        ("leaderlease.dev/port", "5050", "quotes"),
     )

@@ -93,9 +93,12 @@ def test_full_disk_behind_standard_output_is_one_sentence() -> None:
     """The output is lost, so the command must not end with 0."""
     with Path("/dev/full").open("w") as full:
         ran = subprocess.run(
-            [sys.executable, "-m", "leaderlease", "version"], stdout=full, stderr=subprocess.PIPE, text=True,
+            [sys.executable, "-m", "leaderlease", "version"],
+            stdout=full,
+            stderr=subprocess.PIPE,
+            text=True,
             timeout=PATIENCE_S,
-        )  # fmt: skip
+        )
     assert ran.returncode == 74
     assert is_one_sentence(ran.stderr), ran.stderr
     assert "No space left" in ran.stderr
@@ -107,8 +110,10 @@ def test_a_terminal_without_unicode_ends_no_command(endpoints: str, output: str)
     with leaderlease.blocking.connect(endpoints) as client, client.acquire("latin/one", "日本é", duration="2s"):
         ran = subprocess.run(
             [sys.executable, "-m", "leaderlease", "get", "latin/one", "-o", output, "--endpoints", endpoints],
-            env={**os.environ, "PYTHONIOENCODING": "latin-1"}, capture_output=True, timeout=PATIENCE_S,
-        )  # fmt: skip
+            env={**os.environ, "PYTHONIOENCODING": "latin-1"},
+            capture_output=True,
+            timeout=PATIENCE_S,
+        )
     assert ran.returncode == 0, ran.stderr
     shown = "日本é".encode() if output != "table" else rb"\u65e5\u672c" + "é".encode("latin-1")
     assert shown in ran.stdout

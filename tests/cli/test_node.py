@@ -266,8 +266,11 @@ def test_directory_that_is_read_only(copy: Path) -> None:
         path.chmod(0o500 if path.is_dir() else 0o400)
     ran = subprocess.run(
         [sys.executable, "-m", "leaderlease", *_node(copy)],
-        capture_output=True, text=True, timeout=PATIENCE_S, preexec_fn=as_everybody,
-    )  # fmt: skip
+        capture_output=True,
+        text=True,
+        timeout=PATIENCE_S,
+        preexec_fn=as_everybody,
+    )
     copy.chmod(0o700)
     refused(Ran(ran.returncode, ran.stdout, ran.stderr), 74, (str(copy), "read-write"))
 

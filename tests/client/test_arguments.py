@@ -21,13 +21,35 @@ HELD = "shop/billing"
 NAME = "shop/carts"
 
 VALID: dict[str, Any] = {
-    "after": None, "audience": "leaderlease", "duration": "3s", "has_ended": False, "identities": ["alice"],
-    "identity": "alice", "issuer": "https://a",
-    "jwks": b"{}", "lease": NAME, "lock_delay": 0, "mode": "Active", "name": NAME, "no_failback": 0, "nonce": "c" * 32,
-    "pods": None, "preference": "None", "prefix": "shop/", "renew_deadline": 0, "retry_period": 0,
-    "service_accounts": [], "since": 0, "source": "", "successor": "", "term": 1, "timeout": 1.0,
-    "unready": [], "ready": True, "remaining": lambda: 1.0,
-}  # fmt: skip
+    "after": None,
+    "audience": "leaderlease",
+    "duration": "3s",
+    "has_ended": False,
+    "identities": ["alice"],
+    "identity": "alice",
+    "issuer": "https://a",
+    "jwks": b"{}",
+    "lease": NAME,
+    "lock_delay": 0,
+    "mode": "Active",
+    "name": NAME,
+    "no_failback": 0,
+    "nonce": "c" * 32,
+    "pods": None,
+    "preference": "None",
+    "prefix": "shop/",
+    "renew_deadline": 0,
+    "retry_period": 0,
+    "service_accounts": [],
+    "since": 0,
+    "source": "",
+    "successor": "",
+    "term": 1,
+    "timeout": 1.0,
+    "unready": [],
+    "ready": True,
+    "remaining": lambda: 1.0,
+}
 """An argument that works, for each name of one."""
 CALLS = sorted(
     name

@@ -161,8 +161,11 @@ async def test_a_prefix_that_no_lease_has_finds_nothing(
         assert len(await client.list()) == 1
 
 
-@pytest.mark.parametrize("given", [["a:1\n", " b:2\r\n"], {"a:1": "near", "b:2": "far"}, "a:1," + " " * 30_000 + "b:2"],
-                         ids=["lines", "mapping", "blanks"])  # fmt: skip
+@pytest.mark.parametrize(
+    "given",
+    [["a:1\n", " b:2\r\n"], {"a:1": "near", "b:2": "far"}, "a:1," + " " * 30_000 + "b:2"],
+    ids=["lines", "mapping", "blanks"],
+)
 def test_endpoints_come_from_lines_and_mappings(given: Any) -> None:
     assert parse_endpoints(given) == (("a", 1), ("b", 2))
 

@@ -81,7 +81,9 @@ async def test_blocking_elect_tells_who_leads(node: FakeNode) -> None:
         seen: list[tuple[str, int]] = []
         with blocking.connect(node.endpoint) as client:
             blocking.elect(
-                *(client, NAME, "alice"),
+                client,
+                NAME,
+                "alice",
                 on_started=lambda lease: seen.append(told.get(timeout=30)),
                 on_new_leader=lambda identity, term: told.put((identity, term)),
             )

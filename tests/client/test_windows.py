@@ -35,7 +35,8 @@ with blocking.connect(sys.argv[1]) as client, client.lead("shop/billing", "alice
 async def test_the_sdk_needs_nothing_that_only_posix_has(quorum: FakeQuorum) -> None:
     """Both kinds of client lead, and their clocks count."""
     node = await quorum.node()
-    command = (sys.executable, "-c", PROGRAM, node.endpoint)
-    process = await asyncio.create_subprocess_exec(*command, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+    process = await asyncio.create_subprocess_exec(
+        sys.executable, "-c", PROGRAM, node.endpoint, stdout=subprocess.PIPE, stderr=subprocess.PIPE
+    )
     out, errors = await process.communicate()
     assert (out.decode().strip(), errors.decode()) == ("led under term 2", "")

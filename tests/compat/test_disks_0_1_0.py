@@ -96,8 +96,9 @@ class TestWithoutChanges:
 
     def test_a_sidecar_continues_its_term_from_its_state_directory(self, client: blocking.Client, disks: Path) -> None:
         with Shell(disks, ENDPOINTS) as shell:
-            flags = ("--namespace", "locks", "--lease", "sidecar", "--duration", "never")
-            sidecar = shell.sidecar("pod-0", *flags, state=disks / "state")
+            sidecar = shell.sidecar(
+                "pod-0", "--namespace", "locks", "--lease", "sidecar", "--duration", "never", state=disks / "state"
+            )
             assert sidecar.until_leader()["term"] == HOLDERS["locks/sidecar"]["term"]
 
 

@@ -90,8 +90,10 @@ def test_postgresql_refuses_former_leaders(postgres: list[str]) -> None:
     for program, first_row in ((block("fencing.md", "python", "sqlite3"), "0, 0"), (service, "1, '0', 0")):
         ask(f"{_constant(program, 'CREATE')}; INSERT INTO till VALUES ({first_row})")
         write = _constant(program, "(?s).*UPDATE") + " RETURNING term"
-        answers = [ask(re.sub(r"\?|:term", str(term), re.sub(r"(?<=amount = )\?|:amount", "'1'", write)))
-                   for term, _ in WRITERS]  # fmt: skip
+        answers = [
+            ask(re.sub(r"\?|:term", str(term), re.sub(r"(?<=amount = )\?|:amount", "'1'", write)))
+            for term, _ in WRITERS
+        ]
         assert answers == [str(term) if may else "" for term, may in WRITERS]
         ask("DROP TABLE till")
 

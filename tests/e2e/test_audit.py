@@ -177,9 +177,8 @@ def writer() -> str:
 
 def leave_record() -> None:
     """Store the record of an earlier release of the second quorum, so that the operator checks its host."""
-    names = {"origin": str(uuid.uuid4()), "quorum": SECOND, "nodes": "earlier/node"}
     record = Record(founded=0, members=(Member("node-0", "disk", kube.nodes()[0]),))
-    empty = plan_store(None, record, **names)
+    empty = plan_store(None, record, origin=str(uuid.uuid4()), quorum=SECOND, nodes="earlier/node")
     assert isinstance(empty, Apply)
     kube.apply(empty.body)
     text = msgspec.json.encode(record).decode()

@@ -89,8 +89,14 @@ def test_ordered_stateful_set(work: Work) -> None:
 def test_stateful_set_ready_only_as_leader(work: Work) -> None:
     """All pods exist, and the lease moves when the leader is deleted."""
     work.declare()
-    options = {"podManagementPolicy": "Parallel", "updateStrategy": {"type": "OnDelete"}}
-    work.apply(work.template(readinessProbe=AS_LEADER), 3, "StatefulSet", serviceName="app", **options)
+    work.apply(
+        work.template(readinessProbe=AS_LEADER),
+        3,
+        "StatefulSet",
+        serviceName="app",
+        podManagementPolicy="Parallel",
+        updateStrategy={"type": "OnDelete"},
+    )
     job = work.next_job()
     kube.until("three pods run", lambda: [pod["status"]["phase"] for pod in work.pods()] == ["Running"] * 3)
     work.kubectl("delete", "pod", job.pod, "--wait=false")

@@ -26,8 +26,9 @@ def counts() -> tuple[int, int]:
 
 def test_atomic_upgrade_to_a_missing_image_fails_and_rolls_back() -> None:
     before = pod_uids()
-    options = ("--atomic", "--timeout=60s", "--set=images.agent.tag=missing")
-    printed = kube.run("helm", *kube.UPGRADE, *WHERE, *options, is_checked=False)
+    printed = kube.run(
+        "helm", *kube.UPGRADE, *WHERE, "--atomic", "--timeout=60s", "--set=images.agent.tag=missing", is_checked=False
+    )
     assert "has been rolled back" in printed, printed
     assert counts() == (3, 3)
     assert pod_uids()[:2] == before[:2]

@@ -30,10 +30,23 @@ from leaderlease.sidecar.config import SidecarConfig
 
 ALLOWED = frozenset({100, 200, 202, 400, 403, 404, 405, 408, 409, 413, 414, 417, 431, 501, 503, 505})
 PATHS = (
-    "/", "/leader", "/v1/leases", "/v1/leases/first", "/v1/leases/first/verify", "/v1/leases/first/release",
-    "/v1/leases/first/step-down", "/v1/leases/first/transfer", "/v1/leases/none", "/v1/events", "/livez", "/readyz",
-    "/metrics", "/v1", "/v1/leases/first/", "/v1/leases/first/verify/x",
-)  # fmt: skip
+    "/",
+    "/leader",
+    "/v1/leases",
+    "/v1/leases/first",
+    "/v1/leases/first/verify",
+    "/v1/leases/first/release",
+    "/v1/leases/first/step-down",
+    "/v1/leases/first/transfer",
+    "/v1/leases/none",
+    "/v1/events",
+    "/livez",
+    "/readyz",
+    "/metrics",
+    "/v1",
+    "/v1/leases/first/",
+    "/v1/leases/first/verify/x",
+)
 BODIES = (b"", b"{}", b'{"successor": "pod-b"}', b'{"successor": 3}', b"[]", b"\xff", b'{"other": 1}', b"   ")
 QUERIES = ("", "term=1", "term=0", "term=9999999999999999", "lease=first", "lease=x", "successor=pod-b", "term=\u0661")
 
@@ -57,9 +70,11 @@ class Served(World):
 
     async def _sidecar(self) -> int:
         config = SidecarConfig(
-            leases=("shop/first",), identity="pod-a", endpoints=f"127.0.0.1:{self.client_port}",
+            leases=("shop/first",),
+            identity="pod-a",
+            endpoints=f"127.0.0.1:{self.client_port}",
             listen=Endpoint("127.0.0.1", 0),
-        )  # fmt: skip
+        )
         self.sidecar = Sidecar(config)
         self._running = asyncio.get_running_loop().create_task(self.sidecar.run())
         # No event tells of both.

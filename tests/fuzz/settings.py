@@ -94,11 +94,16 @@ metadata: {name: default, labels: {leaderlease.dev/operator: x}}
 spec: {endpoints: ["a:7400"], replicas: 3}
 """
 LEASE = {
-    "quorum": "default", "leaseDuration": "3s", "renewDeadline": "2s", "retryPeriod": "500ms", "lockDelay": "0s",
-    "mode": "Active", "candidates": {"podSelector": {"matchLabels": {"a": "b"}}, "serviceAccountNames": ["x"]},
+    "quorum": "default",
+    "leaseDuration": "3s",
+    "renewDeadline": "2s",
+    "retryPeriod": "500ms",
+    "lockDelay": "0s",
+    "mode": "Active",
+    "candidates": {"podSelector": {"matchLabels": {"a": "b"}}, "serviceAccountNames": ["x"]},
     "preference": {"policy": "Priority", "noFailback": "1m"},
     "leaderService": {"name": "s", "ports": [{"name": "p", "port": 80, "targetPort": 8080}]},
-}  # fmt: skip
+}
 JWKS = b'{"keys": [{"kty": "RSA", "kid": "1", "n": "sXch", "e": "AQAB"}, {"kty": "EC", "kid": "2", "crv": "P-256"}]}'
 TEXTS = (
     "1m30s", "0.5h", "750ms", "never", "3", "9" * 400 + "s", "shop/billing", "127.0.0.1:7400", "[::1]:7400",

@@ -71,7 +71,11 @@ def test_an_input_that_has_run_out_reads_as_zero() -> None:
     """So every input is an input, and a shorter one is a simpler one."""
     source = Source(b"\x03")
     assert (source.whole(1, 10), source.whole(5, 9), source.take(4), source.text(3), source.chance(2)) == (
-        4, 5, b"", "", False,
-    )  # fmt: skip
+        4,
+        5,
+        b"",
+        "",
+        False,
+    )
     assert Source(b"").cuts(b"abc") == [b"abc"]
     assert b"".join(Source(bytes(range(40))).cuts(b"abcdefgh")) == b"abcdefgh"

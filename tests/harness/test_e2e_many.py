@@ -32,7 +32,10 @@ def test_holder_that_had_to_stop_lost_it(tmp_path: Path) -> None:
     """Renewals that come after its stop change nothing."""
     write(
         tmp_path,
-        *("a", (0, "believe", "n1", 3_000), (2_000, "unbelieve", "n1", 2_000), (2_100, "renewed", "n1", 5_000)),
+        "a",
+        (0, "believe", "n1", 3_000),
+        (2_000, "unbelieve", "n1", 2_000),
+        (2_100, "renewed", "n1", 5_000),
     )
     write(tmp_path, "b", (3_000, "believe", "n2", 9_000), (8_000, "renewed", "n2", 12_000))
     assert gaps(tmp_path, 0, 8_000) == [Gap(1_000, True)]

@@ -96,9 +96,17 @@ async def test_a_silent_handshake_ends_as_soon_as_a_silent_hello(
         blob.write_to_path(str(tmp_path / name))
     client = f"127.0.0.1:{free_ports(1)[0]}"
     node = Node(
-        NodeConfig(name="a", data=tmp_path / "data", peers=(("a", "127.0.0.1:0"),), cluster=CLUSTER, bootstrap=True,
-                   listen_client=client, listen_peer="127.0.0.1:0", **{name: tmp_path / name for name in files})
-    )  # fmt: skip
+        NodeConfig(
+            name="a",
+            data=tmp_path / "data",
+            peers=(("a", "127.0.0.1:0"),),
+            cluster=CLUSTER,
+            bootstrap=True,
+            listen_client=client,
+            listen_peer="127.0.0.1:0",
+            **{name: tmp_path / name for name in files},
+        )
+    )
     try:
         await node.start()
         reader, writer = await asyncio.open_connection(*client.split(":"))

@@ -69,9 +69,15 @@ async def test_not_ready_before_clients_are_served(tmp_path: Path, monkeypatch: 
     (port,) = free_ports(1)
     address = f"127.0.0.1:{port}"
     alone = NodeConfig(
-        name="a", data=tmp_path, peers=(("a", "127.0.0.1:0"),), cluster=str(uuid.uuid4()), bootstrap=True,
-        listen_client="127.0.0.1:0", listen_peer="127.0.0.1:0", listen_http=address,
-    )  # fmt: skip
+        name="a",
+        data=tmp_path,
+        peers=(("a", "127.0.0.1:0"),),
+        cluster=str(uuid.uuid4()),
+        bootstrap=True,
+        listen_client="127.0.0.1:0",
+        listen_peer="127.0.0.1:0",
+        listen_http=address,
+    )
     node = Node(alone)
     web = Web(node)
     early: list[str] = []
@@ -100,8 +106,10 @@ def test_the_quorum_is_described_by_names_and_not_by_positions(quorum: LocalQuor
     assert (found["members_total"], found["members_healthy"], found["can_lose"], found["epoch"]) == (3, 3, 1, 1)
     assert found["is_quorum_available"] is True
     assert sorted(peer["name"] for peer in found["peers"]) == ["node-1", "node-2"]
-    assert all(peer["is_reachable"] and set(peer) == {"name", "member", "is_reachable", "round_trip_ms"}
-               for peer in found["peers"])  # fmt: skip
+    assert all(
+        peer["is_reachable"] and set(peer) == {"name", "member", "is_reachable", "round_trip_ms"}
+        for peer in found["peers"]
+    )
 
 
 async def test_leases_are_shown_without_what_only_their_holder_may_know(quorum: LocalQuorum) -> None:
@@ -110,8 +118,11 @@ async def test_leases_are_shown_without_what_only_their_holder_may_know(quorum: 
         status, body = fetch(quorum, "/v1/leases/shop/billing")
         one = json.loads(body)
         assert (status, one["state"], one["term"], one["holder"]) == (
-            200, "held", lease.term, {"name": "alice", "pod_uid": ""},
-        )  # fmt: skip
+            200,
+            "held",
+            lease.term,
+            {"name": "alice", "pod_uid": ""},
+        )
         listed = read(quorum, "/v1/leases?prefix=shop/")
         assert [item["name"] for item in listed["items"]] == ["shop/billing"]
         assert lease.nonce not in body + json.dumps(listed) + fetch(quorum, "/metrics")[1]

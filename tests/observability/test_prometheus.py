@@ -106,9 +106,7 @@ def test_the_dashboard_is_whole() -> None:
     taken: set[tuple[int, int]] = set()
     for panel in whole["panels"]:
         place = panel["gridPos"]
-        cells = {
-            (place["x"] + i, place["y"] + j) for i in range(place["w"]) for j in range(place["h"])
-        }  # fmt: skip
+        cells = {(place["x"] + i, place["y"] + j) for i in range(place["w"]) for j in range(place["h"])}
         assert not cells & taken, panel["title"]
         assert max(x for x, _ in cells) < 24, panel["title"]
         taken |= cells

@@ -282,8 +282,17 @@ class Observer(threading.Thread):
     def _note(self, began_ms: float, found: LeaseInfo | None) -> None:
         if found is None or found.state != "held" or found.holder is None:
             return
-        what = (facts.Kind.CHOSEN, found.name, found.holder.nonce, found.term)
-        self.events.append(Event(boot_ms(), *what, node=self._node.name, began_ms=began_ms))
+        self.events.append(
+            Event(
+                at_ms=boot_ms(),
+                kind=facts.Kind.CHOSEN,
+                lease=found.name,
+                nonce=found.holder.nonce,
+                term=found.term,
+                node=self._node.name,
+                began_ms=began_ms,
+            )
+        )
         if (found.name, found.term) not in self._seen:
             self._seen.add((found.name, found.term))
             self._field.off += abs(found.acquired_at_ms - time.time() * 1000) > OFF_MS

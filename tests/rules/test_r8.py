@@ -145,8 +145,16 @@ def _config(*, is_bootstrap: bool = True) -> NodeConfig:
 
 def _hello(uuid: str, **changes: Any) -> Hello:
     name = NAMES.get(uuid, uuid)
-    hello = Hello("peer", PROTOCOL_MIN, PROTOCOL_MAX, member=uuid, incarnation=1, boot_nonce=f"{uuid}/1", name=name,
-                  address=f"{name}:7401")  # fmt: skip
+    hello = Hello(
+        "peer",
+        PROTOCOL_MIN,
+        PROTOCOL_MAX,
+        member=uuid,
+        incarnation=1,
+        boot_nonce=f"{uuid}/1",
+        name=name,
+        address=f"{name}:7401",
+    )
     return msgspec.structs.replace(hello, **changes)
 
 

@@ -124,8 +124,11 @@ def test_3_the_nodes_that_were_away_learn_that_it_is_alices() -> None:
     for target in world.nodes:
         world.send("3", target, Peek(world.epoch, KEY, 1))
     world.settle()
-    same = [m for m, peeked in world[3].peeks.items() if (number_of(peeked.accepted), peeked.value) ==
-            (15, alice.decision.value)]  # type: ignore[union-attr]  # fmt: skip
+    same = [
+        m
+        for m, peeked in world[3].peeks.items()
+        if (number_of(peeked.accepted), peeked.value) == (15, alice.decision.value)  # type: ignore[union-attr]
+    ]
     assert same == ["1", "4", "5"], "a majority says the same: node 3 knows that it is chosen"
     # Alice's keepalive: 2 and 3 promised 22 since, so they refuse; her node writes again under 35, for her.
     round_ = world.renew(5, alice)

@@ -28,9 +28,13 @@ def test_a_unit_hands_its_socket_to_the_command(recipes: Recipes, tmp_path: Path
     place = tmp_path / "socket"
     variables = [word for name in ("PATH", "LEADERLEASE_ENDPOINTS") for word in ("-E", name)]
     unit = recipes.start(
-        shlex.split(line.partition("=")[2]), "echo sockets $LISTEN_FDS, mine $((LISTEN_PID == $$))",
-        "systemd-socket-activate", "-l", str(place), *variables,
-    )  # fmt: skip
+        shlex.split(line.partition("=")[2]),
+        "echo sockets $LISTEN_FDS, mine $((LISTEN_PID == $$))",
+        "systemd-socket-activate",
+        "-l",
+        str(place),
+        *variables,
+    )
     until("it listens", place.exists)
     with socket.socket(socket.AF_UNIX) as client:
         client.connect(str(place))

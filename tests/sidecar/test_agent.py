@@ -118,8 +118,7 @@ def app() -> Iterator[socket.socket]:
 
 def test_sigterm_waits_for_the_application(sidecars: Sidecars, app: socket.socket) -> None:
     """While the application's port is open the sidecar leads on; it releases when the port has closed."""
-    options = ("--duration", "30s", "--drain", f"tcp://127.0.0.1:{app.getsockname()[1]}")
-    first = sidecars.start("pod-a", "drain", *options)
+    first = sidecars.start("pod-a", "drain", "--duration", "30s", "--drain", f"tcp://127.0.0.1:{app.getsockname()[1]}")
     first.until_leader()
     second = sidecars.start("pod-b", "drain", "--duration", "30s")
     assert first.process is not None

@@ -139,8 +139,9 @@ def test_a_closed_port_hands_over_after_the_deadline_and_ranks_the_pod_last(
     sidecars: Sidecars, nodes: LocalQuorum, applications: Callable[..., Application]
 ) -> None:
     application = applications().start()
-    options = ("--app-port", str(application.port), "--max-remaining", "1", "--step-down-grace", "0")
-    first, second = _pair(sidecars, "port", *options)
+    first, second = _pair(
+        sidecars, "port", "--app-port", str(application.port), "--max-remaining", "1", "--step-down-grace", "0"
+    )
     deadline_s = _deadline_s(first)
     application.close_port()
     second.until_leader()
@@ -186,8 +187,9 @@ def test_a_death_does_not_release_a_permanent_lock(
     sidecars: Sidecars, applications: Callable[..., Application], tmp_path: Path
 ) -> None:
     lock, application = tmp_path / "app.lock", applications()
-    options = ("--lock-file", str(lock), "--app-port", str(application.port))
-    first, _ = _pair(sidecars, "kept", *options, shared=("--duration", "never"))
+    first, _ = _pair(
+        sidecars, "kept", "--lock-file", str(lock), "--app-port", str(application.port), shared=("--duration", "never")
+    )
     application.start(lock)
     _has_recorded(first, "is_locked")
     _has_recorded(first, "is_listening")

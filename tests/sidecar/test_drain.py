@@ -54,8 +54,9 @@ async def test_a_command_that_gives_no_verdict_is_no_end() -> None:
 
 def test_busy_application_keeps_its_lease(sidecars: Sidecars, busy: int) -> None:
     """SIGTERM reaches the sidecar while the application has no time to accept: the lease is not released under it."""
-    options = ("--drain", f"tcp://127.0.0.1:{busy}", "--drain-timeout", "1")
-    first = sidecars.start("pod-a", "busy", "--duration", "30s", *options)
+    first = sidecars.start(
+        "pod-a", "busy", "--duration", "30s", "--drain", f"tcp://127.0.0.1:{busy}", "--drain-timeout", "1"
+    )
     first.until_leader()
     assert first.stop() == 0
     assert said.LEFT_TO_EXPIRE in first.log.read_text()

@@ -10,8 +10,16 @@ if TYPE_CHECKING:
     from sim.member import Node
     from sim.world import World
 
-STEPS = {"followed": 1, "proposed": 2, "accepted": 1, "learned": 1, "sealed": 1, "stored the copy": 3, "opened": 1,
-         "dropped registers": 3}  # fmt: skip
+STEPS = {
+    "followed": 1,
+    "proposed": 2,
+    "accepted": 1,
+    "learned": 1,
+    "sealed": 1,
+    "stored the copy": 3,
+    "opened": 1,
+    "dropped registers": 3,
+}
 """Each step with its weight: few nodes propose, and a write has many places for a crash."""
 SPANS_MS = (20.0, 20.0, 300.0, 300.0, 2_500.0, 8_000.0)
 """How long a node is away. The longest is longer than a removed node lingers."""

@@ -338,11 +338,22 @@ class Node:
         identity, configuration = self.storage.identity, self.configuration
         is_learner = self.is_learner
         return Hello(
-            LEARNER if is_learner else "peer", PROTOCOL_MIN, PROTOCOL_MAX, configuration.cluster, identity.member,
-            identity.boot.incarnation, identity.boot.boot_nonce, 0 if is_learner else configuration.epoch, self.name,
-            f"{self.name}/peer", "sim", "",
-            b"" if is_learner else encode_configuration(configuration), identity.boot.earlier, level=LEVEL,
-        )  # fmt: skip
+            role=LEARNER if is_learner else "peer",
+            version_min=PROTOCOL_MIN,
+            version_max=PROTOCOL_MAX,
+            cluster=configuration.cluster,
+            member=identity.member,
+            incarnation=identity.boot.incarnation,
+            boot_nonce=identity.boot.boot_nonce,
+            epoch=0 if is_learner else configuration.epoch,
+            name=self.name,
+            address=f"{self.name}/peer",
+            software="sim",
+            token="",
+            configuration=b"" if is_learner else encode_configuration(configuration),
+            earlier=identity.boot.earlier,
+            level=LEVEL,
+        )
 
     def _hello_to_clients(self) -> Hello:
         return msgspec.structs.replace(

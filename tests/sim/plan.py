@@ -40,13 +40,30 @@ FAULTS = (
     "noise",
 )
 """Every kind of fault; ``faults.py`` has a function for each."""
-STORMS = ("minority", "minority_and_pause", "minority_and_stall", "minority_and_stall_and_pause", "all_nodes_pause",
-          "holder_pauses", "rolling_restart", "restart_then_minority", "missed_grants_then_minority")  # fmt: skip
+STORMS = (
+    "minority",
+    "minority_and_pause",
+    "minority_and_stall",
+    "minority_and_stall_and_pause",
+    "all_nodes_pause",
+    "holder_pauses",
+    "rolling_restart",
+    "restart_then_minority",
+    "missed_grants_then_minority",
+)
 """Faults that come together; ``storms.py`` has a method for each. A run has either these or ``FAULTS``."""
 STORM_DIGIT = 5
 """The seeds that end with this digit have storms."""
-DEEDS = ("release_for_another", "ask_elsewhere", "cancel", "slow_disks", "move_while_asked", "poll", "redeclare",
-         "change_members")  # fmt: skip
+DEEDS = (
+    "release_for_another",
+    "ask_elsewhere",
+    "cancel",
+    "slow_disks",
+    "move_while_asked",
+    "poll",
+    "redeclare",
+    "change_members",
+)
 """What clients do besides holding leases; ``deeds.py`` has a method for each, but ``changes.py`` for the last."""
 CHANGES = ("replace", "add", "remove", "move", "resize", "race", "sleep", "compact", "recover")
 """Kinds of change of the members."""

@@ -57,8 +57,7 @@ class Vouching:
         match message:
             case wire.Granted():
                 if not any(span.nonce == message.nonce and span.end == float("inf") for span in self._spans):
-                    told = (message.name, message.nonce, message.duration_ms, message.ordinal)
-                    self._spans.append(_Span(*told))
+                    self._spans.append(_Span(message.name, message.nonce, message.duration_ms, message.ordinal))
             case wire.Lost():
                 for span in self._spans:
                     if span.nonce == message.nonce and span.end == float("inf"):
@@ -68,7 +67,11 @@ class Vouching:
             case wire.Resumed() if message.request in self._resumes:
                 sent_ms, request = self._resumes.pop(message.request)
                 # None: the duration of the value, which the request does not name.
-                self._check([_Span(name, nonce, None, 0) for name, nonce, _ in request.leases], message.failed, sent_ms)
+                self._check(
+                    [_Span(name=name, nonce=nonce, duration_ms=None, first=0) for name, nonce, _ in request.leases],
+                    message.failed,
+                    sent_ms,
+                )
 
     def _judge(self, message: wire.KeptAlive) -> None:
         counts = self._world.counts

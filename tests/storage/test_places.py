@@ -27,8 +27,11 @@ def test_a_folder_that_may_be_passed_and_not_read(tmp_path: Path) -> None:
     above.mkdir(mode=0o311)
     ran = subprocess.run(
         [sys.executable, "-c", OPEN, str(above / "data")],
-        capture_output=True, text=True, preexec_fn=as_everybody, env={**os.environ, "PYTHONPATH": ":".join(sys.path)},
-    )  # fmt: skip
+        capture_output=True,
+        text=True,
+        preexec_fn=as_everybody,
+        env={**os.environ, "PYTHONPATH": ":".join(sys.path)},
+    )
     above.chmod(0o700)
     assert ran.returncode == 0, ran.stderr
     assert (above / "data").is_dir()

@@ -99,9 +99,11 @@ class ApiServer:
             "--etcd-servers=" + (",".join(etcd) or f"http://127.0.0.1:{self._etcd_port}"),
             *("--bind-address=127.0.0.1", f"--secure-port={self._port}"),
             f"--service-cluster-ip-range={self._services}",
-            *(f"--client-ca-file={home}/ca.crt", f"--tls-cert-file={home}/server.crt"),
+            f"--client-ca-file={home}/ca.crt",
+            f"--tls-cert-file={home}/server.crt",
             *(f"--tls-private-key-file={home}/server.key", f"--cert-dir={home}", "--authorization-mode=RBAC"),
-            *(f"--service-account-key-file={home}/sa.key", f"--service-account-signing-key-file={home}/sa.key"),
+            f"--service-account-key-file={home}/sa.key",
+            f"--service-account-signing-key-file={home}/sa.key",
             "--service-account-issuer=https://kubernetes.default.svc.cluster.local",
             "--enable-aggregator-routing",  # a webhook without endpoints fails at once; nothing dials a ClusterIP
             "--disable-admission-plugins=ServiceAccount",  # nobody makes the accounts here

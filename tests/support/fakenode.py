@@ -229,11 +229,17 @@ class FakeConnection(asyncio.Protocol):
         says_lock_delay = getattr(self.node.hello, "level", 0) >= 2
         self.push(
             wire.Granted(
-                request.request, request.name, request.holder.nonce, lease.term, lease.duration_ms, self.last_seq,
-                self.tenures.add(request.holder.nonce), renew_deadline_ms,
+                request=request.request,
+                name=request.name,
+                nonce=request.holder.nonce,
+                term=lease.term,
+                duration_ms=lease.duration_ms,
+                seq=self.last_seq,
+                ordinal=self.tenures.add(request.holder.nonce),
+                renew_deadline_ms=renew_deadline_ms,
                 lock_delay_ms=lease.lock_delay_ms if says_lock_delay else None,
             )
-        )  # fmt: skip
+        )
 
     def end(self, nonce: str, reason: str, name: str = "") -> None:
         """Renew a lease no more, and say so."""

@@ -14,10 +14,25 @@ from pathlib import Path
 from typing import Any
 
 KINDS = (
-    "ClusterRole", "ClusterRoleBinding", "ConfigMap", "CronJob", "CustomResourceDefinition", "Deployment", "Job",
-    "MutatingWebhookConfiguration", "Namespace", "NetworkPolicy", "Pod", "PodDisruptionBudget", "Role", "RoleBinding",
-    "Secret", "Service", "ServiceAccount", "StatefulSet",
-)  # fmt: skip
+    "ClusterRole",
+    "ClusterRoleBinding",
+    "ConfigMap",
+    "CronJob",
+    "CustomResourceDefinition",
+    "Deployment",
+    "Job",
+    "MutatingWebhookConfiguration",
+    "Namespace",
+    "NetworkPolicy",
+    "Pod",
+    "PodDisruptionBudget",
+    "Role",
+    "RoleBinding",
+    "Secret",
+    "Service",
+    "ServiceAccount",
+    "StatefulSet",
+)
 PLAIN = {"str": str, "int": int, "bool": bool, "float": (int, float)}
 
 Types = dict[str, dict[str, str]]

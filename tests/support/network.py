@@ -49,13 +49,29 @@ class Network:
     def _build(self) -> None:
         for name in (self._hub, *self._names):
             _ip("netns", "add", name)
-        _ip("-n", self._hub, "-batch", "-", text="link set lo up\nlink add br0 type bridge\n"
-            "addr add 10.99.0.254/24 dev br0\nlink set br0 up\n")  # fmt: skip
+        _ip(
+            "-n",
+            self._hub,
+            "-batch",
+            "-",
+            text="link set lo up\nlink add br0 type bridge\naddr add 10.99.0.254/24 dev br0\nlink set br0 up\n",
+        )
         for i, name in enumerate(self._names):
-            _ip("-n", self._hub, "-batch", "-", text=f"link add v{i} type veth peer name eth0 netns {name}\n"
-                f"link set v{i} master br0\nlink set v{i} up\n")  # fmt: skip
-            _ip("-n", name, "-batch", "-",
-                text=f"link set lo up\naddr add {_address(i)}/24 dev eth0\nlink set eth0 up\n")  # fmt: skip
+            _ip(
+                "-n",
+                self._hub,
+                "-batch",
+                "-",
+                text=f"link add v{i} type veth peer name eth0 netns {name}\n"
+                f"link set v{i} master br0\nlink set v{i} up\n",
+            )
+            _ip(
+                "-n",
+                name,
+                "-batch",
+                "-",
+                text=f"link set lo up\naddr add {_address(i)}/24 dev eth0\nlink set eth0 up\n",
+            )
         self.places = [_place(name, _address(i)) for i, name in enumerate(self._names)]
         self.own = _place(self._hub, "10.99.0.254")
 

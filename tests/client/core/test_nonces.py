@@ -304,8 +304,10 @@ def test_h28_a_node_of_another_cluster_is_left_and_not_remembered(world: World) 
 def test_h28_a_session_goes_with_its_cluster_into_the_next_era_and_never_back(world: World) -> None:
     """It may have lived since before the disks were lost; what it held there it has lost."""
     world.cut()
-    eras = [msgspec.structs.replace(HELLO, cluster=name, origin="c", era=era)
-            for era, name in enumerate((HELLO.cluster, "next", "last"))]  # fmt: skip
+    eras = [
+        msgspec.structs.replace(HELLO, cluster=name, origin="c", era=era)
+        for era, name in enumerate((HELLO.cluster, "next", "last"))
+    ]
     for hello, is_taken in ((eras[0], True), (eras[2], True), (eras[1], False), (eras[2], True)):
         world.core.open(world.now)
         world.hear(hello)

@@ -291,8 +291,7 @@ def held_as_declared(world: World, renew_deadline_ms: int, retry_period_ms: int)
     """Hold a lease of 3 s that was declared so."""
     campaign, asked = world.ask()
     answer = granted(asked)
-    fields = {"renew_deadline_ms": renew_deadline_ms, "retry_period_ms": retry_period_ms}
-    world.hear(msgspec.structs.replace(answer, **fields))
+    world.hear(msgspec.structs.replace(answer, renew_deadline_ms=renew_deadline_ms, retry_period_ms=retry_period_ms))
     assert campaign.phase is Phase.HELD
     return campaign
 

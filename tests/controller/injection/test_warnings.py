@@ -16,9 +16,7 @@ def events(pod: Pod, *existing: str, namespace: str = "shop", is_injecting: bool
     """Return reason and note of the Events about a pod."""
     pod = copy.deepcopy(pod)
     pod["metadata"] |= {"namespace": namespace, "name": "billing-0", "uid": "12345678-abc", "resourceVersion": "1"}
-    posts = plan_pod(
-        pod_of(pod), existing, is_injecting=is_injecting, own_namespace="leaderlease-system", now=NOW
-    )  # fmt: skip
+    posts = plan_pod(pod_of(pod), existing, is_injecting=is_injecting, own_namespace="leaderlease-system", now=NOW)
     for post in posts:
         regarding = post.body["regarding"]
         assert (regarding["apiVersion"], regarding["kind"], regarding["namespace"]) == ("v1", "Pod", namespace)

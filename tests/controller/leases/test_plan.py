@@ -79,8 +79,16 @@ def test_new_lease_is_declared() -> None:
     spec = {"quorum": "eu", "mode": "Paused", "preference": {"policy": "Ordinal", "noFailback": "24h"}, **times}
     (action,) = of(Declare, plan(observed(spec=spec, declared=None)))
     assert (action.quorum, action.name) == ("eu", "shop/billing")
-    how = {"renew_deadline_ms": 500, "retry_period_ms": 90, "preference": "Ordinal", "no_failback_ms": 86_400_000}
-    assert action.spec == Spec(750, 15_000, mode="Paused", source="kubernetes", **how)  # type: ignore[arg-type]
+    assert action.spec == Spec(
+        750,
+        15_000,
+        mode="Paused",
+        source="kubernetes",
+        renew_deadline_ms=500,
+        retry_period_ms=90,
+        preference="Ordinal",
+        no_failback_ms=86_400_000,
+    )
 
 
 def test_candidates_become_uids() -> None:

@@ -192,7 +192,21 @@ def test_quorum_out_of_sight_keeps_its_members() -> None:
 def test_view_of_a_node() -> None:
     """One node's answer makes the whole view; versions that others told before are kept."""
     status = NodeStatus(
-        *(1, "node-0", "u0", "c", 4, 2, "1.1", 77, 1.0, 5, 6, 3, 2, 0, True),
+        request=1,
+        name="node-0",
+        member="u0",
+        cluster="c",
+        incarnation=4,
+        epoch=2,
+        version="1.1",
+        ballot_highest=77,
+        fsync_p99_ms=1.0,
+        leases_held=5,
+        sessions=6,
+        members_total=3,
+        members_healthy=2,
+        can_lose=0,
+        is_quorum_available=True,
         peers=(("node-1", "u1", True, 0.2), ("node-2", "u2", False, -1.0)),
     )
     view = view_of(status, WELL)

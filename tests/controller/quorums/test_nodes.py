@@ -47,8 +47,9 @@ def view(*down: str, names: tuple[str, ...] = NAMES) -> QuorumView:
     members = tuple(Member(name, name, "Unreachable" if name in down else "Healthy") for name in names)
     healthy = len(names) - len(down)
     is_available = healthy > len(names) // 2
-    numbers = {"healthy": healthy, "total": len(names), "is_available": is_available, "can_lose": 0}
-    return msgspec.structs.replace(HEALTHY, members=members, epoch=1, **numbers)
+    return msgspec.structs.replace(
+        HEALTHY, members=members, epoch=1, healthy=healthy, total=len(names), is_available=is_available, can_lose=0
+    )
 
 
 def status(name: str, reached: str, *, is_disk_stalled: bool = False) -> Any:

@@ -21,9 +21,14 @@ from support.observations import NOW
 UID = "5f0c1c2e-0c1a-4b0e-9d5e-3f6b1d7a9c11"
 NAMES = ("node-0", "node-1", "node-2")
 WORKS = QuorumView(
-    is_known=True, cluster=UID, epoch=1, healthy=3, total=3, is_available=True,
+    is_known=True,
+    cluster=UID,
+    epoch=1,
+    healthy=3,
+    total=3,
+    is_available=True,
     members=tuple(Member(name, name, "Healthy") for name in NAMES),
-)  # fmt: skip
+)
 
 
 def report(view: QuorumView, recovery: Plan | None = None, old: Json | None = None) -> tuple[Json, list[str]]:

@@ -22,5 +22,10 @@ def of_pod(namespace: str, name: str) -> list[str]:
     events = kube.kubectl("get", "events", *named, is_checked=False).splitlines()[-EVENTS_MAX:]
     log = ("logs", name, "-n", namespace, "--all-containers", "--prefix", f"--tail={LOG_LINES}")
     before = kube.kubectl(*log, "--previous", is_checked=False)
-    return [f"--- {namespace}/{name}", *events, "--- its logs, those of the container before first", before,
-            kube.kubectl(*log, is_checked=False)]  # fmt: skip
+    return [
+        f"--- {namespace}/{name}",
+        *events,
+        "--- its logs, those of the container before first",
+        before,
+        kube.kubectl(*log, is_checked=False),
+    ]

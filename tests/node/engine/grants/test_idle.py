@@ -52,7 +52,19 @@ def test_s10_a_lease_without_holder_and_candidates_costs_a_few_plain_objects() -
     each = {kind: count / NAMES for kind, count in more.items() if count >= NAMES}
     # Three nodes with their disks: a register and what watchers may ask for; the one that served it is prepared.
     assert set(each) <= {
-        "Register", "Record", "Ballot", "Value", "Holder", "bytes", "str", "int", "tuple",
-        "View", "Transition", "list", "Lease", "Prepared",
-    }  # fmt: skip
+        "Register",
+        "Record",
+        "Ballot",
+        "Value",
+        "Holder",
+        "bytes",
+        "str",
+        "int",
+        "tuple",
+        "View",
+        "Transition",
+        "list",
+        "Lease",
+        "Prepared",
+    }
     assert sum(each.values()) <= 45

@@ -46,8 +46,9 @@ OPTIONS: Final[dict[str, dict[str, Any]]] = {
 def found(world: World, names: str, era: str, *, bootstrap: bool = True) -> World:
     """``found abc 1`` restarts these with ``--bootstrap --peers abc --era 1``; ``found c/abc 1`` restarts only c."""
     restarted, _, peers = names.partition("/")
-    settings = {"peers": peers_of(peers or names), "era": int(era), "bootstrap": bootstrap}
-    return world.put(*(started(host.with_settings(**settings)) for host in world.named(restarted)))
+    listed = peers_of(peers or names)
+    hosts = (host.with_settings(peers=listed, era=int(era), bootstrap=bootstrap) for host in world.named(restarted))
+    return world.put(*map(started, hosts))
 
 
 def join(world: World, names: str, era: str = "0") -> World:
