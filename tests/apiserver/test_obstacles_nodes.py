@@ -221,7 +221,7 @@ def test_another_manager_changes_our_field(scene: Scene, row: str) -> None:
 def test_policy_changes_our_field(scene: Scene, admission: Admission, row: str) -> None:
     """The answer to a scale request is not compared, so the operator notices only that it has to repeat it."""
     path, value = MUTATIONS[row]
-    words = "keeps changing" if row == "scale" else "an admission policy or webhook changes"
+    words = "keeps overwriting" if row == "scale" else "an admission policy or webhook changes"
     with admission.applying(change({"op": "add", "path": path, "value": value}), writes_of(row)):
         scene.disturb(row)
         scene.until("the change is reported", lambda: words in scene.problem(row))

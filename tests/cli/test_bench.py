@@ -51,7 +51,7 @@ def test_no_quorum_at_the_endpoints_is_one_line() -> None:
     """A bench of nobody says that nobody answers."""
     ran = _bench("acquire", "--quick", "--endpoints", "127.0.0.1:9")
     assert ran.returncode != 0
-    assert "none of 127.0.0.1:9 answers" in ran.stderr
+    assert "could not connect to 127.0.0.1:9" in ran.stderr
     assert "Traceback" not in ran.stderr
 
 

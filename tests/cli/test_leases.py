@@ -239,7 +239,7 @@ def test_transfer_to_a_candidate_with_the_identity_of_the_holder_succeeds(ask: C
 def test_transfer_that_is_not_done_in_time_says_who_holds(ask: Cli) -> None:
     """A holder that goes on is named; the exit code is that of an open outcome."""
     remedies = ("`release`", "--max-remaining", "max-remaining-seconds", "--wait")
-    refused(ask("transfer", NAME, "--wait", "100ms"), 75, (NAME, "alice", "term 1", "request stands", *remedies))
+    refused(ask("transfer", NAME, "--wait", "100ms"), 75, (NAME, "alice", "term 1", "remains in effect", *remedies))
 
 
 def test_transfer_of_a_permanent_lock_says_that_it_waits_for_the_application(ask: Cli) -> None:
@@ -247,7 +247,7 @@ def test_transfer_of_a_permanent_lock_says_that_it_waits_for_the_application(ask
     notice, error = ran.err.splitlines()
     assert (ran.code, ran.out) == (75, "")
     names(notice, LOCK, "permanent lock", "application")
-    names(error, "request stands", "`release`", "--wait")
+    names(error, "remains in effect", "`release`", "--wait")
     assert "max-remaining" not in error
     ran = ask("transfer", LOCK, "--wait", "0", "-o", "json")
     assert (ran.code, ran.err, json.loads(ran.out)["to"]) == (0, f"{notice}\n", None)

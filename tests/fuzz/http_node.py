@@ -77,7 +77,7 @@ def _expected(name: str) -> tuple[int, str]:
         parse_name(name)
     except ConfigError as error:
         return 400, str(error)
-    return 404, f"{name}: nobody has ever held it"
+    return 404, f"{name}: the lease has never been held"
 
 
 SAMPLES = (

@@ -198,7 +198,7 @@ AROUND: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      "            self.end(hello.member, SUPERSEDED)\n", "            pass\n",
      (f"{T_HELLOS}::test_h24_the_life_before_is_neither_asked_nor_heard_when_the_next_one_is_met",)),
     ("what comes before a hello is heard", "R8a", "Connection._handle",
-     'raise RemoteProtocolError(f"{type(message).__name__} before the hello message")',
+     'raise RemoteProtocolError(f"received {type(message).__name__} before the hello message")',
      "self._owner.on_message(self, message)",
      (f"{T_HELLOS}::test_a_connection_that_breaks_the_protocol_ends",)),
     ("a member begins before its configuration is durable", "R8d H28", "store_configuration",

@@ -179,7 +179,7 @@ async def test_h24_a_copy_that_answers_ends_what_its_original_has_dialled() -> N
         await until_async(lambda: "a" in b.up)
         b.makers[0] = copy.accept
         a.peers.start()
-        await until_async(lambda: "runs twice" in a.peers.links["b"].last_error)
+        await until_async(lambda: "started twice" in a.peers.links["b"].last_error)
         assert not a.peers.is_asked()
         await until_async(lambda: "a" not in b.up)
     finally:

@@ -76,5 +76,5 @@ def test_the_content_of_a_token_file_is_left_to_the_node(tmp_path: Path, content
 def test_what_is_no_token_is_passing_trouble(tmp_path: Path, content: bytes) -> None:
     """It is not sent, and a client tries again."""
     (tmp_path / "token").write_bytes(content)
-    with raises(OSError, "must hold a token"):
+    with raises(OSError, "must contain a token"):
         read_token(tmp_path / "token")

@@ -33,7 +33,7 @@ def test_no_member_or_too_many_are_refused(count: int) -> None:
     """The bound has a name."""
     with pytest.raises(ConfigError) as caught:
         first_configuration("c", {f"{number:02}": ONE for number in range(count)})
-    assert str(caught.value) == f"members: {count} must be from 1 to 15"
+    assert str(caught.value) == f"members: the number of members must be from 1 to 15, got {count}"
 
 
 def test_as_many_members_as_are_allowed_are_allowed() -> None:

@@ -345,5 +345,5 @@ def test_k8_who_is_no_member_any_more_says_only_who_is_and_never_comes_back() ->
     assert cluster[3].membership.is_member is False
     assert not alice.got(Lost)
     cluster[1].changes.introduce(Member("3", "3", "3:7401"))
-    with pytest.raises(LeaseRefused, match="was a member earlier"):
+    with pytest.raises(LeaseRefused, match="is a former member"):
         cluster.change(1, add="3", remove="2")

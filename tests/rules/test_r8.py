@@ -261,7 +261,7 @@ def test_h24_h33_two_lives_with_one_incarnation_are_a_copied_disk() -> None:
     """Same number, another boot nonce: one of them is a clone."""
     directory = _directory()
     directory.remember(_running("u2", incarnation=5, boot_nonce="one"))
-    assert "runs twice" in directory.refusal(_running("u2", incarnation=5, boot_nonce="other"))
+    assert "started twice" in directory.refusal(_running("u2", incarnation=5, boot_nonce="other"))
 
 
 def test_h24_lives_of_peers_are_remembered_over_a_restart() -> None:

@@ -319,7 +319,7 @@ class FakeConnection(asyncio.Protocol):
     def _release(self, message: wire.ReleaseRequest) -> None:
         lease = self.quorum.lease(message.name)
         if lease.holder is None or lease.holder.nonce != message.nonce:
-            self.push(wire.Failed(message.request, "not_holder", "nobody holds it under this nonce"))
+            self.push(wire.Failed(message.request, "not_holder", "the lease is not held with this nonce"))
             return
         lease.holder = None
         self.end(message.nonce, "it was released", message.name)

@@ -20,7 +20,7 @@ STARTED_AGAIN: Final = "was restarted"
 BLANK: Final = "this disk is blank"
 LOCKED: Final = "locked by another process"
 DAMAGED: Final = "the data is damaged"
-NO_DATA: Final = "holds no LeaderLease data"
+NO_DATA: Final = "contains no LeaderLease data"
 NO_OLD_COPY: Final = "do not restore an old copy"
 SPARES_NONE: Final = "tolerates no failures"
 
@@ -36,19 +36,18 @@ MAY_WANT_CERTIFICATE: Final = "may require a client certificate"
 UNTRUSTED: Final = "its certificate is not trusted"
 
 # What became of a lease.
-NEVER_HELD: Final = "nobody has ever held it"
-ENDED: Final = "this term has ended, and nobody holds the lease"
-NOBODY_HOLDS: Final = "nobody holds it"
+NEVER_HELD: Final = "the lease has never been held"
+ENDED: Final = "this term has ended, and the lease has no holder"
 NOT_DECLARED: Final = "is not declared"
 OTHER_HOLDER: Final = "another candidate holds it"
 TERM_ENDED: Final = "its term has ended"
 REVOKED: Final = "it was revoked"
 SUSPENDED: Final = "the machine was suspended"
 BLOCKED: Final = "the event loop was blocked"
-OTHER_TASK: Final = "enter the block in the task that works"
+OTHER_TASK: Final = "enter the block in the task that does the work"
 
 # What a sidecar and a wrapped command say.
-STATE_IN_USE: Final = "another sidecar uses it"
+STATE_IN_USE: Final = "in use by another sidecar"
 CAMPAIGNS_END: Final = "no more campaigns"
 LEFT_TO_EXPIRE: Final = "not released but expires"
 STILL_GUARDED: Final = "a majority still guards it"
@@ -61,7 +60,7 @@ NO_POD: Final = "not bound to a pod"
 OWN_NAMESPACE: Final = "only leases of its own namespace"
 ADMINISTRATOR: Final = "only an administrator"
 RESTORED: Final = "was restored or copied"
-OTHER_MEMBERS: Final = "other members in epoch"
+OTHER_MEMBERS: Final = "different members in epoch"
 OTHER_PROTOCOL: Final = "does not speak this protocol"
 
 # What is wrong with a data directory.
@@ -72,7 +71,7 @@ SUM: Final = "the sum over all rows"
 ROW_MISSING: Final = "a row is missing or has an older version"
 NO_IDENTITY: Final = "the identity is missing"
 NO_FORMAT: Final = "no format version"
-OTHER_RECOVERY: Final = "recovered other data"
+OTHER_RECOVERY: Final = "recovered data that differs"
 LOG_DAMAGED: Final = "damaged before its end"
 LOG_HEADER: Final = "the header of the write-ahead log is damaged"
 
@@ -85,24 +84,24 @@ API_SILENT: Final = "does not answer"
 
 # Whole sentences: what people meet first when something is wrong, and what a command says before it asks any node.
 OF_COMMANDS: Final = {
-    "get": "none of {endpoint} answers: connection refused; is a node running there?",
-    "get billing": "lease name 'billing': write namespace/name, each of at most 63 lower-case letters, digits and '-', "
-    "beginning and ending with a letter or digit (for example shop/billing)",
+    "get": "could not connect to {endpoint}: connection refused; is a node running there?",
+    "get billing": "lease name 'billing': must be namespace/name, where each part has at most 63 lower-case letters, "
+    "digits and '-', beginning and ending with a letter or digit (for example shop/billing)",
     "get --endpoints somewhere:http": "endpoint: 'somewhere:http' must be host:port, for example 127.0.0.1:7400",
-    "get --tls-cert a.pem": "--tls-ca is missing: name the file with the CA of the nodes' certificates",
+    "get --tls-cert a.pem": "--tls-ca is missing: specify the file that contains the CA of the nodes' certificates",
     "get --tls-ca /nonexistent.pem": "--tls-ca /nonexistent.pem cannot be read: No such file or directory",
     "get --timeout soon": "--timeout: 'soon' must be a time such as 500ms, 3s, 1m30s or 1h (a number alone is seconds)",
     "get --timeout 2h": "--timeout: '2h' must be from 100ms to 1h",
-    "release shop/billing": "give --nonce HEX for a holder that has ended, or --revoke --term N for a permanent "
-    "lock; to ask a running holder to step down, use `leaderlease transfer shop/billing` (see leaderlease "
-    "release --help)",
+    "release shop/billing": "specify --nonce HEX for a holder that has exited, or --revoke --term N for a "
+    "permanent lock; to ask a running holder to step down, use `leaderlease transfer shop/billing` (see "
+    "leaderlease release --help)",
     "obtain": "No such command 'obtain' (see leaderlease --help)",
     "node": "--name is missing (see leaderlease node --help)",
     "node --name a --data /d --peers a=host": "--peers a: 'host' must be host:port, for example 127.0.0.1:7400",
     "node --name a --data /d --peers a=h:1 --bootstrap": "--bootstrap needs --cluster, the same UUID on all "
     "members; this command prints a new one: cat /proc/sys/kernel/random/uuid",
-    "node inspect /nonexistent": "/nonexistent holds no LeaderLease data: name the data directory of a node",
-    "sidecar": "--lease: name at least one lease, for example --lease billing --namespace shop",
+    "node inspect /nonexistent": "/nonexistent contains no LeaderLease data: specify the data directory of a node",
+    "sidecar": "--lease: specify at least one lease, for example --lease billing --namespace shop",
     "sidecar --lease a --drain health": "--drain: 'health' waits until the health check fails, so --health must be set",
     "run --lease shop/billing -- no-such-command": "'no-such-command': command not found in PATH",
 }

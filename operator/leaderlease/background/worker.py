@@ -156,7 +156,7 @@ class Worker:
         self.submit(run, outcome)
         try:
             if self._thread is None and self.backlog:
-                raise OSError(errno.EAGAIN, "no thread can be started")
+                raise OSError(errno.EAGAIN, "could not start a thread")
             return await outcome
         finally:
             with self._lock:

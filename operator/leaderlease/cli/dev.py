@@ -44,7 +44,7 @@ COLUMNS: Final = (("TIME", 12), ("LEASE", 24), ("WHAT", 11), ("TERM", 5), ("LEAD
 @click.option(
     "--nodes",
     type=click.IntRange(1, MEMBERS_MAX),
-    help=f"Number of nodes.  [default: as many as --data holds, else {SIZE}]",
+    help=f"Number of nodes.  [default: as in --data, otherwise {SIZE}]",
 )
 @click.option(
     "--data",
@@ -54,7 +54,7 @@ COLUMNS: Final = (("TIME", 12), ("LEASE", 24), ("WHAT", 11), ("TERM", 5), ("LEAD
 @click.option(
     "--port",
     type=click.IntRange(1, 65_535),
-    help=f"First port; each node uses three.  [default: as in --data, else {PORT_FIRST}]",
+    help=f"First port; each node uses three.  [default: as in --data, otherwise {PORT_FIRST}]",
 )
 @output_option
 def dev(nodes: int | None, data: Path | None, port: int | None, output: str) -> int:
@@ -149,7 +149,7 @@ class Dev:
                 async for transition in client.watch():
                     self._show(transition)
             except LeaderLeaseError as error:
-                self._print_notice(f"the watch starts again: {error}")
+                self._print_notice(f"restarting the watch: {error}")
             await asyncio.sleep(WATCH_PAUSE_S)
 
     def _show(self, transition: Transition) -> None:

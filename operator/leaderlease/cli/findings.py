@@ -39,7 +39,7 @@ def second_quorum(nodes: Sequence[Seen]) -> str:
     clusters = sorted({voter.status.cluster for voter in voters})
     if len(clusters) > 1:
         listed = ", ".join(clusters)
-        return f"these endpoints belong to {len(clusters)} clusters ({listed}); name the nodes of one cluster"
+        return f"these endpoints belong to {len(clusters)} clusters ({listed}); specify the nodes of one cluster"
     for earlier, later in combinations(sorted(voters, key=lambda voter: voter.status.epoch), 2):
         if _are_rivals(earlier, later):
             first, second = (
@@ -113,9 +113,9 @@ def next_era(cluster: str, nodes: Sequence[Seen]) -> int:
     if latest == NO_ERA:
         why = "; ".join(f"{node.endpoint}: {'it reports no era' if node.standing else node.failure}" for node in nodes)
         raise ConnectionFailed(
-            f"no node that knows the era of cluster {cluster} answers ({why}). Start a node that has its disk, and "
-            "repeat this command. Or find the last era yourself: it is the highest mark that `leaderlease node "
-            "inspect DIR` shows on any disk, or the highest term that any resource has seen, divided by "
+            f"could not reach any node that knows the era of cluster {cluster} ({why}). Start a node that has its "
+            "disk, and repeat this command. Or find the last era yourself: it is the highest mark that `leaderlease "
+            "node inspect DIR` shows on any disk, or the highest term that any resource has seen, divided by "
             f"{1 << ERA_BITS} and rounded down. Then start all nodes with --bootstrap and a higher --era. Too high an "
             "era is safe; too low an era repeats terms (see `leaderlease help disks`)"
         )

@@ -73,7 +73,7 @@ def tls_paths(cert: Path | None, key: Path | None, ca: Path | None) -> Tls | Non
     """
     if ca is None:
         if cert is not None or key is not None:
-            raise ConfigError("--tls-ca is missing: name the file with the CA of the nodes' certificates")
+            raise ConfigError("--tls-ca is missing: specify the file that contains the CA of the nodes' certificates")
         return None
     if key is not None and cert is None:
         raise ConfigError(f"--tls-cert is missing: --tls-key {shown_path(key, '--tls-key')} needs its certificate")
@@ -93,7 +93,7 @@ def token_of(path: Path | None) -> str | Callable[[], str]:
     except OSError as error:
         raise ConfigError(f"--token-file {shown_path(path, '--token-file')} {error.strerror}") from error
     if not token or not token.isascii():
-        raise ConfigError(f"--token-file {path} must hold a token")
+        raise ConfigError(f"--token-file {path} must contain a token")
 
     def read_again() -> str:
         nonlocal token

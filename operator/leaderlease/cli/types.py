@@ -75,7 +75,7 @@ def option(*names: str, downward: str = "", **attributes: Any) -> Callable[[clic
 
 def kubeconfig_options(command: Any) -> Any:
     """Give a command ``kubeconfig`` and ``context``, which name the API server."""
-    where = "Path of the kubeconfig.  [default: the pod's own credentials, else ~/.kube/config]"
+    where = "Path of the kubeconfig.  [default: the pod's own credentials, otherwise ~/.kube/config]"
     command = option("--context", default="", help="Context in the kubeconfig.")(command)
     return option("--kubeconfig", default="", help=where)(command)
 

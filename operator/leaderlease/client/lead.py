@@ -12,7 +12,7 @@ from leaderlease.errors import LeaseLost
 
 WORK_NOT_STOPPED: Final = (
     "the task that entered the `async with` block has ended inside it, so nothing can stop the work when the lease "
-    "is lost: enter the block in the task that works, or use acquire() and check `lost`"
+    "is lost: enter the block in the task that does the work, or use acquire() and check `lost`"
 )
 
 logger = logging.getLogger("leaderlease.lease")

@@ -156,7 +156,7 @@ def after_success(known: Attempts | None, action: Action, now_s: float) -> Attem
     written = known.written + 1 if is_again else 1
     if written <= REPEATS_MAX:
         return Attempts(action, now_s, written=written)
-    message = "somebody else keeps changing what the operator writes; see metadata.managedFields, or the audit log"
+    message = "another client keeps overwriting the operator's changes; see metadata.managedFields, or the audit log"
     return Attempts(
         action=action,
         at_s=now_s,

@@ -154,7 +154,7 @@ class Reconciler:
                 await self._reconcile_gone(key)
                 return None
             if entry.spec is None:
-                problem = f"spec cannot be read; does the CRD have the version of the operator? {entry.error}"
+                problem = f"spec cannot be read; does the CRD match the version of the operator? {entry.error}"
                 raise LeaderLeaseError(problem)
             actions = self._plan_withdrawals(key, entry.spec.quorum)
             if is_of_another(self._cache.get(LEADER_QUORUM, "", entry.spec.quorum), self._namespace):

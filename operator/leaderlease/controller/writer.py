@@ -151,7 +151,7 @@ class Writer:
             if target in self._waiting.get(subject, ()):
                 raise WriteFailed(f"{target.kind} {target.name}: {UNANSWERED}")
             if known is not None and (known.failed or (known.reason and not is_due)):
-                raise WriteFailed(known.message or f"{target.kind} {target.name} was changed at the same time")
+                raise WriteFailed(known.message or f"{target.kind} {target.name} was modified concurrently")
 
     async def conclude(self, subject: QueueKey, also: Iterable[Target] = ()) -> None:
         """End a round: forget the failures that :meth:`require` was not asked for again, and repeat refused Events.

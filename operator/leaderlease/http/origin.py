@@ -34,7 +34,7 @@ def check_origin(request: Request, listens_at: str) -> None:
         raise HttpError(403, f"Origin: {origin[:QUOTED_CHARS_MAX] or 'null'!r} is not allowed to make this request")
     # A name without a dot resolves on this machine or its network, never through an attacker's DNS.
     if _is_loopback(listens_at) and "." in host and host != listens_at and not _is_loopback(host):
-        raise HttpError(403, f"Host: {host[:QUOTED_CHARS_MAX]!r} is not a name of {listens_at}")
+        raise HttpError(403, f"Host: {host[:QUOTED_CHARS_MAX]!r} is not an allowed host name for {listens_at}")
 
 
 def is_addressed_to_loopback(request: Request) -> bool:

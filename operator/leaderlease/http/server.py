@@ -429,7 +429,7 @@ def _request(head: h11.Request, body: bytes) -> Request:
     names = [name for name, _ in fields]
     for name in names:
         if names.count(name) > 1:
-            raise HttpError(400, f"the query has the field {name[:QUOTED_CHARS_MAX]!r} twice")
+            raise HttpError(400, f"the query contains the field {name[:QUOTED_CHARS_MAX]!r} more than once")
     headers = {name.decode("ascii"): value.decode("latin-1") for name, value in head.headers}
     return Request(
         method=head.method.decode("ascii"), path=unquote(path), query=dict(fields), headers=headers, body=body

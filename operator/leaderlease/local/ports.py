@@ -40,7 +40,9 @@ def free_ports() -> int:
             if all(is_free(port) for port in range(first, first + 3)):
                 return first
         _claim_next_block()
-    raise ConfigError(f"cannot find three free ports in a row between {FREE_PORT_MIN} and {FREE_PORT_MAX} of 127.0.0.1")
+    raise ConfigError(
+        f"cannot find three consecutive free ports between {FREE_PORT_MIN} and {FREE_PORT_MAX} of 127.0.0.1"
+    )
 
 
 def is_free(port: int) -> bool:

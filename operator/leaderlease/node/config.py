@@ -124,7 +124,7 @@ def _peers(parts: list[str]) -> tuple[tuple[str, str], ...]:
         parse_address(address, f"--peers {name}")
         peers.append((name, address))
     if not 1 <= len(peers) <= MEMBERS_MAX or len(dict(peers)) != len(peers):
-        raise ConfigError(f"--peers: name 1 to {MEMBERS_MAX} different nodes, including this one")
+        raise ConfigError(f"--peers: must list 1 to {MEMBERS_MAX} distinct nodes, including this one")
     return tuple(peers)
 
 
@@ -163,8 +163,8 @@ def check_config(config: NodeConfig) -> list[str]:
     parse_seconds(config.replace_after_s, "--replace-after", REPLACE_AFTER_MIN_S, REPLACE_AFTER_MAX_S)
     if config.auto_replace and not config.has_tls and not all(map(is_loopback, dict(config.peers).values())):
         raise ConfigError(
-            "--auto-replace needs TLS: without it a stranger that takes the name of a lost member gets its vote; "
-            "give --tls-cert"
+            "--auto-replace needs TLS, because otherwise any host could claim the name of a lost member and get its "
+            "vote: set --tls-cert, --tls-key and --tls-ca"
         )
     if config.auth not in AUTH_MODES:
         raise ConfigError(f"--auth: {config.auth!r} must be one of {', '.join(AUTH_MODES)}")

@@ -50,7 +50,8 @@ def parse_name(name: str) -> tuple[str, str]:
     namespace, _, short = name.partition("/")
     if not _LABEL.match(namespace) or not _LABEL.match(short):
         raise ConfigError(
-            f"lease name {shown(name)}: write namespace/name, each of {LABEL_FORM} (for example shop/billing)"
+            f"lease name {shown(name)}: must be namespace/name, where each part has {LABEL_FORM} (for example "
+            "shop/billing)"
         )
     return namespace, short
 
@@ -102,7 +103,7 @@ def _identities(text: str, field: str) -> list[str]:
         if "=" in text and "\n" in names[0]:
             refuse(field, text, "one line, because a value with = is one identity; repeat the option for more")
     if not names or not all(name.strip() for name in names):
-        refuse(field, text, "one or more identities, none of them empty; leave the option out to admit everybody")
+        refuse(field, text, "one or more identities, none of them empty; omit the option to admit all candidates")
     return names
 
 

@@ -93,7 +93,7 @@ def refuse(field: str, value: object, allowed: str) -> NoReturn:
 def refuse_secret(field: str, value: object, allowed: str) -> NoReturn:
     """Raise the error for an invalid value that can contain a secret. The error names only its type."""
     raise ConfigError(
-        f"{field}: must be {allowed}; it is {kind_of(value)}, which is not shown because it can be secret"
+        f"{field}: must be {allowed}; it is {kind_of(value)}, which is not shown because it may be a secret"
     )
 
 

@@ -100,7 +100,7 @@ def _read_tagged(text: str, tag: str) -> Any:
         if kind != "timestamp":
             yaml.constructor.SafeConstructor().construct_document(yaml.ScalarNode(tag, text))
     except (ValueError, LookupError) as error:
-        raise ValueError(f"{text[:40]!r} does not fit its tag !!{kind}") from error
+        raise ValueError(f"{text[:40]!r} is not a valid value for the tag !!{kind}") from error
     return Verbatim.of(text, spelling=f"!!{kind} {_quoted(text)}", meaning=text)
 
 

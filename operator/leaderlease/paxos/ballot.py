@@ -88,6 +88,6 @@ def check_ballot(ballot: Ballot, highest_seen: int, epoch: int = 1) -> None:
     seen = highest_seen if highest_seen > first else first
     if not ballot.member or not first < ballot.counter <= last or ballot.counter > seen + COUNTER_JUMP_MAX:
         raise RemoteProtocolError(
-            f"ballot {ballot}: the counter must lie in [{shown_counter(first + 1)}, {shown_counter(seen)} + 2^32] "
-            "and a member must be named"
+            f"ballot {ballot}: the counter must be in [{shown_counter(first + 1)}, {shown_counter(seen)} + 2^32] and "
+            "a member must be named"
         )

@@ -81,7 +81,7 @@ class Configuration(msgspec.Struct, frozen=True, array_like=True):
         listed = tuple(sorted(members, key=lambda member: member.uuid))
         _check_size(len(listed))
         if len({member.name for member in listed}) != len(listed):
-            raise ConfigError("members: each needs a name of its own")
+            raise ConfigError("members: each member must have a unique name")
         return Configuration(
             cluster=self.cluster,
             epoch=self.epoch + 1,
@@ -109,7 +109,7 @@ def first_configuration(cluster: str, members: Mapping[str, tuple[str, str]], er
 
 def _check_size(size: int) -> None:
     if not 1 <= size <= MEMBERS_MAX:
-        raise ConfigError(f"members: {size} must be from 1 to {MEMBERS_MAX}")
+        raise ConfigError(f"members: the number of members must be from 1 to {MEMBERS_MAX}, got {size}")
 
 
 _encoder = msgspec.msgpack.Encoder()

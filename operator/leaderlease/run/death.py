@@ -33,7 +33,7 @@ def why_not_released(duration_s: float | None, lock_delay_s: float | None) -> st
     if duration_s is None:
         return "it is a permanent lock"
     if lock_delay_s is None:
-        return "nodes before 0.3.0 do not state the lock delay"
+        return "nodes before 0.3.0 do not report the lock delay"
     return "it has a lock delay" if lock_delay_s else ""
 
 

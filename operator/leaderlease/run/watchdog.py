@@ -156,7 +156,7 @@ def fork_watchdog(argv: Sequence[str], on_death: OnDeath | None = None) -> Watch
         ConfigError: This platform is not Linux, or has no ``/proc``.
     """
     if sys.platform != "linux":
-        raise ConfigError("run: needs Linux, whose kernel ends CMD when this process is killed")
+        raise ConfigError("run: needs Linux, so that the kernel can terminate CMD when this process is killed")
     check_proc()
     # If the watchdog is killed, this process inherits CMD's descendants.
     ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)

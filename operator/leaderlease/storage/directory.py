@@ -37,8 +37,8 @@ _REBUILD: Final = (
     "(see `leaderlease help disks`)"
 )
 _KEEP: Final = (
-    "Free space, or repair this disk, and restart the node: with another disk, the member is lost (see `leaderlease "
-    "help disks`)"
+    "Free up space or repair this disk, then restart the node: if you replace the disk, the member is lost (see "
+    "`leaderlease help disks`)"
 )
 
 
@@ -126,7 +126,7 @@ def explain(directory: Path, error: Exception) -> StorageError:
         if isinstance(error, OSError) and error.strerror:
             reason = error.strerror
         if isinstance(error, NotADirectoryError | FileExistsError):
-            advice = "Name a directory, or a path where one can be created"
+            advice = "Specify a directory, or a path where one can be created"
         return StorageError(f"{directory}: cannot be used: {reason}. {advice}")
     return DiskFailed(f"{directory}: a write failed: {error!r}. The node shuts down; restart it")
 
@@ -265,7 +265,7 @@ def read_image(directory: Path) -> Contents:
     """
     path = directory / DATABASE
     if not path.is_file():
-        raise WrongDirectory(f"{directory} holds no LeaderLease data: name the data directory of a node")
+        raise WrongDirectory(f"{directory} contains no LeaderLease data: specify the data directory of a node")
     connection = sqlite3.connect(":memory:", isolation_level=None)
     try:
         wal = read_wal(wal_of(path))
@@ -287,5 +287,5 @@ def read_image(directory: Path) -> Contents:
         contents.problems.append(wal.problem)
     mark = read_mark(directory)
     if mark is not None and not wal_of(path).exists() and contents.ledger.sequence <= mark.copied:
-        contents.problems.append(f"{wal_of(path).name} is missing, which the last process had written")
+        contents.problems.append(f"{wal_of(path).name} is missing, although the previous process wrote it")
     return contents

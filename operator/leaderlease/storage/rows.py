@@ -162,7 +162,7 @@ class Contents:
     @property
     def identity(self) -> Identity:
         """The identity of the member that owns the disk. Valid only without problems."""
-        invariant(self.mine is not None, "a database without an identity was taken for a whole one")
+        invariant(self.mine is not None, "a database without an identity was treated as intact")
         assert self.mine is not None
         return Identity(self.cluster, self.mine.member, self.mine.boot)
 
@@ -172,7 +172,7 @@ class Contents:
         Notes of releases are valid only if every later boot has maintained them: a version that does not know them may
         have renewed a lease without writing to the disk.
         """
-        invariant(self.mine is not None, "a database without an identity was taken for a whole one")
+        invariant(self.mine is not None, "a database without an identity was treated as intact")
         assert self.mine is not None
         rows = []
         if not self.mine.keeps_notes:

@@ -288,7 +288,7 @@ def _connect(directory: Path, contents: Contents) -> sqlite3.Connection:
             connection.execute(f"PRAGMA {pragma}").fetchone()
         (found,) = connection.execute("SELECT crc FROM entry WHERE kind = ?", (SUM,)).fetchone()
         if found != contents.sum_crc:
-            raise corrupt(directory, ["SQLite recovered other data than this program checked"])
+            raise corrupt(directory, ["SQLite recovered data that differs from the data that was verified"])
         connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()
         reserve_log(path)
     except BaseException:
@@ -306,7 +306,7 @@ def _check(directory: Path, contents: Contents, expected_cluster: str | None) ->
     origin = (expected_cluster or "").lower()
     if origin and found and found.lower() not in (origin, cluster_of(origin, era)):
         raise OtherCluster(
-            f"{directory} belongs to cluster {found}, but --cluster is {expected_cluster}: name the data directory "
+            f"{directory} belongs to cluster {found}, but --cluster is {expected_cluster}: specify the data directory "
             "of a member of this cluster, or an empty one for a new cluster"
         )
     return contents.identity

@@ -67,12 +67,12 @@ class Codec(Generic[Sends, Receives]):
         """
         if len(messages) > MESSAGES_PER_FRAME_MAX:
             raise LocalProtocolError(
-                f"{len(messages)} messages for one frame, at most {MESSAGES_PER_FRAME_MAX}: use encode_many"
+                f"a frame must contain at most {MESSAGES_PER_FRAME_MAX} messages, got {len(messages)}: use encode_many"
             )
         body = self._body(messages)
         if len(body) > BODY_BYTES_MAX:
             raise LocalProtocolError(
-                f"{len(body)} bytes for the body of one frame, at most {BODY_BYTES_MAX}: use encode_many"
+                f"a frame body must be at most {BODY_BYTES_MAX} bytes, got {len(body)}: use encode_many"
             )
         return _pack(len(body), FRAME_VERSION, _crc32c(body)) + body
 
@@ -109,7 +109,8 @@ class Codec(Generic[Sends, Receives]):
             frames.append(_pack(len(body), FRAME_VERSION, _crc32c(body)) + body)
         elif len(messages) == 1:
             raise LocalProtocolError(
-                f"one {type(messages[0]).__name__} takes {len(body)} bytes, a frame holds {BODY_BYTES_MAX}"
+                f"one {type(messages[0]).__name__} takes {len(body)} bytes, but the limit for a frame is "
+                f"{BODY_BYTES_MAX}"
             )
         else:
             middle = len(messages) // 2
@@ -204,7 +205,7 @@ class Decoder(Generic[Receives]):
             # msgspec allocates memory for the elements that exist, not for those that a length field announces.
             decoded: list[Receives] = self._decode(body)
         except msgspec.ValidationError as error:
-            raise RemoteProtocolError(f"a frame holds a message that this side does not accept: {error}") from error
+            raise RemoteProtocolError(f"a frame contains a message that this side does not accept: {error}") from error
         except (msgspec.DecodeError, ValueError, OverflowError, RecursionError) as error:
             raise RemoteProtocolError(f"the body of a frame is not valid msgpack: {error}") from error
         return decoded
@@ -214,9 +215,9 @@ def _why_not_a_header(head: bytes) -> str:
     if len(head) == HEADER_BYTES:
         length, version, _ = _unpack_from(head)
         if version == FRAME_VERSION:
-            return f"a frame of {length} bytes was announced, at most {BODY_BYTES_MAX} are allowed"
+            return f"a frame of {length} bytes was announced, but at most {BODY_BYTES_MAX} are allowed"
         if not head[0]:
-            return f"frame version {version} is not supported, only {FRAME_VERSION}"
+            return f"frame version {version} is not supported; the supported version is {FRAME_VERSION}"
     if head[0] in _TLS_RECORDS and head[1:2] in (b"", b"\x03"):
         return "the other side uses TLS, but this side does not: check the TLS settings of both"
     return f"the other side does not speak this protocol: its bytes begin with {head!r}"

@@ -31,7 +31,7 @@ LOCK_DELAY: Final = TimeField(
 MODE: Final = ChoiceField(
     name="mode",
     allowed=MODES,
-    summary="Paused and ObserveOnly grant the lease to no new holder; the current holder keeps it.",
+    summary="Paused and ObserveOnly do not grant the lease to a new holder; the current holder keeps it.",
 )
 RENEW_DEADLINE: Final = TimeField(
     name="renew_deadline",
@@ -102,7 +102,7 @@ def check_spec(spec: Spec) -> None:
     check_value(Value(term=1, duration_ms=spec.duration_ms, lock_delay_ms=spec.lock_delay_ms))
     MODE.check(spec.mode)
     if len(spec.identities) > IDENTITIES_MAX:
-        raise ConfigError(f"identities: {len(spec.identities)} names, at most {IDENTITIES_MAX}")
+        raise ConfigError(f"identities: must list at most {IDENTITIES_MAX} names, got {len(spec.identities)}")
     for name in spec.identities:
         plain_identity(name, "identities")
     _check_renewal(spec)

@@ -187,9 +187,9 @@ def load_pair(context: "ssl.SSLContext", pems: Pems) -> None:
         if "MISMATCH" in _reason(error) or "NO_CERTIFICATE_ASSIGNED" in _reason(error):
             sentence = f"{KEY_FLAG} {key} is not the key of the certificate in {CERT_FLAG} {cert}"
         elif _is_certificate(pems.cert):
-            sentence = f"{KEY_FLAG} {key} holds a damaged private key: {_reason(error)}"
+            sentence = f"{KEY_FLAG} {key} contains a damaged private key: {_reason(error)}"
         else:
-            sentence = f"{CERT_FLAG} {cert} holds a damaged certificate: {_reason(error)}"
+            sentence = f"{CERT_FLAG} {cert} contains a damaged certificate: {_reason(error)}"
         raise ConfigError(sentence) from error
     except OSError as error:
         raise ConfigError(f"{CERT_FLAG} {cert} cannot be loaded: {_reason(error)}") from error
@@ -206,7 +206,7 @@ def _load(context: "ssl.SSLContext", pems: Pems) -> None:
         try:
             context.load_verify_locations(cadata=pems.ca)
         except (ssl.SSLError, OSError) as error:
-            raise ConfigError(f"{CA_FLAG} {pems.files[2]} holds a damaged certificate: {_reason(error)}") from error
+            raise ConfigError(f"{CA_FLAG} {pems.files[2]} contains a damaged certificate: {_reason(error)}") from error
     if pems.cert:
         load_pair(context, pems)
 
@@ -216,7 +216,7 @@ def _read(flag: str, path: Path, marks: tuple[str, ...], what: str, *, waits: bo
     content = read_bytes(path, flag, PEM_BYTES_MAX, waits=waits)
     text = decode(content, what=f"{flag} {path}", most=PEM_BYTES_MAX, errors="replace")
     if not any(f"-----BEGIN {mark}-----" in text for mark in marks):
-        raise ConfigError(f"{flag} {path} must hold a {what} in PEM format")
+        raise ConfigError(f"{flag} {path} must contain a {what} in PEM format")
     return content, text
 
 

@@ -108,7 +108,7 @@ def test_r6_h35_a_refusal_after_a_lost_connection_ends_in_a_release(world: World
     assert (campaign.phase, release.nonce, release.is_holder) == (Phase.ENDED, A, True)
     with pytest.raises(ConfigError, match="in use"):
         world.core.campaign("shop/a", campaign.holder, 3_000, False, world.now)
-    world.hear(wire.Failed(release.request, "not_holder", "nobody holds it under this nonce"))
+    world.hear(wire.Failed(release.request, "not_holder", "the lease is not held with this nonce"))
     world.core.campaign("shop/a", campaign.holder, 3_000, False, world.now)
 
 

@@ -216,7 +216,7 @@ def test_node_without_a_hello_is_left() -> None:
     assert "no hello" in world.told(Ended)[-1].reason
     for message, reason in (
         (wire.KeptAlive(1, 1), said.NO_HELLO),
-        (versions(2, 3), "speaks versions 2 to 3"),
+        (versions(2, 3), "protocol versions 2 to 3"),
         (wire.Refused("refused", "no"), "refuses"),
     ):
         world.core.open(world.now)

@@ -70,7 +70,7 @@ async def test_a_learner_of_an_earlier_release_takes_its_mark_from_its_seal(thre
 @running
 async def test_a_damaged_mark_is_an_error_and_not_a_blank_one(three: Three) -> None:
     (three.data[2] / files.MARKS).write_text("{")
-    with pytest.raises(CorruptRecord, match="Remove it while the other members run"):
+    with pytest.raises(CorruptRecord, match="Remove it while the other members are running"):
         await three.start(2)
     await three.stop(1)
     with pytest.raises(CorruptRecord, match="until a majority works"):

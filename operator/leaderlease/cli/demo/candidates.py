@@ -94,7 +94,7 @@ class Cast:
                         return sender, event
                     self._passed_over.append((sender, event))
         except TimeoutError:
-            raise DemoFailed(f"waited {timeout_s:g} s for {who} to say {kind!r}") from None
+            raise DemoFailed(f"timed out after {timeout_s:g} s waiting for {who} to report {kind!r}") from None
 
     async def ask(self, candidate: Candidate, command: str, answer: str, timeout_s: float) -> Event:
         """Give a command and wait for the answer. Raises as :meth:`expect`."""
@@ -133,7 +133,7 @@ class Cast:
                 candidate.has_asked.set()
             self._events.put_nowait((candidate, event))
         await candidate.process.wait()
-        text = f"its process ended with {candidate.process.returncode}; {self._read_last_log_line(candidate)}"
+        text = f"its process exited with code {candidate.process.returncode}; {self._read_last_log_line(candidate)}"
         self._events.put_nowait((candidate, Event("ended", 0.0, text=text)))
 
     def _read_last_log_line(self, candidate: Candidate) -> str:

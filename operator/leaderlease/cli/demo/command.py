@@ -156,7 +156,10 @@ class Story:
             leader, elected = await taking_over
         finally:
             taking_over.cancel()
-        _check(elected.at_s >= last.at_s + last.remaining_s, f"{leader.identity} led while {dead.identity} still could")
+        _check(
+            elected.at_s >= last.at_s + last.remaining_s,
+            f"{leader.identity} became the leader while the lease of {dead.identity} was still valid",
+        )
         self._record_leader(leader, elected.term)
         took_ms = (elected.at_s - killed_at_s) * 1000
         self._say.done(
@@ -189,7 +192,7 @@ class Story:
         released = await self._cast.ask(old, "release", "released", STEP_TIMEOUT_S)
         leader, elected = await self._cast.expect("elected", STEP_TIMEOUT_S)
         took_s = elected.at_s - released.at_s
-        _check(took_s >= 0, f"{leader.identity} led before {old.identity} released the lease")
+        _check(took_s >= 0, f"{leader.identity} became the leader before {old.identity} released the lease")
         _check(took_s < self._duration_s / 2, f"the handover took {took_s:.3f} s: the lease expired instead")
         self._record_leader(leader, elected.term)
         self._say.done(
@@ -240,7 +243,7 @@ class Story:
 
     async def _wait_until_queued(self, candidates: list[Candidate]) -> None:
         """Wait until these candidates have asked, so that they wait in a queue when the leader is killed."""
-        async with _limit("a candidate does not ask for the lease"):
+        async with _limit("a candidate did not request the lease"):
             for candidate in candidates:
                 await candidate.has_asked.wait()
 
@@ -265,7 +268,9 @@ class Story:
                 served = next((n for n in self._quorum.nodes if n.endpoint == report.endpoint and n is not dead), None)
                 if waited_s > 2 * self._duration_s and served is not None:
                     return served, waited_s
-                _check(waited_s < STEP_TIMEOUT_S + 2 * self._duration_s, "the session found no other node")
+                _check(
+                    waited_s < STEP_TIMEOUT_S + 2 * self._duration_s, "the session did not reconnect to another node"
+                )
                 label = f"{leader.identity} renews at {served.name if served else '...'}"
                 bar.show(label, report.remaining_s / self._duration_s, f"{report.remaining_s:.2f} s")
                 await asyncio.sleep(POLL_S)

@@ -383,7 +383,7 @@ class Client:
         token = self._inner._token
         if threading.current_thread() is self._thread or (callable(token) and token.is_caller):
             raise ConnectionFailed(
-                "this call would block itself, because it runs in the client's own thread; call it from another thread"
+                "this call would deadlock, because it runs in the client's own thread; call it from another thread"
             )
         return self._loop
 

@@ -23,8 +23,8 @@ def why_unusable(hello: Hello, known: Hello | None) -> str:
     """
     if hello.version_min > PROTOCOL_MAX or hello.version_max < PROTOCOL_MIN:
         return (
-            f"the node speaks versions {hello.version_min} to {hello.version_max} of the protocol and this client "
-            f"{PROTOCOL_MIN} to {PROTOCOL_MAX}: upgrade the older of the two"
+            f"the node supports protocol versions {hello.version_min} to {hello.version_max}, but this client "
+            f"supports {PROTOCOL_MIN} to {PROTOCOL_MAX}: upgrade the older of the two"
         )
     if known is None or hello.cluster in ("", known.cluster) or not known.cluster:
         return ""

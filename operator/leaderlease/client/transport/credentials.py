@@ -45,7 +45,7 @@ class TokenFunction:
     def __init__(self, function: Callable[[], str | None]) -> None:
         self._function = function
         self._numbers = itertools.count(1)
-        self._latest: str | Exception | None = OSError(0, "its function has not returned")
+        self._latest: str | Exception | None = OSError(0, "the token function has not returned")
         self._good = ""
         self._failures = 0
         self._thread = threading.local()

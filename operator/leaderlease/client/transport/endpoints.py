@@ -50,9 +50,9 @@ def parse_endpoints(endpoints: str | Sequence[str] | None) -> tuple[Endpoint, ..
     found = _split(endpoints) if isinstance(endpoints, str) else _items(endpoints)
     parsed = tuple(dict.fromkeys(map(parse_endpoint, found)))
     if not parsed:
-        raise ConfigError("endpoints: the list is empty; name at least one host:port")
+        raise ConfigError("endpoints: the list is empty; specify at least one host:port")
     if len(parsed) > ENDPOINTS_MAX:
-        raise ConfigError(f"endpoints: the list has {len(parsed)} entries, at most {ENDPOINTS_MAX} are allowed")
+        raise ConfigError(f"endpoints: the list has {len(parsed)} entries, but at most {ENDPOINTS_MAX} are allowed")
     return parsed
 
 
@@ -61,7 +61,9 @@ def _items(values: object) -> list[object]:
         refuse_secret("endpoints", values, "a string, or a list of strings")
     found = list(islice(values, LIST_ITEMS_MAX + 1))
     if len(found) > LIST_ITEMS_MAX:
-        raise ConfigError(f"endpoints: the list has over {LIST_ITEMS_MAX} entries, at most {ENDPOINTS_MAX} are allowed")
+        raise ConfigError(
+            f"endpoints: the list has over {LIST_ITEMS_MAX} entries, but at most {ENDPOINTS_MAX} are allowed"
+        )
     return found
 
 
@@ -75,5 +77,5 @@ def _split(text: str) -> list[str]:
         words = phrase.split()
         if len(words) > 1 and not all(":" in word for word in words):
             # Is "a 7400" a list of two hosts, or a host and its port?
-            refuse("endpoint", phrase, f"{FORM}; in a list separated by blanks, each needs its port")
+            refuse("endpoint", phrase, f"{FORM}; in a space-separated list, each entry needs a port")
     return split_list(text)

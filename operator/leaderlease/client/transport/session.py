@@ -188,8 +188,8 @@ class Session:
         if learned := {str(route): self._reasons[route] for route in self.routes.learned if route in self._reasons}:
             why += "".join(f"; the member at {endpoint}: {reason}" for endpoint, reason in learned.items())
         if any("refuses" in reason or "versions" in reason for reason in reasons.values()):
-            return ConnectionFailed(f"none of {names} accepts this client: {why}", reasons)
-        return ConnectionFailed(f"none of {names} answers: {why}; is a node running there?", reasons)
+            return ConnectionFailed(f"this client was rejected by {names}: {why}", reasons)
+        return ConnectionFailed(f"could not connect to {names}: {why}; is a node running there?", reasons)
 
     def pause_behind(self, campaign: Campaign) -> Pause | None:
         """Return the pause of this process that caused the loss of this lease; None if no pause did."""
@@ -267,7 +267,9 @@ class Session:
             token = read()
         except Exception as error:  # noqa: BLE001  (whatever a function of the caller raises ends this attempt)
             # The text of the caller's error can contain the token.
-            return (isinstance(error, OSError) and error.strerror) or f"its function raised {type(error).__name__}"
+            return (
+                isinstance(error, OSError) and error.strerror
+            ) or f"the token function raised {type(error).__name__}"
         try:
             self.core.use_token(arguments.token(token))
         except ConfigError as error:

@@ -33,8 +33,8 @@ def about_own_ports(spec: Json, asked: Collection[str], port: int, pod_port: int
     advice = f"set the annotation {GROUP}/pod-port to a free port"
     if any(probe.suits_sidecar for probe in here):
         yield (
-            f"the probe on port {pod_port} reaches the sidecar: {advice} if the application uses {pod_port}, "
-            f"or else to {pod_port}"
+            f"the probe on port {pod_port} reaches the sidecar: {advice} if the application uses {pod_port}, or to "
+            f"{pod_port} if this is intended"
         )
     else:
         yield f"the probe on port {pod_port} reaches the sidecar, which cannot answer it: {advice}"
@@ -48,7 +48,7 @@ def about_watched_port(spec: Json, key: str, port: int | None, ours: Collection[
     named = {probe.port for one in containers for probe in probes(spec, one)}.union(*map(declared_ports, containers))
     named -= set(ours)
     if port in ours:
-        yield f"annotation {GROUP}/{key}: {port} is a port of the sidecar: name a port of the application"
+        yield f"annotation {GROUP}/{key}: {port} is a port of the sidecar: specify a port of the application"
     elif named and port not in named:
         yield (
             f"annotation {GROUP}/{key}: no container declares or probes port {port}: correct the annotation, or "

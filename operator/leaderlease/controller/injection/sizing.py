@@ -165,7 +165,7 @@ def _nearest(
         raise ConfigError(
             f"annotations {GROUP}/{keys[0]} and {keys[1]}: the sidecar's {name} does not fit "
             f"({', '.join(_allowed(name, bounds))}); it needs a limit of at least {_text(name, LIMITS_MIN[name])} or "
-            "none: give both annotations values that fit, or allow more"
+            "none: set both annotations to values that fit, or relax these constraints"
         )
     return request, limit
 
@@ -173,7 +173,7 @@ def _nearest(
 def _allowed(name: str, bounds: _Bounds) -> Iterator[str]:
     for what, amount in (
         ("spec.resources leaves a request of", bounds.share),
-        ("a LimitRange demands at least", bounds.least or math.inf),
+        ("a LimitRange requires at least", bounds.least or math.inf),
         ("a LimitRange leaves at most", min(bounds.request_most, bounds.limit_most)),
     ):
         if amount < math.inf:

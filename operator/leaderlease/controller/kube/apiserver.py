@@ -130,7 +130,9 @@ def _check_exists(path: str) -> None:
     # Unlike Path.exists, this does not raise for the content of a file, which is too long for a path.
     if not os.path.exists(path):  # noqa: PTH110
         shown = shown_path(Path(path), "--kubeconfig")
-        raise ConfigError(f"--kubeconfig: {shown} does not exist: name the one of your cluster, or run this in a pod")
+        raise ConfigError(
+            f"--kubeconfig: {shown} does not exist: specify the kubeconfig of your cluster, or run this in a pod"
+        )
 
 
 def _problem(error: Exception) -> str:

@@ -40,7 +40,7 @@ def read_ca_bundle(path: Path) -> str:
     except ConfigError as error:
         raise ValueError(f"{path}: the CA of the nodes' certificates cannot be read: {error}") from error
     if not certificates_digest(text) or len(text) > PEM_BYTES_MAX:
-        raise ValueError(f"{path}: must hold certificates in PEM format, at most {PEM_BYTES_MAX} bytes")
+        raise ValueError(f"{path}: must contain certificates in PEM format and be at most {PEM_BYTES_MAX} bytes")
     return text
 
 

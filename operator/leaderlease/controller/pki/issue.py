@@ -342,8 +342,8 @@ def _pair_of(name: str, secret: Json | None, certificate: str = "tls.crt", key: 
         serialization.load_pem_private_key(pair.key, None)
     except (ValueError, binascii.Error) as error:
         raise ConfigError(
-            f"Secret {name}: must hold a certificate and its key ({error}): delete the Secret, so that it is issued "
-            "again"
+            f"Secret {name}: must contain a certificate and its key ({error}): delete the Secret, so that it is "
+            "issued again"
         ) from error
     return pair
 

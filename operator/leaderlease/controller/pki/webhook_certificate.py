@@ -45,7 +45,7 @@ class Certificate:
         self.ends_at_s = self.files.ends_s().get("leaf", 0.0)
         """Wall clock at which the certificate in use expires."""
         if not self.ends_at_s:
-            raise ConfigError(f"{CERT_FLAG} {cert} holds a damaged certificate")
+            raise ConfigError(f"{CERT_FLAG} {cert} contains a damaged certificate")
 
     async def run(self) -> None:
         """Check the files regularly and at each SIGHUP, until cancelled."""

@@ -51,7 +51,7 @@ def read_own_quorum(path: Path) -> Json:
         and isinstance(found.get("spec"), dict)
     )
     if not is_quorum:
-        raise ConfigError(f"--own-quorum {path}: must hold a LeaderQuorum of {API_VERSION} with a name and a spec")
+        raise ConfigError(f"--own-quorum {path}: must contain a LeaderQuorum of {API_VERSION} with a name and a spec")
     body: Json = found
     return body
 

@@ -57,7 +57,7 @@ class MemoryWriter:
             if pending:
                 self._task.cancel()
                 self._failure = DiskFailed(
-                    f"{self._data / files.MARKS}: the write has not ended within {timeout_s:g} s. Restart the node"
+                    f"{self._data / files.MARKS}: the write did not finish within {timeout_s:g} s. Restart the node"
                 )
             self._task = None
         if self._failure is not None:

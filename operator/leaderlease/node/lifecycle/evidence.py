@@ -52,9 +52,13 @@ def hear(facts: Facts, peer: Standing, expects: str = "", at_s: float = 0.0) -> 
         if not _is_founder(facts, peer):
             facts = _veto(facts, peer)
     if _knows_another_start(facts, peer):
-        return bar(facts, f"{peer.name} has met a start of this node that the disk lacks: it was restored or copied")
+        return bar(
+            facts,
+            f"{peer.name} has seen an incarnation of this node that is not recorded on its disk: the disk was "
+            "restored or copied",
+        )
     if _expects_another_disk(facts, peer, expects):
-        return bar(facts, f"{peer.name} votes in a quorum that has another disk at this address")
+        return bar(facts, f"{peer.name} votes in a quorum that expects a different disk at this address")
     return facts
 
 

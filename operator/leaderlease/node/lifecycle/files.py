@@ -118,7 +118,8 @@ def _read(path: Path, decoder: "msgspec.json.Decoder[T] | msgspec.msgpack.Decode
         raise explain(path.parent, error) from error
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
         raise CorruptRecord(
-            f"{path}: the file is damaged: {error}. Remove it while the other members run, and restart this node"
+            f"{path}: the file is damaged: {error}. Remove it while the other members are running, and restart this "
+            "node"
         ) from error
 
 

@@ -71,7 +71,7 @@ def _read(path: Path) -> set[str]:
             raise
     if not path.parent.is_dir():
         raise ConfigError(
-            f"--known-clusters {path}: the folder {path.parent} does not exist, so nothing could be recorded. Create "
-            "the folder, or name a file in another one"
+            f"--known-clusters {path}: the directory {path.parent} does not exist, so nothing could be recorded. "
+            "Create the directory, or specify a different path"
         )
     return set()

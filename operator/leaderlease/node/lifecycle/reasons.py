@@ -68,7 +68,7 @@ def later_era(facts: Facts, configuration: Configuration) -> str:
     """The node has ``--era`` without ``--bootstrap``, and knows only an earlier era."""
     return (
         f"--era is {facts.settings.era}, but the cluster is in era {configuration.era}. To take part in that era, "
-        "restart this node without --era. To begin the new one, give --bootstrap to every node"
+        "restart this node without --era. To begin the new one, set --bootstrap on every node"
     )
 
 
@@ -77,14 +77,14 @@ def stopped(facts: Facts, proof: str) -> str:
     if facts.settings.join:
         step = "It sets the data aside and joins as a learner when a majority works without it"
     else:
-        step = "To set the data aside and join as a learner, restart it with --join and the present members in --peers"
+        step = "To set the data aside and join as a learner, restart it with --join and the current members in --peers"
     return f"this node does not vote: {proof}. {step}. If no majority is left: `{recover_command(facts.origin)}`"
 
 
 def needs_join(facts: Facts, configuration: Configuration) -> str:
     """A majority works, and the node is blank."""
     return (
-        f"{facts.settings.data}: this disk is blank, but the cluster already runs without it (epoch "
+        f"{facts.settings.data}: this disk is blank, but the cluster is already running without it (epoch "
         f"{configuration.epoch}). A node with a new disk is a new member: start it with --join, and replace the old "
         "member"
     )
@@ -114,7 +114,7 @@ def has_run_before(facts: Facts) -> str:
     command = f"`{recover_command(facts.origin)}` (see `leaderlease help disks`)"
     if 2 * len(blank) >= len(settings.peers) > 1 or (len(settings.peers) == 1 and not facts.memory.addresses):
         return f"{DISKS_LOST}: {known}, and {state}. The nodes do not start it again, because terms would repeat. " + (
-            f"If other members still run, name them in --peers. If the disks do not come back: {command}"
+            f"If other members are still running, list them in --peers. If the disks do not come back: {command}"
         )
     step = "waits for a member" if settings.join else "needs --join, and a member that answers"
     return f"{known}, so this blank node {step}: {state}. If a majority of the disks is lost: {command}"
@@ -133,8 +133,8 @@ def nothing_to_join(facts: Facts) -> str:
         return f"a running member must be reachable; missing: {'; '.join(missing)}"
     blank = f"{settings.data} and all other members are blank" if others else f"{settings.data} is blank"
     return (
-        f"{blank}, so there is no cluster to join. If this cluster has never run, give --bootstrap to every member. "
-        "If its disks are lost, that alone would repeat its terms: begin a new era (`leaderlease help disks`)"
+        f"{blank}, so there is no cluster to join. If this cluster has never run, set --bootstrap on every member. If "
+        "its disks are lost, that alone would repeat its terms: begin a new era (`leaderlease help disks`)"
     )
 
 

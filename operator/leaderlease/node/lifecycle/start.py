@@ -360,7 +360,7 @@ class Lifecycle:
             return
         proof = proof_against(facts)
         if not proof and facts.latest_era > entered.era:
-            proof = f"it learns from era {entered.era}, which was given up for era {facts.latest_era}"
+            proof = f"it is a learner in era {entered.era}, which was given up for era {facts.latest_era}"
         if proof:
             self._entered = None
             self.state = WAITING

@@ -299,7 +299,7 @@ def _successor(request: Request, *, is_needed: bool) -> str:
     # A name that a script read from a file or a command may still have its line end.
     successor = successor.rstrip("\r\n")
     if is_needed and not successor.strip():
-        raise HttpError(400, 'successor: is missing; name an identity, as in {"successor": "pod-b"}')
+        raise HttpError(400, 'successor: is missing; specify an identity, as in {"successor": "pod-b"}')
     try:
         return parse_identity(successor, "successor") if successor else ""
     except ConfigError as error:

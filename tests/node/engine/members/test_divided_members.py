@@ -42,10 +42,10 @@ def test_a_majority_must_reach_each_other_in_both_directions(reaches: dict[str, 
 def test_removing_the_member_that_joins_the_others_is_refused() -> None:
     cluster = Cluster()
     set_link(cluster, "2", "3", is_up=False)
-    with pytest.raises(QuorumUnavailable, match="2 does not reach 3"):
+    with pytest.raises(QuorumUnavailable, match="2 cannot reach 3"):
         cluster.change(1, remove="1")
     assert [node.membership.known.epoch for node in cluster.nodes.values()] == [1, 1, 1]
-    with pytest.raises(QuorumUnavailable, match="2 does not reach 3"):
+    with pytest.raises(QuorumUnavailable, match="2 cannot reach 3"):
         cluster[1].changes.answer(MembersRequest(1, remove=("1",), is_dry_run=True))
     assert cluster.change(1, remove="3").epoch == 2
 
@@ -67,7 +67,7 @@ def test_several_learners_have_time_to_connect_to_each_other() -> None:
     cluster.run()
     assert cluster[1].changes.answer(MembersRequest(1, ("2", "3"), ("1",), is_dry_run=True)).epoch == 1
     assert cluster.change(1, add="23", remove="1", run_ms=INTRODUCE_MAX_MS - 500).step == "copying"
-    with pytest.raises(QuorumUnavailable, match="2 does not reach 3"):
+    with pytest.raises(QuorumUnavailable, match="2 cannot reach 3"):
         cluster.change(1, add="23", remove="1")
 
 

@@ -56,7 +56,7 @@ def test_a_change_is_refused_while_a_member_cannot_take_part() -> None:
     ("add", "remove", "text"),
     [
         ("", "9", "9 is not a member; the members are 1, 2, 3"),
-        ("9", "", "9 does not wait to become a member (4 does)"),
+        ("9", "", "9 is not a learner (current learners: 4)"),
         ("", "123", "last member"),
     ],
 )
@@ -165,9 +165,9 @@ def test_a_compaction_that_cannot_work_is_refused() -> None:
     """With other members, for an epoch that has not begun or has ended, or beside another change."""
     cluster = Cluster()
     answer = cluster[1].changes.answer
-    with raises(ConfigError, "a compaction keeps the members"):
+    with raises(ConfigError, "a compaction cannot change the members"):
         answer(MembersRequest(1, (), ("3",), compact=1))
-    with raises(ConfigError, "compact: 2 must be the present epoch, 1"):
+    with raises(ConfigError, "compact: 2 must be the current epoch, 1"):
         answer(MembersRequest(1, compact=2))
     answer(MembersRequest(1, (), ("3",)))
     with raises(LeaseRefused, "another change, to 1, 2, is in progress"):

@@ -225,7 +225,7 @@ class Locks:
         if not present:
             on_end(0, "", "")
         elif len(self._callers) >= CALLERS_MAX:
-            on_end(0, "unknown", f"{CALLERS_MAX} requests already wait for this confirmation; try again")
+            on_end(0, "unknown", f"{CALLERS_MAX} requests are already waiting for this confirmation; try again")
         else:
             self._callers.append(on_end)
             self._finish()
@@ -270,7 +270,11 @@ class Locks:
             else:
                 self._carried.pop(key, None)
             if not batch and failures:
-                self._finished("unknown", f"the era is confirmed, but a carried lock has not ended yet: {failures[0]}")
+                self._finished(
+                    "unknown",
+                    "the era is confirmed, but a permanent lock from an earlier era has not been cleared yet: "
+                    f"{failures[0]}",
+                )
             elif not batch:
                 self._end_some(keys)
 

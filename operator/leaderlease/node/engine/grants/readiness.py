@@ -48,7 +48,7 @@ class Readiness:
             ConfigError: There are too many uids, or some are invalid.
         """
         if len(pods) > UNREADY_MAX or not all(0 < len(uid) <= UID_CHARS_MAX for uid in pods):
-            raise ConfigError(f"unready: at most {UNREADY_MAX} uids of 1 to {UID_CHARS_MAX} characters")
+            raise ConfigError(f"unready: must list at most {UNREADY_MAX} UIDs of 1 to {UID_CHARS_MAX} characters each")
         self._driver.broadcast(Ping(0, self._driver.ports.now_us(), pods))
         self.take(pods)
 

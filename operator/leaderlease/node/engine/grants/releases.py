@@ -65,7 +65,7 @@ class Releases:
                     ),
                 )
             else:
-                on_end(0, "not_holder", f"{name}: nobody holds it under this nonce")
+                on_end(0, "not_holder", f"{name}: the lease is not held with this nonce")
 
         self._reads.read(key, on_read)
 
@@ -78,8 +78,8 @@ class Releases:
             if reading.state is ReadState.UNAVAILABLE:
                 on_end(0, "quorum", self._driver.quorum.missing(reading.answered))
             elif value is None or value.holder is None or value.term != term:
-                now = f"its term is {value.term}" if value is not None else "nobody has ever held it"
-                on_end(0, "not_holder", f"{name}: nobody holds it under term {term}; {now}")
+                now = f"its term is {value.term}" if value is not None else "the lease has never been held"
+                on_end(0, "not_holder", f"{name}: the lease is not held in term {term}; {now}")
             elif not value.is_permanent:
                 text = (
                     f"{name}: only a permanent lock can be revoked, and this lease expires; to end it sooner, ask "

@@ -172,7 +172,10 @@ class Renewals:
             ConfigError: The request, or the number of open ones, is too large.
         """
         if len(message.leases) > RESUMED_MAX or session.resumes >= RESUMES_MAX:
-            raise ConfigError(f"resume: a session can have {RESUMES_MAX} open requests of {RESUMED_MAX} leases each")
+            raise ConfigError(
+                f"resume: a session can have at most {RESUMES_MAX} pending requests of at most {RESUMED_MAX} leases "
+                "each"
+            )
         driver = self._driver
         registers, now_ms = driver.acceptor.registers, driver.ports.now_ms()
         pod_uid = None if session.principal.is_admin else session.principal.pod_uid

@@ -81,7 +81,9 @@ class Transfers:
             elif is_there(reading) or (reading.value is not None and reading.value.term != term):
                 self._deliver(request._replace(term=term))
             else:
-                text = f"{successor} does not answer, so the holder was not asked to step down; name another successor"
+                text = (
+                    f"{successor} does not answer, so the holder was not asked to step down; choose another successor"
+                )
                 request.on_end(0, "refused", f"{request.name}: {text}")
 
         self._reads.read(key, on_read, is_complete=True, identity=successor)
@@ -98,9 +100,9 @@ class Transfers:
             if reading.state is ReadState.UNAVAILABLE:
                 on_end(0, "quorum", driver.quorum.missing(reading.answered))
             elif reading.is_vacant or value is None:
-                on_end(0, "not_holder", f"{name}: nobody holds it")
+                on_end(0, "not_holder", f"{name}: the lease is not held")
             elif term not in (0, value.term):
-                on_end(0, "not_holder", f"{name}: nobody holds it under term {term}; its term is {value.term}")
+                on_end(0, "not_holder", f"{name}: the lease is not held in term {term}; its term is {value.term}")
             elif reading.served_by or reading.is_unsaid:
                 step_down = StepDown(key, successor, value.term)
                 for member in reading.served_by or driver.quorum.members - {driver.member}:

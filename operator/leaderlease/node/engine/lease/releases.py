@@ -154,7 +154,7 @@ def finish_vacating(step: Step, release: PendingRelease, event: events.BallotFin
         # The lease is no longer renewed, and will expire (rule 1).
         step.effects.append(AnswerRelease(caller=release.caller, term=seen.term))
     elif outcome in (Outcome.FAILED, Outcome.COMPLETED, Outcome.LIVE):
-        _fail_release(step, release, code="not_holder", text="another candidate holds it, or nobody does")
+        _fail_release(step, release, code="not_holder", text="the lease is vacant, or another candidate holds it")
     elif release.tries < VACATE_RETRIES_MAX:
         due_ms = step.now_ms + 2 + step.context.jitter * VACATE_PAUSE_MS
         # Retry after a candidate and the other releases have had their turn: one of them may be blocking this one.

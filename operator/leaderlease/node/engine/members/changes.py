@@ -89,11 +89,11 @@ def next_members(known: Configuration, learners: dict[str, Member], wanted: Want
         if name in members or (not waiting and any(one.name == name for one in members.values())):
             continue
         if not waiting:
-            who = ", ".join(one.name for one in learners.values()) or "nobody"
+            who = ", ".join(one.name for one in learners.values()) or "none"
             raise ConfigError(
-                f"{name} does not wait to become a member ({who} does): start it with --join and an empty --data. If "
-                "it runs already, check that the members can reach its address in --peers, and that it has no later "
-                "--era; `leaderlease status` with its endpoint shows the reason"
+                f"{name} is not a learner (current learners: {who}): start it with --join and an empty --data. If it "
+                "is already running, check that the members can reach its address in --peers, and that it has no "
+                "later --era; `leaderlease status` with its endpoint shows the reason"
             )
         members[waiting[-1].uuid] = waiting[-1]
     if members.keys() == {member.uuid for member in known.members}:
@@ -102,7 +102,7 @@ def next_members(known: Configuration, learners: dict[str, Member], wanted: Want
         raise ConfigError(f"cannot remove {names}: without its last member, the quorum loses all leases")
     doubled = [one.name for one in members.values() if sum(one.name == it.name for it in members.values()) > 1]
     if doubled:
-        raise ConfigError(f"{doubled[0]} is a member already: to put the new one in its place, replace it")
+        raise ConfigError(f"{doubled[0]} is already a member: use `quorum replace` to replace it with the new node")
     return known.next(members.values())
 
 
@@ -114,9 +114,9 @@ def next_compaction(known: Configuration, wanted: Wanted, term_max: int) -> Conf
         LeaseRefused: Another change has ended that epoch.
     """
     if wanted.add or wanted.remove:
-        raise ConfigError("compact: a compaction keeps the members; add or remove them in a separate request")
+        raise ConfigError("compact: a compaction cannot change the members; add or remove them in a separate request")
     if not 0 < wanted.compact <= known.epoch:
-        raise ConfigError(f"compact: {wanted.compact} must be the present epoch, {known.epoch}")
+        raise ConfigError(f"compact: {wanted.compact} must be the current epoch, {known.epoch}")
     check_raise(wanted.above, known.era)
     if wanted.compact == known.epoch:
         return known.next(known.members, max(term_max, wanted.above))
@@ -143,7 +143,7 @@ def why_divided(target: Configuration, alive: Collection[str], reaches: Mapping[
     groups = combinations([one.uuid for one in members], majority(len(target.members)))
     if not broken or any(apart.isdisjoint(map(frozenset, combinations(group, 2))) for group in groups):
         return ""
-    shown = ", ".join(f"{one.name} does not reach {other.name}" for one, other in broken[:LINKS_SHOWN])
+    shown = ", ".join(f"{one.name} cannot reach {other.name}" for one, other in broken[:LINKS_SHOWN])
     return (
         f"after this change no majority of the members would reach each other: {shown}; nothing was changed. Check "
         "the network and --peers of these nodes"
@@ -153,7 +153,7 @@ def why_divided(target: Configuration, alive: Collection[str], reaches: Mapping[
 def _overtaken(known: Configuration) -> LeaseRefused:
     names = ", ".join(member.name for member in known.members)
     what = "compacted the quorum" if known.is_compaction else "changed the members"
-    return LeaseRefused(f"somebody else has {what}: epoch {known.epoch} has {names}; check them, and try again")
+    return LeaseRefused(f"another request has {what}: epoch {known.epoch} has {names}; check them, and try again")
 
 
 def _is_uuid(name: str) -> bool:
@@ -292,7 +292,7 @@ class MemberChanges:
         if self._change is not None and self._change.wanted != wanted:
             now = ", ".join(member.name for member in self._change.target.members)
             other = "a compaction" if self._change.wanted.compact else f"another change, to {now},"
-            raise LeaseRefused(f"{other} is in progress: wait until it has ended")
+            raise LeaseRefused(f"{other} is in progress: wait for it to finish")
         if target is None or target == known:
             return target
         if not driver.is_quorum_connected() or driver.acceptor.next is not None:
@@ -410,9 +410,7 @@ class MemberChanges:
                 self._end(LeaseRefused(f"{name} runs a version that cannot compact: upgrade it first"))
                 return
             elif change.target.member(member) and state.epoch and self._membership.known.member(member) is None:
-                self._end(
-                    LeaseRefused(f"{member} was a member earlier: to let it return, start it with an empty --data")
-                )
+                self._end(LeaseRefused(f"{member} is a former member: to add it again, start it with an empty --data"))
                 return
         if late:
             states = [change.states[member] for member in late if member in change.states]
@@ -498,7 +496,7 @@ class MemberChanges:
         if message.add or message.remove:
             session.awaits_change = isinstance(answer, Members) and bool(answer.step)
             if not session.awaits_change and not self._membership.is_member:
-                session.push(GoAway("this node is not a member any more"))
+                session.push(GoAway("this node is no longer a member"))
 
     def answer(self, message: MembersRequest) -> Members:
         """Return the members, once the requested change has taken effect.

@@ -67,7 +67,9 @@ class Admission:
         if len(holder.nonce) != NONCE_HEX or not 0 < len(holder.name) <= 253 or len(holder.pod_uid) > 64:
             raise ConfigError(f"identity {holder.name!r}: must have a name of 1 to 253 characters and a nonce")
         if holder.nonce == CARRIED_NONCE:
-            raise ConfigError(f"nonce: {holder.nonce} marks the locks of an earlier era, which nobody can continue")
+            raise ConfigError(
+                f"nonce: {holder.nonce} is reserved for the locks of an earlier era, which cannot be resumed"
+            )
         if not (holder.name.isprintable() and holder.pod_uid.isprintable()):
             message = msgspec.structs.replace(message, holder=plain_holder(holder))
             parse_identity(message.holder.name)
@@ -77,10 +79,11 @@ class Admission:
             check_value(Value(1, None, message.duration_ms))
         if len(session.waits) >= WAITS_MAX or len(session.tenures) >= LEASES_MAX:
             raise ConfigError(
-                f"{message.name}: a session can hold {LEASES_MAX} leases and wait for {WAITS_MAX}; open another one"
+                f"{message.name}: a session can hold at most {LEASES_MAX} leases and wait for at most {WAITS_MAX}; "
+                "open another session"
             )
         if message.request in session.waits:
-            raise ConfigError(f"request {message.request} is already open")
+            raise ConfigError(f"request {message.request} is already in progress")
         # From here on, the client can cancel the request, even during the lookup of the declaration.
         session.waits[message.request] = LEASE + message.name
         if message.term:

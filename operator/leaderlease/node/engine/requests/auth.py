@@ -120,7 +120,7 @@ class Authenticator:
         if self.mode == "open" or has_certificate:
             return ADMIN
         if not hello.token:
-            return "this quorum requires a ServiceAccount token or a client certificate of its CA"
+            return "this quorum requires a ServiceAccount token or a client certificate signed by its CA"
         if self._keys is None:
             return "this node has not received the keys to verify tokens yet: is the operator running?"
         return self._verify_token(hello.token, self._keys)
@@ -129,7 +129,7 @@ class Authenticator:
         import jwt
 
         if len(token) > TOKEN_BYTES_MAX:
-            return f"token: {len(token)} bytes, at most {TOKEN_BYTES_MAX}"
+            return f"token: must be at most {TOKEN_BYTES_MAX} bytes, got {len(token)}"
         try:
             kid = jwt.get_unverified_header(token).get("kid", "")
             if kid not in self._public:
@@ -157,7 +157,7 @@ class Authenticator:
         if ends_s + LEEWAY_S < now_s:
             return f"token: expired {now_s - ends_s:.0f} s ago"
         if begins_s - LEEWAY_S > now_s:
-            return f"token: not valid yet, only in {begins_s - now_s:.0f} s; check the clocks"
+            return f"token: not valid for another {begins_s - now_s:.0f} s; check the clocks"
         return _principal_from_claims(claims)
 
     def on_accepted(self, record: Record) -> None:
@@ -198,14 +198,14 @@ def encode_keys(issuer: str, audience: str, jwks: bytes) -> bytes:
     if not issuer or not audience:
         raise ConfigError("keys: issuer and audience must not be empty")
     if len(jwks) > KEYS_BYTES_MAX:
-        raise ConfigError(f"keys: {len(jwks)} bytes, at most {KEYS_BYTES_MAX}")
+        raise ConfigError(f"keys: must be at most {KEYS_BYTES_MAX} bytes, got {len(jwks)}")
     try:
         found = msgspec.json.decode(jwks)
         keys = jwt.PyJWKSet.from_dict(found).keys
     except (ValueError, RecursionError, jwt.PyJWTError, TypeError, AttributeError, KeyError) as error:
         raise ConfigError(f"keys: not a valid JSON Web Key Set: {error}") from error
     if not all(key.key_id for key in keys):
-        raise ConfigError("keys: each key needs a kid")
+        raise ConfigError("keys: each key must have a key ID (kid)")
     return _encode(Keys(issuer, audience, found))
 
 

@@ -174,7 +174,7 @@ class Queries:
     def on_watch(self, session: Session, message: WatchRequest) -> None:
         """Start a watch. It replaces a watch with the same request number."""
         if len(session.watches) >= WATCHES_MAX:
-            raise ConfigError(f"watch: a session can have at most {WATCHES_MAX}; open another one")
+            raise ConfigError(f"watch: a session can have at most {WATCHES_MAX} watches; open another session")
         if message.is_exact:
             parse_name(message.prefix)
 
