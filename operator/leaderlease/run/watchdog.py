@@ -35,8 +35,16 @@ REAP_POLL_S: Final = 0.002
 END_TIMEOUT_S: Final = 5.0
 """How long the watchdog and its descendants may take to exit before the wrapper kills them."""
 IGNORED: Final = (
-    *(signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM, signal.SIGUSR1, signal.SIGUSR2),
-    *(signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU, signal.SIGPIPE),
+    signal.SIGHUP,
+    signal.SIGINT,
+    signal.SIGQUIT,
+    signal.SIGTERM,
+    signal.SIGUSR1,
+    signal.SIGUSR2,
+    signal.SIGTSTP,
+    signal.SIGTTIN,
+    signal.SIGTTOU,
+    signal.SIGPIPE,
 )
 """Signals that a terminal or supervisor may send to all processes. The watchdog exits only when the wrapper does."""
 FOR_CMD_ALONE: Final = frozenset({signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2})

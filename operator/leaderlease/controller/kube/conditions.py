@@ -21,10 +21,26 @@ WRITE_FAILED: Final = "WriteFailed"
 """This condition and the previous three are present only while they are true."""
 OWN_TYPES: Final = frozenset(
     (
-        *(READY, LEADER_ELECTED, QUORUM_AVAILABLE, RECONCILING, STALLED, LEADER_NOT_READY, WRITE_FAILED),
-        *("Available", "MembershipSettled", "UnknownMember", "AcceptorAmnesia", "Spread", "NodesUpdated"),
-        *("NodeFailing", "TokenKeysStale", "NamespacesUnreadable", "WatchesRefused", "CertificateExpiresSoon"),
-        *("GiveUpRefused", "LocksWaiting"),
+        READY,
+        LEADER_ELECTED,
+        QUORUM_AVAILABLE,
+        RECONCILING,
+        STALLED,
+        LEADER_NOT_READY,
+        WRITE_FAILED,
+        "Available",
+        "MembershipSettled",
+        "UnknownMember",
+        "AcceptorAmnesia",
+        "Spread",
+        "NodesUpdated",
+        "NodeFailing",
+        "TokenKeysStale",
+        "NamespacesUnreadable",
+        "WatchesRefused",
+        "CertificateExpiresSoon",
+        "GiveUpRefused",
+        "LocksWaiting",
     )
 )
 """The conditions that the operator writes, of LeaderLeases and LeaderQuorums. Others may add further ones."""
