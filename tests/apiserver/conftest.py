@@ -8,7 +8,9 @@ import pytest
 import yaml
 
 from leaderlease.client.blocking.client import Client, connect
+from leaderlease.controller.kube.cache import WATCHED
 from leaderlease.local.quorum import LocalQuorum
+from support.apiproxy import ApiProxy
 from support.apiserver import ApiServer, binary
 from support.levels import require
 from support.mirror import QUORUM, World, serving, start
@@ -88,6 +90,25 @@ def operator(api: ApiServer, replicas: list[Replica], tmp_path: Path) -> Replica
     """One replica that writes."""
     replica = start(api, replicas, tmp_path)
     until("it writes", lambda: replica.is_active)
+    return replica
+
+
+@pytest.fixture
+def proxy(api: ApiServer, replicas: list[Replica], tmp_path: Path) -> Iterator[ApiProxy]:
+    """A proxy in front of the API server. It stops after the replicas that use it."""
+    made = ApiProxy(api, tmp_path / "proxy", f"proxied-{next(_numbers)}")
+    yield made
+    for replica in replicas:
+        replica.stop()
+    made.stop()
+
+
+@pytest.fixture
+def proxied(api: ApiServer, replicas: list[Replica], proxy: ApiProxy, tmp_path: Path) -> Replica:
+    """An active replica behind the proxy, with all watches open, and without a periodic resync."""
+    replica = start(api, replicas, tmp_path, "--resync", "86400", kubeconfig=proxy.kubeconfig)
+    until("it is active", lambda: replica.is_active)
+    until("its watches are open", lambda: sum(seen.is_watch for seen in proxy.seen) >= len(WATCHED))
     return replica
 
 

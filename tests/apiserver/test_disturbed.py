@@ -6,7 +6,6 @@ After each disturbance the mirror is right again, without hands, without a storm
 import re
 import threading
 import time
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -55,23 +54,6 @@ def patches(world: World, part: str) -> Any:
 def written(proxy: ApiProxy, world: World, since: int) -> list[Seen]:
     """Return the writes in one namespace; what earlier tests left in theirs may be told once more."""
     return [one for one in proxy.seen[since:] if one.is_write and f"/{world.namespace}/" in one.path]
-
-
-@pytest.fixture
-def proxy(api: ApiServer, tmp_path: Path) -> Iterator[ApiProxy]:
-    """A proxy of this test."""
-    one = ApiProxy(api, tmp_path / "proxy", f"proxied-{tmp_path.name.replace('_', '-')[-20:]}".rstrip("-"))
-    yield one
-    one.stop()
-
-
-@pytest.fixture
-def proxied(api: ApiServer, replicas: list[Replica], proxy: ApiProxy, tmp_path: Path) -> Iterator[Replica]:
-    """One replica that writes, through the proxy; nothing that it does is a periodic resync."""
-    replica = start(api, replicas, tmp_path, "--resync", "86400", kubeconfig=proxy.kubeconfig)
-    until("it writes", lambda: replica.is_active)
-    yield replica
-    replica.stop()  # before the proxy
 
 
 def led(world: World, client: Client, **spec: Any) -> Any:

@@ -1,7 +1,6 @@
 """Watches that fail for a long time: the operator lives on, backs off, and reports it."""
 
 import time
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -20,23 +19,6 @@ ROUNDS_S = 0.25 + 0.5 + 1 + 2
 """The pauses after that many failures in a row."""
 
 pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(400)]
-
-
-@pytest.fixture
-def proxy(api: ApiServer, replicas: list[Replica], tmp_path: Path) -> Iterator[ApiProxy]:
-    one = ApiProxy(api, tmp_path / "proxy", "watched")
-    yield one
-    for replica in replicas:
-        replica.stop()
-    one.stop()
-
-
-@pytest.fixture
-def proxied(api: ApiServer, replicas: list[Replica], proxy: ApiProxy, tmp_path: Path) -> Replica:
-    """The active replica, with all watches open, and without a periodic resync."""
-    replica = start(api, replicas, tmp_path, "--resync", "86400", kubeconfig=proxy.kubeconfig)
-    until("it is active and watches", lambda: replica.is_active and watches(proxy) >= len(WATCHED))
-    return replica
 
 
 def watches(proxy: ApiProxy, path: str = "") -> int:

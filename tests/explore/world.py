@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from explore.client import Client, client_step
 from explore.member import Member, member_step, restarted
-from explore.node import node_step
+from explore.node import LOOKS_MAX, node_step
 from explore.state import SOON_MS, Node, older
 from explore.values import DURATION, MEMBERS, Said, one
 from leaderlease.paxos.messages import Chosen, Peek, Peeked, Renew, Renewed, StepDown
@@ -276,4 +276,4 @@ def is_stuck(world: World, node: int) -> bool:
 def is_due(world: World, node: int) -> bool:
     """Tell whether a pause of a node has ended, or is shorter than a step of time."""
     state = world[NODE + node]
-    return 0 < state.state().wake_ms <= SOON_MS and state.looks < 2
+    return 0 < state.state().wake_ms <= SOON_MS and state.looks < LOOKS_MAX
