@@ -16,7 +16,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any, NamedTuple
 
-from mutants.places import tokens
+from mutants.edits import Edit, edit_between
 
 SOURCE = Path(__file__).resolve().parents[2] / "operator" / "leaderlease"
 DECORATORS = re.compile(r"^ *@(property|cached_property|cache|lru_cache)\b.*$", re.MULTILINE)
@@ -39,7 +39,6 @@ class Variant(NamedTuple):
         module: Its path below ``leaderlease``, without ``.py``.
         lines: The changed statement. Only a test that runs it can notice the change.
         changed: Returns the new source of the function.
-        is_logging: The changed statement only writes to the log.
     """
 
     name: str
@@ -48,7 +47,6 @@ class Variant(NamedTuple):
     lines: range
     original: str
     changed: Callable[[], str]
-    is_logging: bool
 
     @property
     def _module(self) -> ModuleType:
@@ -64,6 +62,10 @@ class Variant(NamedTuple):
         start = len(os.path.commonprefix([old, new]))  # noqa: RUF071  (lists of lines)
         end = len(os.path.commonprefix([old[start:][::-1], new[start:][::-1]]))  # noqa: RUF071
         return Change(self.place, *(" ".join(lines[start : len(lines) - end]) for lines in (old, new)))
+
+    def edit(self) -> Edit:
+        """Return the syntax that differs."""
+        return edit_between(self.original, self.changed())
 
     def apply(self) -> None:
         """Replace the code of the function in this process, for everything that refers to it."""
@@ -96,7 +98,6 @@ def variants(module: str) -> Iterator[Variant]:
     counts: Counter[str] = Counter()
     for place, function in _functions(ast.parse(text)):
         statements = [_lines(node) for node in ast.walk(function) if isinstance(node, ast.stmt)]
-        logging = [_lines(node) for node in ast.walk(function) if isinstance(node, ast.Expr) and _is_logging(node)]
         body = function.body[1:] if ast.get_docstring(function) else function.body
         digest = hashlib.sha256("".join(map(ast.dump, (function.args, *body))).encode()).hexdigest()[:8]
         for mutation in mutations:
@@ -105,17 +106,13 @@ def variants(module: str) -> Iterator[Variant]:
                 lines = min((lines for lines in statements if line in lines), key=len)
                 original = source_of(mutation.contained_by_top_level_function)
                 name = f"{module}:{place}:{digest}:{counts[place]}"
-                yield Variant(name, module, place, lines, original, partial(changed, mutation), lines in logging)
+                yield Variant(name, module, place, lines, original, cache(partial(changed, mutation)))
 
 
 @cache
 def functions_of(module: str) -> dict[str, Any]:
     """Return the functions and methods of a module by their qualified names."""
     return dict(_functions(ast.parse((SOURCE / f"{module}.py").read_text())))
-
-
-def _is_logging(node: ast.Expr) -> bool:
-    return ast.unparse(node).startswith(("log.debug(", "log.info(", "log.warning(", "log.error("))
 
 
 def _functions(node: ast.Module | ast.ClassDef, prefix: str = "") -> Iterator[tuple[str, Any]]:
@@ -128,20 +125,3 @@ def _functions(node: ast.Module | ast.ClassDef, prefix: str = "") -> Iterator[tu
 
 def _lines(node: ast.stmt) -> range:
     return range(node.lineno, (node.end_lineno or node.lineno) + 1)
-
-
-def _replaced_token(change: Change) -> tuple[str, str]:
-    """Return the old and the new token if only one differs, otherwise empty strings."""
-    old, new = ([token.text for token in tokens(text)] for text in (change.old, change.new))
-    pairs = [(before, after) for before, after in zip(old, new, strict=False) if before != after]
-    return pairs[0] if len(old) == len(new) and len(pairs) == 1 else ("", "")
-
-
-def rewords(change: Change) -> bool:
-    """Return whether only a message changes, which is a string with a space. Tests leave the wording free."""
-    return " " in _replaced_token(change)[0]
-
-
-def stays_false(change: Change) -> bool:
-    """Return whether None replaces False or an empty string, which a condition treats alike."""
-    return _replaced_token(change) in (("False", "None"), ('""', "None"))

@@ -1,9 +1,9 @@
-"""Change the code in every small way that mutmut knows, and see what the tests notice: ``general.py [FILE...]``.
+"""Make every small change that mutmut knows, and report those that no test notices: ``general.py [NAME...]``.
 
-``patches.py`` leaves out the rules that we thought of; this asks about the rest. Name one of ``GROUPS`` (by default
-``paxos``), files (``acceptor``, ``node/engine/renewals``) or functions (``quorum.tally``). Every change that no
-test notices is printed: it needs a test, or a reason in ``equivalent/``. Then ``--again`` tries only these changes,
-those of edited functions, and those for which the time ran out.
+Name groups of ``groups.py`` (by default ``paxos``), folders (``node/engine/lease/``), files (``client/lease``) or
+functions (``paxos/quorum.majority``). ``paxos/`` may be omitted before a file. A surviving change needs a test, a rule
+in ``equivalence.py`` or an entry in ``exemptions.toml``. ``--again`` then tries only the unexplained survivors, the
+changes of edited functions, and those for which the time ran out.
 """
 
 import argparse
@@ -21,8 +21,9 @@ RESULTS = ROOT / "build" / "mutation.txt"
 MINUTES = 40.0
 
 sys.path.insert(0, str(TESTS))
-from mutants.changes import Change, Variant, rewords, stays_false, variants  # noqa: E402
-from mutants.equivalent import EQUIVALENT  # noqa: E402
+from mutants.changes import Variant, variants  # noqa: E402
+from mutants.equivalence import RULES, rule_for  # noqa: E402
+from mutants.exemptions import EXEMPT, Site, listed_name  # noqa: E402
 from mutants.groups import LEFT_OUT, TESTS_OF, selected  # noqa: E402
 from mutants.trials import ENDLESS, FAILED, SURVIVED, Trials  # noqa: E402
 
@@ -30,8 +31,8 @@ PYTEST = [
     *("-qq", "-s", "-m", "fast", "-o", "timeout=0", "-p", "no:cacheprovider", "-p", "no:cov"),
     *(f"--ignore={TESTS / name}" for name in LEFT_OUT),
 ]
-KNOWN = {Change(place, old, new) for _, entries in EQUIVALENT for place, old, *news in entries for new in news}
-COLUMNS = ("changes", "noticed", "wording", "false", "listed", "survived", "untried")
+NOTICED = (FAILED, ENDLESS)
+COLUMNS = ("changes", "noticed", "by rule", "listed", "survived", "untried")
 
 
 def verdicts() -> dict[str, str]:
@@ -39,38 +40,73 @@ def verdicts() -> dict[str, str]:
     return dict(line.split() for line in RESULTS.read_text().splitlines())
 
 
-def report(changes: list[Variant]) -> bool:
+def survivors(changes: list[Variant], found: dict[str, str]) -> dict[Site, list[Variant]]:
+    """Return the surviving changes that no rule covers."""
+    sites = defaultdict(list)
+    for variant in changes:
+        if found.get(variant.name) == SURVIVED and not rule_for(edit := variant.edit()):
+            sites[Site(listed_name(variant.module, variant.place), edit.kind)].append(variant)
+    return sites
+
+
+def untried(changes: list[Variant], found: dict[str, str]) -> list[Variant]:
+    """Return the changes that have no result."""
+    return [variant for variant in changes if found.get(variant.name) not in (*NOTICED, SURVIVED)]
+
+
+def unsettled(changes: list[Variant], found: dict[str, str], exempt: Counter[Site]) -> list[Variant]:
+    """Return the changes that have no result, or survived where more survive than are listed."""
+    sites = survivors(changes, found)
+    unexplained = [variant for site, there in sites.items() if len(there) > exempt[site] for variant in there]
+    return unexplained + untried(changes, found)
+
+
+def report(changes: list[Variant], found: dict[str, str], exempt: Counter[Site]) -> bool:
     """Print the unexplained changes and the score of each file; return whether nothing is left to do."""
-    found, survivors = verdicts(), set()
+    columns = {variant.name: "untried" for variant in untried(changes, found)}
+    sites = survivors(changes, found)
+    for site, there in sites.items():
+        columns |= {variant.name: "listed" for variant in there[: exempt[site]]}
+        columns |= {variant.name: "survived" for variant in there[exempt[site] :]}
+        if len(there) > exempt[site]:
+            print(f"SURVIVED {site.place}: {site.kind} = {len(there)}, listed: {exempt[site]}")
+            for change in map(Variant.change, there):
+                print(f"  - {change.old}\n  + {change.new}")
+
+    # A count that is too high would hide the next survivor.
+    complete = {listed_name(variant.module, variant.place) for variant in changes}
+    complete -= {listed_name(variant.module, variant.place) for variant in untried(changes, found)}
+    outdated = [site for site in exempt if site.place in complete and len(sites[site]) < exempt[site]]
+    for site in outdated:
+        print(f"OUTDATED {site.place}: {site.kind} = {len(sites[site])}, listed: {exempt[site]}")
+
     scores: dict[str, Counter[str]] = defaultdict(Counter)
     for variant in changes:
-        column = "noticed" if found.get(variant.name) in (FAILED, ENDLESS) else "untried"
-        if found.get(variant.name) == SURVIVED:
-            survivors.add(change := variant.change())
-            is_wording = variant.is_logging or rewords(change)
-            reasons = {"wording": is_wording, "false": stays_false(change), "listed": change in KNOWN}
-            column = next((reason for reason, applies in reasons.items() if applies), "survived")
-            if column == "survived":
-                print(f"SURVIVED {change.place}\n  - {change.old}\n  + {change.new}")
+        column = "noticed" if found.get(variant.name) in NOTICED else columns.get(variant.name, "by rule")
         scores[variant.module].update(("changes", column))
     scores["total"] = total = sum(scores.values(), Counter())
-    places = {variant.place for variant in changes}
-    for change in sorted(KNOWN - survivors):
-        if change.place in places and not total["untried"]:
-            print(f"equivalent/: no longer survives, or is no longer made: {change.place}: {change.new}")
-    print(" " * 30, *(f"{column:>8}" for column in COLUMNS))
+    print(" " * 32, *(f"{column:>8}" for column in COLUMNS))
     for module, score in scores.items():
-        print(f"{module:30}", *(f"{score[column]:8}" for column in COLUMNS))
-    print('wording: only a message differs; false: None for False or ""; listed: explained in equivalent/')
-    return not (total["survived"] or total["untried"])
+        print(f"{module:32}", *(f"{score[column]:8}" for column in COLUMNS))
+    print("by rule: see equivalence.py; listed: see exemptions.toml")
+    return not (outdated or total["survived"] or total["untried"])
+
+
+def report_rules(changes: list[Variant], found: dict[str, str]) -> None:
+    """Print how many survivors each rule explains, and how many noticed changes it would also excuse."""
+    counts = Counter((rule_for(variant.edit()), found.get(variant.name)) for variant in changes)
+    for name in (rule.__name__ for rule in RULES):
+        noticed = sum(counts[name, verdict] for verdict in NOTICED)
+        print(f"{name:16} {counts[name, SURVIVED]:4} survived, {noticed:4} noticed")
 
 
 def main() -> int:
-    """Try the changes; end with 1 if one of them survives without a reason, or was not tried."""
+    """Try the changes. Exit with 1 if one is unexplained or untried, or if an exemption is outdated."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("files", nargs="*", default=["paxos"], metavar="GROUP|FILE[.FUNCTION]")
+    parser.add_argument("files", nargs="*", default=["paxos"], metavar="GROUP|FOLDER/|FILE[.FUNCTION]")
     parser.add_argument("--minutes", type=float, default=MINUTES, help="stop after so many, and count what is left")
     parser.add_argument("--again", action="store_true", help="keep earlier results, except for unexplained survivors")
+    parser.add_argument("--rules", action="store_true", help="count the changes that each rule matches (slow)")
     parser.add_argument("--workers", type=int, default=os.cpu_count() or 1)
     asked = parser.parse_args()
     os.chdir(ROOT)
@@ -82,21 +118,15 @@ def main() -> int:
     changes = [variant for module in places for variant in variants(module) if variant.place in places[module]]
     RESULTS.parent.mkdir(exist_ok=True)
     with RESULTS.open("a" if asked.again else "w", buffering=1) as results:
-        found = verdicts()
-        left = [variant for variant in changes if not _is_settled(variant, found.get(variant.name))]
+        left = unsettled(changes, verdicts(), EXEMPT)
         print(f"trying {len(left)} of {len(changes)} changes; the results so far are in {RESULTS.relative_to(ROOT)}")
         tests = {str(TESTS / path) for variant in left for path in TESTS_OF[variant.module.partition("/")[0]]}
         trials = Trials(left, asked.workers, until, lambda variant, verdict: print(variant.name, verdict, file=results))
         if left and pytest.main([*PYTEST, *sorted(tests)], [trials]):
             return 1
-    return 0 if report(changes) else 1
-
-
-def _is_settled(variant: Variant, verdict: str | None) -> bool:
-    if verdict != SURVIVED:
-        return verdict in (FAILED, ENDLESS)
-    change = variant.change()
-    return change in KNOWN or variant.is_logging or rewords(change) or stays_false(change)
+    if asked.rules:
+        report_rules(changes, verdicts())
+    return 0 if report(changes, verdicts(), EXEMPT) else 1
 
 
 if __name__ == "__main__":

@@ -5,11 +5,8 @@ import re
 from pathlib import Path
 
 from mutants.around import BESIDES
-from mutants.changes import Change, rewords
 from mutants.clauses import rendered
-from mutants.equivalent import EQUIVALENT
 from mutants.patches import MUTANTS
-from mutants.places import occurrences
 
 TESTS = Path(__file__).parent.parent
 README = (Path(__file__).parent / "README.md").read_text()
@@ -85,25 +82,3 @@ def test_every_clause_and_every_hole_is_left_out_by_a_mutant() -> None:
 def test_the_table_of_clauses_has_the_mutants_of_now() -> None:
     """`python tests/mutants/clauses.py` writes them."""
     assert rendered(README) == README
-
-
-def test_changes_that_are_called_equivalent_are_changes_of_this_code() -> None:
-    """The line that went is in the code, at the place that is named; each has a reason and is there once."""
-    source = TESTS.parent / "operator" / "leaderlease"
-    changes = [change for reason, changes in EQUIVALENT for change in changes if reason]
-    for place, old, *news in changes:
-        assert occurrences(source, place, old.removesuffix(",")), (place, old)
-        assert news
-        assert old not in news
-    assert len(set(changes)) == len(changes) == sum(len(changes) for _, changes in EQUIVALENT)
-
-
-def test_only_a_change_of_words_is_left_to_people() -> None:
-    """`make mutation` asks no test to compare sentences; what is no sentence has to be noticed."""
-    line = 'raise ConfigError(f"nonce: {nonce!r} is used")'
-    assert rewords(Change("a.b", line, line.replace("nonce: ", "XXnonce: ")))
-    assert rewords(Change("a.b", line, "raise ConfigError(None)"))
-    assert not rewords(Change("a.b", line, line.replace("ConfigError", "ValueError")))
-    assert not rewords(Change("a.b", 'return "inf"', 'return "INF"'))
-    line = 'cancel = "final" if is_final else "old"'
-    assert not rewords(Change("a.b", line, line.replace("is_final", "(is_final) or True")))

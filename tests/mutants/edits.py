@@ -1,0 +1,70 @@
+"""Describe a change by the syntax that it replaces, independently of names and formatting."""
+
+import ast
+from enum import StrEnum
+from typing import NamedTuple
+
+ORDERINGS = (ast.Lt, ast.LtE, ast.Gt, ast.GtE)
+
+
+class Kind(StrEnum):
+    """The kinds of change that mutmut makes."""
+
+    NONE = "none"  # A value becomes None, or None becomes a value.
+    FLAG = "flag"  # True and False are swapped.
+    NUMBER = "number"  # A number grows by one.
+    STRING = "string"  # A string is padded, or changes its case.
+    BOUNDARY = "boundary"  # < and <=, or > and >=, are swapped.
+    NEGATION = "negation"  # A condition is inverted.
+    AND_OR = "and-or"  # The two operators are swapped.
+    BRANCH = "branch"  # A conditional expression always takes the same branch.
+    OPERATOR = "operator"  # An arithmetic operator is replaced.
+    ARGUMENT = "argument"  # An argument is omitted.
+    OTHER = "other"  # For example, a method, a break or a case is replaced or removed.
+
+
+class Edit(NamedTuple):
+    """The smallest node that differs between two versions of a function.
+
+    Attributes:
+        parents: The nodes around ``old``, innermost first.
+    """
+
+    old: ast.AST
+    new: ast.AST
+    parents: tuple[ast.AST, ...]
+
+    @property
+    def kind(self) -> Kind:
+        match self.old, self.new:
+            case (ast.Constant(None), _) | (_, ast.Constant(None)):
+                kind = Kind.NONE
+            case ast.Constant(value), ast.Constant():
+                kind = {bool: Kind.FLAG, str: Kind.STRING, bytes: Kind.STRING}.get(type(value), Kind.NUMBER)
+            case ast.cmpop(), _:
+                kind = Kind.BOUNDARY if isinstance(self.old, ORDERINGS) else Kind.NEGATION
+            case _, ast.BoolOp(values=[_, ast.Constant(bool())]):
+                kind = Kind.BRANCH
+            case ast.UnaryOp(ast.Not()), _:
+                kind = Kind.NEGATION
+            case ast.boolop() | ast.BoolOp(), _:
+                kind = Kind.AND_OR
+            case ast.operator() | ast.unaryop() | ast.AugAssign() | ast.BinOp(), _:
+                kind = Kind.OPERATOR
+            case ast.Call(), ast.Call():
+                kind = Kind.ARGUMENT
+            case _:
+                kind = Kind.OTHER
+        return kind
+
+
+def edit_between(original: str, changed: str) -> Edit:
+    """Compare two versions of a function's source."""
+    edit = Edit(ast.parse(original), ast.parse(changed), ())
+    while type(edit.old) is type(edit.new):
+        old, new = list(ast.iter_child_nodes(edit.old)), list(ast.iter_child_nodes(edit.new))
+        differing = [(one, other) for one, other in zip(old, new, strict=False) if ast.dump(one) != ast.dump(other)]
+        if len(old) != len(new) or len(differing) != 1:
+            break
+        edit = Edit(*differing[0], parents=(edit.old, *edit.parents))
+    return edit

@@ -1,0 +1,139 @@
+"""Rules for changes that need no test. The docstring of each rule gives its reason.
+
+A rule must not match changes that matter, or it would hide the loss of their tests. ``general.py --rules`` counts
+the changes that each rule matches although a test notices them.
+"""
+
+import ast
+from fnmatch import fnmatchcase
+from itertools import pairwise
+
+from mutants.edits import Edit, Kind
+
+LOG_CALLS = ("log.debug", "log.info", "log.warning", "log.error")
+
+
+def wording(edit: Edit) -> bool:
+    """Tests leave the wording of messages free. A message is a log call, or a string with a space."""
+    for node in (edit.old, *edit.parents):
+        match node:
+            case ast.Constant(str() | bytes()) | ast.JoinedStr() if " " in ast.unparse(node):
+                return True
+            case ast.Call(function) if ast.unparse(function) in LOG_CALLS:
+                return True
+    return False
+
+
+def stays_false(edit: Edit) -> bool:
+    """A condition treats None like False or an empty string."""
+    match edit:
+        case Edit(ast.Constant(False | ""), ast.Constant(None)):
+            return True
+    return False
+
+
+def infinity(edit: Edit) -> bool:
+    """``float`` reads "inf" in either case."""
+    match edit:
+        case Edit(ast.Constant("inf"), ast.Constant("INF"), [ast.Call(ast.Name("float")), *_]):
+            return True
+    return False
+
+
+def empty_callback(edit: Edit) -> bool:
+    """``lambda: None`` is a callback that does nothing, and its caller ignores the result."""
+    match edit:
+        case Edit(ast.Constant(None), ast.Constant(0), [ast.Lambda(body=body), *_]):
+            return body is edit.old
+    return False
+
+
+def placeholder(edit: Edit) -> bool:
+    """The wiring replaces a constructor's stub, which returns a constant or only calls its own argument."""
+    for statement, function in pairwise(edit.parents):
+        match statement, function:
+            case ast.AnnAssign(ast.Attribute(), value=ast.Lambda() as stub), ast.FunctionDef("__init__"):
+                return _is_stub(stub)
+    return False
+
+
+def _is_stub(function: ast.Lambda) -> bool:
+    match function.body:
+        case ast.Call(ast.Name(called)):
+            return called in {parameter.arg for parameter in function.args.args}
+    return isinstance(function.body, ast.Constant)
+
+
+def request_number(edit: Edit) -> bool:
+    """A client builds a request with the number 0, which its session replaces before sending."""
+    match edit:
+        case Edit(ast.Constant(0), _, [ast.keyword("request"), ast.Call(message), *_]):
+            return _is_request(message)
+        case Edit(ast.Constant(0), _, [ast.Call(message, [first, *_]), *_]):
+            return first is edit.old and _is_request(message)
+    return False
+
+
+def _is_request(message: ast.expr) -> bool:
+    return fnmatchcase(ast.unparse(message), "wire.*Request")
+
+
+def ordered_set(edit: Edit) -> bool:
+    """``keys[key] = None`` uses a dictionary as an ordered set, whose values are never read."""
+    match edit:
+        case Edit(ast.Constant(None), ast.Constant(""), [ast.Assign([ast.Subscript(ast.Attribute())]), *_]):
+            return True
+    return False
+
+
+def strict_zip(edit: Edit) -> bool:
+    """``zip(..., strict=True)`` is an assertion. Removing it changes nothing unless there is another bug."""
+    match edit:
+        case Edit(ast.Constant(True), _, [ast.keyword("strict"), ast.Call(ast.Name("zip")), *_]):
+            return True
+        case Edit(ast.Call(ast.Name("zip"), keywords=[ast.keyword("strict")]), ast.Call(keywords=[])):
+            return True
+    return False
+
+
+def tie(edit: Edit) -> bool:
+    """Code that only selects the larger or smaller of two values may select either when they are equal."""
+    if edit.kind is not Kind.BOUNDARY:
+        return False
+    comparison, user = edit.parents[:2]
+    match user:
+        case ast.IfExp(test, one, other) | ast.If(test, [ast.Assign([one], other)], []) if test is comparison:
+            operands = [test.left, *test.comparators]
+            return len(operands) == 2 and {_value(one), _value(other)} == set(map(_value, operands))
+    return False
+
+
+def _value(node: ast.expr) -> str:
+    return ast.unparse(node.target if isinstance(node, ast.NamedExpr) else node)
+
+
+def time_is_set(edit: Edit) -> bool:
+    """In ``0 < due_ms <= now_ms``, 0 means "not set". No clock reads 1 ms, so 1 serves as well."""
+    match edit:
+        case Edit(ast.Constant(0), ast.Constant(1), [ast.Compare(left, [ast.Lt(), ast.LtE()], [_, now]), *_]):
+            return left is edit.old and ast.unparse(now).endswith("now_ms")
+    return False
+
+
+RULES = (
+    wording,
+    stays_false,
+    infinity,
+    empty_callback,
+    placeholder,
+    request_number,
+    ordered_set,
+    strict_zip,
+    tie,
+    time_is_set,
+)
+
+
+def rule_for(edit: Edit) -> str | None:
+    """Return the name of the first rule that covers a change."""
+    return next((rule.__name__ for rule in RULES if rule(edit)), None)
