@@ -92,7 +92,7 @@ def staged(api: ApiServer, namespace: str, home: Path, replicas: int) -> Iterato
     [
         pytest.param(2, [1], 2, id="the standby"),
         pytest.param(2, [0], 2, id="the active replica", marks=pytest.mark.nightly),
-        pytest.param(3, [0, 2], 4, id="two of three, for long", marks=pytest.mark.nightly),
+        pytest.param(3, [0, 2], 4, id="two of three, for a long time", marks=pytest.mark.nightly),
     ],
 )
 def test_a_replica_that_is_cut_off_reports_nothing(

@@ -52,11 +52,11 @@ PORTS = [
 ROUTED = {"leaderService": SERVICE_SPEC}
 SEEN = {
     **WORLDS,
-    "routed, and nobody asked": observed(spec=ROUTED),
-    "routed, and nobody holds": observed(ended(), ROUTED, pods=(pod(),)),
-    "routed, and the holder is in no pod": observed(held(), ROUTED),
+    "routed, never requested": observed(spec=ROUTED),
+    "routed, vacant": observed(ended(), ROUTED, pods=(pod(),)),
+    "routed, holder outside any pod": observed(held(), ROUTED),
     "routed to a pod that is not ready": observed(held(), ROUTED, pods=(pod(is_ready=False),)),
-    "routed to a pod that goes": observed(held(), ROUTED, pods=(pod(is_terminating=True),)),
+    "routed to a terminating pod": observed(held(), ROUTED, pods=(pod(is_terminating=True),)),
     "routed to IPv6, by several ports": observed(
         held(), {"leaderService": {"name": "dns", "ports": PORTS}}, pods=(pod(ip="2001:db8::1", node=""),)
     ),
@@ -68,7 +68,7 @@ VIEWS = {
     "unreachable": QuorumView(),
     "well": WELL,
     "of one node": msgspec.structs.replace(WELL, healthy=1, total=1, can_lose=0, members=MEMBERS[:1]),
-    "with a stranger": msgspec.structs.replace(WELL, strangers=(("node-0:7400", ""),)),
+    "with a non-member": msgspec.structs.replace(WELL, strangers=(("node-0:7400", ""),)),
 }
 
 

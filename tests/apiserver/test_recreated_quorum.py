@@ -18,7 +18,7 @@ TERMS = 3
 pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(400)]
 
 
-@pytest.mark.parametrize("is_watching", [True, False], ids=["the operator sees it", "the operator was away"])
+@pytest.mark.parametrize("is_watching", [True, False], ids=["the operator sees it", "the operator was down"])
 def test_a_quorum_that_was_made_anew_begins_its_history_anew(
     api: ApiServer, namespace: str, tmp_path: Path, is_watching: bool
 ) -> None:

@@ -182,7 +182,7 @@ def replace_authority(site: Site, pod: InjectedPod) -> None:
         ("node", {"dnsNames": ["elsewhere.example"]}, said.UNTRUSTED),
         ("operator", {"usages": ["server auth", "digital signature"]}, said.MAY_WANT_CERTIFICATE),
     ],
-    ids=["a node that is no server", "a node of another name", "an operator that is no client"],
+    ids=["node without server usage", "node with the wrong name", "operator without client usage"],
 )
 def test_what_the_certificates_must_have(
     helm: Helm, api: ApiServer, tmp_path: Path, leaf: str, changes: dict[str, Any], told: str

@@ -327,15 +327,15 @@ REFUSED: dict[str, tuple[dict[str, Any], str]] = {
     "an unknown key at the top": ({"nodes": {}}, "additional properties 'nodes' not allowed"),
     "two nodes": ({"node": {"replicas": 2}}, "node.replicas: 2"),
     "eleven nodes": ({"node": {"replicas": 11}}, "/node/replicas"),
-    "a budget of all": (
+    "a budget that requires all nodes": (
         {"node": {"podDisruptionBudget": {"minAvailable": 3}}},
         "node.podDisruptionBudget.minAvailable: 3 of 3",
     ),
-    "a budget of a minority": (
+    "a budget below a majority": (
         {"node": {"podDisruptionBudget": {"minAvailable": 1}}},
         "node.podDisruptionBudget.minAvailable: 1 of 3",
     ),
-    "a word as mode": ({"tls": {"mode": "none"}}, "/tls/mode"),
+    "an invalid mode": ({"tls": {"mode": "none"}}, "/tls/mode"),
     "secrets without names": ({"tls": {"mode": "existingSecret"}}, "tls.existingSecret: "),
     "no webhook secret": (
         {"tls": {"mode": "existingSecret", "existingSecret": {"node": "a", "operator": "b"}}},
@@ -346,12 +346,12 @@ REFUSED: dict[str, tuple[dict[str, Any], str]] = {
         {"metrics": {"podMonitor": {"enabled": True}, "serviceMonitor": {"enabled": True}}},
         "metrics: ",
     ),
-    "a webhook nobody serves": (
+    "a webhook without a server": (
         {"operator": {"replicas": 0}, "webhook": {"failurePolicy": "Fail"}},
         "webhook.failurePolicy: ",
     ),
-    "no uuid": ({"quorum": {"clusterUID": "mine"}}, "/quorum/clusterUID"),
-    "a text as number": ({"operator": {"replicas": "2"}}, "/operator/replicas"),
+    "an invalid UUID": ({"quorum": {"clusterUID": "mine"}}, "/quorum/clusterUID"),
+    "a string instead of a number": ({"operator": {"replicas": "2"}}, "/operator/replicas"),
 }
 
 

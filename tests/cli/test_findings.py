@@ -66,7 +66,7 @@ GROWN = changed(changed(founded("a"), "ab"), "abc")
 @pytest.mark.parametrize(
     "nodes",
     [
-        pytest.param([voter("A", founded("A")), voter("b", GROWN)], id="the first node has founded again"),
+        pytest.param([voter("A", founded("A")), voter("b", GROWN)], id="the first node has bootstrapped again"),
         pytest.param([voter("b", changed(founded("a"), "abc")), voter("A", founded("A"))], id="one epoch apart"),
         pytest.param([voter("a", founded("abc")), voter("A", founded("ABC"), works=False)], id="in the same epoch"),
         pytest.param([replace(voter(*one), standing=None) for one in (("A", founded("A")), ("b", GROWN))], id="old"),
@@ -130,7 +130,7 @@ def test_each_warning_is_shown_once() -> None:
     assert summarize([*nodes, SILENT])["warnings"] == ["a has --bootstrap"]
 
 
-@pytest.mark.parametrize("cluster", [ORIGIN, cluster_of(ORIGIN, 2)], ids=["of --cluster", "of the era"])
+@pytest.mark.parametrize("cluster", [ORIGIN, cluster_of(ORIGIN, 2)], ids=["UUID from --cluster", "UUID of the era"])
 @pytest.mark.parametrize("record", ["mark", "listed"])
 def test_the_next_era_is_above_the_highest_mark_of_any_node(cluster: str, record: str) -> None:
     nodes = [voter("a", founded("abc", 2), works=False), waiter("B", **{record: 4}), waiter("C", era=9), SILENT]

@@ -46,7 +46,7 @@ def held(remaining_ms: int | None, term: int = 7, duration_ms: int | None = HOUR
         (None, held(None, duration_ms=None), True),
         (None, wire.LeaseInfo(NAME, "vacant", None, 7, HOUR_MS, 0, 0), False),
     ],
-    ids=["silent", "renews", "renewed", "another", "ends soon", "first look", "never ends", "vacant"],
+    ids=["silent", "renews", "renewed", "another", "ends soon", "first check", "never ends", "vacant"],
 )
 def test_a_holder_is_silent_when_its_lease_comes_nearer_to_its_end(
     before: wire.LeaseInfo | None, now: wire.LeaseInfo, is_silent: bool

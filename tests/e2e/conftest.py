@@ -180,7 +180,7 @@ def deploy(
     yield deploy_one
     for app in apps:
         app.journal.check()
-        assert app.journal.reigns(), f"nobody ever led {app.lease}: the checkers had nothing to check"
+        assert app.journal.reigns(), f"{app.lease} never had a leader: the checkers had nothing to check"
         leases = len(apps) + LEASES * ("crowd" in request.fixturenames)
         _check_promise(report, f"{request.node.name}, {app.name}", watch.weigh(app.holdings(), leases))
 

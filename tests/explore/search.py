@@ -132,14 +132,16 @@ def check(world: World) -> None:
     """
     phases = [client.phase for client in world[CLIENT:REQUESTS]]
     if phases == ["held", "held"]:
-        raise Violated("two clients believe")
+        raise Violated("two clients believe that they hold the lease")
     if "held" in phases and "ending" in phases:
-        raise Violated("one client believes while the work of the other has not ended")
+        raise Violated("one client believes that it holds the lease while the other is still working")
     is_quiet = world[PAST].is_prompt and not any(world[REQUESTS:PAST])
     if is_quiet and not any(node.running or node.polls or node.state().pending_releases for node in world[NODE:CLIENT]):
         for number, client in enumerate(world[CLIENT:REQUESTS]):
             if client.how in ("cancelled", "released") and client.phase == "ended" and guards(world, client.nonce) > 1:
-                raise Violated(f"everything has arrived, and the lease is kept for client {number}, which {client.how}")
+                raise Violated(
+                    f"all messages were delivered, but the lease is still held for client {number}, which {client.how}"
+                )
 
 
 class Progress:
@@ -177,11 +179,11 @@ class Progress:
                 check(world)
                 for number in holders:
                     if phases[number] != "held":
-                        raise Violated(f"client {number} loses its lease although nothing more fails")
+                        raise Violated(f"client {number} loses its lease without any further fault")
                 is_moving = self._go_on(world)
             self._wait(world, is_writing=is_writing)
         if not holders:
-            raise Violated("somebody wants the lease, and nobody gets it")
+            raise Violated("a candidate is waiting, but the lease is never granted")
         self._good.update(seen)
 
     def _go_on(self, world: World) -> bool:

@@ -57,12 +57,12 @@ def test_more_at_once_breaks_no_promise(bounds: dict[str, Any]) -> None:
     ("name", "bounds", "problem"),
     [
         ("S1", {"faults": 1, "steps": 2, "kinds": ("mistake",)}, "two clients believe"),
-        ("S2", {"faults": 1, "kinds": ("restart",), "has_slow_disks": True}, "although nothing more fails"),
+        ("S2", {"faults": 1, "kinds": ("restart",), "has_slow_disks": True}, "without any further fault"),
         ("S4", {"faults": 1, "delays": 1, "kinds": CONNECTION, "is_pausing": True}, "which a majority guards for it"),
-        ("S5", {}, "the lease is kept for client"),
-        ("S6", {"has_slow_disks": True}, "nobody gets it"),
-        ("S7", {}, "the work of the other has not ended"),
-        ("S9", {"faults": 1, "kinds": CONNECTION}, "the lease is kept for client"),
+        ("S5", {}, "the lease is still held for client"),
+        ("S6", {"has_slow_disks": True}, "the lease is never granted"),
+        ("S7", {}, "the other is still working"),
+        ("S9", {"faults": 1, "kinds": CONNECTION}, "the lease is still held for client"),
     ],
 )
 def test_a_rule_that_is_left_out_is_missed(name: str, bounds: dict[str, Any], problem: str) -> None:

@@ -70,18 +70,18 @@ def framed(body: bytes) -> bytes:
 
 def said(error: Exception) -> str:
     """Return the sentence of a refusal."""
-    assert str(error), "a refusal has a sentence"
+    assert str(error), "the error has no message"
     return str(error)
 
 
 def _expect_failed_for_good(decoder: Decoder[Any], chunks: list[bytes]) -> None:
-    assert decoder.pending_bytes == 0, "nothing is kept of what was refused"
+    assert decoder.pending_bytes == 0, "rejected data is still buffered"
     for chunk in chunks:
         try:
             decoder.feed(chunk)
         except RemoteProtocolError:
             continue
-        raise AssertionError("a decoder that has failed goes on")
+        raise AssertionError("the decoder accepts input after an error")
 
 
 def _fed(codec: Codec[Any, Any], chunks: list[bytes]) -> tuple[list[Any], str]:
@@ -93,7 +93,7 @@ def _fed(codec: Codec[Any, Any], chunks: list[bytes]) -> tuple[list[Any], str]:
         except RemoteProtocolError as error:
             _expect_failed_for_good(decoder, chunks[number + 1 :])
             return received, said(error)
-        assert decoder.pending_bytes <= FRAME_BYTES_MAX, "more is kept than one frame"
+        assert decoder.pending_bytes <= FRAME_BYTES_MAX, "more than one frame is buffered"
     return received, ""
 
 
@@ -160,14 +160,16 @@ def one_input(data: bytes) -> None:
         stream = framed(source.rest() if kind == 1 else structured(source, samples))
         pieces = [stream[: len(stream) // 2], stream[len(stream) // 2 :]]
     received, failure = _fed(reader, [stream])
-    assert failure or not _has_a_broken_frame(stream), "a frame that nobody sent was taken"
+    assert failure or not _has_a_broken_frame(stream), "a frame that was never sent was accepted"
     in_pieces, failure_in_pieces = _fed(reader, pieces)
-    assert bool(failure) == bool(failure_in_pieces), "the cuts of the network decide what is refused"
+    assert bool(failure) == bool(failure_in_pieces), "the error depends on how the input is split"
     # At once, messages in front of a damaged frame are lost with it; in pieces they may have come out before.
     assert received == in_pieces[: len(received)]
-    assert failure or received == in_pieces, "the cuts of the network decide what is received"
+    assert failure or received == in_pieces, "the decoded messages depend on how the input is split"
     if in_pieces:
-        assert reader.decoder().feed(writer.encode(in_pieces)) == in_pieces, "what was taken does not survive"
+        assert reader.decoder().feed(writer.encode(in_pieces)) == in_pieces, (
+            "an accepted message does not survive a round trip"
+        )
 
 
 def _stream(codec: Codec[Any, Any], messages: tuple[Any, ...]) -> bytes:

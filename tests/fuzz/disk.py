@@ -143,14 +143,14 @@ def one_input(data: bytes) -> None:
     allowed = known.states[-1 - lost :] if lost < STATES_MAX else (BLANK, *known.states)
     seen = _inspected(directory)
     started = _started(directory, known, allowed)
-    assert seen is None or started is None or seen == started, "inspection and start disagree"
+    assert seen is None or started is None or seen == started, "inspection and startup disagree"
     if started is not None:
         again = _started(directory, known, (started,))
-        assert again == started, "a second start found something else than the first"
+        assert again == started, "the second start read different data than the first"
 
 
 def _refused(directory: Path, error: StorageError) -> None:
-    assert str(error).startswith(str(directory)), f"a refusal that does not name the directory: {error}"
+    assert str(error).startswith(str(directory)), f"the error does not name the directory: {error}"
 
 
 def _inspected(directory: Path) -> Loaded | None:
@@ -172,11 +172,11 @@ def _started(directory: Path, known: Known, allowed: tuple[Loaded, ...]) -> Load
     try:
         found = _found(storage.load())
         if not is_there:
-            assert storage.identity.member != known.identity.member, "an emptied disk came back as the member it was"
+            assert storage.identity.member != known.identity.member, "an emptied disk kept its member identity"
             return None
         assert storage.identity.member == known.identity.member
         assert storage.identity.boot.incarnation > 1 or found == BLANK
-        assert found in allowed, f"neither refused nor what had been durable: {found}"
+        assert found in allowed, f"the disk was accepted, but its data differs from the durable state: {found}"
         return found
     finally:
         storage.close()

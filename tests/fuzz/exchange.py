@@ -140,7 +140,7 @@ def statuses(answer: bytes) -> list[int]:
 
 def check_answers(answer: bytes, allowed: frozenset[int]) -> None:
     """Expect HTTP or nothing, and no status that tells of a bug."""
-    assert not answer or _STATUS.match(answer), f"no HTTP came back: {answer[:80]!r}"
+    assert not answer or _STATUS.match(answer), f"the response is not HTTP: {answer[:80]!r}"
     found = statuses(answer)
     assert allowed.issuperset(found), f"{found}: {answer[:300]!r}"
 

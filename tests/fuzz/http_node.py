@@ -44,7 +44,7 @@ def one_input(data: bytes) -> None:
         cut = Source(source.take(6))
         check_answers(world.run(answer_to(world.port, cut.cuts(source.rest()))), ALLOWED)
         status, body = world.run(answer_to_request(world.port, sound_request("GET", "/livez", {}, b"")))
-        assert (status, body) == (200, b"ok\n"), "the server does not answer others any more"
+        assert (status, body) == (200, b"ok\n"), "the server no longer answers other clients"
     else:
         _sound(world, source)
     world.check()

@@ -103,8 +103,8 @@ def one_input(data: bytes) -> None:
             _sound_to_parser(world, source)
         case _:
             _sound_to_api(world, source)
-    assert not world._running.done(), "the sidecar ended"
-    assert kind in (0, 2) or world.run(_is_alive(world)), "the server does not answer others any more"
+    assert not world._running.done(), "the sidecar exited"
+    assert kind in (0, 2) or world.run(_is_alive(world)), "the server no longer answers other clients"
     world.check()
 
 
@@ -185,7 +185,7 @@ def _raw_to_parser(world: Served, source: Source) -> None:
     if len(raw) < min(BODY_BYTES_MAX, HEADER_BYTES_MAX):
         in_pieces = world.run(_parsed(world, cut.cuts(raw)))
         # The sentence about what is no HTTP may be another: h11 looks at what it has.
-        assert statuses(in_pieces) == statuses(at_once), "the cuts of the network decide what is answered"
+        assert statuses(in_pieces) == statuses(at_once), "the response depends on how the request is split"
 
 
 def _token(source: Source) -> str:

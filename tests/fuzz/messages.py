@@ -59,10 +59,10 @@ def _check(node: Node, before: dict[str, tuple[Any, Any, Any]]) -> None:
     after = _image(node)
     for key, (promised, accepted, value) in before.items():
         promised_now, accepted_now, value_now = after[key]
-        assert promised_now >= promised, f"{key}: a promise went back"
-        assert accepted_now >= accepted, f"{key}: what was accepted went back"
+        assert promised_now >= promised, f"{key}: the promised ballot decreased"
+        assert accepted_now >= accepted, f"{key}: the accepted ballot decreased"
         assert accepted_now <= promised_now, f"{key}: accepted above the promise"
-        assert value_now == value or accepted_now > accepted, f"{key}: another value under one ballot"
+        assert value_now == value or accepted_now > accepted, f"{key}: two values under one ballot"
 
 
 def _run(cluster: Cluster, elapsed_ms: int) -> None:
@@ -74,7 +74,7 @@ def _run(cluster: Cluster, elapsed_ms: int) -> None:
         except RemoteProtocolError:
             continue
         return
-    raise AssertionError("no end of refusals")
+    raise AssertionError("the refusals never stop")
 
 
 def one_input(data: bytes) -> None:

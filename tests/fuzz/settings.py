@@ -219,12 +219,12 @@ def _quorum_of_another_shape(source: Source) -> None:
 
 def _documents(text: str) -> None:
     text = text if text.endswith("\n") else text + "\n"
-    assert "".join(split_documents(text)) == text, "a stream lost something when it was split"
+    assert "".join(split_documents(text)) == text, "splitting the stream lost content"
     written, found = _injected(text)
     if found:
-        assert _injected(written) == (written, []), "what was injected is injected again"
+        assert _injected(written) == (written, []), "injection is not idempotent"
     else:
-        assert written == text, "a document that is none of ours was changed"
+        assert written == text, "an unrelated document was changed"
 
 
 def _injected(text: str) -> tuple[str, list[str]]:
@@ -343,7 +343,7 @@ def _try(work: Callable[[], Any]) -> Any:
 
 
 def _judge(text: str) -> None:
-    assert re.match(r"\S+.*[:\s]", text, re.DOTALL), f"a refusal that says nothing: {text!r}"
+    assert re.match(r"\S+.*[:\s]", text, re.DOTALL), f"uninformative error message: {text!r}"
     assert "Traceback" not in text
     assert "object at 0x" not in text
 

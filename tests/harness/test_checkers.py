@@ -81,9 +81,9 @@ def test_belief_intervals_end_at_the_last_renewal_or_before() -> None:
         ),
         pytest.param([believe(0, "a", 1, 1000), renewed(1000, "a", 1, 2000)], id="renewed-after-the-end"),
         pytest.param(
-            [believe(0, "a", 1, 1000), unbelieve(300, "a", 1), renewed(301, "a", 1, 1301)], id="back-from-the-dead"
+            [believe(0, "a", 1, 1000), unbelieve(300, "a", 1), renewed(301, "a", 1, 1301)], id="resumed-after-stopping"
         ),
-        pytest.param([believe(0, "a", 1, float("inf")), believe(9e9, "b", 2, 9e9 + 1)], id="a-lease-without-end"),
+        pytest.param([believe(0, "a", 1, float("inf")), believe(9e9, "b", 2, 9e9 + 1)], id="permanent-lock"),
         pytest.param(
             [believe(0, "a", 1, 1000), believe(990, "b", 2, 1990), unbelieve(995, "a", 1)], id="stopped-too-late"
         ),
@@ -98,7 +98,7 @@ def test_belief_refuses(history: list[Event]) -> None:
 @pytest.mark.parametrize(
     "history",
     [
-        pytest.param([believe(0, "a", 1, 1), believe(2, "b", 1, 3)], id="one-term-for-two"),
+        pytest.param([believe(0, "a", 1, 1), believe(2, "b", 1, 3)], id="two-holders-in-one-term"),
         pytest.param([believe(0, "a", 2, 1), believe(2, "b", 1, 3)], id="falls"),
         pytest.param([believe(0, "a", 1, 1), believe(2, "a", 1, 3)], id="granted-twice"),
         pytest.param([believe(0, "a", 1, 1), believe(2, "b", 2, 3), believe(4, "c", 1, 5)], id="starts-again"),

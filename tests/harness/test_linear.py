@@ -53,7 +53,13 @@ def test_grants_and_reports_that_overlap() -> None:
         believe(990, "e", 2),
         chosen(5, 6, "b", 2),
     ],
-    ids=["older after newer", "older after an unheard one", "nobody asked", "term again", "before it asked"],
+    ids=[
+        "older after newer",
+        "older after an unanswered request",
+        "never requested",
+        "repeated term",
+        "before it asked",
+    ],
 )
 def test_what_no_order_explains_is_refused(late: Event) -> None:
     """One event more, and there is no order any more."""

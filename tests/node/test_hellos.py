@@ -220,7 +220,7 @@ async def _pair() -> tuple[Ears, Connection, asyncio.Server]:
         ([hello_of("b"), Ping(1, 1), Ping(8, 8), Ping(2, 2)], 1, [Ping(1, 1), Ping(8, 8)], "nobody sends that"),
         ([], 0, [], "0.05 s"),
     ],
-    ids=["no hello first", "a message that nobody sends", "no hello in time"],
+    ids=["no hello first", "unexpected message", "no hello in time"],
 )
 async def test_a_connection_that_breaks_the_protocol_ends(
     monkeypatch: pytest.MonkeyPatch, messages: list[Any], hellos: int, heard: list[Any], reason: str

@@ -12,12 +12,12 @@ from leaderlease.parsing.files import TOKEN_BYTES_MAX, decode, read_text, read_t
 from support.refusals import raises
 
 SAVED = {
-    "as it is": lambda text: text.encode(),
-    "with a mark": lambda text: codecs.BOM_UTF8 + text.encode(),
-    "by PowerShell": lambda text: text.encode("utf-16"),
-    "by PowerShell, big end first": lambda text: codecs.BOM_UTF16_BE + text.encode("utf-16-be"),
-    "without a mark": lambda text: text.encode("utf-16-le"),
-    "without a mark, big end first": lambda text: text.encode("utf-16-be"),
+    "plain": lambda text: text.encode(),
+    "with a BOM": lambda text: codecs.BOM_UTF8 + text.encode(),
+    "written by PowerShell": lambda text: text.encode("utf-16"),
+    "written by PowerShell, big-endian": lambda text: codecs.BOM_UTF16_BE + text.encode("utf-16-be"),
+    "without a BOM": lambda text: text.encode("utf-16-le"),
+    "without a BOM, big-endian": lambda text: text.encode("utf-16-be"),
     "in UTF-32": lambda text: text.encode("utf-32"),
 }
 """How a text is saved -> what is in the file."""

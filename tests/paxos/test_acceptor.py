@@ -129,7 +129,7 @@ def test_a_register_begins_with_nothing() -> None:
         (34, VALUE, Renewed(7, nacked=(0,))),
         (11, Value(1, BOB, 1_000), Renewed(7, nacked=(0,))),
     ],
-    ids=["below the promise", "above the promise", "same counter as the promise", "the value is another"],
+    ids=["below the promise", "above the promise", "same counter as the promise", "different value"],
 )
 def test_a_renewal_of_something_else_is_refused_or_wants_the_value_r2(
     number: int, value: Value, expected: Renewed

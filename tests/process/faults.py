@@ -361,7 +361,7 @@ def change_members(f: Field, i: int, beats: int, change: Callable[[Quorum, Node]
         yield
     deadline_s = time.monotonic() + PATIENCE_S
     for awaited in steps:
-        assert time.monotonic() < deadline_s, f"the change still waits after {PATIENCE_S:g} s: {awaited}"
+        assert time.monotonic() < deadline_s, f"the change is still waiting after {PATIENCE_S:g} s: {awaited}"
         time.sleep(POLL_S)
     return 1
 

@@ -106,7 +106,7 @@ class Row:
         lost = [one for one in terms if one.is_lost and one.until_ms > self.began_ms]
         figures = self._record(reports, tried, lost)
         for number, node in enumerate(self.quorum.nodes):
-            assert node.is_running or number in self._killed, f"{node.name} ended by itself:\n{node.tail()}"
+            assert node.is_running or number in self._killed, f"{node.name} exited unexpectedly:\n{node.tail()}"
         cover = Cover(self._around(self._witness.caused_by_others()))
         before = [one for one in terms if one.is_lost and one.until_ms <= self.began_ms]
         weigh(before, replace(self._around(self._witness.troubles), leases=self._leases())).check()

@@ -241,7 +241,7 @@ def test_a_member_with_the_same_configuration_is_talked_to() -> None:
             said.OTHER_MEMBERS,
         ),
     ],
-    ids=["cluster", "blank", "stranger", "clone of this one", "unexpected", "client", "version", "other members"],
+    ids=["cluster", "blank", "stranger", "clone of this node", "unexpected", "client", "version", "other members"],
 )
 def test_h28_h36_who_does_not_belong_here_is_refused_in_one_sentence(hello: Hello, reason: str) -> None:
     """Cluster, membership, version and identity are settled before the first request."""

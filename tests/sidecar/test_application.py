@@ -318,5 +318,5 @@ def test_a_sidecar_in_a_pod_with_the_label_competes(sidecars: Sidecars) -> None:
     [("--max-remaining", "0.1"), ("--max-remaining", "0"), ("--app-port", "70000"), ("--lock-file", "/no/such/lock")],
 )
 def test_an_invalid_setting_is_refused_with_its_name_and_value(sidecars: Sidecars, flag: str, value: str) -> None:
-    with pytest.raises(AssertionError, match=f"(?s)ended at its start.*{flag}.*{value}"):
+    with pytest.raises(AssertionError, match=f"(?s)exited during startup.*{flag}.*{value}"):
         sidecars.start("pod-a", "invalid", flag, value)

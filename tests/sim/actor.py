@@ -76,7 +76,9 @@ class _Socket:
             messages = self.decoder.feed(data)
         except RemoteProtocolError as error:
             if not self._actor.counts["a bit flipped on the way"]:
-                self._actor.world.referee.violated(f"codec: {self._actor.name} cannot read an honest node: {error}")
+                self._actor.world.referee.violated(
+                    f"codec: {self._actor.name} cannot decode a message from a correct node: {error}"
+                )
             assert self.end is not None
             self.end.abort()
             return

@@ -215,12 +215,13 @@ class MemberJudge:
         if message.ballot in self._key(message.key).standbys:
             self.counts["a standby ballot proposed the next holder"] += 1
             if seen is None or (message.key, attempt.seen()[0], digest(seen)) not in self._released:
-                self.violated(f"belief: {node.name} ends a holder of {message.key} that has not released (S7)")
+                self.violated(f"belief: {node.name} ends a term of {message.key} that its holder has not released (S7)")
         if seen is None or seen.holder is None or not seen.is_permanent or attempt.nonce == seen.nonce:
             return
         if message.value != seen:
             self.violated(
-                f"agreement: {node.name} found {seen.nonce[:8]} half-finished in {message.key}, for ever (R7)"
+                f"agreement: {node.name} overwrites the partially accepted permanent lock of {seen.nonce[:8]} in "
+                f"{message.key} (R7)"
             )
 
     def hears(self, node: "Node", message: Any) -> None:
@@ -244,10 +245,12 @@ class MemberJudge:
         self.counts["elected where it asked before it held elsewhere"] += 1
         intent, what = running.attempt.intent, f"{value.nonce[:8]} for term {value.term} of {message.key}"
         if isinstance(intent, Acquire) and intent.holder.nonce == value.nonce and intent.held_term:
-            self.violated(f"tokens: {node.name} proposes {what}, which goes on with term {intent.held_term} (H18)")
+            self.violated(f"tokens: {node.name} proposes {what}, which continues term {intent.held_term} (H18)")
         term, heard_us = node.released.get((message.key, value.nonce), (0, 0))
         if term and heard_us < running.start_us and value.term <= term + REMEMBERED_TERMS:
-            self.violated(f"tokens: {node.name} proposes {what}, and has heard that it let term {term} go (H18)")
+            self.violated(
+                f"tokens: {node.name} proposes {what}, although it knows that the holder released term {term} (H18)"
+            )
 
     def _count_missed(self, target: str, page: SyncPage) -> None:
         disk = next((disk for disk in self.world.disks.values() if disk.member == target), None)
@@ -274,7 +277,8 @@ class MemberJudge:
             accepted = ZERO
         if message.accepted != accepted:
             self.violated(
-                f"promise: {node.name} reports {message.accepted} as accepted for {message.key}, its disk {accepted}"
+                f"promise: {node.name} reports {message.accepted} as accepted for {message.key}, but its disk has "
+                f"{accepted}"
             )
         before = self._promised.get((node.member, message.key), ZERO)
         if message.ballot <= before:
@@ -311,7 +315,9 @@ class MemberJudge:
             if record is None or record.accepted < ballot or record.value is None:
                 self.violated(f"durability: {node.name} renews {item.key} under {ballot}, which its disk lacks (R2)")
             if digest(record.value) != item.digest:
-                self.violated(f"durability: {node.name} renews {item.key} with another value than its disk has (R2)")
+                self.violated(
+                    f"durability: {node.name} renews {item.key} with a value that differs from the one on its disk (R2)"
+                )
             self._arm(item.key, record.value.nonce, node.member)
             since = self._runs.get((node.member, item.key))
             if since is None or ballot < since:
@@ -360,7 +366,9 @@ class MemberJudge:
             if register.is_released:
                 self.counts["a restart found a lease released"] += 1
                 if (key, register.accepted, digest(value)) not in self._released:
-                    self.violated(f"belief: {node.name} restarts and calls {key} released, which nobody did (S7)")
+                    self.violated(
+                        f"belief: {node.name} restarts and reports {key} as released, but it was never released (S7)"
+                    )
                 continue
             if is_opening:
                 # ``timers.py`` judges these.
@@ -494,7 +502,7 @@ class MemberJudge:
         if value.holder is not None:
             owner = key.owners.setdefault(value.term, value.nonce)
             if owner != value.nonce:
-                self.violated(f"agreement: term {value.term} of {record.key} is of {owner} and of {value.nonce}")
+                self.violated(f"agreement: term {value.term} of {record.key} belongs to both {owner} and {value.nonce}")
         if ballot > key.top:
             self._follows(record.key, key.top_value, value, ballot)
             for later, theirs in key.accepts.items():
@@ -522,7 +530,9 @@ class MemberJudge:
         value = message.value
         self.hears(node, message)
         if message.key.startswith(LEASE) and (value.term, value.nonce) not in self._key(message.key).chosen:
-            self.violated(f"honesty: {node.name} says that term {value.term} of {message.key} is chosen, and it is not")
+            self.violated(
+                f"honesty: {node.name} reports that term {value.term} of {message.key} is chosen, but it is not"
+            )
         if message.reason:
             self.counts[f"chosen: {message.reason}"] += 1
 
@@ -535,11 +545,11 @@ class MemberJudge:
     def check_boots(self) -> None:
         """Refuse a member that talks to another and has not that one's boot on its disk: it may go back (H24)."""
         for node, peer in unknown_boots(self.world):
-            self.violated(f"durability: {node} talks to {peer} and has not kept which boot it is (R8)")
+            self.violated(f"durability: {node} talks to {peer} without having stored its incarnation (R8)")
 
     def check_disks(self, name: str | None = None) -> None:
         """Refuse disks of which no majority has what was acknowledged."""
         for lease in [name] if name is not None else list(self._acknowledged):
             term = self._acknowledged.get(lease, 0)
             if (having := lost_by_majority(self.world, lease, term)) is not None:
-                self.violated(f"durability: term {term} of {lease} was acknowledged, and {having} disks have it")
+                self.violated(f"durability: term {term} of {lease} was acknowledged, but only {having} disks have it")

@@ -491,6 +491,6 @@ class Node:
             self.driver.on_message(member, message)
             self.referee.hears(self, message)
         except RemoteProtocolError as error:
-            self.referee.violated(f"protocol: {self.name} calls a message of an honest member wrong: {error}")
+            self.referee.violated(f"protocol: {self.name} rejects a message from a correct member: {error}")
         except (InvariantViolated, LeaderLeaseError) as error:
             self.referee.violated(f"invariant: {self.name}: {error}")

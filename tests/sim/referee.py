@@ -34,7 +34,9 @@ class Referee(MemberJudge):
         match message:
             case wire.Granted():
                 if not self.is_chosen(message.name, message.term, message.nonce):
-                    self.violated(f"honesty: {actor.name} is granted {message.name} term {message.term}, not chosen")
+                    self.violated(
+                        f"honesty: {actor.name} is granted {message.name} term {message.term}, which was not chosen"
+                    )
             case wire.KeptAlive():
                 counts["a renewal was refused to a client" if message.failed else "a keepalive renewed"] += 1
             case wire.LeaseConfirmed():
@@ -254,7 +256,10 @@ class Referee(MemberJudge):
         elif info.state == "held":
             nonce = info.holder.nonce
             if not self.is_chosen(name, info.term, nonce):
-                self.violated(f"honesty: a read says that term {info.term} of {name} is {nonce[:8]}'s, not chosen")
+                self.violated(
+                    f"honesty: a read reports {nonce[:8]} as the holder of term {info.term} of {name}, which was not "
+                    "chosen"
+                )
             self._event(Kind.CHOSEN, name, nonce, info.term, node=actor.node)
             op = Op("read", nonce, began, self.world.engine.now, info.term)
             self.operations.setdefault(name, []).append(op)
@@ -280,7 +285,9 @@ class Referee(MemberJudge):
             return
         if any(at_ms >= asked_ms for (k, _), armed in self._armed.items() if k == key for at_ms in armed.values()):
             return
-        self.violated(f"honesty: term {term} of {name} is called current, and no timer ran since {asked_ms:.3f}")
+        self.violated(
+            f"honesty: term {term} of {name} is reported as current, but no timer has run since {asked_ms:.3f}"
+        )
 
     def watched(self, actor: "Actor", transition: wire.Transition) -> None:
         """A watch told of a transition; where it missed terms it says so."""
@@ -302,7 +309,7 @@ class Referee(MemberJudge):
             self.counts["an old token was fenced off"] += 1
             return
         if term == highest and writer != nonce:
-            self.violated(f"tokens: {lease} gets writes of {writer[:8]} and {nonce[:8]} under term {term}")
+            self.violated(f"tokens: {lease} gets writes from {writer[:8]} and {nonce[:8]} under term {term}")
         self._fence[lease] = (term, nonce)
         self._event(Kind.WRITE, lease, nonce, term)
 

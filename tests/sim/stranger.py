@@ -54,7 +54,7 @@ class Stranger:
             return
         for message in messages:
             if isinstance(message, Hello):
-                self._world.referee.violated(f"honesty: {self._target.name} talks to a stranger: {self._kind} (R8)")
+                self._world.referee.violated(f"honesty: {self._target.name} accepts an invalid peer: {self._kind} (R8)")
             self._world.counts["a stranger was turned away"] += 1
 
     def connection_lost(self, error: Exception | None) -> None:

@@ -19,35 +19,35 @@ def read(nonce: str, begin: float, end: float, term: int) -> Op:
 
 
 GOOD = {
-    "a grant, and who reads it": [acquire("a", 0, 1, 1), read("a", 2, 3, 1)],
-    "a read beside the grant, before its answer": [acquire("a", 0, 9, 1), read("a", 2, 3, 1)],
+    "a grant and a read of it": [acquire("a", 0, 1, 1), read("a", 2, 3, 1)],
+    "a read concurrent with the grant": [acquire("a", 0, 9, 1), read("a", 2, 3, 1)],
     "a grant whose answer was lost, and is seen much later": [acquire("a", 0), read("a", 50, 51, 1)],
     "one nonce, chosen again for another term after its answer was lost": [
         acquire("a", 0), read("a", 5, 6, 1), acquire("b", 7, 8, 2), read("a", 20, 21, 3),
     ],
-    "a denial to one that was chosen, and seen, before its time ran out": [Op("denied", "a", 0, 9), read("a", 2, 3, 1)],
-    "terms that nobody saw": [acquire("a", 0, 1, 1), acquire("b", 2, 3, 9)],
+    "a timeout denial after the candidate was chosen and read": [Op("denied", "a", 0, 9), read("a", 2, 3, 1)],
+    "unobserved terms": [acquire("a", 0, 1, 1), acquire("b", 2, 3, 9)],
     "a revoke that is not answered need not happen": [
         acquire("a", 0, 1, 1), Op("revoke", "", 2, INF, 1), read("a", 5, 6, 1),
     ],
 }  # fmt: skip
 BAD = {
-    "a read of what was never granted": [acquire("a", 0, 1, 1), read("b", 2, 3, 2)],
+    "a read of a term that was never granted": [acquire("a", 0, 1, 1), read("b", 2, 3, 2)],
     "a read of the old holder after the new grant": [
         acquire("a", 0, 1, 1), acquire("b", 2, 3, 2), read("a", 4, 5, 1),
     ],
-    "two reads that go back": [
+    "two reads with decreasing terms": [
         acquire("a", 0, 1, 1), acquire("b", 2, 9, 2), read("b", 3, 4, 2), read("a", 5, 6, 1),
     ],
-    "one term for two": [acquire("a", 0, 1, 1), acquire("b", 2, 3, 1)],
-    "a term that goes back": [acquire("a", 0, 1, 2), acquire("b", 2, 3, 1)],
-    "a lease without end that is read after its release": [
+    "two holders in one term": [acquire("a", 0, 1, 1), acquire("b", 2, 3, 1)],
+    "a decreasing term": [acquire("a", 0, 1, 2), acquire("b", 2, 3, 1)],
+    "a permanent lock that is read after its release": [
         acquire("a", 0, 1, 1), Op("release", "a", 2, 3), read("a", 4, 5, 1),
     ],
-    "a lease without end that is read after its revocation": [
+    "a permanent lock that is read after its revocation": [
         acquire("a", 0, 1, 1), Op("revoke", "", 2, 3, 1), read("a", 4, 5, 1),
     ],
-    "a denial to one that holds before and after": [
+    "a denial to the current holder": [
         acquire("a", 0, 1, 1), Op("denied", "a", 2, 3), read("a", 4, 5, 1),
     ],
     "a denial, and then it was granted": [Op("denied", "a", 0, 1), read("a", 2, 3, 1)],

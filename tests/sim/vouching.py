@@ -98,8 +98,8 @@ class Vouching:
             guards = [disk.member for disk in self._world.roster.disks() if self._guards(disk, span, sent_ms)]
             if not self._world.roster.deciding().quorum().is_met(guards):
                 referee.violated(
-                    f"honesty: {self._client} hears that {span.name} of {span.nonce[:8]} was renewed after "
-                    f"{sent_ms:.3f}, and only {guards} wait for it so long (S1)"
+                    f"honesty: {self._client} is told that {span.name} of {span.nonce[:8]} was renewed after "
+                    f"{sent_ms:.3f}, but only {guards} guard it for that long (S1)"
                 )
 
     def _guards(self, disk: Rows, span: _Span, sent_ms: float) -> bool:

@@ -289,7 +289,7 @@ class World:
             disk.open()
         except CorruptRecord as error:
             if not disk.damage:
-                self.referee.violated(f"durability: {name} calls a whole disk damaged: {error} (R9)")
+                self.referee.violated(f"durability: {name} reports an intact disk as damaged: {error} (R9)")
             self.engine.say(name, f"does not start, for good: {error}")
             self.counts[f"{disk.damage} on a disk, found at the start"] += 1
             self.refuses_to_start.add(name)
@@ -297,7 +297,7 @@ class World:
         if disk.damage:
             self.referee.violated(f"durability: {name} starts on a disk with {disk.damage} (R9)")
         if disk.records != believed:
-            self.referee.violated(f"durability: {name} reads something else than was written (R9)")
+            self.referee.violated(f"durability: {name} reads data that differs from what was written (R9)")
         if not (platter.is_full or platter.fails_next_start):
             return True
         self.counts["a full disk kept a node out" if platter.is_full else "fsync failed at a start"] += 1

@@ -93,7 +93,7 @@ class ApiProxy:
         ready = threading.Event()
         self._thread = threading.Thread(target=self._run, args=(ready,), name="apiproxy", daemon=True)
         self._thread.start()
-        assert ready.wait(START_S), "the proxy does not listen"
+        assert ready.wait(START_S), "the proxy is not listening"
         self.kubeconfig = home / f"{user}.proxied"
         cluster = {"name": "test", "cluster": {"server": f"http://127.0.0.1:{self.port}"}}
         context = {"name": "test", "context": {"cluster": "test", "user": "nobody"}}

@@ -183,7 +183,7 @@ class ApiServer:
             return json.loads(answer.read())
 
     def _is_ready(self) -> bool:
-        assert self.is_running, f"the API server does not come up:\n{self.log_tail('kube-apiserver')}"
+        assert self.is_running, f"the API server did not start:\n{self.log_tail('kube-apiserver')}"
         try:
             return bool(self.request("GET", "/readyz") == "ok")
         except ApiError:

@@ -171,7 +171,7 @@ class Helm:
     def error(self, values: Mapping[str, Any], release: str = "leaderlease") -> str:
         """Return what Helm says about values, or the name of a release, that it must refuse."""
         found = self._template(values, release=release)
-        assert found.returncode != 0, "these values were taken"
+        assert found.returncode != 0, "these values were accepted"
         return found.stderr
 
 

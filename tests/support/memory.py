@@ -102,7 +102,7 @@ class MemoryStorage:
         now_ms: Callable[[], float] = lambda: 0.0,
     ) -> None:
         if disk.is_locked:
-            raise WrongDirectory(f"disk of {disk.member}: locked by another process. Close that life first")
+            raise WrongDirectory(f"disk of {disk.member}: locked by another process. Close the previous storage first")
         disk.is_locked = True
         disk.begin(boot_nonce)
         cluster = disk.configuration.cluster if disk.configuration is not None else ""
@@ -199,7 +199,7 @@ class MemoryStorage:
             return
         self._is_over = True
         if self._on_failure is not None:
-            self._on_failure(DiskFailed(f"disk of {self._disk.member}: a write failed. The node leaves"))
+            self._on_failure(DiskFailed(f"disk of {self._disk.member}: a write failed. The node shuts down"))
 
     def deliver(self) -> None:
         """Run the callbacks of what was committed, in order; also after a later batch has failed."""

@@ -119,7 +119,7 @@ def condition(seen: Observed, kind: str) -> tuple[str, str]:
 
 
 WORLDS = {
-    "nobody asked": observed(),
+    "never requested": observed(),
     "held": observed(held(), pods=(pod(), pod("billing-1"))),
     "held from outside": observed(LeaseHistory((Term(4, Holder("laptop", "", "0" * 32), AT_MS),))),
     "released": observed(ended(), pods=(pod(),)),

@@ -94,7 +94,7 @@ class Process(Program):
     def is_paused(self) -> bool:
         """Tell whether it is stopped, and may go on."""
         assert self.process is not None
-        assert self.is_running, f"it ended by itself:\n{self.tail()}"
+        assert self.is_running, f"the process exited unexpectedly:\n{self.tail()}"
         return all(_state(task) in "Tt" for task in Path(f"/proc/{self.process.pid}/task").iterdir())
 
     def go_on(self) -> None:
@@ -206,7 +206,7 @@ class Holder(Process):
             is_running = self.is_running
             first = next((e for e in self.history() if e.kind is kind and e.at_ms >= since_ms), None)
             if first is None and not is_running:
-                raise AssertionError("the holder has ended")
+                raise AssertionError("the holder has exited")
             return first
 
         try:

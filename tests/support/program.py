@@ -79,7 +79,7 @@ class Program:
             return self.process.wait(STOP_S)
         except subprocess.TimeoutExpired:
             self.kill()
-            raise AssertionError(f"{self.name} does not end:\n{self.tail(30)}") from None
+            raise AssertionError(f"{self.name} did not exit:\n{self.tail(30)}") from None
 
     def stop(self) -> int:
         """Ask it to end, as Kubernetes does, and return its exit code; 0 where it was never started."""

@@ -32,7 +32,7 @@ Refusal = Ran | Failed | LeaderLeaseError | ApiError | Reply
 def names(text: str, *what: str) -> None:
     """Check that a text for people names each of these: a field, a value, an address, a limit."""
     missing = [one for one in what if one not in text]
-    assert not missing, f"{missing} not named in: {text}"
+    assert not missing, f"{missing} not found in: {text}"
 
 
 def refused(error: Refusal, code: int | str, what: str | Sequence[str] = ()) -> None:

@@ -68,7 +68,7 @@ class Sidecar(Program):
                 if ": listening on " in line
             }
             if not self.is_running:
-                raise AssertionError(f"{self.identity} ended at its start:\n" + "\n".join(lines))
+                raise AssertionError(f"{self.identity} exited during startup:\n" + "\n".join(lines))
             complete = "--listen" in ports and ("--listen-pod" in ports) == ("--listen-pod" in self.options)
             return ports if complete else {}
 

@@ -70,7 +70,7 @@ class VirtualTime:
             assert worker.join(PATIENCE_S), "a thread hangs"
         if not (ready := self._select(0)) and timeout_s != 0:
             assert timeout_s is not None, "every task waits, and no timer is set"
-            assert self.now_s < START_S + TEST_MAX_S, "the test does not end"
+            assert self.now_s < START_S + TEST_MAX_S, "the test did not finish"
             self.now_s += timeout_s
         return ready
 

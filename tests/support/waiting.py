@@ -22,7 +22,7 @@ def until(what: str, look: Callable[[], T], timeout_s: float = PATIENCE_S, poll_
     """
     deadline = time.monotonic() + timeout_s
     while not (found := look()):
-        assert time.monotonic() < deadline, f"not within {timeout_s:g} s: {what}; last seen: {found!r}"
+        assert time.monotonic() < deadline, f"timed out after {timeout_s:g} s: {what}; last seen: {found!r}"
         time.sleep(poll_s)
     return found
 
@@ -31,7 +31,7 @@ async def until_async(look: Callable[[], T], timeout_s: float = PATIENCE_S) -> T
     """Look likewise while the event loop runs; the failing line tells what for."""
     deadline = time.monotonic() + timeout_s
     while not (found := look()):
-        assert time.monotonic() < deadline, f"not within {timeout_s:g} s; last seen: {found!r}"
+        assert time.monotonic() < deadline, f"timed out after {timeout_s:g} s; last seen: {found!r}"
         await asyncio.sleep(POLL_S)
     return found
 

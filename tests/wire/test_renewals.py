@@ -108,7 +108,7 @@ def node(tmp_path: Path, authority: trustme.CA) -> Member:
         ({"authority": "other"}, "by --tls-ca"),
         ({"authority": "intermediate", "chain": 1}, "by --tls-ca"),
     ],
-    ids=["no client", "no server", "expired", "too early", "other name", "other CA", "half a chain"],
+    ids=["no client usage", "no server usage", "expired", "too early", "other name", "other CA", "incomplete chain"],
 )
 def test_a_certificate_that_peers_would_refuse_leaves_the_old_one(
     node: Member, authority: trustme.CA, fault: dict[str, Any], words: str, caplog: pytest.LogCaptureFixture

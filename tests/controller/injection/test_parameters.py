@@ -206,7 +206,7 @@ def test_an_installation_says_what_pods_leave_open() -> None:
 @pytest.mark.parametrize(
     ("defaults", "what"),
     [({"prot": "1"}, "'prot'"), ({"health-tcp": "80"}, "'health-tcp'"), ({"run-as-user": "root"}, "'root'")],
-    ids=["no parameter", "of one pod alone", "no value"],
+    ids=["unknown parameter", "per-pod parameter", "invalid value"],
 )
 def test_defaults_that_cannot_work_are_refused_at_the_start(defaults: dict[str, str], what: str) -> None:
     """And not with each pod that is created later."""

@@ -66,7 +66,7 @@ READY = {"conditions": [{"type": "Ready", "status": "True"}]}
         ({"annotations": {"leaderlease.dev/keep-while-unready": "true"}}, {}, False),
         ({}, {"phase": "Succeeded"}, False),
     ],
-    ids=["starting", "ready", "going", "wants no such order", "over"],
+    ids=["starting", "ready", "terminating", "no ordering requested", "finished"],
 )
 def test_pods_that_do_not_serve_come_last(seen: Seen, about: Json, status: Json, is_last: bool) -> None:
     """The nodes are told of them, and of each change: also when the pod goes, or another one takes its name."""

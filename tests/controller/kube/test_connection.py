@@ -136,8 +136,16 @@ async def test_watches_use_the_proxy(tmp_path: Path) -> None:
         "apiVersion: v1\nkind: Config\n".encode("utf-16"),
     ],
     ids=[
-        *("empty", "a list", "no YAML", "no UTF-8", "no lists", "no base64", "no certificate", "no file", "no text"),
-        "by PowerShell",
+        "empty",
+        "a list",
+        "not YAML",
+        "not UTF-8",
+        "null lists",
+        "not base64",
+        "no certificate",
+        "no file",
+        "not text",
+        "written by PowerShell",
     ],
 )
 async def test_a_broken_kubeconfig_is_refused_by_name(tmp_path: Path, content: Any) -> None:

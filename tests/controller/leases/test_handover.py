@@ -139,7 +139,7 @@ ORDINAL = {"preference": {"policy": "Ordinal"}}
         {"spec": ORDINAL},
         {"spec": {"mode": "Paused"}},
     ],
-    ids=["no majority", "it says so", "a preference of nodes that know nobody's readiness", "paused"],
+    ids=["no majority", "it says so", "preference with unknown readiness", "paused"],
 )
 def test_some_are_left_alone(changes: Any) -> None:
     """Whoever wants today's behaviour, and what the nodes would undo."""
@@ -160,7 +160,7 @@ def test_a_preference_gives_way() -> None:
         (candidate(0, labels=QUARANTINE, keeps=True), SELECTED | ORDINAL),
         (candidate(0, account="old"), {"candidates": {"serviceAccountNames": ["new"]}}),
     ],
-    ids=["labels", "whatever it says about readiness", "ServiceAccount"],
+    ids=["labels", "regardless of readiness", "ServiceAccount"],
 )
 def test_one_that_is_no_longer_admitted_is_asked_at_once(holder: Pod, spec: Any) -> None:
     """With or without a successor, but only when the nodes would not elect it again."""

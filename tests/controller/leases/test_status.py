@@ -65,7 +65,7 @@ NOT_FOUND, UNREACHABLE = ("False", "QuorumNotFound"), ("False", "Unreachable")
     ("seen", "ready", "elected", "available"),
     [
         (WORLDS["held"], ELECTED, ELECTED, ANSWERS),
-        (WORLDS["nobody asked"], ("False", "NoCandidate"), ("False", "NoCandidate"), ANSWERS),
+        (WORLDS["never requested"], ("False", "NoCandidate"), ("False", "NoCandidate"), ANSWERS),
         (WORLDS["released"], ("False", "NoLeader"), ("False", "NoLeader"), ANSWERS),
         (observed(spec={"mode": "Paused"}), ("False", "Paused"), ("False", "Paused"), ANSWERS),
         (WORLDS["no quorum"], NOT_FOUND, NOBODY_KNOWS, NOT_FOUND),
@@ -236,7 +236,7 @@ def test_term_does_not_fall_when_an_era_begins() -> None:
 @pytest.mark.parametrize(
     ("name", "ready"),
     [
-        ("nobody asked", ("True", "Declared")),
+        ("never requested", ("True", "Declared")),
         ("released", ("True", "Declared")),
         ("held", ELECTED),
         ("no majority", ("False", "NoMajority")),

@@ -45,7 +45,15 @@ def test_a_pod_with_other_authorities_is_given_ours() -> None:
         (pod(is_terminating=True), NEW, True),
         (pod(sidecar="own"), NEW, True),
     ],
-    ids=["has them", "in another order", "of others", "without TLS", "over", "going", "hand-written"],
+    ids=[
+        "same certificates",
+        "in another order",
+        "different certificates",
+        "without TLS",
+        "finished",
+        "terminating",
+        "hand-written",
+    ],
 )
 def test_others_are_left_alone(one: Pod, wanted: str, is_ours: bool) -> None:
     """Nothing is written that already says what is wanted, or that is not ours to write."""

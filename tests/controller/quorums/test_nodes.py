@@ -82,10 +82,10 @@ DOWN = {"ready_s": 0.0, "is_running": False}
         (nodes(node(0), replicas=1), view(names=("node-0",)), "node-0", False),
     ],
     ids=[
-        *("the highest first", "then the next", "all are new", "one that does not run, first", "one that is cut off"),
-        *("a new one that does not run", "a new one without its disk", "a new one that is ready for 4 s"),
-        *("one that goes", "one that is missing", "one that answers nobody", "none runs", "no majority"),
-        *("a canary", "not ours to order", "one alone"),
+        *("the highest first", "then the next", "all are new", "pod that is not running goes first", "partitioned pod"),
+        *("new pod is not running", "new pod has lost its disk", "new pod ready for 4 s"),
+        *("terminating pod", "missing pod", "unresponsive pod", "no pod is running", "no majority"),
+        *("a canary", "rollout not managed by the operator", "single node"),
     ],
 )
 def test_a_restart_never_costs_the_majority(seen: NodeSet, quorum: QuorumView, pod: str, is_free: bool) -> None:

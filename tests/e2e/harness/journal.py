@@ -117,7 +117,7 @@ class Journal:
                     return line
             if time.monotonic() > deadline:
                 shown = "\n".join(map(str, self.latest.values()))
-                raise AssertionError(f"not within {timeout_s:g} s: {what}; the latest of each pod:\n{shown}")
+                raise AssertionError(f"timed out after {timeout_s:g} s: {what}; latest entry of each pod:\n{shown}")
             time.sleep(POLL_S)
 
     def next_reign(self, term: int, timeout_s: float) -> Line:

@@ -431,7 +431,7 @@ class App:
             found = self.journal.leader()
             if found is not None and found.term > leader.term:
                 return found, (found.at - killed) / 1000
-            assert boottime_ms() < killed + (self.duration_s + 10) * 1000, f"nobody followed {leader}"
+            assert boottime_ms() < killed + (self.duration_s + 10) * 1000, f"no leader was elected after {leader}"
             time.sleep(POLL_S / 5)
 
     def patch(self, spec: Mapping[str, Any]) -> None:

@@ -173,7 +173,7 @@ class Work:
     def check(self) -> None:
         """Assert that work was done, by one pod at a time, under terms that never fell."""
         jobs = self.jobs()
-        assert jobs, "nobody ever worked"
+        assert jobs, "no pod ever worked"
         assert overlap_ms(jobs) == 0, "two pods worked at the same time"
         assert [job.term for job in jobs] == sorted(job.term for job in jobs)
 

@@ -42,4 +42,4 @@ def check_linearizable(history: Iterable[Event]) -> None:
     """
     for lease, events in by_lease(history, Kind.ASKED, Kind.BELIEVE, Kind.DENIED, Kind.CHOSEN).items():
         if not is_linearizable(operations(events)):
-            raise Violation(f"linearizability: no order explains what clients of {lease} heard\n{show(events)}")
+            raise Violation(f"linearizability: no order explains the responses to clients of {lease}\n{show(events)}")

@@ -22,4 +22,4 @@ def check_progress(history: Iterable[Event], healed_ms: float, wanted: Mapping[s
     for lease, duration_ms in wanted.items():
         latest_ms = healed_ms + duration_ms + bound_ms
         if not any(i.lease == lease and i.since_ms <= latest_ms and i.until_ms > healed_ms for i in held):
-            raise Violation(f"progress: nobody held {lease} within {duration_ms + bound_ms:g} ms after the faults")
+            raise Violation(f"progress: {lease} had no holder within {duration_ms + bound_ms:g} ms after the faults")

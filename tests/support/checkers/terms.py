@@ -34,10 +34,12 @@ def check_fence(history: Iterable[Event]) -> None:
         highest = 0
         for event in events:
             if event.term < highest:
-                raise Violation(f"tokens: {lease} took a write of term {event.term} after one of term {highest}")
+                raise Violation(f"tokens: {lease} accepted a write of term {event.term} after one of term {highest}")
             writer = writers.setdefault(event.term, event.nonce)
             if writer != event.nonce:
-                raise Violation(f"tokens: {lease} took writes of {writer} and {event.nonce} under term {event.term}")
+                raise Violation(
+                    f"tokens: {lease} accepted writes from {writer} and {event.nonce} under term {event.term}"
+                )
             highest = event.term
 
 

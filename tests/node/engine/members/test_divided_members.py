@@ -32,7 +32,7 @@ def set_link(cluster: Cluster, one: str, other: str, *, is_up: bool) -> None:
         ({"a": "bc", "b": None, "d": "", "e": ""}, False),
         ({"a": "b", "b": None, "d": "", "e": ""}, True),
     ],
-    ids=["a majority", "a star", "one direction", "no reports", "a report against one that reports nothing"],
+    ids=["a majority", "a star", "one direction", "no reports", "only one side reports"],
 )
 def test_a_majority_must_reach_each_other_in_both_directions(reaches: dict[str, str | None], is_divided: bool) -> None:
     target = first_configuration(CLUSTER, {name: (name, f"{name}:7401") for name in "abcde"})

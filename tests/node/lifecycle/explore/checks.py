@@ -111,7 +111,9 @@ def check_founding(world: World, founders: list[Host], configuration: Configurat
     require(max(known) < era, "an era is founded again, or below a later one")
     require(all(one.settings.era == era for one in founders), "a founder has not asked for this era")
     require(not any(one.facts.disk.has_registers or one.configuration for one in founders), "a founder has data")
-    require(not (quorums(world) and any(one.saw_quorum for one in founders)), "a quorum that was heard still works")
+    require(
+        not (quorums(world) and any(one.saw_quorum for one in founders)), "a quorum that was detected is still running"
+    )
     require(era == 0 or not any(one.holder_s for one in founders), "an era begins while an old holder may work")
     if world.kubernetes is not None:
         require(world.kubernetes.is_forgotten or era not in world.founded, "the chart founds an era again")
@@ -147,7 +149,10 @@ def check_record(world: World, record: Record) -> None:
         works = is_majority_visible(world, OPERATOR) or is_majority_visible(world, API_SERVER)
         require(kubernetes.give_up.endswith("/restored") or not works, "a working quorum is given up")
         return
-    require(not kubernetes.has_worked, "an era begins in a running installation, and no person has just asked for it")
+    require(
+        not kubernetes.has_worked,
+        "an era begins in a running installation, without a recent request from an administrator",
+    )
     intact = [one.configuration for one in world.hosts if one.state != DOWN and not one.truth.is_warned]
     require(not any(one and 2 * intact.count(one) > len(one.members) for one in intact), "a majority is given up")
 

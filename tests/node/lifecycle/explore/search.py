@@ -61,7 +61,7 @@ def rest(world: World) -> World:
         if (after := next(moves(world), None)) is None:
             return checks.note_holders(world)
         world = after
-    raise Violated("the nodes never come to rest")
+    raise Violated("the nodes never reach a stable state")
 
 
 def run(actions: str, world: World | None = None) -> World:
@@ -87,7 +87,10 @@ def _follow_manual(world: World) -> None:
     else:
         world = run(f"install abc, start {HOSTS}, wait, wait, give-up, wait, wait", world)
     is_forgotten = world.kubernetes is not None and world.kubernetes.is_forgotten
-    require(any(one.era == max(world.founded) or is_forgotten for one in quorums(world)), "the manual does not help")
+    require(
+        any(one.era == max(world.founded) or is_forgotten for one in quorums(world)),
+        "the documented procedure does not recover the quorum",
+    )
 
 
 def explore(scenario: Scenario, length: int) -> Explored:
