@@ -11,7 +11,7 @@ import pytest
 
 from leaderlease.client.core.clock import Instant
 from leaderlease.paxos.lease import Holder
-from leaderlease.sidecar.lease.events import Terminating
+from leaderlease.sidecar.lease.events import TerminationStarted
 from leaderlease.wire import session as wire
 from support import messages as said
 from support.candidates import ME, NAME, living, records
@@ -179,7 +179,7 @@ async def test_a_grant_that_is_not_wanted_any_more_is_released(quorum: FakeQuoru
     async with living(quorum, tmp_path) as life:
         await quorum.received(wire.AcquireRequest)
         if why == "it ends":
-            life.candidate.handle(Terminating())
+            life.candidate.handle(TerminationStarted())
         else:
             life.check_health("connection refused")
         await quorum.received(wire.CancelRequest)

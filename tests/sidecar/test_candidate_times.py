@@ -10,7 +10,13 @@ import pytest
 
 from leaderlease.paxos.lease import Holder
 from leaderlease.sidecar.identity import StateDir
-from leaderlease.sidecar.lease.events import AskedToStepDown, HealthChanged, LockSeen, PortSeen, Terminating
+from leaderlease.sidecar.lease.events import (
+    HealthChanged,
+    LockChecked,
+    PortChecked,
+    StepDownRequested,
+    TerminationStarted,
+)
 from leaderlease.sidecar.releases import Released
 from leaderlease.wire import session as wire
 from support.candidates import ME, NAME, living, records, save
@@ -89,7 +95,7 @@ async def test_h23_a_step_down_releases_exactly_when_its_grace_period_ends(quoru
         assert [(await quorum.received(wire.ReleaseRequest, n)).successor for n in (1, 2)] == ["pod-b", ""]
 
 
-@pytest.mark.parametrize("cause", [AskedToStepDown("", "asked"), HealthChanged(False, "500"), PortSeen(False)])
+@pytest.mark.parametrize("cause", [StepDownRequested("", "asked"), HealthChanged(False, "500"), PortChecked(False)])
 @pytest.mark.parametrize(("settings", "promised_ms"), [({}, 28_370), ({"max_remaining_s": 4}, 4_000)])
 async def test_h23_a_release_waits_for_the_last_published_deadline(
     quorum: FakeQuorum, tmp_path: Path, cause: Any, settings: dict[str, float], promised_ms: int
@@ -97,7 +103,7 @@ async def test_h23_a_release_waits_for_the_last_published_deadline(
     """R6: the renewals in between do not move it."""
     releases = _times(quorum, wire.ReleaseRequest)
     async with living(quorum, tmp_path, grace_s=2, **settings) as life:
-        life.candidate.handle(PortSeen(True))
+        life.candidate.handle(PortChecked(True))
         await asyncio.sleep(1)
         assert life.view.document().remaining_ms == pytest.approx(promised_ms, abs=1)
         life.candidate.handle(cause)
@@ -113,7 +119,7 @@ async def test_h23_a_terminating_holder_renews_until_its_application_has_ended(
     async with living(quorum, tmp_path, duration="3s") as life:
         await settle()
         life.candidate.step_down("", "asked")
-        life.candidate.handle(Terminating())
+        life.candidate.handle(TerminationStarted())
         await asyncio.sleep(20)
         assert (life.view.state, life.view.lost, releases) == ("stepping_down", 0, [])
         await life.candidate.retire(True)
@@ -155,10 +161,10 @@ async def test_a_permanent_lock_is_reported_again_when_its_application_recovers(
 @pytest.mark.parametrize(
     ("seen", "ranks_as_unready"),
     [
-        ((PortSeen(True), PortSeen(False)), [False, True]),
-        ((PortSeen(True), PortSeen(False), PortSeen(True)), [False, True, False]),
-        ((LockSeen(True), LockSeen(False), LockSeen(True)), [False, True, False]),
-        ((PortSeen(False), LockSeen(False)), [False]),
+        ((PortChecked(True), PortChecked(False)), [False, True]),
+        ((PortChecked(True), PortChecked(False), PortChecked(True)), [False, True, False]),
+        ((LockChecked(True), LockChecked(False), LockChecked(True)), [False, True, False]),
+        ((PortChecked(False), LockChecked(False)), [False]),
     ],
 )
 async def test_a_standby_whose_application_has_died_ranks_as_unready(
@@ -176,9 +182,9 @@ async def test_a_standby_whose_application_has_died_ranks_as_unready(
 @pytest.mark.parametrize(
     ("seen", "returns", "states"),
     [
-        ((PortSeen(True), PortSeen(False)), None, ["leading", "stepping_down"]),
-        ((LockSeen(True), LockSeen(False)), None, ["leading", "stepping_down"]),
-        ((PortSeen(True), PortSeen(False)), PortSeen(True), ["leading", "leading"]),
+        ((PortChecked(True), PortChecked(False)), None, ["leading", "stepping_down"]),
+        ((LockChecked(True), LockChecked(False)), None, ["leading", "stepping_down"]),
+        ((PortChecked(True), PortChecked(False)), PortChecked(True), ["leading", "leading"]),
     ],
 )
 async def test_a_sole_candidate_whose_application_stays_down_steps_down_again(
@@ -195,7 +201,7 @@ async def test_a_sole_candidate_whose_application_stays_down_steps_down_again(
         assert [before, life.view.state] == states
 
 
-@pytest.mark.parametrize("sign", [PortSeen, LockSeen])
+@pytest.mark.parametrize("sign", [PortChecked, LockChecked])
 @pytest.mark.parametrize(("returns", "promised_ms", "released_ms"), [(False, 3_000, 8_400), (True, 28_370, 29_370)])
 async def test_h23_an_application_that_is_down_at_the_grant_is_promised_little_until_it_returns(
     quorum: FakeQuorum, tmp_path: Path, sign: Any, returns: bool, promised_ms: int, released_ms: int
@@ -224,8 +230,8 @@ async def test_an_application_that_listens_only_as_leader_gets_the_whole_deadlin
     """It may open its port only when the deadline covers a job."""
     async with living(quorum, tmp_path) as life:
         await life.has_said("elected")
-        life.candidate.handle(PortSeen(True))
-        life.candidate.handle(PortSeen(False))
+        life.candidate.handle(PortChecked(True))
+        life.candidate.handle(PortChecked(False))
         await life.has_said("elected", 2)
         assert life.view.document().remaining_ms > 29_000
 
@@ -234,12 +240,12 @@ async def test_an_application_that_listens_only_as_leader_stays_a_ready_candidat
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
     async with living(quorum, tmp_path, duration="3s") as life:
-        life.candidate.handle(PortSeen(False))
+        life.candidate.handle(PortChecked(False))
         await asyncio.sleep(10)
         assert life.view.document().token == 1
-        life.candidate.handle(PortSeen(True))
+        life.candidate.handle(PortChecked(True))
         life.candidate.step_down("", "asked")
-        life.candidate.handle(PortSeen(False))
+        life.candidate.handle(PortChecked(False))
         await life.has_said("elected", 2)
     assert [one.is_unready for _, one in quorum.log if isinstance(one, wire.AcquireRequest)] == [False, False]
 
@@ -416,7 +422,7 @@ async def test_a_grant_that_coincides_with_bad_news_is_never_announced(
         quorum.nodes[0].answers.clear()
         connection.grant(message)
         if event == "shutdown":
-            life.candidate.handle(Terminating())
+            life.candidate.handle(TerminationStarted())
         elif event == "unhealthy":
             life.check_health("status 503")
         else:

@@ -29,7 +29,7 @@ from leaderlease.background.worker import Job, Worker
 from leaderlease.client.core.clock import Clock, Instant
 from leaderlease.errors import ConfigError
 from leaderlease.paxos.lease import NONCE_HEX
-from leaderlease.sidecar.lease.events import Inherited
+from leaderlease.sidecar.lease.events import TermInherited
 from leaderlease.sidecar.lease.state import Application, Term
 
 BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
@@ -85,7 +85,7 @@ class Record(msgspec.Struct, frozen=True):
             return self.kind == "permanent"
         return self.until_boot_ms >= FOREVER_MS or self.work_s > 0
 
-    def inherited(self) -> Inherited:
+    def inherited(self) -> TermInherited:
         """Return the event with which the next process begins."""
         work_ms: float | None = None
         if self.is_released:
@@ -95,7 +95,7 @@ class Record(msgspec.Struct, frozen=True):
         term = Term(
             nonce=self.nonce, number=self.term, is_permanent=self.is_permanent, has_lock_delay=self.kind != "timed"
         )
-        return Inherited(
+        return TermInherited(
             term=term,
             work_ms=work_ms,
             horizon_ms=math.inf if self.horizon_ms is None else self.horizon_ms,

@@ -15,7 +15,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from leaderlease.sidecar.lease import effects, events, machine
-from leaderlease.sidecar.lease.state import Application, Around, Phase, State, Term
+from leaderlease.sidecar.lease.state import Application, Phase, State, StepContext, Term
 
 VALIDITY, GRACE = 2, 1
 STATES_MAX = 500_000
@@ -67,15 +67,15 @@ class Violated(Exception):
 def _published(world: World, rules: Rules) -> float:
     if world.sidecar is None or world.sidecar.phase is not Phase.LEADING:
         return 0
-    limit = machine.limit_ms(world.sidecar, _around(world, None))
+    limit = machine.limit_ms(world.sidecar, _context(world, None))
     return world.validity if rules.is_permanent else min(world.validity, limit)
 
 
-def _around(world: World, event: object) -> Around:
-    is_valid = world.sidecar.is_renewing or isinstance(event, events.Granted)
-    return Around(
+def _context(world: World, event: object) -> StepContext:
+    is_valid = world.sidecar.is_renewing or isinstance(event, events.TermGranted)
+    return StepContext(
         now_ms=0,
-        remaining_ms=world.validity if is_valid and not isinstance(event, events.Lost) else 0,
+        remaining_ms=world.validity if is_valid and not isinstance(event, events.TermLost) else 0,
         is_in_file=world.file > 0,
         latest_term=1,
         grace_ms=GRACE,
@@ -85,16 +85,16 @@ def _around(world: World, event: object) -> Around:
 
 def _carry_out(world: World, rules: Rules, effect: object) -> World:
     match effect:
-        case effects.Save():
-            seen, horizon = world.sidecar.application, machine.horizon_ms(world.sidecar, _around(world, None))
+        case effects.SaveRecord():
+            seen, horizon = world.sidecar.application, machine.horizon_ms(world.sidecar, _context(world, None))
             return replace(world, record=Record(None, horizon, seen.is_listening, seen.is_locked))
-        case effects.Mark(work) if world.record is not None:
+        case effects.MarkRecord(work) if world.record is not None:
             return replace(world, record=replace(world.record, work=work))
-        case effects.Erase():
+        case effects.EraseRecord():
             return replace(world, record=None)
-        case effects.Announce() if not world.is_file_stuck:
+        case effects.PublishState() if not world.is_file_stuck:
             return replace(world, file=_published(world, rules))
-        case effects.Release():
+        case effects.ReleaseTerm():
             if world.promised > 0:
                 raise Violated("released before a published deadline")
             return replace(world, is_released=True)
@@ -104,11 +104,11 @@ def _carry_out(world: World, rules: Rules, effect: object) -> World:
 def _handle(world: World, rules: Rules, event: object) -> Iterator[World]:
     """Yield the world after the event, and after a kill before each of its effects."""
     before = world.sidecar
-    state, todo = machine.step(before, event, _around(world, event))
+    state, todo = machine.handle(before, event, _context(world, event))
     world = replace(world, sidecar=state)
     for effect in todo:
         yield replace(world, sidecar=None)
-        if isinstance(effect, effects.Release) and before.term is not None and not world.has_consented:
+        if isinstance(effect, effects.ReleaseTerm) and before.term is not None and not world.has_consented:
             if rules.is_permanent:
                 raise Violated("a permanent lock was released without its application")
             if rules.has_lock_delay and before.reason in (machine.LOCK_FREED, machine.PORT_CLOSED):
@@ -140,7 +140,7 @@ def _restart(world: World, rules: Rules) -> Iterator[World]:
     if record is None:
         yield world
         return
-    found = events.Inherited(
+    found = events.TermInherited(
         term=rules.term,
         work_ms=record.work,
         horizon_ms=record.horizon,
@@ -155,20 +155,20 @@ def _happenings(world: World, rules: Rules) -> Iterator[tuple[World, object]]:
     """Yield each event that the running sidecar can get, with the world at that moment."""
     state, full = world.sidecar, math.inf if rules.is_permanent else VALIDITY
     if not world.is_granted or (state.phase is Phase.RESUMING and world.validity > 0):
-        yield replace(world, is_granted=True, validity=full), events.Granted(rules.term)
+        yield replace(world, is_granted=True, validity=full), events.TermGranted(rules.term)
     if state.is_renewing and world.validity > 0:
-        yield replace(world, validity=full), events.Renewed()
-    yield world, events.NotResumed("")
-    yield world, events.Lost("")
-    yield world, events.AskedToStepDown("", "")
+        yield replace(world, validity=full), events.TermRenewed()
+    yield world, events.ResumeFailed("")
+    yield world, events.TermLost("")
+    yield world, events.StepDownRequested("", "")
     yield world, events.HealthChanged(not state.application.is_healthy, "")
     # A port can close while the application works.
-    yield world, events.PortSeen(not state.application.is_listening)
-    yield world, events.LockSeen(world.has_lock)
-    yield world, events.Terminating()
+    yield world, events.PortChecked(not state.application.is_listening)
+    yield world, events.LockChecked(world.has_lock)
+    yield world, events.TerminationStarted()
     yield world, events.TimePassed()
-    yield world, events.Exiting(False)
-    yield replace(world, is_alive=False, promised=0, has_consented=True), events.Exiting(True)
+    yield world, events.ExitStarted(False)
+    yield replace(world, is_alive=False, promised=0, has_consented=True), events.ExitStarted(True)
     if world.is_alive:
         yield replace(world, promised=0, has_consented=True), events.WorkEnded("")
 
@@ -188,7 +188,10 @@ def _moves(world: World, rules: Rules, *, uses_lock: bool) -> Iterator[tuple[str
     for before, event in _happenings(world, rules):
         try:
             for after in _handle(before, rules, event):
-                yield type(event).__name__, replace(after, sidecar=None) if isinstance(event, events.Exiting) else after
+                yield (
+                    type(event).__name__,
+                    replace(after, sidecar=None) if isinstance(event, events.ExitStarted) else after,
+                )
         except Violated as error:
             raise Violated(f"{type(event).__name__}: {error}") from None
 
@@ -260,6 +263,6 @@ def test_h23_no_change_of_the_limit_releases_before_a_published_deadline(
 
 
 def test_the_search_finds_a_sidecar_that_waits_only_for_the_grace_period(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(machine, "_last_deadline_ms", lambda state, around: around.now_ms + around.grace_ms)
-    with pytest.raises(Violated, match="Granted, AskedToStepDown, time passes, TimePassed: released before"):
+    monkeypatch.setattr(machine, "_last_deadline_ms", lambda state, context: context.now_ms + context.grace_ms)
+    with pytest.raises(Violated, match="TermGranted, StepDownRequested, time passes, TimePassed: released before"):
         explore(Rules(), uses_lock=False)

@@ -1,1 +1,1 @@
-"""When a sidecar reports leadership, and when it releases. Pure: ``machine.step`` decides, and ``candidate`` acts."""
+"""When a sidecar reports leadership, and when it releases. ``machine.handle`` decides, and ``candidate`` acts."""

@@ -5,7 +5,7 @@ from msgspec import Struct
 from leaderlease.sidecar.lease.state import Term
 
 
-class Inherited(Struct, frozen=True, kw_only=True):
+class TermInherited(Struct, frozen=True, kw_only=True):
     """The sidecar has started, and found the record of a previous process.
 
     Attributes:
@@ -23,29 +23,29 @@ class Inherited(Struct, frozen=True, kw_only=True):
     is_locked: bool
 
 
-class Granted(Struct, frozen=True):
+class TermGranted(Struct, frozen=True):
     """The quorum has granted a term: a new one, or in the phase ``RESUMING`` one for the inherited nonce."""
 
     term: Term
 
 
-class NotResumed(Struct, frozen=True):
+class ResumeFailed(Struct, frozen=True):
     """The quorum has not confirmed the inherited term in time."""
 
     reason: str
 
 
-class Renewed(Struct, frozen=True):
+class TermRenewed(Struct, frozen=True):
     """The validity of the term has been extended."""
 
 
-class Lost(Struct, frozen=True):
+class TermLost(Struct, frozen=True):
     """The client has given up the term."""
 
     reason: str
 
 
-class AskedToStepDown(Struct, frozen=True):
+class StepDownRequested(Struct, frozen=True):
     """The application, an administrator, the operator or a node wants another holder."""
 
     successor: str
@@ -59,13 +59,13 @@ class HealthChanged(Struct, frozen=True):
     reason: str
 
 
-class PortSeen(Struct, frozen=True):
+class PortChecked(Struct, frozen=True):
     """The sidecar has looked for the application's listener."""
 
     is_open: bool
 
 
-class LockSeen(Struct, frozen=True):
+class LockChecked(Struct, frozen=True):
     """The sidecar has tried the file lock. If it was free, the sidecar holds it until the step's effects are done."""
 
     is_held: bool
@@ -77,15 +77,15 @@ class WorkEnded(Struct, frozen=True):
     successor: str
 
 
-class ProofHolds(Struct, frozen=True):
+class ProofConfirmed(Struct, frozen=True):
     """``leader.json`` was written late, and the application cannot have begun to work since the proof."""
 
 
-class Terminating(Struct, frozen=True):
+class TerminationStarted(Struct, frozen=True):
     """The pod is being deleted, or the sidecar has received SIGTERM."""
 
 
-class Exiting(Struct, frozen=True):
+class ExitStarted(Struct, frozen=True):
     """The sidecar is about to exit. ``has_ended``: so has the application."""
 
     has_ended: bool
@@ -96,18 +96,18 @@ class TimePassed(Struct, frozen=True):
 
 
 Event = (
-    Inherited
-    | Granted
-    | NotResumed
-    | Renewed
-    | Lost
-    | AskedToStepDown
+    TermInherited
+    | TermGranted
+    | ResumeFailed
+    | TermRenewed
+    | TermLost
+    | StepDownRequested
     | HealthChanged
-    | PortSeen
-    | LockSeen
+    | PortChecked
+    | LockChecked
     | WorkEnded
-    | ProofHolds
-    | Terminating
-    | Exiting
+    | ProofConfirmed
+    | TerminationStarted
+    | ExitStarted
     | TimePassed
 )

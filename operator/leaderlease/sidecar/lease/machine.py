@@ -30,10 +30,19 @@ from typing import Final, assert_never
 from msgspec.structs import replace
 
 from leaderlease.sidecar.lease import events
-from leaderlease.sidecar.lease.effects import Announce, Effect, Erase, LetExpire, Mark, Release, Save
-from leaderlease.sidecar.lease.state import Application, Around, Phase, State, Term
+from leaderlease.sidecar.lease.effects import (
+    Effect,
+    EraseRecord,
+    MarkRecord,
+    Notice,
+    PublishState,
+    ReleaseTerm,
+    SaveRecord,
+    StopRenewing,
+)
+from leaderlease.sidecar.lease.state import Application, Phase, State, StepContext, Term
 
-Step = tuple[State, tuple[Effect, ...]]
+StepResult = tuple[State, tuple[Effect, ...]]
 
 START_MS: Final = 5_000.0
 START_AS_LEADER_MS: Final = 60_000.0
@@ -50,37 +59,37 @@ OUTLIVED: Final = "the application did not end in time, so the lease is not rele
 AWAITED: Final = "the application has not released the permanent lock of the previous process"
 
 
-def step(state: State, event: events.Event, around: Around) -> Step:
+def handle(state: State, event: events.Event, context: StepContext) -> StepResult:
     """Return the state after an event, and what the sidecar must do for it."""
     match event:
-        case events.Inherited():
-            return _inherit(state, event, around), ()
-        case events.Granted(term):
-            return _resume(state, term, around) if state.phase is Phase.RESUMING else _begin(state, term, around)
-        case events.NotResumed(reason):
-            return _give_up(state, reason) if state.phase is Phase.RESUMING else (state, ())
-        case events.Renewed():
-            return state, (Save(), Announce()) if state.phase is Phase.LEADING else ()
-        case events.Lost(reason):
-            return _lose(state, reason, around) if state.is_renewing else (state, ())
-        case events.AskedToStepDown(successor, reason):
-            return _step_down(state, successor, reason, around) if state.is_renewing else (state, ())
+        case events.TermInherited():
+            return _inherit(state, event, context), ()
+        case events.TermGranted(term):
+            return _resume(state, term, context) if state.phase is Phase.RESUMING else _begin(state, term, context)
+        case events.ResumeFailed(reason):
+            return _handle_failed_resume(state, reason) if state.phase is Phase.RESUMING else (state, ())
+        case events.TermRenewed():
+            return state, (SaveRecord(), PublishState()) if state.phase is Phase.LEADING else ()
+        case events.TermLost(reason):
+            return _handle_loss(state, reason, context) if state.is_renewing else (state, ())
+        case events.StepDownRequested(successor, reason):
+            return _step_down(state, context, successor=successor, reason=reason) if state.is_renewing else (state, ())
         case events.HealthChanged(is_healthy, reason):
-            return _check_health(_observe(state, is_healthy=is_healthy), reason, around)
-        case events.PortSeen(is_open):
-            return _check_port(state, is_open, around)
-        case events.LockSeen(is_held):
-            return _check_lock(state, is_held, around)
+            return _check_health(_update_application(state, is_healthy=is_healthy), reason, context)
+        case events.PortChecked(is_open):
+            return _check_port(state, is_open, context)
+        case events.LockChecked(is_held):
+            return _check_lock(state, is_held, context)
         case events.WorkEnded(successor):
-            return _prove(replace(state, successor=successor or state.successor), RELEASED, around)
-        case events.ProofHolds():
-            return _prove(state, state.reason, around)
-        case events.Terminating():
-            return _observe(state, is_terminating=True), ()
-        case events.Exiting(has_ended):
-            return _exit(_observe(state, is_terminating=True), has_ended)
+            return _handle_proof(replace(state, successor=successor or state.successor), RELEASED, context)
+        case events.ProofConfirmed():
+            return _handle_proof(state, state.reason, context)
+        case events.TerminationStarted():
+            return _update_application(state, is_terminating=True), ()
+        case events.ExitStarted(has_ended):
+            return _exit(_update_application(state, is_terminating=True), has_ended)
         case events.TimePassed():
-            return _check_time(state, around)
+            return _check_time(state, context)
         case _:
             assert_never(event)
 
@@ -90,45 +99,47 @@ def due_ms(state: State) -> float:
     return math.inf if state.application.is_terminating else state.release_at_ms
 
 
-def limit_ms(state: State, around: Around) -> float:
+def limit_ms(state: State, context: StepContext) -> float:
     """Return how far away a published deadline may be. Within a term, it never falls (rule 8)."""
-    return min(around.remaining_max_ms, WHILE_DOWN_MS if state.awaits_application else math.inf)
+    return min(context.remaining_max_ms, WHILE_DOWN_MS if state.awaits_application else math.inf)
 
 
-def horizon_ms(state: State, around: Around) -> float:
+def horizon_ms(state: State, context: StepContext) -> float:
     """Return for how long after the end of this process its deadlines, or those that it inherited, can last."""
-    return max(around.remaining_max_ms, state.inherited_until_ms - around.now_ms)
+    return max(context.remaining_max_ms, state.inherited_until_ms - context.now_ms)
 
 
 # --- the beginning of a term -------------------------------------------------------------------------------------
 
 
-def _inherit(state: State, found: events.Inherited, around: Around) -> State:
-    state = _observe(replace(state, term=found.term), is_listening=found.is_listening, is_locked=found.is_locked)
+def _inherit(state: State, found: events.TermInherited, context: StepContext) -> State:
+    state = _update_application(
+        replace(state, term=found.term), is_listening=found.is_listening, is_locked=found.is_locked
+    )
     if found.work_ms is None:
-        return replace(state, phase=Phase.RESUMING, inherited_until_ms=around.now_ms + found.horizon_ms)
+        return replace(state, phase=Phase.RESUMING, inherited_until_ms=context.now_ms + found.horizon_ms)
     return replace(
         state,
         phase=Phase.ABANDONED,
-        release_at_ms=around.now_ms + found.work_ms,
+        release_at_ms=context.now_ms + found.work_ms,
         successor=found.identity,
         reason=AWAITED if found.term.is_permanent else "",
     )
 
 
-def _begin(state: State, term: Term, around: Around) -> Step:
+def _begin(state: State, term: Term, context: StepContext) -> StepResult:
     if not state.application.wants_lease:
-        return state, (Release(term, ""),)
+        return state, (ReleaseTerm(term, ""),)
     # A new grant also proves that an abandoned term has ended.
     wait_ms = math.inf if term.is_permanent else _time_to_start_ms(state.application)
     state = State(
         phase=Phase.LEADING,
         term=term,
         application=state.application,
-        start_by_ms=around.now_ms + wait_ms,
+        start_by_ms=context.now_ms + wait_ms,
         awaits_application=wait_ms == START_MS,
     )
-    return state, (Save(), Announce("elected"))
+    return state, (SaveRecord(), PublishState(Notice.ELECTED))
 
 
 def _time_to_start_ms(application: Application) -> float:
@@ -138,151 +149,160 @@ def _time_to_start_ms(application: Application) -> float:
     return START_MS if application.is_lock_missing or application.listens_as_standby else START_AS_LEADER_MS
 
 
-def _resume(state: State, term: Term, around: Around) -> Step:
+def _resume(state: State, term: Term, context: StepContext) -> StepResult:
     if term.number != _term(state).number:
-        return _idle(state, ""), (Erase(), Announce(), Release(term, ""))
-    until_ms = min(state.inherited_until_ms, around.now_ms + around.remaining_ms)
+        return _idle(state, ""), (EraseRecord(), PublishState(), ReleaseTerm(term, ""))
+    until_ms = min(state.inherited_until_ms, context.now_ms + context.remaining_ms)
     state = replace(state, phase=Phase.LEADING, term=term, inherited_until_ms=until_ms)
     if state.application.is_healthy is False:
-        return _check_health(state, "", around)
-    return state, (Save(), Announce("elected"))
+        return _check_health(state, "", context)
+    return state, (SaveRecord(), PublishState(Notice.ELECTED))
 
 
-def _give_up(state: State, reason: str) -> Step:
+def _handle_failed_resume(state: State, reason: str) -> StepResult:
     """End an inherited term that the quorum has not confirmed (rule 6)."""
     if _term(state).is_permanent:
-        return replace(state, phase=Phase.ABANDONED, reason=AWAITED), (Mark(math.inf), Announce())
-    return _idle(state, reason), (Erase(), Announce())
+        return replace(state, phase=Phase.ABANDONED, reason=AWAITED), (MarkRecord(math.inf), PublishState())
+    return _idle(state, reason), (EraseRecord(), PublishState())
 
 
 # --- what the application does -----------------------------------------------------------------------------------
 
 
-def _check_health(state: State, reason: str, around: Around) -> Step:
+def _check_health(state: State, reason: str, context: StepContext) -> StepResult:
     if state.application.is_healthy:
         if not state.is_suspended:
             return state, ()
-        return replace(state, phase=Phase.LEADING, is_suspended=False, reason=""), (Save(), Announce("elected"))
+        return replace(state, phase=Phase.LEADING, is_suspended=False, reason=""), (
+            SaveRecord(),
+            PublishState(Notice.ELECTED),
+        )
     if state.phase is not Phase.LEADING:
         return state, ()
     reason = "the application fails its health check" + (f": {reason}" if reason else "")
     if _term(state).is_permanent:
         # No timer ends this, so it must end when the application recovers. The record stays valid for the same reason.
-        return replace(state, phase=Phase.STOPPING, is_suspended=True, reason=reason), (Announce("stopping"),)
-    return _step_down(state, "", reason, around)
+        return replace(state, phase=Phase.STOPPING, is_suspended=True, reason=reason), (PublishState(Notice.STOPPING),)
+    return _step_down(state, context, successor="", reason=reason)
 
 
-def _check_port(state: State, is_open: bool, around: Around) -> Step:
+def _check_port(state: State, is_open: bool, context: StepContext) -> StepResult:
     before = state.application
     if is_open == before.is_listening:
         return state, ()
     if is_open:
         as_standby = before.listens_as_standby or state.phase is Phase.IDLE
-        return _remember(_observe(state, is_listening=True, listens_as_standby=as_standby, is_port_missing=False))
+        return _save_observations(
+            _update_application(state, is_listening=True, listens_as_standby=as_standby, is_port_missing=False)
+        )
     # An application that listens only as leader closes its port after each term, and so does one that shuts down.
     is_missing = before.listens_as_standby or state.phase in (Phase.LEADING, Phase.RESUMING)
     if before.is_terminating or (state.term is not None and state.term.is_permanent):
         is_missing = False
-    state = _observe(state, is_listening=False, is_port_missing=is_missing)
+    state = _update_application(state, is_listening=False, is_port_missing=is_missing)
     if not is_missing or state.term is None:
-        return _remember(state)
+        return _save_observations(state)
     if state.term.has_lock_delay or state.phase is Phase.RESUMING:
         return _abandon(state, PORT_CLOSED)
     # A closed port does not prove that the work has ended.
-    return _step_down(state, "", PORT_CLOSED, around) if state.phase is Phase.LEADING else (state, ())
+    return _step_down(state, context, successor="", reason=PORT_CLOSED) if state.phase is Phase.LEADING else (state, ())
 
 
-def _check_lock(state: State, is_held: bool, around: Around) -> Step:
+def _check_lock(state: State, is_held: bool, context: StepContext) -> StepResult:
     if is_held == state.application.is_locked:
         return state, ()
-    state = _observe(state, is_locked=is_held, is_lock_missing=not is_held)
+    state = _update_application(state, is_locked=is_held, is_lock_missing=not is_held)
     if is_held or state.term is None or state.term.is_permanent:
-        return _remember(state)
+        return _save_observations(state)
     if state.term.has_lock_delay:
         return _abandon(state, LOCK_FREED)
-    return _prove(state if state.is_renewing else replace(state, successor=""), LOCK_FREED, around)
+    return _handle_proof(state if state.is_renewing else replace(state, successor=""), LOCK_FREED, context)
 
 
-def _remember(state: State) -> Step:
+def _save_observations(state: State) -> StepResult:
     """Let the next process know what this one has seen of the application. End the short deadlines of rule 8."""
     if state.phase is not Phase.LEADING:
         return state, ()
     if state.awaits_application and state.application.is_ready:
-        return replace(state, awaits_application=False), (Save(), Announce())
-    return state, (Save(),)
+        return replace(state, awaits_application=False), (SaveRecord(), PublishState())
+    return state, (SaveRecord(),)
 
 
 # --- the end of a term -------------------------------------------------------------------------------------------
 
 
-def _step_down(state: State, successor: str, reason: str, around: Around) -> Step:
+def _step_down(state: State, context: StepContext, *, successor: str, reason: str) -> StepResult:
     state = replace(state, successor=successor or state.successor)
     if state.phase is Phase.STOPPING and not state.is_suspended:
         return state, ()
-    at_ms = _last_deadline_ms(state, around)
+    at_ms = _last_deadline_ms(state, context)
     state = replace(state, phase=Phase.STOPPING, release_at_ms=at_ms, is_suspended=False, reason=reason)
-    return state, (Mark(at_ms - around.now_ms), Announce("stopping"))
+    return state, (MarkRecord(at_ms - context.now_ms), PublishState(Notice.STOPPING))
 
 
-def _last_deadline_ms(state: State, around: Around) -> float:
+def _last_deadline_ms(state: State, context: StepContext) -> float:
     """Return the time until which the application may work if leadership ends now (rules 1 and 2)."""
     if _term(state).is_permanent:
         return math.inf
     # A lost lease has no validity left, although the application was promised some.
-    left_ms = min(around.remaining_ms or math.inf, limit_ms(state, around))
-    return max(around.now_ms + max(left_ms, around.grace_ms), state.inherited_until_ms)
+    left_ms = min(context.remaining_ms or math.inf, limit_ms(state, context))
+    return max(context.now_ms + max(left_ms, context.grace_ms), state.inherited_until_ms)
 
 
-def _lose(state: State, reason: str, around: Around) -> Step:
-    term, effects = _term(state), (Erase(), Announce("lost"))
-    if term.is_permanent or term.has_lock_delay or math.isinf(around.remaining_max_ms):
+def _handle_loss(state: State, reason: str, context: StepContext) -> StepResult:
+    term, effects = _term(state), (EraseRecord(), PublishState(Notice.LOST))
+    if term.is_permanent or term.has_lock_delay or math.isinf(context.remaining_max_ms):
         return _idle(state, reason), effects
     # The published deadlines end long before the lease would expire.
-    at_ms = state.release_at_ms if state.phase is Phase.STOPPING else _last_deadline_ms(state, around)
+    at_ms = state.release_at_ms if state.phase is Phase.STOPPING else _last_deadline_ms(state, context)
     return replace(state, phase=Phase.ABANDONED, release_at_ms=at_ms, reason=reason), effects
 
 
-def _abandon(state: State, reason: str) -> Step:
+def _abandon(state: State, reason: str) -> StepResult:
     """Let the term expire (rule 3). It is still released if the pod ends first, as in a rollout."""
-    effects = (Erase(), Announce("stopped"), LetExpire(_term(state))) if state.is_renewing else (Erase(), Announce())
+    effects = (
+        (EraseRecord(), PublishState(Notice.STOPPED), StopRenewing(_term(state)))
+        if state.is_renewing
+        else (EraseRecord(), PublishState())
+    )
     return replace(state, phase=Phase.ABANDONED, release_at_ms=math.inf, reason=reason), effects
 
 
-def _prove(state: State, reason: str, around: Around) -> Step:
+def _handle_proof(state: State, reason: str, context: StepContext) -> StepResult:
     """Stop leading, because the work has ended. The release follows in the next step (rule 7)."""
     if state.term is None:
         return _idle(state, state.reason), ()
-    at_ms = _last_deadline_ms(state, around) if state.phase is Phase.LEADING else state.release_at_ms
+    at_ms = _last_deadline_ms(state, context) if state.phase is Phase.LEADING else state.release_at_ms
     phase = Phase.STOPPING if state.is_renewing else Phase.ABANDONED
     state = replace(state, phase=phase, release_at_ms=at_ms, has_proof=True, is_suspended=False, reason=reason)
-    return state, (Mark(at_ms - around.now_ms), Announce())
+    return state, (MarkRecord(at_ms - context.now_ms), PublishState())
 
 
-def _check_time(state: State, around: Around) -> Step:
-    if state.phase is Phase.LEADING and not state.application.is_ready and around.now_ms >= state.start_by_ms:
-        return _step_down(state, "", STILL_DOWN, around)
-    is_proven = state.has_proof and not around.is_in_file
-    if not is_proven and around.now_ms < due_ms(state):
-        if state.phase is Phase.ABANDONED and around.latest_term > _term(state).number:
-            return _idle(state, ""), (Erase(), Announce())
+def _check_time(state: State, context: StepContext) -> StepResult:
+    if state.phase is Phase.LEADING and not state.application.is_ready and context.now_ms >= state.start_by_ms:
+        return _step_down(state, context, successor="", reason=STILL_DOWN)
+    is_proven = state.has_proof and not context.is_in_file
+    if not is_proven and context.now_ms < due_ms(state):
+        if state.phase is Phase.ABANDONED and context.latest_term > _term(state).number:
+            return _idle(state, ""), (EraseRecord(), PublishState())
         return replace(state, has_proof=False), ()
     # The application's own release is on the path of every handover, so it does not wait for a list of candidates.
     is_chosen = bool(state.successor) or state.reason == RELEASED or not state.is_renewing
     return _release(state, state.successor if is_chosen else None)
 
 
-def _release(state: State, successor: str | None) -> Step:
-    announce = Announce("released" if state.is_renewing else "")
-    return _idle(state, state.reason), (Mark(0.0), announce, Release(_term(state), successor))
+def _release(state: State, successor: str | None) -> StepResult:
+    publish = PublishState(Notice.RELEASED if state.is_renewing else None)
+    return _idle(state, state.reason), (MarkRecord(0.0), publish, ReleaseTerm(_term(state), successor))
 
 
-def _exit(state: State, has_ended: bool) -> Step:
+def _exit(state: State, has_ended: bool) -> StepResult:
     if state.term is None:
         return state, ()
     if has_ended:
         return _release(replace(state, reason=SHUTDOWN), (state.successor or None) if state.is_renewing else "")
-    record = Mark(math.inf) if state.term.is_permanent else Erase()
-    return _idle(state, OUTLIVED), (record, Announce("stopped" if state.is_renewing else ""))
+    record = MarkRecord(math.inf) if state.term.is_permanent else EraseRecord()
+    return _idle(state, OUTLIVED), (record, PublishState(Notice.STOPPED if state.is_renewing else None))
 
 
 # --- helpers -----------------------------------------------------------------------------------------------------
@@ -292,7 +312,7 @@ def _idle(state: State, reason: str) -> State:
     return State(application=state.application, reason=reason)
 
 
-def _observe(state: State, **seen: bool) -> State:
+def _update_application(state: State, **seen: bool) -> State:
     application: Application = replace(state.application, **seen)
     return replace(state, application=application)
 

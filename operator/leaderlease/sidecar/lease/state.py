@@ -94,7 +94,7 @@ class State(Struct, frozen=True, kw_only=True):
         return self.phase in (Phase.LEADING, Phase.STOPPING)
 
 
-class Around(Struct, frozen=True, kw_only=True):
+class StepContext(Struct, frozen=True, kw_only=True):
     """The facts and settings that a step reads.
 
     Attributes:
