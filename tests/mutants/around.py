@@ -27,10 +27,10 @@ goes, and an operator that is idle."""
 AROUND: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     # --- a start, and a halt ----------------------------------------------------------------------------------------
     ("the driver forgets the ceiling", "R5c H5", "Driver.__init__",
-     "loaded.records, loaded.ceiling, ports.now_ms()", "loaded.records, 0, ports.now_ms()",
+     "ceiling=loaded.ceiling", "ceiling=0",
      (f"{T_DRIVER}::test_h5_a_restarted_node_counts_every_ballot_up_to_its_durable_ceiling_as_promised",)),
     ("the driver arms timers at another time", "R5a H6", "Driver.__init__",
-     "loaded.records, loaded.ceiling, ports.now_ms()", "loaded.records, loaded.ceiling, 0",
+     "now_ms=ports.now_ms()", "now_ms=0",
      (f"{T_DRIVER}::test_h6_a_restarted_node_guards_from_the_moment_of_its_start_on",)),
     ("a restarted node does not notice an end", "R5a H6", "ExpiryTimers.__init__",
      "        self.begin()\n", "        pass\n",

@@ -152,7 +152,9 @@ def test_after_a_reconnect_only_the_changes_are_read() -> None:
 
 def test_a_member_of_an_earlier_version_is_read_in_key_order(monkeypatch: pytest.MonkeyPatch) -> None:
     """H36: it does not see the cursor."""
-    monkeypatch.setattr(catchup, "SyncRequest", lambda epoch, request, after, *_: SyncRequest(epoch, request, after, 2))
+    monkeypatch.setattr(
+        catchup, "SyncRequest", lambda epoch, request, after, **_: SyncRequest(epoch, request, after, 2)
+    )
     cluster = Cluster()
     _with_leases(cluster)
     cluster.restart(3)

@@ -85,20 +85,20 @@ class ChosenValues:
             if was_held or value.term > before:
                 # A term has ended whose start this node missed.
                 is_missed = value.term > max(before, 1)
-                self._end(name, view, value.term, reason or "released", is_missed=is_missed)
+                self._end(name, view, term=value.term, kind=reason or "released", is_missed=is_missed)
         elif value.term > before:
             self._count_gap(view)
             view.term, view.holder, view.ended = value.term, value.holder, ""
             self._stats.leader_changes[reason or "acquired"] += 1
             # This node missed some terms, so watchers learn that they missed something, too.
             kind = "resync" if value.term not in (before + 1, self.floor + 1) else reason or "acquired"
-            self._emit(name, view, kind, value.holder)
+            self._emit(name, view, kind=kind, holder=value.holder)
 
     def ended(self, name: str, term: int, kind: str, renewed_ms: int | None = None) -> None:
         """Handle the end of a term: ``released``, or ``expired`` with the time of the last renewal."""
         view = self._view(name)
         if view.term == term and view.holder is not None and not view.ended:
-            self._end(name, view, term, kind)
+            self._end(name, view, term=term, kind=kind)
             if renewed_ms is not None:
                 # The lease counts as leaderless from the last renewal, not from its expiry.
                 view.ended_at_ms = renewed_ms
@@ -120,7 +120,7 @@ class ChosenValues:
         if (view.term, view.holder) != (term, holder):
             view.term, view.holder, view.history = term, holder, None
             view.ended, view.ended_at_ms = "released" if holder is None else "", self._now_ms()
-            self._emit(name, view, "resync", holder)
+            self._emit(name, view, kind="resync", holder=holder)
         if value is None:
             self._remove(name)
 
@@ -146,7 +146,10 @@ class ChosenValues:
             self._replay(watch, watch.prefix, since)
         elif watch.is_exact and 0 < since <= self.floor:
             # The lease has ended and was dropped while the watcher was away.
-            watch.push(Transition(watch.request, watch.prefix, "resync", since, None, self._wall_ms()))
+            transition = Transition(
+                request=watch.request, name=watch.prefix, kind="resync", term=since, holder=None, at_ms=self._wall_ms()
+            )
+            watch.push(transition)
 
     def replay(self, watch: Watch, since: int, is_congested: Callable[[], bool]) -> Job:
         """Send the leases of a prefix watch, as fast as its client reads. New transitions do not wait for that."""
@@ -175,7 +178,10 @@ class ChosenValues:
             return
         kind = "resync" if since and view.term > since else "state"
         holder = None if view.ended else view.holder
-        watch.push(Transition(watch.request, name, kind, view.term, holder, self._wall_ms()))
+        transition = Transition(
+            request=watch.request, name=name, kind=kind, term=view.term, holder=holder, at_ms=self._wall_ms()
+        )
+        watch.push(transition)
 
     def is_watched(self, name: str) -> bool:
         """Return whether any watch includes this lease."""
@@ -201,7 +207,7 @@ class ChosenValues:
         view.ended_at_ms = self._now_ms()
         if kind == "expired":
             self._stats.expired += 1
-        self._emit(name, view, "resync" if is_missed else kind, None)
+        self._emit(name, view, kind="resync" if is_missed else kind, holder=None)
 
     def _count_gap(self, view: View) -> None:
         if view.ended:
@@ -213,7 +219,7 @@ class ChosenValues:
         if view.history:
             # All of a lease's transitions share one string.
             name = view.history[0].name
-        transition = Transition(0, name, kind, view.term, holder, self._wall_ms())
+        transition = Transition(request=0, name=name, kind=kind, term=view.term, holder=holder, at_ms=self._wall_ms())
         # A tuple: there is one of these for every lease, and the garbage collector would visit each list.
         view.history = (*(view.history or ())[1 - HISTORY_MAX :], transition)
         for watch in self._watches.of(name):
@@ -221,4 +227,4 @@ class ChosenValues:
 
 
 def _addressed(transition: Transition, request: int) -> Transition:
-    return Transition(request, transition.name, transition.kind, transition.term, transition.holder, transition.at_ms)
+    return msgspec.structs.replace(transition, request=request)

@@ -54,9 +54,31 @@ class Session:
         awaits_change: It has asked for a change of members, and has not heard the outcome yet.
     """
 
-    __slots__ = ("asked", "awaits_change", "boot", "can_be_asked", "granted", "heard_ms", "is_closed", "items",
-                 "last_seq", "level", "mark", "name", "never_ms", "number", "opened_ms", "ordinal", "outbox",
-                 "principal", "resumes", "shortest_ms", "tenures", "waits", "watches")  # fmt: skip
+    __slots__ = (
+        "asked",
+        "awaits_change",
+        "boot",
+        "can_be_asked",
+        "granted",
+        "heard_ms",
+        "is_closed",
+        "items",
+        "last_seq",
+        "level",
+        "mark",
+        "name",
+        "never_ms",
+        "number",
+        "opened_ms",
+        "ordinal",
+        "outbox",
+        "principal",
+        "resumes",
+        "shortest_ms",
+        "tenures",
+        "waits",
+        "watches",
+    )
 
     def __init__(
         self,

@@ -122,10 +122,10 @@ class Driver:
         self.background = Background(ports, lambda: self.is_stopped)
         # R5: the acceptor arms every timer here, before anything is answered.
         self.acceptor = Acceptor(
-            self.epoch,
-            loaded.records,
-            loaded.ceiling,
-            ports.now_ms(),
+            epoch=self.epoch,
+            records=loaded.records,
+            ceiling=loaded.ceiling,
+            now_ms=ports.now_ms(),
             first_change=incarnation << PER_BOOT_BITS,
             cluster=configuration.cluster,
         )
@@ -361,7 +361,10 @@ class Driver:
 
     def _on_ping(self, origin: str, message: Ping) -> None:
         epoch, reaches = self.acceptor.latest_epoch, tuple(sorted(self.reachable))
-        self.reply(origin, Pong(message.request, message.sent_us, self.ports.now_us(), epoch, reaches))
+        pong = Pong(
+            request=message.request, sent_us=message.sent_us, clock_us=self.ports.now_us(), epoch=epoch, reaches=reaches
+        )
+        self.reply(origin, pong)
         if message.unready is not None:
             self.hooks.on_unready(message.unready)
 
@@ -389,10 +392,18 @@ class Driver:
         unknown). There is one attempt per register at a time: a new one drops the old one, as ``abandon`` does.
         """
         awaited = frozenset(self.connected)
-        attempt = Attempt(key, self.proposer.next_ballot(), self.epoch, self.quorum, nonce, intent, awaited,
-                          self.configuration.floor)  # fmt: skip
+        attempt = Attempt(
+            key=key,
+            ballot=self.proposer.next_ballot(),
+            epoch=self.epoch,
+            quorum=self.quorum,
+            nonce=nonce,
+            intent=intent,
+            awaited=awaited,
+            floor=self.configuration.floor,
+        )
         self.stats.ballots_started += 1
-        self._run(attempt, on_end, on_accept, attempt.start())
+        self._run(attempt, on_end=on_end, on_accept=on_accept, sends=attempt.start())
         return attempt
 
     def resume(
@@ -401,7 +412,7 @@ class Driver:
         """Continue an attempt whose phase 1 was done in advance: one round trip."""
         attempt.awaited = frozenset(self.connected)
         sends = attempt.propose(intent)
-        self._run(attempt, on_end, on_accept, sends)
+        self._run(attempt, on_end=on_end, on_accept=on_accept, sends=sends)
         self._after_step(attempt)
 
     def abandon(self, key: str) -> Attempt | None:
@@ -413,7 +424,13 @@ class Driver:
         slowest_ms = max(self.round_trip_ms.values(), default=0.0)
         limit_ms = max(ATTEMPT_TIMEOUT_MS, ROUND_TRIPS_MAX * slowest_ms)
         limit_ms = doubled(self._failures.get(attempt.key, 0), first=limit_ms, longest=ATTEMPT_MAX_MS)
-        running = Running(attempt, on_end, on_accept, self.ports.now_us(), int(limit_ms * 1_000))
+        running = Running(
+            attempt=attempt,
+            on_end=on_end,
+            on_accept=on_accept,
+            start_us=self.ports.now_us(),
+            limit_us=int(limit_ms * 1_000),
+        )
         self.attempts[attempt.key] = running
         if attempt.phase is Phase.ACCEPTING:
             running.accept_us = running.start_us

@@ -71,14 +71,15 @@ OnRead = Callable[[Reading], object]
 
 
 class Read:
-    """One read under way. ``candidates`` are the fields of its ``Peek`` that choose the candidates to report."""
+    """One read under way. ``identity`` and ``heard_within_ms`` select the candidates that members report."""
 
-    __slots__ = ("answers", "candidates", "is_complete", "key", "on_read", "timer", "until_ms")
+    __slots__ = ("answers", "heard_within_ms", "identity", "is_complete", "key", "on_read", "timer", "until_ms")
 
     def __init__(
-        self, key: str, on_read: OnRead, is_complete: bool, until_ms: int, candidates: tuple[str, int | None]
+        self, key: str, on_read: OnRead, is_complete: bool, until_ms: int, identity: str, heard_within_ms: int | None
     ) -> None:
-        self.candidates = candidates
+        self.identity = identity
+        self.heard_within_ms = heard_within_ms
         self.key = key
         self.on_read = on_read
         self.is_complete = is_complete
@@ -115,7 +116,14 @@ class Reads:
         self._next += 1
         number, driver = self._next, self._driver
         until_ms = driver.ports.now_ms() + READ_MAX_MS
-        self._reads[number] = Read(key, on_read, is_complete, until_ms, (identity, heard_within_ms))
+        self._reads[number] = Read(
+            key=key,
+            on_read=on_read,
+            is_complete=is_complete,
+            until_ms=until_ms,
+            identity=identity,
+            heard_within_ms=heard_within_ms,
+        )
         self._ask(number)
 
     def read_vacancy(self, key: str, on_read: OnRead) -> None:
@@ -139,7 +147,14 @@ class Reads:
         read.timer = driver.ports.call_later(min(READ_TIMEOUT_MS, left_ms), lambda: self._out_of_time(number))
         for member in driver.quorum.ordered:
             if member not in read.answers:
-                driver.send(member, Peek(driver.epoch, read.key, number, *read.candidates))
+                peek = Peek(
+                    epoch=driver.epoch,
+                    key=read.key,
+                    request=number,
+                    identity=read.identity,
+                    heard_within_ms=read.heard_within_ms,
+                )
+                driver.send(member, peek)
 
     def again(self) -> None:
         """Repeat all open reads, because another epoch has begun and earlier answers no longer count (K7)."""
@@ -184,20 +199,25 @@ class Reads:
                 read.timer.cancel()
             self._release_again(read)
             reading = evaluate(read.answers, self._driver.quorum)
-            candidates = tuple((at, info) for at, answer in read.answers.items() for info in answer.waiting)
-            served_by = frozenset(at for at, answer in read.answers.items() if answer.serves)
-            is_unsaid = any(answer.serves is None for answer in read.answers.values())
-            is_written = any(answer.value is not None for answer in read.answers.values())
-            told = {"candidates": candidates, "served_by": served_by, "is_unsaid": is_unsaid, "is_written": is_written}
-            is_released = any(answer.released and answer.accepted == reading.ballot for answer in read.answers.values())
-            read.on_read(msgspec.structs.replace(reading, is_released=is_released, **told))
+            answers = read.answers
+            reading = msgspec.structs.replace(
+                reading,
+                candidates=tuple((at, info) for at, answer in answers.items() for info in answer.waiting),
+                served_by=frozenset(at for at, answer in answers.items() if answer.serves),
+                is_unsaid=any(answer.serves is None for answer in answers.values()),
+                is_written=any(answer.value is not None for answer in answers.values()),
+                is_released=any(answer.released and answer.accepted == reading.ballot for answer in answers.values()),
+            )
+            read.on_read(reading)
 
     def _release_again(self, read: Read) -> None:
         """Send a release to the members that have missed it, according to the others (S7)."""
         released = {answer.accepted for answer in read.answers.values() if answer.released}
         for member, answer in read.answers.items():
             if answer.accepted in released and answer.remaining_ms and answer.value is not None:
-                release = Release(self._driver.epoch, read.key, answer.accepted, digest(answer.value))
+                release = Release(
+                    epoch=self._driver.epoch, key=read.key, ballot=answer.accepted, digest=digest(answer.value)
+                )
                 self._driver.send(member, release)
 
 
@@ -220,14 +240,36 @@ def evaluate(answers: dict[str, Peeked], quorum: Quorum) -> Reading:
     answered = frozenset(answers)
     if best is None or not quorum.is_met(answers.keys()):
         ballot, value = (best.accepted, best.value) if best is not None else (ZERO, None)
-        return Reading(ReadState.UNAVAILABLE, ballot, value, False, None, answered)
+        return Reading(
+            state=ReadState.UNAVAILABLE,
+            ballot=ballot,
+            value=value,
+            is_vacant=False,
+            remaining_ms=None,
+            answered=answered,
+        )
     for ballot, members in groups.items():
         if quorum.is_met(members):
             value = answers[members[0]].value
             if all(answers[member].value == value for member in members):
                 disputed = not is_vacant and 0 in guards.values()
-                return Reading(ReadState.CHOSEN, ballot, value, is_vacant, free_in_ms, answered, is_disputed=disputed)
-    return Reading(ReadState.IN_TRANSITION, best.accepted, best.value, is_vacant, free_in_ms, answered)
+                return Reading(
+                    state=ReadState.CHOSEN,
+                    ballot=ballot,
+                    value=value,
+                    is_vacant=is_vacant,
+                    remaining_ms=free_in_ms,
+                    answered=answered,
+                    is_disputed=disputed,
+                )
+    return Reading(
+        state=ReadState.IN_TRANSITION,
+        ballot=best.accepted,
+        value=best.value,
+        is_vacant=is_vacant,
+        remaining_ms=free_in_ms,
+        answered=answered,
+    )
 
 
 def _guard_ms(answers: dict[str, Peeked], answer: Peeked) -> int | None:

@@ -93,5 +93,7 @@ class ExpiryTimers:
         else:
             self._driver.acceptor.expire(key, now_ms)
             renewed_ms = expires_ms - expiry(register.value, 0)
-            self._driver.chosen.ended(key[len(LEASE) :], register.value.term, "expired", renewed_ms)
+            self._driver.chosen.ended(
+                key[len(LEASE) :], term=register.value.term, kind="expired", renewed_ms=renewed_ms
+            )
             self._leases.expired(key)

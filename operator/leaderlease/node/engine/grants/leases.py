@@ -310,17 +310,19 @@ class Leases:
         prepared = effect.standby or prepared
         # K7: promises of an earlier epoch are void.
         if prepared is not None and effect.intent is not None and prepared.ballot.epoch == driver.epoch:
-            attempt = Attempt.go_on(key, driver.epoch, driver.quorum, prepared, driver.configuration.floor)
-            driver.resume(attempt, effect.intent, on_end, on_accept)
+            attempt = Attempt.go_on(
+                key, epoch=driver.epoch, quorum=driver.quorum, prepared=prepared, floor=driver.configuration.floor
+            )
+            driver.resume(attempt, effect.intent, on_end=on_end, on_accept=on_accept)
         else:
-            driver.start(key, effect.nonce, effect.intent, on_end, on_accept)
+            driver.start(key, nonce=effect.nonce, intent=effect.intent, on_end=on_end, on_accept=on_accept)
 
     def _start_standby(self, key: str, effect: effects.StartStandby) -> None:
         def on_end(attempt: Attempt) -> None:
             if attempt.phase is Phase.PREPARED:
                 self.take(key, events.StandbyPrepared(effect.accepted, attempt.keep()))
 
-        self._driver.start(key, effect.nonce, None, on_end)
+        self._driver.start(key, nonce=effect.nonce, intent=None, on_end=on_end)
 
     def _abandon_ballot(self, key: str, effect: effects.AbandonBallot) -> None:
         attempt = self._driver.abandon(key)
@@ -332,9 +334,8 @@ class Leases:
         seq = session.last_seq if session is not None else 0
 
         def on_count(is_renewed: bool, rejections: Rejections, missing: str) -> None:
-            self.take(
-                key, events.ConfirmationFinished(is_renewed=is_renewed, rejections=rejections, seq=seq, missing=missing)
-            )
+            event = events.ConfirmationFinished(is_renewed=is_renewed, rejections=rejections, seq=seq, missing=missing)
+            self.take(key, event)
 
         self.confirm(key, effect.ballot, effect.value, on_count)
 
@@ -343,17 +344,15 @@ class Leases:
             is_available = reading.state is not ReadState.UNAVAILABLE
             elsewhere = tuple(reading.waiting_elsewhere(self._driver.member))
             missing = "" if is_available else self._driver.quorum.missing(reading.answered)
-            self.take(
-                key,
-                events.ReadFinished(
-                    is_available=is_available,
-                    value=reading.value,
-                    is_vacant=reading.is_vacant,
-                    remaining_ms=reading.remaining_ms,
-                    elsewhere=elsewhere,
-                    missing=missing,
-                ),
+            event = events.ReadFinished(
+                is_available=is_available,
+                value=reading.value,
+                is_vacant=reading.is_vacant,
+                remaining_ms=reading.remaining_ms,
+                elsewhere=elsewhere,
+                missing=missing,
             )
+            self.take(key, event)
 
         self._reads.read(key, on_read, is_complete=effect.is_complete)
 
@@ -366,20 +365,19 @@ class Leases:
         session.waits.pop(candidate.request, None)
         session.hold(key, tenure)
         value, name = tenure.value, key[len(LEASE) :]
-        session.push(
-            Granted(
-                request=candidate.request,
-                name=name,
-                nonce=tenure.nonce,
-                term=value.term,
-                duration_ms=value.duration_ms,
-                seq=effect.seq,
-                ordinal=session.ordinal,
-                renew_deadline_ms=candidate.renew_deadline_ms,
-                retry_period_ms=candidate.retry_period_ms,
-                lock_delay_ms=value.lock_delay_ms,
-            )
+        granted = Granted(
+            request=candidate.request,
+            name=name,
+            nonce=tenure.nonce,
+            term=value.term,
+            duration_ms=value.duration_ms,
+            seq=effect.seq,
+            ordinal=session.ordinal,
+            renew_deadline_ms=candidate.renew_deadline_ms,
+            retry_period_ms=candidate.retry_period_ms,
+            lock_delay_ms=value.lock_delay_ms,
         )
+        session.push(granted)
         self.on_granted(key)
 
     def _update_tenure(self, key: str, effect: effects.UpdateTenure) -> None:
@@ -393,23 +391,23 @@ class Leases:
         session = self.sessions.get(effect.tenure.session)
         if session is not None:
             session.drop(key)
-            session.push(
-                Lost(name=key[len(LEASE) :], nonce=effect.tenure.nonce, reason=effect.reason, ordinal=session.ordinal)
+            lost = Lost(
+                name=key[len(LEASE) :], nonce=effect.tenure.nonce, reason=effect.reason, ordinal=session.ordinal
             )
+            session.push(lost)
 
     def _deny_request(self, key: str, effect: effects.DenyRequest) -> None:
         session = self._remove_wait(effect.candidate)
         if session is not None:
             holder, term = (effect.seen.holder, effect.seen.term) if effect.seen is not None else (None, 0)
-            session.push(
-                Denied(
-                    request=effect.candidate.request,
-                    name=key[len(LEASE) :],
-                    holder=session.shown(holder),
-                    term=term,
-                    retry_after_ms=effect.retry_after_ms,
-                )
+            denied = Denied(
+                request=effect.candidate.request,
+                name=key[len(LEASE) :],
+                holder=session.shown(holder),
+                term=term,
+                retry_after_ms=effect.retry_after_ms,
             )
+            session.push(denied)
 
     def _fail_request(self, key: str, effect: effects.FailRequest) -> None:
         session = self._remove_wait(effect.candidate)
@@ -438,7 +436,7 @@ class Leases:
         driver.broadcast(
             Chosen(epoch=driver.epoch, key=key, ballot=effect.ballot, value=effect.value, reason=effect.reason)
         )
-        driver.chosen.record(key[len(LEASE) :], effect.ballot, effect.value, effect.reason)
+        driver.chosen.record(key[len(LEASE) :], effect.ballot, effect.value, reason=effect.reason)
 
     def stop_timers(self, key: str, effect: effects.StopTimers) -> None:
         """Notify all members that the holder has released a value."""
@@ -459,12 +457,10 @@ class Leases:
         driver.chosen.ended(message.key[len(LEASE) :], value.term, "released")
         is_local = origin == driver.member
         if is_local or message.key in self.states:
-            self.take(
-                message.key,
-                events.TimersStopped(
-                    ballot=message.ballot, value=value, is_local=is_local, successor=plain_name(message.successor)
-                ),
+            event = events.TimersStopped(
+                ballot=message.ballot, value=value, is_local=is_local, successor=plain_name(message.successor)
             )
+            self.take(message.key, event)
 
     def on_chosen(self, origin: str, message: Chosen) -> None:
         """Another node has seen a ballot chosen."""
@@ -481,7 +477,7 @@ class Leases:
         view = driver.chosen.views.get(name)
         before = view.holder.nonce if view is not None and view.holder is not None else ""
         term = view.term if view is not None else 0
-        driver.chosen.record(name, ballot, value, message.reason)
+        driver.chosen.record(name, ballot, value, reason=message.reason)
         if message.key in self.states:
             ended = before if released_term(value, message.reason) == term and before != value.nonce else ""
             self.take(message.key, events.ValueChosen(ballot, value, ended))

@@ -90,7 +90,14 @@ class ReadRepair:
             for call in driver.hooks.on_learned:
                 call(key, reading.ballot, value)
             if reading.state is ReadState.CHOSEN:
-                driver.learn(Learned(key, reading.ballot, value, reading.remaining_ms or 0, reading.is_released))
+                learned = Learned(
+                    key=key,
+                    ballot=reading.ballot,
+                    value=value,
+                    remaining_ms=reading.remaining_ms or 0,
+                    released=reading.is_released,
+                )
+                driver.learn(learned)
         # The next look ends the series if the value is on the disk by then.
         missed.reads += 1
         self._look_again(missed)

@@ -31,15 +31,20 @@ class Releases:
     def release(self, session: Session, name: str, nonce: str, successor: str, is_holder: bool, on_end: OnEnd) -> None:
         """Release for ``nonce``, whether its lease is kept here or by another node (H19: never by name)."""
         # A successor at the holder's node gets the lease in the same ballot, without the question that others get.
-        self._presence.check_successor(
-            LEASE + name, successor, lambda present: self._release(session, name, nonce, present, is_holder, on_end)
-        )
+
+        def on_checked(present: str) -> None:
+            self._release(session, name=name, nonce=nonce, successor=present, is_holder=is_holder, on_end=on_end)
+
+        self._presence.check_successor(LEASE + name, successor, on_checked)
 
     def _release(self, session: Session, name: str, nonce: str, successor: str, is_holder: bool, on_end: OnEnd) -> None:
         key = LEASE + name
         if is_known_here(self._leases.states.get(key), nonce):
             caller = self._leases.caller(on_end)
-            self._leases.take(key, ReleaseRequested(session.number, nonce, successor, is_holder, caller))
+            event = ReleaseRequested(
+                session=session.number, nonce=nonce, successor=successor, is_holder=is_holder, caller=caller
+            )
+            self._leases.take(key, event)
             return
 
         def on_read(reading: Reading) -> None:
@@ -50,7 +55,7 @@ class Releases:
                     # The client may exit before a majority is available, and no other client knows the nonce.
                     self._leases.take(key, ReleaseQueued(PendingRelease(nonce, ReleaseKind.RELEASED)))
             elif value is not None and not value.is_permanent and not is_holder:
-                self._driver.broadcast(StepDown(key, "", value.term, nonce))
+                self._driver.broadcast(StepDown(key=key, successor="", term=value.term, nonce=nonce))
                 self._leases.end_for_others(key, nonce)
                 on_end(value.term, "", "")
             elif value is not None and not value.is_permanent and reading.state is ReadState.CHOSEN:

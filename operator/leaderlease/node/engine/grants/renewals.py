@@ -83,7 +83,14 @@ class PendingKeepAlive:
         if self.rounds == 0:
             is_too_much = len(self.failed) > FAILED_MAX
             failed = () if is_too_much else tuple(self.failed)
-            self.session.push(KeptAlive(self.seq, 0 if is_too_much else self.ordinal, failed, self.mark, self.listed))
+            answer = KeptAlive(
+                seq=self.seq,
+                ordinal=0 if is_too_much else self.ordinal,
+                failed=failed,
+                mark=self.mark,
+                listed=self.listed,
+            )
+            self.session.push(answer)
 
 
 class PendingResume:
@@ -131,8 +138,19 @@ class Round:
         is_divided: A majority has answered, and has not decided every item.
     """
 
-    __slots__ = ("asks", "boot", "divided_ms", "due_ms", "is_counted", "is_divided", "items", "nacked", "on_count",
-                 "refused", "timer")  # fmt: skip
+    __slots__ = (
+        "asks",
+        "boot",
+        "divided_ms",
+        "due_ms",
+        "is_counted",
+        "is_divided",
+        "items",
+        "nacked",
+        "on_count",
+        "refused",
+        "timer",
+    )
 
     def __init__(self, boot: Boot) -> None:
         self.boot = boot
@@ -183,14 +201,24 @@ class Renewals:
         durations, failed = set(), []
         for name, nonce, term in message.leases:
             register = registers.get(key := LEASE + name)
-            duration_ms = None if register is None else _duration_held(register, nonce, term, pod_uid, now_ms)
+            duration_ms = (
+                None
+                if register is None
+                else _duration_held(register, nonce=nonce, term=term, pod_uid=pod_uid, now_ms=now_ms)
+            )
             if register is None or duration_ms is None:
                 failed.append(name)
                 continue
             ballot = register.accepted
             items[ballot.member, ballot.incarnation].append(RenewItem(key, ballot.counter, register.digest))
             durations.add(duration_ms)
-        ask = PendingResume(session, message.request, now_ms, answer_ms(min(durations, default=0)), failed)
+        ask = PendingResume(
+            session=session,
+            request=message.request,
+            now_ms=now_ms,
+            wait_ms=answer_ms(min(durations, default=0)),
+            failed=failed,
+        )
         if not items and not driver.is_quorum_connected():
             ask.lacks_majority(now_ms)
         rounds: list[Round] = []
@@ -216,7 +244,12 @@ class Renewals:
         rounds: list[Round] = []
         for session, seq, wants_list in queue:
             marks = (lease_mark(tenure.nonce).to_bytes(8) for tenure in session.tenures.values())
-            ask = PendingKeepAlive(session, seq, now_ms + session.answer_ms(), b"".join(marks) if wants_list else None)
+            ask = PendingKeepAlive(
+                session=session,
+                seq=seq,
+                due_ms=now_ms + session.answer_ms(),
+                listed=b"".join(marks) if wants_list else None,
+            )
             self._add(rounds, self._life, session.items.values(), ask)
             if len(session.items) < len(session.tenures):
                 self._add_others(rounds, session, ask, now_ms)
@@ -264,7 +297,10 @@ class Renewals:
         attempt = self._attempt
         self._rounds[attempt] = round_
         self._arm(attempt, round_)
-        renew = Renew(driver.epoch, attempt, *round_.boot, tuple(round_.items))
+        member, incarnation = round_.boot
+        renew = Renew(
+            epoch=driver.epoch, attempt=attempt, member=member, incarnation=incarnation, items=tuple(round_.items)
+        )
         driver.broadcast(renew)
         self.on_renewed(driver.member, driver.acceptor.renew(renew, driver.ports.now_ms()))
 
@@ -446,7 +482,8 @@ class Renewals:
                 # K6: members reject ballots of earlier epochs, so the lease needs a new ballot.
                 self._leases.take(tenure.item.key, RenewalRejected(tenure))
             else:
-                driver.send(member, Accept(driver.epoch, tenure.item.key, tenure.ballot, tenure.value))
+                accept = Accept(epoch=driver.epoch, key=tenure.item.key, ballot=tenure.ballot, value=tenure.value)
+                driver.send(member, accept)
 
     def on_peer_change(self, member: str, is_up: bool) -> None:
         """Evaluate the open rounds again after a member has disconnected."""

@@ -54,7 +54,13 @@ class Transfers:
         if spec is not None and spec.mode != "Active":
             on_end(0, "refused", f"{name} is {spec.mode}: it admits no new holder, so there would be no leader")
             return
-        request = _Request(name, successor, term, self._driver.ports.now_ms() + DELIVERY_MAX_MS, on_end)
+        request = _Request(
+            name=name,
+            successor=successor,
+            term=term,
+            until_ms=self._driver.ports.now_ms() + DELIVERY_MAX_MS,
+            on_end=on_end,
+        )
         if successor:
             self._check_successor(request)
         else:
@@ -69,7 +75,9 @@ class Transfers:
 
         def on_read(reading: Reading) -> None:
             if is_there(reading) and reading.value is not None and request.term in (0, reading.value.term):
-                self._presence.search(key, is_there, partial(on_searched, reading.value.term), successor)
+                self._presence.search(
+                    key, is_enough=is_there, on_end=partial(on_searched, reading.value.term), identity=successor
+                )
             elif reading.state is ReadState.UNAVAILABLE and not self.serves(key):
                 request.on_end(0, "quorum", self._driver.quorum.missing(reading.answered))
             else:

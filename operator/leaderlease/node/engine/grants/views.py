@@ -33,7 +33,9 @@ class Views:
         driver.chosen.floor = driver.configuration.floor
         for key, register in driver.acceptor.registers.items():
             if key.startswith(LEASE) and register.value is not None:
-                driver.chosen.restore(key[len(LEASE) :], register.accepted, register.value, register.is_released)
+                driver.chosen.restore(
+                    key[len(LEASE) :], register.accepted, register.value, is_released=register.is_released
+                )
 
     def on_copied(self, record: Record) -> None:
         """Notify watchers of a value that was copied for a new epoch."""
@@ -42,10 +44,12 @@ class Views:
             if name in chosen.views or chosen.is_watched(name):
                 if name in chosen.views and chosen.views[name].ballot > record.accepted:
                     chosen.replace(name, record.accepted, record.value)
-                chosen.record(name, record.accepted, record.value, "")
+                chosen.record(name, record.accepted, record.value, reason="")
                 self._end_if_over(record.key, record.value.term)
             else:
-                chosen.restore(name, record.accepted, record.value, record.key not in self._driver.acceptor.guarded)
+                chosen.restore(
+                    name, record.accepted, record.value, is_released=record.key not in self._driver.acceptor.guarded
+                )
 
     def on_removed(self, key: str) -> None:
         """Forget a lease that the copy for a new epoch lacks: a compaction has dropped it, or it was never chosen."""
@@ -95,7 +99,7 @@ class Views:
             return  # A compaction has dropped it meanwhile.
         if reading.state is ReadState.CHOSEN and value is not None and reading.ballot == register.accepted:
             # The value does not say whether a vacant lease was released or revoked.
-            driver.chosen.record(key[len(LEASE) :], reading.ballot, value, "" if value.holder else "resync")
+            driver.chosen.record(key[len(LEASE) :], reading.ballot, value, reason="" if value.holder else "resync")
             self._end_if_over(key, value.term)
         elif reading.state is ReadState.UNAVAILABLE or register.is_live(driver.ports.now_ms()):
             self._expect(key)

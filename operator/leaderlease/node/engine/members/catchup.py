@@ -65,13 +65,17 @@ class CatchUp:
         self._request += 1
         request, driver = self._request, self._driver
         self._waiting[request] = (member, after)
-        driver.send(member, SyncRequest(driver.epoch, request, after, SYNC_PAGE_MAX, self._cursors.get(member, 0)))
+        sync_request = SyncRequest(
+            epoch=driver.epoch, request=request, after=after, limit=SYNC_PAGE_MAX, cursor=self._cursors.get(member, 0)
+        )
+        driver.send(member, sync_request)
         driver.ports.call_later(PAGE_TIMEOUT_MS, lambda: self._ask_again(request))
 
     def _ask_again(self, request: int) -> None:
         waiting = self._waiting.pop(request, None)
         if waiting is not None and waiting[0] in self._driver.connected:
-            self._ask(*waiting)
+            member, after = waiting
+            self._ask(member, after)
 
     def on_page(self, origin: str, message: SyncPage) -> None:
         """Copy a page of what another member accepted."""
@@ -85,11 +89,12 @@ class CatchUp:
             # K6: what was accepted in an earlier epoch is copied as a whole, or not at all.
             if entry.ballot > accepted and entry.ballot.epoch == driver.epoch:
                 self.copied += 1
-                driver.on_message("", Accept(driver.epoch, entry.key, entry.ballot, entry.value))
+                driver.on_message("", Accept(epoch=driver.epoch, key=entry.key, ballot=entry.ballot, value=entry.value))
             is_known = register is not None and register.is_released and entry.ballot == accepted
             if entry.released and entry.ballot >= accepted and not is_known:
                 # This member missed the release too, or has just restarted the timer (S7).
-                driver.on_message("", Release(driver.epoch, entry.key, entry.ballot, digest(entry.value)))
+                release = Release(epoch=driver.epoch, key=entry.key, ballot=entry.ballot, digest=digest(entry.value))
+                driver.on_message("", release)
         self._cursors[origin] = message.cursor
         if message.after or message.cursor < message.last:
             self._ask(origin, message.after)

@@ -11,7 +11,7 @@ Rule 5: a majority of the next members must reach each other. A node that report
 import logging
 from collections.abc import Callable, Collection, Mapping
 from itertools import combinations
-from typing import Final
+from typing import Final, Literal
 
 import msgspec
 
@@ -166,7 +166,7 @@ class _Change:
     def __init__(self, wanted: Wanted, target: Configuration, now_ms: int) -> None:
         self.wanted = wanted
         self.target = target
-        self.step = "copying"
+        self.step: Literal["copying", "changing", "opening", "dropping"] = "copying"
         self.since_ms = now_ms
         self.divided_ms: int | None = None
         """Since when no majority of the next members reach each other."""
@@ -223,8 +223,11 @@ class MemberChanges:
             return
         members = self._membership.known
         self._old = self._old - driver.epochs.keys() | {uuid for uuid, epoch in driver.epochs.items() if epoch == 0}
-        self.learners = {uuid: one for uuid, one in self.learners.items()
-                         if uuid in driver.reachable and members.member(uuid) is None}  # fmt: skip
+        self.learners = {
+            uuid: one
+            for uuid, one in self.learners.items()
+            if uuid in driver.reachable and members.member(uuid) is None
+        }
         for uuid in self.learners:
             self._ask(uuid)
         now_ms = driver.ports.now_ms()
@@ -505,29 +508,52 @@ class MemberChanges:
             LeaderLeaseError: As ``change``.
         """
         driver, known = self._driver, self._membership.known
-        wanted = Wanted(tuple(sorted(message.add)), tuple(sorted(message.remove)), message.compact, message.above)
+        wanted = Wanted(
+            add=tuple(sorted(message.add)),
+            remove=tuple(sorted(message.remove)),
+            compact=message.compact,
+            above=message.above,
+        )
         change = self.change(wanted, is_dry_run=message.is_dry_run) if wanted != Wanted() else None
         alive = driver.reachable | {driver.member}
         nodes = [
-            MemberInfo(one.name, one.uuid, self.address_of(one), "Member", one.uuid in alive) for one in known.members
+            MemberInfo(
+                name=one.name,
+                uuid=one.uuid,
+                address=self.address_of(one),
+                role="Member",
+                is_reachable=one.uuid in alive,
+            )
+            for one in known.members
         ]
         for learner in self.learners.values():
             if known.member(learner.member.uuid) is not None:
                 continue
-            state = learner.state
-            copied = (state.copied, state.registers) if state is not None else (0, 0)
+            member, state = learner.member, learner.state
             nodes.append(
-                MemberInfo(*_plain(learner.member), "Learner", learner.member.uuid in driver.reachable, *copied)
+                MemberInfo(
+                    name=member.name,
+                    uuid=member.uuid,
+                    address=member.address,
+                    role="Learner",
+                    is_reachable=member.uuid in driver.reachable,
+                    copied=state.copied if state is not None else 0,
+                    registers=state.registers if state is not None else 0,
+                )
             )
-        told = (change.step, *change.progress) if change is not None else ("", 0, 0)
+        done, total = change.progress if change is not None else (0, 0)
         return Members(
-            message.request, known.cluster, known.epoch, tuple(nodes), *told, driver.acceptor.vacant, known.floor
+            request=message.request,
+            cluster=known.cluster,
+            epoch=known.epoch,
+            nodes=tuple(nodes),
+            step=change.step if change is not None else "",
+            copied=done,
+            registers=total,
+            vacant=driver.acceptor.vacant,
+            floor=known.floor,
         )
 
 
 def _added(target: Configuration) -> tuple[Member, ...]:
     return tuple(one for one in target.members if one not in target.before)
-
-
-def _plain(member: Member) -> tuple[str, str, str]:
-    return member.name, member.uuid, member.address

@@ -200,7 +200,7 @@ class Membership:
         if MEMBER_KEY in driver.attempts or not driver.is_quorum_connected() or driver.acceptor.next is not None:
             on_end(None)
         else:
-            driver.start(MEMBER_KEY, "", Write(body, self.known.epoch), end)
+            driver.start(MEMBER_KEY, nonce="", intent=Write(body, self.known.epoch), on_end=end)
 
     # --- copying ---------------------------------------------------------------------------------------------
 
@@ -218,7 +218,17 @@ class Membership:
             self._follow()
         is_close = self.is_close() and not to_check
         epoch, reaches = driver.acceptor.epoch, tuple(sorted(driver.reachable))
-        driver.reply(origin, Following(message.request, epoch, is_close, *self.progress(), to_check, reaches))
+        copied, registers = self.progress()
+        following = Following(
+            request=message.request,
+            epoch=epoch,
+            is_close=is_close,
+            copied=copied,
+            registers=registers,
+            to_check=to_check,
+            reaches=reaches,
+        )
+        driver.reply(origin, following)
 
     def progress(self) -> tuple[int, int]:
         """Return how many registers this node has copied, and how many the most complete member has."""
