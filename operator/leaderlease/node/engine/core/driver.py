@@ -77,21 +77,16 @@ FROM_ANYBODY: Final = (Ping, Pong, Moved, CopyRequest, CopyPage, FollowRequest, 
 AttemptEnd = Callable[[Attempt], None]
 
 
-class Running:
+class Running(msgspec.Struct, eq=False):
     """One attempt in progress, and the callback for its end."""
 
-    __slots__ = ("accept_us", "attempt", "due_us", "limit_us", "on_accept", "on_end", "start_us")
-
-    def __init__(
-        self, attempt: Attempt, on_end: AttemptEnd, on_accept: Callable[[], None], start_us: int, limit_us: int
-    ) -> None:
-        self.attempt = attempt
-        self.on_end = on_end
-        self.on_accept = on_accept
-        self.start_us = start_us
-        self.accept_us = 0
-        self.limit_us = limit_us
-        self.due_us = start_us + limit_us
+    attempt: Attempt
+    on_end: AttemptEnd
+    on_accept: Callable[[], None]
+    start_us: int
+    limit_us: int
+    due_us: int
+    accept_us: int = 0
 
 
 class Driver:
@@ -424,12 +419,14 @@ class Driver:
         slowest_ms = max(self.round_trip_ms.values(), default=0.0)
         limit_ms = max(ATTEMPT_TIMEOUT_MS, ROUND_TRIPS_MAX * slowest_ms)
         limit_ms = doubled(self._failures.get(attempt.key, 0), first=limit_ms, longest=ATTEMPT_MAX_MS)
+        start_us, limit_us = self.ports.now_us(), int(limit_ms * 1_000)
         running = Running(
             attempt=attempt,
             on_end=on_end,
             on_accept=on_accept,
-            start_us=self.ports.now_us(),
-            limit_us=int(limit_ms * 1_000),
+            start_us=start_us,
+            limit_us=limit_us,
+            due_us=start_us + limit_us,
         )
         self.attempts[attempt.key] = running
         if attempt.phase is Phase.ACCEPTING:
@@ -516,14 +513,14 @@ class Driver:
         running = self.attempts.get(attempt.key)
         if running is None or running.attempt is not attempt:
             return
-        if attempt.phase is Phase.ACCEPTING and not running.accept_us:
+        if not running.accept_us and attempt.phase is Phase.ACCEPTING:
             running.accept_us = self.ports.now_us()
             self.stats.phase_seconds["prepare"].observe((running.accept_us - running.start_us) / 1e6)
             running.on_accept()
         if isinstance(attempt.intent, Acquire) and attempt.intent.held_term and attempt.needs_silent_members():
             # S12: they may be hung, and a holder has no time for the timeout. A higher ballot needs none of them.
             attempt.preempt()
-        if attempt.phase is Phase.DONE or (attempt.phase is Phase.PREPARED and attempt.intent is None):
+        if attempt.phase is Phase.DONE or (attempt.intent is None and attempt.phase is Phase.PREPARED):
             self._end(running)
 
     def _end(self, running: Running) -> None:

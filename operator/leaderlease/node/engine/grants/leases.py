@@ -139,7 +139,7 @@ class Leases:
         if register is not None and register.value is not None:
             accepted, value, term = register.accepted, register.value, register.value.term
             remaining_ms = register.remaining_ms(now_ms)
-            is_awaited = lease.queue and lease.queue.has_other_than(value.nonce)
+            is_awaited = lease.queue.size and lease.queue.has_other_than(value.nonce)
             if is_awaited or (remaining_ms and type(event) is events.AcquireRequested):
                 view = driver.chosen.views.get(key[len(LEASE) :])
                 promised, chosen, order = register.promised, view.ballot if view else ZERO, self._order(register)
@@ -156,7 +156,7 @@ class Leases:
             yield_ms=(self._rank_of.get(driver.member, 0) + term) % nodes * RANK_MS,
             nodes=nodes,
             preference=self.preference_of(key[len(LEASE) :]),
-            silence=self._silence(lease, now_ms) if lease.queue else None,
+            silence=self._silence(lease, now_ms) if lease.queue.size else None,
             promised=promised,
             chosen=chosen,
             order=order,
@@ -228,7 +228,7 @@ class Leases:
     def on_accepted(self, record: Record) -> None:
         """Let waiting candidates see a value that reached this disk after the news that it was chosen."""
         lease = self.states.get(record.key)
-        if lease is not None and lease.queue and lease.attempt is None:
+        if lease is not None and lease.queue.size and lease.attempt is None:
             view = self._driver.chosen.views.get(record.key[len(LEASE) :])
             if view is not None and view.ballot == record.accepted:
                 self.take(record.key, events.WakeTimerFired(0))
@@ -288,7 +288,7 @@ class Leases:
             seq, since_ms = session.last_seq if session is not None else 0, driver.ports.now_ms()
 
         def on_end(attempt: Attempt) -> None:
-            is_prepared = attempt.phase is Phase.PREPARED and effect.intent is None
+            is_prepared = effect.intent is None and attempt.phase is Phase.PREPARED
             if effect.intent is None:
                 self.prepared.ended(key, attempt.keep() if is_prepared else None)
             value = attempt.decision.value if attempt.decision is not None else None

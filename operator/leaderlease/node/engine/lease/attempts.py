@@ -272,11 +272,12 @@ def _begin_tenure(step: Step, candidate: Candidate, *, ballot: Ballot, value: Va
     if previous is not None and (previous.session, previous.value) != (candidate.session, value):
         is_same_holder = previous.nonce == candidate.nonce
         end_tenure(step, "another connection holds it" if is_same_holder else "another candidate holds it")
-    lease.queue = lease.queue.without((candidate,))
-    # Another request of this nonce may be from a connection that its client has left. Granting it would take the
-    # tenure away from that same client. A client that still uses the connection repeats its request (S4).
-    for other in list(lease.queue.with_nonce(candidate.nonce)):
-        _answer_if_queued(step, FailRequest(other, "unknown", ANOTHER_WAS_GRANTED))
+    lease.queue = lease.queue.without_one(candidate)
+    if lease.queue.size:
+        # Another request of this nonce may be from a connection that its client has left. Granting it would take the
+        # tenure away from that same client. A client that still uses the connection repeats its request (S4).
+        for other in list(lease.queue.with_nonce(candidate.nonce)):
+            _answer_if_queued(step, FailRequest(other, "unknown", ANOTHER_WAS_GRANTED))
     lease.pinned, lease.pause, lease.failures = "", None, 0
     lease.consecutive_grants += 1
     item = renew_item(lease.key, ballot, value)
@@ -332,7 +333,7 @@ def _remove_non_waiting(step: Step) -> list[Candidate]:
 def _answer_if_queued(step: Step, answer: DenyRequest | FailRequest) -> None:
     lease, candidate = step.lease, answer.candidate
     if lease.queue.get(candidate.session, candidate.request) is not None:
-        lease.queue = lease.queue.without((candidate,))
+        lease.queue = lease.queue.without_one(candidate)
         step.effects.append(answer)
 
 

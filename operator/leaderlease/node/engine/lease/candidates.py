@@ -11,6 +11,7 @@ from itertools import islice
 from typing import Any, Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from leaderlease.node.engine.lease.ordered import Item, Runs, changed, find, starting_at
 from leaderlease.node.engine.lease.preference import BY_AGE, Rank, rank_of, replica_set
@@ -78,22 +79,23 @@ class Candidates:
     """The candidates of one lease at one node. Two queues are equal if they have the same ones in the same order.
 
     Attributes:
+        size: The number of candidates. Every step reads it, and ``len`` or a truth test would cost a function call.
         next: The candidate whose turn it is: the first that is neither silent nor barred from a new term.
         has_non_waiting: At least one candidate does not wait.
     """
 
-    __slots__ = ("_items", "_preference", "_size", "_tickets", "has_non_waiting", "next")
+    __slots__ = ("_items", "_preference", "_tickets", "has_non_waiting", "next", "size")
 
     def __init__(self, items: Runs = (), size: int = 0, tickets: int = 0, preference: str = "") -> None:
         self._items = items
-        self._size = size
+        self.size = size
         self._tickets = tickets
         self._preference = preference
         self.next: Candidate | None = self._candidate(_ELIGIBLE, 0) if size else None
         self.has_non_waiting = size > 0 and self._candidate(_NON_WAITING, 0) is not None
 
     def __len__(self) -> int:
-        return self._size
+        return self.size
 
     def __iter__(self) -> Iterator[Candidate]:
         return (entry.candidate for entry in self._entries(_ALL, 0))
@@ -146,6 +148,11 @@ class Candidates:
         first = find(self._items, (_NONCE,))
         return first is not None and (first[1] != nonce or (after is not None and after[0] == _NONCE))
 
+    def _head(self) -> _Entry:
+        """Return the first entry of a queue that is not empty. The index ``_ALL`` sorts before the others."""
+        entry: _Entry = self._items[0][0][3]
+        return entry
+
     def _entries(self, index: int, value: Any) -> Iterator[_Entry]:
         for item in starting_at(self._items, (index, value)):
             if item[0] != index or item[1] != value:
@@ -179,19 +186,19 @@ class Candidates:
         entry = self._entry(_REQUEST, (candidate.session, candidate.request))
         if entry is None:
             return self.joined(candidate).led_by(candidate)
-        return self._replace_entries(
-            (entry,),
-            (_Entry(candidate=entry.candidate, ticket=-self._tickets - 1, is_first=True, age_ms=entry.age_ms),),
-        )
+        return self._replace_entries((entry,), (replace(entry, ticket=-self._tickets - 1, is_first=True),))
 
     def without(self, leaving: Iterable[Candidate]) -> "Candidates":
         """Return the queue without the requests of these candidates."""
         found = self._pair_with_entries(leaving)
-        if len(found) == self._size:
+        if len(found) == self.size:
             return EMPTY_QUEUE
-        return self._replace_entries([entry for entry, _ in found], ())._with_updated_ages(
-            candidate for _, candidate in found
-        )
+        queue = self._replace_entries([entry for entry, _ in found], ())
+        return queue._with_updated_ages(candidate for _, candidate in found)
+
+    def without_one(self, candidate: Candidate) -> "Candidates":
+        """Return the queue without the request of this candidate."""
+        return EMPTY_QUEUE if self.size == 1 and candidate is self.next else self.without((candidate,))
 
     def updated(self, candidates: Iterable[Candidate]) -> "Candidates":
         """Return the queue with new descriptions. A candidate whose rank has changed moves as little as possible."""
@@ -207,13 +214,13 @@ class Candidates:
                 before, after = self._rank(entry.candidate, entry.age_ms), self._rank(candidate, entry.age_ms)
                 if after != before:
                     ticket = self._tickets + number if after < before else number - self._tickets - count - 1
-            added.append(_Entry(candidate=candidate, ticket=ticket, is_first=entry.is_first, age_ms=entry.age_ms))
+            added.append(replace(entry, candidate=candidate, ticket=ticket))
         return self._replace_entries([entry for entry, _ in found], added)
 
     def ranked(self, preference: str, pinned: str) -> "Candidates":
         """Return the queue in the order of a preference. Only holders and the nonce ``pinned`` stay first."""
         queue = self if preference == self._preference else self._sorted(preference)
-        if not queue._size:
+        if not queue.size or not (pinned or queue._head().is_first):
             return queue
         moved = []
         for entry in islice(queue._entries(_ALL, 0), FIRST_MAX):
@@ -221,13 +228,7 @@ class Candidates:
                 break
             if not entry.candidate.held_term and entry.candidate.nonce != pinned:
                 moved.append(entry)
-        queue = queue._replace_entries(
-            moved,
-            [
-                _Entry(candidate=entry.candidate, ticket=entry.ticket, is_first=False, age_ms=entry.age_ms)
-                for entry in moved
-            ],
-        )
+        queue = queue._replace_entries(moved, [replace(entry, is_first=False) for entry in moved])
         first = queue._entry(_NONCE, pinned) if pinned else None
         return queue if first is None or first.is_first else queue.led_by(first.candidate)
 
@@ -239,7 +240,7 @@ class Candidates:
             if group is not None and (since_ms := entry.candidate.info.since_ms):
                 ages[group] = min(since_ms, ages.get(group, since_ms))
         added = [
-            _Entry(candidate=entry.candidate, ticket=ticket, is_first=entry.is_first, age_ms=ages.get(group, 0))
+            replace(entry, ticket=ticket, age_ms=ages.get(group, 0))
             for ticket, (group, entry) in enumerate(zip(groups, entries, strict=True), 1)
         ]
         return queue._replace_entries((), added)
@@ -255,10 +256,7 @@ class Candidates:
                 age_ms = min(filter(None, (entry.candidate.info.since_ms for entry in replicas)), default=0)
                 outdated = [entry for entry in replicas if entry.age_ms != age_ms]
                 removed += outdated
-                added += [
-                    _Entry(candidate=entry.candidate, ticket=entry.ticket, is_first=entry.is_first, age_ms=age_ms)
-                    for entry in outdated
-                ]
+                added += [replace(entry, age_ms=age_ms) for entry in outdated]
         return self._replace_entries(removed, added)
 
     def _replace_entries(self, removed: Sequence[_Entry], added: Sequence[_Entry]) -> "Candidates":
@@ -267,7 +265,7 @@ class Candidates:
         items = changed(self._items, self._items_of(removed), self._items_of(added))
         return Candidates(
             items=items,
-            size=self._size - len(removed) + len(added),
+            size=self.size - len(removed) + len(added),
             tickets=self._tickets + len(added),
             preference=self._preference,
         )

@@ -119,4 +119,4 @@ def phase_of(lease: Lease) -> Phase:
         return _PHASE_OF_ATTEMPT[type(lease.attempt)]
     if lease.tenure is not None:
         return Phase.HOLDING
-    return Phase.WAITING if lease.queue else Phase.IDLE
+    return Phase.WAITING if lease.queue.size else Phase.IDLE

@@ -31,7 +31,7 @@ DEFER_MS: Final = 500
 def on_acquire_requested(step: Step, event: events.AcquireRequested) -> None:
     """Queue a candidate: first if it already holds the lease, otherwise by rank or at the end."""
     lease, context, candidate = step.lease, step.context, event.candidate
-    if len(lease.queue) >= WAITERS_MAX:
+    if lease.queue.size >= WAITERS_MAX:
         text = f"{WAITERS_MAX} candidates are already waiting at this node; use another node"
         step.effects.append(FailRequest(candidate, "refused", text))
         return
@@ -56,7 +56,7 @@ def on_acquire_cancelled(step: Step, event: events.AcquireCancelled) -> None:
     cancelled = (event.session, event.request)
     candidate = lease.queue.get(event.session, event.request)
     if candidate is not None:
-        lease.queue = lease.queue.without((candidate,))
+        lease.queue = lease.queue.without_one(candidate)
     if isinstance(attempt, CandidateAttempt) and request_key(attempt.candidate) == cancelled:
         lease.attempt = with_cancel(attempt, is_final=event.is_final)
     elif event.is_final and candidate is not None:

@@ -68,7 +68,7 @@ def pin_first(step: Step, candidates: Iterable[Candidate]) -> bool:
 def reject_released_nonce(step: Step, nonce: str) -> None:
     """Reject the queued requests of a nonce that has held and released the lease since it sent them."""
     lease = step.lease
-    if lease.queue and (stale := list(lease.queue.with_nonce(nonce))):
+    if lease.queue.size and (stale := list(lease.queue.with_nonce(nonce))):
         lease.queue = lease.queue.without(stale)
         step.effects += [FailRequest(candidate, "refused", HAS_RELEASED) for candidate in stale]
 

@@ -47,7 +47,7 @@ def on_timers_stopped(step: Step, event: events.TimersStopped) -> None:
 def _schedule_handover(step: Step, *, is_local: bool) -> None:
     """Let the standby node propose immediately. The other nodes follow later, in case its candidate has left."""
     order = step.context.order
-    if order is None or not order.promised_place or not step.lease.queue:
+    if order is None or not order.promised_place or not step.lease.queue.size:
         schedule_next_ballot(step, is_local=is_local)
     elif order.promised_place == order.place:
         step.lease.pause = None
@@ -61,7 +61,7 @@ def schedule_next_ballot(step: Step, *, is_local: bool) -> None:
     ``is_local`` means that the lease was released through this node.
     """
     lease, context = step.lease, step.context
-    if not lease.queue:
+    if not lease.queue.size:
         lease.pause = None
         if is_local:
             schedule_check(step, PREPARE_AHEAD_MS)
@@ -73,7 +73,7 @@ def schedule_next_ballot(step: Step, *, is_local: bool) -> None:
 
 def on_lease_expired(step: Step, event: events.LeaseExpired) -> None:
     """Serve a candidate in this node's turn. Without candidates, the holder's node schedules phase 1 in advance."""
-    if step.lease.queue:
+    if step.lease.queue.size:
         pause_queue(step, Pause.YIELDING, SETTLE_MS + step.context.yield_ms)
     elif event.is_local:
         schedule_check(step, PREPARE_AHEAD_MS)
@@ -82,6 +82,6 @@ def on_lease_expired(step: Step, event: events.LeaseExpired) -> None:
 def on_prepare_allowed(step: Step, event: events.PrepareAllowed) -> None:
     """Run phase 1 in advance, if the lease is still vacant and unused."""
     lease, context = step.lease, step.context
-    is_unused = not (lease.attempt or lease.tenure or lease.queue or lease.pending_releases or lease.prepared)
+    is_unused = not (lease.attempt or lease.tenure or lease.queue.size or lease.pending_releases or lease.prepared)
     if is_unused and context.remaining_ms == 0 and context.is_connected:
         start_ballot(step, Preparing(), StartBallot(nonce="", intent=None))
