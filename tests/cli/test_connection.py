@@ -11,8 +11,8 @@ import trustme
 import yaml
 
 from leaderlease.cli.status import join
+from leaderlease.client.core import greeting
 from leaderlease.local.quorum import LocalQuorum
-from leaderlease.wire.session import handshake
 from support import messages as said
 from support.certificates import issue_files
 from support.commands import Cli
@@ -165,8 +165,8 @@ def test_endpoint_of_another_service(cli: Cli, quorum: LocalQuorum) -> None:
 
 def test_newer_client_is_told_to_upgrade_the_nodes(ask: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
     """Versions of both sides are in the sentence."""
-    monkeypatch.setattr(handshake, "PROTOCOL_MIN", 98)
-    monkeypatch.setattr(handshake, "PROTOCOL_MAX", 99)
+    monkeypatch.setattr(greeting, "PROTOCOL_MIN", 98)
+    monkeypatch.setattr(greeting, "PROTOCOL_MAX", 99)
     refused(ask("get"), 69, ("98 to 99", "1 to 1"))
 
 
