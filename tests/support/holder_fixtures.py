@@ -39,8 +39,7 @@ def own_nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]
 def runs(own_nodes: LocalQuorum, request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Runs]:
     """Wrappers of one test, with a lease of its name."""
     name = f"run-{zlib.crc32(request.node.nodeid.encode())}"
-    checksum = zlib.crc32(request.node.name.encode())  # Long test names may differ only at the end.
-    made = Runs(own_nodes, f"test/{name}-{checksum:08x}", tmp_path)
+    made = Runs(own_nodes, f"test/{name}", tmp_path)
     try:
         yield made
     finally:
