@@ -1,7 +1,10 @@
 """Flipped bits and torn writes in the database and its log: damage is seen, and a crash is not damage."""
 
+import contextlib
+import itertools
 import random
 import shutil
+import sqlite3
 from pathlib import Path
 
 import pytest
@@ -13,7 +16,7 @@ from leaderlease.errors import (
 from leaderlease.storage.directory import DATABASE, LOG_BYTES, read_image, wal_of
 from leaderlease.storage.inspect import inspect
 from leaderlease.storage.sqlite import SqliteStorage
-from leaderlease.storage.wal import FRAME_HEADER_BYTES, HEADER_BYTES
+from leaderlease.storage.wal import FRAME_HEADER_BYTES, HEADER_BYTES, read_wal
 from support import messages as said
 from support.disks import Owner, record
 
@@ -74,7 +77,6 @@ def test_flipped_bit_in_the_log_loses_at_most_the_last_transaction(
     owner.store(storage, *samples)
     crashed = _crashed_copy(directory, tmp_path / "crashed")
     log = wal_of(crashed / DATABASE)
-    second_last = _written(log) - 2 * FRAME_BYTES
     randomness = random.Random(2)
     for _ in range(FLIPS):
         position, bit = randomness.randrange(_written(log)), randomness.randrange(8)
@@ -84,11 +86,43 @@ def test_flipped_bit_in_the_log_loses_at_most_the_last_transaction(
         except StorageError:
             pass
         else:
-            # Damage to the header of the second-last frame can hide its commit, so two transactions look like one.
-            lost_max = 2 if 0 <= position - second_last < FRAME_HEADER_BYTES else 1
-            assert found.problems or found.records[0] in samples[-1 - lost_max :], f"byte {position} bit {bit}"
+            assert found.problems or found.records[0] in samples[-2:], f"byte {position} bit {bit}"
         _flip(log, position, bit)
     assert read_image(crashed).records == [samples[-1]]
+
+
+def test_bit_flip_in_header_of_second_last_commit_is_detected(
+    storage: SqliteStorage, owner: Owner, directory: Path, tmp_path: Path
+) -> None:
+    """H25: if the flip hid the commit, the last two transactions would look like one torn write."""
+    owner.store(storage, *(record("l/0", number) for number in range(1, 4)))
+    log = wal_of(_crashed_copy(directory, tmp_path / "crashed") / DATABASE)
+    written = log.read_bytes()[: _written(log)]
+    start = len(written) - 2 * FRAME_BYTES
+    assert int.from_bytes(written[start + 4 : start + 8]).bit_count() == 1, "one flip must clear the commit field"
+    undetected = []
+    for offset, bit in itertools.product(range(FRAME_HEADER_BYTES), range(8)):
+        log.write_bytes(written)
+        _flip(log, start + offset, bit)
+        if not read_wal(log).problem:
+            undetected.append((offset, bit))
+    assert undetected == []
+
+
+@pytest.mark.parametrize("lost", [slice(0, 8), slice(8, 16), slice(0, FRAME_BYTES)], ids=["size", "salts", "frame"])
+def test_torn_frame_anywhere_in_last_transaction_is_not_reported_as_damage(tmp_path: Path, lost: slice) -> None:
+    with contextlib.closing(sqlite3.connect(tmp_path / DATABASE, isolation_level=None)) as connection:
+        connection.executescript("PRAGMA page_size=4096; PRAGMA journal_mode=WAL; CREATE TABLE blobs (content)")
+        log = wal_of(tmp_path / DATABASE)
+        before = read_wal(log)
+        first_start = log.stat().st_size
+        connection.execute("INSERT INTO blobs VALUES (zeroblob(9000))")
+        written = log.read_bytes()
+    starts = range(first_start, len(written), FRAME_BYTES)
+    assert len(starts) > 2
+    for start in starts:
+        log.write_bytes(written[: start + lost.start].ljust(start + lost.stop, b"\0") + written[start + lost.stop :])
+        assert read_wal(log) == before
 
 
 def test_damaged_log_stays_as_it_is(storage: SqliteStorage, owner: Owner, directory: Path, tmp_path: Path) -> None:

@@ -7,8 +7,8 @@ Rule 1: a transaction enters the log only after the previous one was fsynced, so
         Frames of this log *after* the commit of a torn transaction prove that the disk lost durable data.
 Rule 2: nothing is written. ``image`` applies the log to a copy in memory, and the files remain as evidence.
 
-Two faults are undetectable: damage to only the last transaction looks like a torn write, and a truncated file looks
-like one that never grew.
+Three faults are undetectable. Damage to only the last transaction looks like a torn write. So does damage of more than
+one bit that also erases the commits directly before it. A truncated file looks like one that never grew.
 
 Source: sqlite.org/fileformat2.html, section 4 "The Write-Ahead Log".
 """
@@ -57,21 +57,23 @@ def read_wal(path: Path) -> Wal:
     pages: dict[int, bytes] = {}
     unfinished: dict[int, bytes] = {}
     page_count = committed = 0
+    damaged_commit = None
     for index, start in enumerate(starts):
         number, size = struct.unpack_from(">2I", data, start)
-        if data[start + 8 : start + 16] != salts:
-            break
         page = data[start + FRAME_HEADER_BYTES : start + frame_bytes]
-        running = _checksum(page, order, _checksum(data[start : start + 8], order, running))
-        if running != struct.unpack_from(">2I", data, start + 16):
+        expected = _checksum(page, order, _checksum(data[start : start + 8], order, running))
+        if data[start + 8 : start + 16] != salts or expected != struct.unpack_from(">2I", data, start + 16):
+            if _was_written_as_commit(data[start : start + frame_bytes], order, running):
+                damaged_commit = start
             break
+        running = expected
         unfinished[number] = page
         if size:
             pages |= unfinished
             unfinished.clear()
             page_count = size
             committed = index + 1
-    if _continues_behind_a_commit(data, starts[committed:], salts):
+    if _continues_behind_a_commit(data, starts[committed:], salts, damaged_commit):
         return Wal(pages, page_count, "the write-ahead log is damaged before its end")
     return Wal(pages, page_count)
 
@@ -92,10 +94,26 @@ def image(database: Path, wal: Wal) -> bytes:
     return bytes(data)
 
 
-def _continues_behind_a_commit(data: bytes, starts: range, salts: bytes) -> bool:
+def _was_written_as_commit(frame: bytes, order: str, before: tuple[int, int]) -> bool:
+    """Return whether the checksum proves that a frame with a damaged header committed a transaction of this log.
+
+    The checksum does not cover the salts. A commit has a nonzero database size, so if the size is 0, try each size
+    that one flipped bit could have cleared.
+    """
+    number, size = struct.unpack_from(">2I", frame)
+    stored = struct.unpack_from(">2I", frame, 16)
+    page = frame[FRAME_HEADER_BYTES:]
+    sizes = [size] if size else [1 << bit for bit in range(32)]
+    return any(_checksum(struct.pack(">2I", number, written) + page, order, before) == stored for written in sizes)
+
+
+def _continues_behind_a_commit(data: bytes, starts: range, salts: bytes, damaged_commit: int | None) -> bool:
     """Return whether this log continues after the transaction that recovery would drop (rule 1)."""
     is_behind_commit = False
     for start in starts:
+        if start == damaged_commit:
+            is_behind_commit = True
+            continue
         # A frame with other salts predates the last restart of the log, and is already in the database.
         if data[start + 8 : start + 16] != salts:
             continue
