@@ -3,4 +3,4 @@
 ``make manifests`` copies it to the chart, the images and the manual.
 """
 
-__version__ = "0.6.5"
+__version__ = "0.6.6"
