@@ -87,7 +87,7 @@ class Node(Struct, frozen=True):
     looks: int = 0
 
     def state(self) -> Lease:
-        """Return the lease as ``step`` knows it."""
+        """Return the lease as a state of the state machine."""
         return Lease(*self.lease)
 
 
