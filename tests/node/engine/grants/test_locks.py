@@ -58,7 +58,8 @@ def test_waiting_candidate_learns_the_command_and_gets_the_lock_after_the_confir
     cluster = recovered()
     bob = ask(cluster)
     cluster.run(LONG_MS)
-    assert [(type(one), COMMAND in one.text) for one in bob.inbox] == [(wire.Waits, True)]
+    assert [type(one) for one in bob.inbox] == [wire.Waits]
+    assert COMMAND in bob.inbox[0].text
     assert locks_wait(cluster) == [True] * 3
     bob.keepalive()
     assert confirm(cluster) == DONE
