@@ -3,6 +3,7 @@
 import struct
 import types
 from collections.abc import Sequence
+from functools import cache
 from typing import Any, Union, get_args, get_origin, get_type_hints
 
 import google_crc32c
@@ -61,6 +62,7 @@ def test_every_message_is_in_a_vocabulary() -> None:
     assert written == known
 
 
+@cache
 def anything(kind: Any) -> st.SearchStrategy[Any]:
     """Build any value that the annotation allows and msgpack can hold."""
     if kind in SCALARS:

@@ -26,6 +26,11 @@ def getaddrinfo(host, *more, **others):
 
 socket.getaddrinfo = getaddrinfo
 """
+SHORT_WAIT = """
+from leaderlease.wire import names
+
+names.LOOKUP_MAX_S /= 10
+"""
 ASYNC = f"""
 import asyncio
 import leaderlease
@@ -55,7 +60,7 @@ def silence(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.parametrize("program", [ASYNC, BLOCKING], ids=["async", "blocking"])
 def test_a_program_ends_while_a_name_is_looked_up(program: str) -> None:
     """It hears that no node answers, and nothing keeps it."""
-    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=STOP_S)
+    done = subprocess.run([sys.executable, "-c", SHORT_WAIT + program], capture_output=True, text=True, timeout=STOP_S)
     assert "ConnectionFailed" in done.stderr
     assert "nodes.silent" in done.stderr
 
