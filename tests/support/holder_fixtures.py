@@ -28,9 +28,9 @@ def sidecars(nodes: LocalQuorum, tmp_path: Path) -> Iterator[Sidecars]:
     made.close()
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture(scope="session")
 def own_nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
-    """Three nodes of one file of tests, which may pause them."""
+    """Three nodes that a test may pause until it ends."""
     with LocalQuorum(tmp_path_factory.mktemp("quorum"), 3) as made:
         yield made
 
