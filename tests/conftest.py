@@ -43,6 +43,8 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "longer: make nightly runs it, too, and for longer")
     for level, how in levels.HOW_TO_ENABLE.items():
         config.addinivalue_line("markers", f"{level}: {how}")
+    if config.option.markexpr == levels.FAST and config.pluginmanager.hasplugin("xdist"):
+        config.pluginmanager.import_plugin("support.schedule")
     _ran.clear()
     try:
         levels.required_levels()

@@ -32,7 +32,7 @@ def _run(folder: Path, *arguments: str, required: str = "") -> tuple[int, str]:
     suite = folder / "suite"
     (suite / "support").mkdir(parents=True)
     shutil.copy(TESTS / "conftest.py", suite)
-    for helper in ("levels.py", "signals.py"):
+    for helper in ("levels.py", "schedule.py", "signals.py"):
         shutil.copy(TESTS / "support" / helper, suite / "support")
     (suite / "test_suite.py").write_text(SUITE)
     (folder / "pytest.ini").write_text(

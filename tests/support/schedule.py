@@ -1,0 +1,84 @@
+"""The pytest plugin that keeps ``make test`` short: what each worker collects, and which tests it gets.
+
+Tests of real processes mostly wait, so there are more workers than cores. These tests start first, and the tests that
+only compute use the cores meanwhile.
+"""
+
+import gc
+import re
+from collections.abc import Generator
+from pathlib import Path
+
+import pytest
+from xdist.remote import Producer
+from xdist.scheduler import LoadFileScheduling
+
+from support import levels
+
+GROUPS = (
+    ("tests/run/",),
+    ("tests/cli/",),
+    ("tests/sidecar/test_application.py", "tests/sidecar/test_agent.py", "tests/sidecar/api/"),
+    ("tests/sidecar/lease/", "tests/explore/", "tests/sim/"),
+    ("tests/sidecar/",),
+    ("tests/local/",),
+    ("tests/node/lifecycle/",),
+    ("tests/process/",),
+)
+"""The slow tests, in the order in which they start. A test belongs to the first group that has its path.
+
+One worker runs a whole group, and so starts its shared quorum only once. All other tests follow, file by file.
+"""
+MODULE_MARK = re.compile(r"^pytestmark = \[?pytest\.mark\.(\w+)", re.MULTILINE)
+
+
+def _group_of(nodeid: str) -> int:
+    return next((number for number, paths in enumerate(GROUPS) if nodeid.startswith(paths)), len(GROUPS))
+
+
+class _ByGroup(LoadFileScheduling):
+    def _split_scope(self, nodeid: str) -> str:
+        group = _group_of(nodeid)
+        return str(group) if group < len(GROUPS) else super()._split_scope(nodeid)
+
+
+def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> LoadFileScheduling | None:
+    return _ByGroup(config, log) if config.option.dist == "loadfile" else None
+
+
+def pytest_ignore_collect(collection_path: Path) -> bool | None:
+    """Do not import a file whose tests all belong to another level."""
+    if not collection_path.match("test_*.py"):
+        return None
+    mark = MODULE_MARK.search(collection_path.read_text(encoding="utf-8"))
+    return True if mark and mark[1] in levels.HOW_TO_ENABLE else None
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, object, object]:
+    """Hide the modules and collected tests from the garbage collector, because they live until the end."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(
+    collector: pytest.Collector,
+) -> Generator[None, pytest.CollectReport, pytest.CollectReport]:
+    """Let each worker start at another file of a folder. In a new checkout, only one of them then compiles a file."""
+    report = yield
+    worker = getattr(collector.config, "workerinput", None)
+    if worker and isinstance(collector, pytest.Directory):
+        first = len(report.result) * int(worker["workerid"].removeprefix("gw")) // worker["workercount"]
+        report.result = report.result[first:] + report.result[:first]
+    return report
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Give all workers the same order, with the slow tests first."""
+    if hasattr(config, "workerinput"):
+        items.sort(key=lambda item: (_group_of(item.nodeid), item.path))
