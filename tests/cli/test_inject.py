@@ -98,7 +98,7 @@ def test_command_takes_the_authority(run_inject: Cli, tmp_path: Path) -> None:
     ("text", "what"),
     [
         ("a: [", "YAML"),
-        ("a: " + "[" * 5_000, "YAML"),
+        ("a: " + "[\n" * 5_000, "YAML"),
         ("a: !!int x", "!!int"),
         ("kind: List\nitems: 5\n", "List"),
         ("kind: Pod\nmetadata: 2.5\n", ("Pod", "$.metadata`")),

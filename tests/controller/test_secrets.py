@@ -94,7 +94,7 @@ async def test_secret_in_place_of_the_path_of_a_kubeconfig_is_not_shown(repeats:
 
 async def test_deeply_nested_kubeconfig_is_refused(tmp_path: Path) -> None:
     path = tmp_path / "kubeconfig"
-    path.write_text("[" * 5_000 + "]" * 5_000)
+    path.write_text("[\n" * 5_000 + "]" * 5_000)
     with pytest.raises(ConfigError, match="not a kubeconfig"):
         await load_configuration(str(path))
 

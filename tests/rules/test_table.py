@@ -2,6 +2,7 @@
 
 import ast
 import re
+from functools import cache
 from pathlib import Path
 
 from mutants.around import BESIDES
@@ -20,6 +21,7 @@ WITHOUT_A_LINE = {
 """Holes whose rule is no line of the code."""
 
 
+@cache
 def _tests_of(path: str) -> set[str]:
     tree = ast.parse((TESTS / path).read_text())
     functions = ast.FunctionDef | ast.AsyncFunctionDef

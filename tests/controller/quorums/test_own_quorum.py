@@ -97,7 +97,7 @@ def test_a_quorum_of_another_installation_is_left_alone() -> None:
     [
         ("kind: Service", "LeaderQuorum"),
         ("[", "YAML"),
-        ("[" * 5_000, "YAML"),
+        ("[\n" * 5_000, "YAML"),
         ("2020-99-99", "LeaderQuorum"),
         ("apiVersion: leaderlease.dev/v1alpha1\nkind: LeaderQuorum\nmetadata: {}\nspec: {}", "spec"),
         (None, os.strerror(errno.ENOENT)),
