@@ -9,6 +9,7 @@ the validity.
 import math
 from collections import deque
 from collections.abc import Iterator
+from functools import cache
 
 import pytest
 from msgspec import Struct
@@ -19,6 +20,14 @@ from leaderlease.sidecar.lease.state import Application, Phase, State, StepConte
 
 VALIDITY, GRACE = 2, 1
 STATES_MAX = 500_000
+ALWAYS_POSSIBLE = (
+    events.ResumeFailed(""),
+    events.TermLost(""),
+    events.StepDownRequested("", ""),
+    events.TerminationStarted(),
+    events.TimePassed(),
+    events.ExitStarted(False),
+)
 
 
 class Rules(Struct, frozen=True):
@@ -40,7 +49,7 @@ class Record(Struct, frozen=True):
     is_locked: bool
 
 
-class World(Struct, frozen=True):
+class World(Struct, frozen=True, cache_hash=True, gc=False):
     """One term. The time is always 0: when it passes, every deadline comes closer."""
 
     sidecar: State | None
@@ -67,26 +76,36 @@ class Violated(Exception):
 def _published(world: World, rules: Rules) -> float:
     if world.sidecar is None or world.sidecar.phase is not Phase.LEADING:
         return 0
-    limit = machine.limit_ms(world.sidecar, _context(world, None))
+    limit = machine.limit_ms(world.sidecar, _context_now(world))
     return world.validity if rules.is_permanent else min(world.validity, limit)
 
 
-def _context(world: World, event: object) -> StepContext:
-    is_valid = world.sidecar.is_renewing or isinstance(event, events.TermGranted)
+def _context(state: State, event: object, validity: float, file: float, limit: float) -> StepContext:
+    is_valid = state.is_renewing or isinstance(event, events.TermGranted)
     return StepContext(
         now_ms=0,
-        remaining_ms=world.validity if is_valid and not isinstance(event, events.TermLost) else 0,
-        is_in_file=world.file > 0,
+        remaining_ms=validity if is_valid and not isinstance(event, events.TermLost) else 0,
+        is_in_file=file > 0,
         latest_term=1,
         grace_ms=GRACE,
-        remaining_max_ms=world.limit,
+        remaining_max_ms=limit,
     )
+
+
+@cache
+def _step(state: State, event: object, validity: float, file: float, limit: float) -> machine.StepResult:
+    """The machine is pure, and many worlds differ only in what it cannot see."""
+    return machine.handle(state, event, _context(state, event, validity, file, limit))
+
+
+def _context_now(world: World) -> StepContext:
+    return _context(world.sidecar, None, world.validity, world.file, world.limit)
 
 
 def _carry_out(world: World, rules: Rules, effect: object) -> World:
     match effect:
         case effects.SaveRecord():
-            seen, horizon = world.sidecar.application, machine.horizon_ms(world.sidecar, _context(world, None))
+            seen, horizon = world.sidecar.application, machine.horizon_ms(world.sidecar, _context_now(world))
             return replace(world, record=Record(None, horizon, seen.is_listening, seen.is_locked))
         case effects.MarkRecord(work) if world.record is not None:
             return replace(world, record=replace(world.record, work=work))
@@ -104,10 +123,14 @@ def _carry_out(world: World, rules: Rules, effect: object) -> World:
 def _handle(world: World, rules: Rules, event: object) -> Iterator[World]:
     """Yield the world after the event, and after a kill before each of its effects."""
     before = world.sidecar
-    state, todo = machine.handle(before, event, _context(world, event))
-    world = replace(world, sidecar=state)
+    state, todo = _step(before, event, world.validity, world.file, world.limit)
+    if state != before:
+        world = replace(world, sidecar=state)
+    killed_in = None
     for effect in todo:
-        yield replace(world, sidecar=None)
+        if world is not killed_in:
+            killed_in = world
+            yield replace(world, sidecar=None)
         if isinstance(effect, effects.ReleaseTerm) and before.term is not None and not world.has_consented:
             if rules.is_permanent:
                 raise Violated("a permanent lock was released without its application")
@@ -158,16 +181,12 @@ def _happenings(world: World, rules: Rules) -> Iterator[tuple[World, object]]:
         yield replace(world, is_granted=True, validity=full), events.TermGranted(rules.term)
     if state.is_renewing and world.validity > 0:
         yield replace(world, validity=full), events.TermRenewed()
-    yield world, events.ResumeFailed("")
-    yield world, events.TermLost("")
-    yield world, events.StepDownRequested("", "")
+    for event in ALWAYS_POSSIBLE:
+        yield world, event
     yield world, events.HealthChanged(not state.application.is_healthy, "")
     # A port can close while the application works.
     yield world, events.PortChecked(not state.application.is_listening)
     yield world, events.LockChecked(world.has_lock)
-    yield world, events.TerminationStarted()
-    yield world, events.TimePassed()
-    yield world, events.ExitStarted(False)
     yield replace(world, is_alive=False, promised=0, has_consented=True), events.ExitStarted(True)
     if world.is_alive:
         yield replace(world, promised=0, has_consented=True), events.WorkEnded("")
@@ -222,6 +241,8 @@ def explore(rules: Rules, *, uses_lock: bool) -> int:
     sidecar = State(application=Application(is_lock_missing=rules.is_down_at_grant))
     first = World(sidecar, rules.limits[0], has_lock=uses_lock)
     paths, waiting, releases = {first: ""}, deque([first]), 0
+    reached: set[World] = set()
+    _step.cache_clear()  # A test may have changed the machine.
     while waiting:
         world = waiting.popleft()
         try:
@@ -229,6 +250,9 @@ def explore(rules: Rules, *, uses_lock: bool) -> int:
         except Violated as error:
             raise Violated(f"{paths[world]}{error}") from None
         for words, moved in moves:
+            if moved in reached:
+                continue
+            reached.add(moved)
             if (after := _read(moved, rules)) in paths:
                 continue
             paths[after] = f"{paths[world]}{words}, "

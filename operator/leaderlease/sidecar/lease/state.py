@@ -61,7 +61,7 @@ class Application(Struct, frozen=True, kw_only=True):
         return not (self.is_port_missing or self.is_lock_missing)
 
 
-class State(Struct, frozen=True, kw_only=True):
+class State(Struct, frozen=True, kw_only=True, cache_hash=True):
     """All that a sidecar knows about one lease.
 
     Attributes:
