@@ -167,4 +167,6 @@ def test_clocks_beyond_the_bound_are_noticed() -> None:
         plan.leases = [Lease("sim/l0", 500)]
         plan.rates = {host: (1.3,) * 3 if host.startswith("n") else (0.7,) * 3 for host in plan.hosts}
         violations.append(World(plan).run().violation)
-    assert any(violation.startswith("belief") for violation in violations), violations
+        if violations[-1].startswith("belief"):
+            break
+    assert violations[-1].startswith("belief"), violations
