@@ -1,1 +1,1 @@
-"""Work that can hang, such as writing a log or a file, done in threads so that no event loop waits for it."""
+"""Background threads that keep blocking work, such as writing logs or files, off the event loop."""

@@ -1,7 +1,7 @@
-"""A bounded queue of log lines, which a thread delivers.
+"""A bounded queue of log lines, drained by a background thread.
 
-Rule 1: when the queue is full, new lines are dropped and counted. A notice takes their place in the log.
-Rule 2: at its exit, a process waits for the queues for a bounded time.
+Rule 1: when the queue is full, new lines are dropped, and the number of dropped lines is logged instead.
+Rule 2: an exiting process waits a limited time for its queues to drain.
 """
 
 import atexit
@@ -14,11 +14,11 @@ from typing import Final
 from leaderlease.background.worker import Job, Worker
 
 LINES_MAX: Final = 1_000
-"""Lines that may wait in one queue."""
+"""The maximum number of lines in one queue."""
 LINE_CHARS_MAX: Final = 1_024
-"""A longer text counts as several lines, so a queue holds about 1 MiB."""
+"""Text longer than this counts as several lines, which limits a queue to about 1 MiB."""
 EXIT_TIMEOUT_S: Final = 2.0
-"""The time of rule 2, for all queues together."""
+"""How long an exiting process waits for all queues to drain, in total (rule 2)."""
 NOTICE: Final = "%d lines were dropped, because their reader did not keep up"
 DROPPED_HELP: Final = "Log lines that were dropped, because the log was not read or could not be written."
 
@@ -26,14 +26,14 @@ _all: list["Backlog"] = []
 
 
 class Backlog:
-    """The lines on their way to one destination, for the life of the process.
+    """A queue of log lines for one destination. The queue exists until the process exits.
 
     Args:
-        tell: Called in the thread with the number of lines that were dropped at this place.
-        linger_s: As for ``Worker``.
+        tell: Called in the worker thread to log how many lines were just dropped.
+        linger_s: How long the idle worker thread waits before exiting. If None, the thread never exits.
 
     Attributes:
-        dropped: All lines that were dropped so far.
+        dropped: The total number of dropped lines.
     """
 
     def __init__(self, name: str, tell: Callable[[int], None], linger_s: float | None) -> None:
@@ -48,10 +48,10 @@ class Backlog:
         self._counting = threading.RLock()
         self._weight = 0
         self._gap = 0
-        """Lines that were dropped since the queue became full. Until it has drained, all new ones are dropped."""
+        """The number of lines dropped since the queue filled up. New lines are dropped until the queue has drained."""
 
     def put(self, deliver: Job, chars: int, lines: int = 1) -> None:
-        """Queue the delivery of a text, and wait briefly for it."""
+        """Queue a job that writes log text, and wait briefly for it to run. Drop the job if the queue is full."""
         if self._process != os.getpid():
             self._reset()
         weight = 1 + chars // LINE_CHARS_MAX
@@ -84,7 +84,7 @@ class Backlog:
 
 
 def dropped_lines() -> int:
-    """Return how many lines this process has dropped."""
+    """Return the number of log lines that this process has dropped."""
     return sum(backlog.dropped for backlog in _all)
 
 

@@ -1,4 +1,4 @@
-"""SIGHUP does not end a service. It makes the service check its certificate files at once."""
+"""SIGHUP handling: instead of exiting, a service checks its certificate files immediately."""
 
 import asyncio
 import contextlib
@@ -10,13 +10,16 @@ _wakers: set[Callable[[], None]] = set()
 
 
 def catch_hangup() -> None:
-    """Catch SIGHUP for the rest of the process. Children still get its default handling."""
+    """Install a permanent SIGHUP handler. Child processes keep the default SIGHUP behavior."""
     signal.signal(signal.SIGHUP, _wake_all)
     signal.siginterrupt(signal.SIGHUP, False)
 
 
 async def repeat(check: Callable[[], Awaitable[object]], period_s: float) -> NoReturn:
-    """Await ``check`` after each period and after each SIGHUP, also one that comes during a check, until cancelled."""
+    """Run ``check`` every ``period_s`` seconds and on every SIGHUP, until cancelled.
+
+    If SIGHUP arrives while ``check`` is running, ``check`` runs again afterwards.
+    """
     loop = asyncio.get_running_loop()
     is_asked = asyncio.Event()
 

@@ -1,8 +1,8 @@
-"""Calls the application's log handlers in a thread, so that a handler that blocks cannot stop renewals.
+"""Calls the application's log handlers in a thread, so that a blocked handler cannot stop renewals.
 
-Rule 1: records keep their order, their fields and their context variables. A handler that is quick has the record when
-        the logging call returns.
-Rule 2: a message is one line, whatever text of a user it contains.
+Rule 1: records keep their order, fields and context variables. A fast handler receives the record before the
+        logging call returns.
+Rule 2: a message is always one line, even if it contains user-supplied text.
 """
 
 import contextvars
@@ -19,14 +19,14 @@ _backlog: Final = Backlog(
 
 
 def relay(*names: str) -> None:
-    """Pass the records of these loggers through the thread."""
+    """Route the records of these loggers through the logging thread."""
     for name in names:
-        # First, so that the application's filters run only in the thread.
+        # Insert this filter first, so that the application's filters run only in the thread.
         logging.getLogger(name).filters.insert(0, _divert)
 
 
 def log_later(log: Callable[[], object]) -> None:
-    """Call a function that logs in the thread, with the caller's context variables."""
+    """Call ``log`` in the logging thread, with the caller's context variables."""
     context = contextvars.copy_context()
     _backlog.put(lambda: context.run(log), 0)
 

@@ -1,6 +1,7 @@
-"""Standard error and standard output that never block: logs, warnings, tracebacks and ``print`` all go through them.
+"""Non-blocking replacements for standard error and standard output.
 
-The descriptors keep their flags. ``O_NONBLOCK`` would also apply to the other processes that share them.
+Logs, warnings, tracebacks and ``print`` all use these streams. ``O_NONBLOCK`` is not set on the file descriptors,
+because it would also affect other processes that share them.
 """
 
 import io
@@ -13,18 +14,18 @@ from leaderlease.background.backlog import NOTICE, Backlog
 
 
 class _Queued(io.RawIOBase):
-    """Writes to a descriptor in a thread.
+    """A stream that writes to a file descriptor from a background thread.
 
     Args:
-        is_log: Lines that cannot be written count as dropped. Otherwise the error is raised, at the latest by the next
-            write, and the notice about dropped lines goes to standard error.
+        is_log: If true, write errors are suppressed and the lines are counted as dropped. If false, a write error is
+            raised no later than the next write, and dropped lines are reported on standard error.
     """
 
     def __init__(self, descriptor: int, *, is_log: bool) -> None:
         self._descriptor = descriptor
         self._is_log = is_log
         self._error: OSError | None = None
-        # The thread stays, because the log matters most when no further thread can be started.
+        # Keep the thread alive, because the log matters most when no new thread can be started.
         self._backlog = Backlog("log", self._report_dropped, linger_s=None)
 
     def writable(self) -> bool:
@@ -64,13 +65,13 @@ class _Queued(io.RawIOBase):
 
 
 def queue_stderr() -> None:
-    """Make ``sys.stderr`` write through a queue. A stream that a program has put in its place is left alone."""
+    """Make ``sys.stderr`` write through a queue, unless the program has replaced the stream."""
     if sys.__stderr__ is not None and sys.stderr is sys.__stderr__:
         sys.stderr = _queue_stream(sys.stderr, is_log=True)
 
 
 def queue_stdout() -> None:
-    """The same for ``sys.stdout``."""
+    """Make ``sys.stdout`` write through a queue, unless the program has replaced the stream."""
     if sys.__stdout__ is not None and sys.stdout is sys.__stdout__:
         sys.stdout = _queue_stream(sys.stdout, is_log=False)
 

@@ -1,4 +1,4 @@
-"""Runs one call that can hang in a daemon thread, and passes results from threads to an event loop."""
+"""Helpers that run blocking calls in daemon threads and pass the results back to an event loop."""
 
 import asyncio
 import contextlib
@@ -12,12 +12,12 @@ Result = TypeVar("Result")
 
 
 def call_in_thread(work: Callable[[], Result], *, name: str, on_done: Callable[[Result | Exception], object]) -> None:
-    """Call a function in a new daemon thread. The caller bounds the number of such calls.
+    """Call ``work`` in a new daemon thread. The caller must limit the number of concurrent calls.
 
     Args:
-        name: The name of the thread.
-        on_done: Is called later on the running loop, with the result or the exception. It receives an ``OSError`` if
-            no thread can be started.
+        name: The thread name.
+        on_done: Called on the current event loop with the result or exception from ``work``, or with an ``OSError`` if
+            the thread cannot be started.
     """
     loop = asyncio.get_running_loop()
 

@@ -1,9 +1,10 @@
-"""A thread that runs jobs in order.
+"""A background thread that runs jobs in order.
 
-Rule 1: submitting a job never waits. A job that has not begun is replaced by a later one with the same key.
-Rule 2: a caller may wait briefly, so that a healthy pipe or disk keeps the order of events. All such waits of a process
-        share one allowance. After a wait has run out, nobody waits for that worker until it has caught up.
-Rule 3: the thread is a daemon, so a job that hangs does not keep the process alive.
+Rule 1: submitting a job never blocks. A new job replaces a pending job that has the same key.
+Rule 2: a caller may wait briefly for its job, which keeps events in order as long as the pipe or disk is responsive.
+        All such waits in a process share one time budget. After a wait times out, callers stop waiting for that worker
+        until its queue is empty.
+Rule 3: the thread is a daemon thread, so a hung job does not prevent the process from exiting.
 """
 
 import asyncio
@@ -24,26 +25,28 @@ from typing import Final, TypeVar
 from leaderlease.background.threads import call_on_loop
 
 BRIEF_S: Final = 0.1
-"""The allowance of rule 2: the longest wait."""
+"""The time budget for brief waits (rule 2), which is also the longest single wait."""
 BRIEF_SHARE: Final = 0.05
-"""The allowance refills at this rate, so waits take no larger share of the time."""
+"""The rate at which the wait budget refills, and so the largest fraction of time spent waiting."""
 LINGER_S: Final = 60.0
-"""How long an idle thread stays."""
+"""How long an idle thread waits for a job before it exits."""
 
 T = TypeVar("T")
 Job = Callable[[], object]
 
 
 def allowance_s(repaid_at_s: float, now_s: float) -> float:
-    """Return how long a caller may wait now, if the allowance is full again at ``repaid_at_s`` (rule 2)."""
+    """Return the seconds left in the wait budget, which will be fully refilled at ``repaid_at_s`` (rule 2)."""
     return max(0.0, BRIEF_S - max(0.0, repaid_at_s - now_s) * BRIEF_SHARE)
 
 
 class Worker:
-    """Runs jobs in a thread that starts with the first one. The caller bounds the number of keys and of other jobs.
+    """Runs jobs in a thread that is started on demand.
+
+    The queue is unbounded, so the caller must limit the number of distinct keys and of jobs without a key.
 
     Args:
-        linger_s: How long the thread stays without a job; None: until the process ends.
+        linger_s: How long the idle thread waits before exiting. If None, the thread runs until the process exits.
     """
 
     _repaid_at_s = -math.inf
@@ -58,10 +61,10 @@ class Worker:
         # The lock is reentrant: a signal handler or a finalizer can log while this thread holds it.
         self._changed = threading.Condition()
         self._jobs: OrderedDict[Hashable, tuple[int, Job]] = OrderedDict()
-        """Each job with its place in the order."""
+        """The pending jobs, each with its sequence number."""
         self._places = 0
         self._wakers: dict[Callable[[], None], int] = {}
-        """Each is called when the jobs up to a place have ended."""
+        """Callbacks, each called when all jobs up to its sequence number have finished."""
         self._thread: threading.Thread | None = None
         self._began_s: float | None = None
         self._is_behind = False
@@ -75,23 +78,23 @@ class Worker:
 
     @property
     def backlog(self) -> int:
-        """The number of jobs that have not ended."""
+        """The number of unfinished jobs."""
         with self._lock:
             return len(self._jobs) + (self._began_s is not None)
 
     @property
     def busy_s(self) -> float:
-        """For how long the present job has been running; 0 if there is none."""
+        """How long the current job has been running; 0 if there is none."""
         began_s = self._began_s
         return 0.0 if began_s is None else time.monotonic() - began_s
 
     @property
     def is_this_thread(self) -> bool:
-        """Whether a job of this worker is the caller."""
+        """Whether the caller is running in this worker's thread."""
         return threading.current_thread() is self._thread
 
     def submit(self, job: Job, key: Hashable = None) -> None:
-        """Run a job after those that were submitted before (rule 1)."""
+        """Queue a job without blocking. A pending job with the same ``key`` is replaced (rule 1)."""
         with self._lock:
             self._places += 1
             key = object() if key is None else key
@@ -106,7 +109,7 @@ class Worker:
                     self._thread = None
 
     def wait_briefly(self) -> None:
-        """Wait for all jobs, as far as rule 2 allows."""
+        """Wait for all jobs to finish, within the time budget for brief waits (rule 2)."""
         if not self.backlog or self._is_behind or self.is_this_thread:
             return
         began_s = time.monotonic()
@@ -115,12 +118,12 @@ class Worker:
         Worker._repaid_at_s = max(Worker._repaid_at_s, began_s) + min(time.monotonic() - began_s, BRIEF_S) / BRIEF_SHARE
 
     def join(self, timeout_s: float) -> bool:
-        """Block until all jobs have ended, and return whether they did in time."""
+        """Block until all jobs have finished. Return False on timeout."""
         with self._lock:
             return self._changed.wait_for(lambda: not self.backlog, timeout_s)
 
     async def catch_up(self, timeout_s: float = math.inf) -> bool:
-        """Wait for the jobs that were submitted so far, and return whether they have ended in time."""
+        """Wait for the jobs submitted so far to finish. Return False on timeout."""
         is_done = asyncio.Event()
         wake = partial(call_on_loop, asyncio.get_running_loop(), is_done.set)
         with self._lock:
@@ -137,7 +140,10 @@ class Worker:
         return is_done.is_set()
 
     async def call(self, job: Callable[[], T]) -> T:
-        """Run a job, and return its result or raise its exception. A cancellation withdraws it, unless it has begun."""
+        """Run a job in the worker thread, and return its result or raise its exception.
+
+        If the caller is cancelled before the job starts, the job is removed from the queue.
+        """
         loop = asyncio.get_running_loop()
         outcome: asyncio.Future[T] = loop.create_future()
 

@@ -1,4 +1,4 @@
-"""``leaderlease bench``: measures a quorum, and compares the figures with the aims."""
+"""``leaderlease bench``: measures a quorum and compares the results with the targets."""
 
 import json
 import os
@@ -30,14 +30,14 @@ Found = dict[str, list[Mapping[str, float]]]
 
 
 class Row(msgspec.Struct, frozen=True):
-    """One line of the table.
+    """One row of the benchmark results table.
 
     Attributes:
-        scenario: Name of the scenario.
-        field: Key in the scenario's result.
-        text: Label of the row.
-        aim: Target value; None if the number only explains another one.
-        is_at_least: The aim is a minimum, not a maximum.
+        scenario: The scenario name.
+        field: The key of this measurement in the scenario's result.
+        text: The row label.
+        aim: The target value, or None if the row is only informational.
+        is_at_least: Whether the target is a minimum rather than a maximum.
     """
 
     scenario: str
@@ -48,7 +48,7 @@ class Row(msgspec.Struct, frozen=True):
     is_at_least: bool = False
 
     def is_met(self, value: float) -> bool:
-        """Return whether this value reaches the aim."""
+        """Return whether this value meets the target."""
         return self.aim is None or (value >= self.aim if self.is_at_least else value <= self.aim)
 
 
@@ -161,7 +161,7 @@ def bench(
 
 
 def _run_on_new_quorum(name: str, sizes: Sizes) -> Mapping[str, float]:
-    """Run one scenario on a new quorum, so that leftovers of the previous scenario are not measured."""
+    """Run one scenario on a new quorum, so that state left by earlier scenarios does not affect the results."""
     with tempfile.TemporaryDirectory(prefix="leaderlease-bench-") as folder, LocalQuorum(Path(folder)) as quorum:
         return SCENARIOS[name](Bench(quorum.endpoints, quorum, sizes))
 

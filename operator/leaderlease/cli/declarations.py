@@ -1,4 +1,4 @@
-"""``leaderlease declarations``: lists the declarations, exports them, and applies an export (F9)."""
+"""``leaderlease declarations``: lists, exports and restores lease declarations (F9)."""
 
 import asyncio
 import sys
@@ -24,7 +24,7 @@ T = TypeVar("T")
 
 FILE_BYTES_MAX: Final = 64 << 20
 REQUESTS_MAX: Final = 32
-"""Declarations that are read or written at the same time."""
+"""The maximum number of declarations read or written concurrently."""
 COLUMNS: Final = ("NAME", "DURATION", "MODE", "IDENTITIES", "STATE")
 EXPORT: Final = "leaderlease declarations -o yaml"
 OUT_OF_DATE: Final = (
@@ -77,7 +77,11 @@ def _table_row(name: str, spec: Spec, is_carried: bool) -> tuple[str, ...]:
 
 
 async def _export(connection: Connection, client: "Client") -> tuple[dict[str, Spec], set[str]]:
-    """Return the declarations as a majority has them, and the names of those that were carried over."""
+    """Read all lease declarations from a majority of nodes.
+
+    Returns:
+        The declarations by lease name, and the names of the declarations that predate a disaster recovery.
+    """
 
     async def names_at(endpoint: str) -> list[str]:
         try:
@@ -115,10 +119,10 @@ async def _for_each(names: Sequence[str], request: Callable[[str], Awaitable[T]]
 
 
 def _read_export(file: Path) -> dict[str, Spec]:
-    """Return the declarations of an export. All are checked before the first is written.
+    """Read and validate an exported declarations file, so that errors are found before anything is applied.
 
     Raises:
-        ConfigError: Names the item and the field.
+        ConfigError: The file is invalid. The message identifies the invalid item and field.
     """
     from leaderlease.parsing.manifests import load
 

@@ -1,6 +1,6 @@
-"""``leaderlease dev``: a quorum to play with, in the foreground.
+"""``leaderlease dev``: runs a local development quorum in the foreground.
 
-Rule 1: however it ends, no node keeps running; without ``--data`` no file is left either.
+Rule 1: all nodes stop when the command exits, for any reason. Without ``--data``, their files are removed too.
 """
 
 import asyncio
@@ -32,12 +32,12 @@ from leaderlease.wire.session import Transition
 
 SIZE: Final = 3
 REPLACES: Final = ("--join", "--replace-damaged", "--auto-replace", "--replace-after", "2s")
-"""Node options with which a node soon rejoins after its directory was removed or damaged."""
+"""Node options that let a node rejoin quickly after its data directory was removed or damaged."""
 CONNECT_WAIT_S: Final = 5.0
 WATCH_PAUSE_S: Final = 1.0
-"""Pause before a watch that a node refused is begun again."""
+"""Delay before retrying a watch that a node rejected."""
 COLUMNS: Final = (("TIME", 12), ("LEASE", 24), ("WHAT", 11), ("TERM", 5), ("LEADER", 16))
-"""Columns of the transitions, with their widths in characters."""
+"""The column headings for the lease transition log, with their widths in characters."""
 
 
 @click.command()
@@ -97,11 +97,11 @@ def _directory(data: Path | None) -> Iterator[Path]:
 
 
 class Dev:
-    """One quorum, kept running and shown.
+    """Keeps a local quorum running and displays its state.
 
     Args:
         console: The console for human-readable output.
-        output: How transitions are printed; ``table`` prints them to ``console``.
+        output: The output format for lease transitions. If ``table``, they are printed to ``console``.
     """
 
     def __init__(self, quorum: LocalQuorum, console: Console, output: str) -> None:
@@ -111,10 +111,10 @@ class Dev:
         self._stream = Stream(output, COLUMNS)
 
     async def serve(self, *, is_kept: bool) -> None:
-        """Start the quorum, say how to use it, and keep it until cancelled.
+        """Start the quorum, print usage hints, and keep the nodes running until cancelled.
 
         Raises:
-            LeaderLeaseError: It cannot start.
+            LeaderLeaseError: The quorum failed to start.
         """
         for warning in size_warnings(len(self._quorum.nodes)):
             self._console.print(Text.assemble(("warning: ", "yellow"), warning))

@@ -1,4 +1,4 @@
-"""The live table of ``leaderlease dev``: every lease of the quorum, as its nodes see it now."""
+"""The live table in ``leaderlease dev``, which shows the current state of every lease."""
 
 import asyncio
 import contextlib
@@ -19,9 +19,9 @@ from leaderlease.parsing.values import printable_line
 from leaderlease.wire.session import LeaseInfo
 
 PERIOD_S: Final = 0.25
-"""How often the table is drawn, at most."""
+"""Minimum interval between redraws of the table."""
 LOAD_SHARE: Final = 10
-"""The pause between two readings is at least this many times as long as a reading, to limit the load."""
+"""To limit load on the nodes, the delay between polls is at least this many times the duration of the last poll."""
 ANSWER_TIMEOUT_S: Final = 1.0
 CONNECT_WAIT_S: Final = 5.0
 BAR_CELLS: Final = 12
@@ -31,19 +31,19 @@ PADDING: Final = 3
 SHARE_MIN: Final = 8
 """Widths in characters."""
 OTHER_LINES: Final = 12
-"""Lines of the terminal that are left for everything but leases."""
+"""Terminal lines reserved for output other than lease rows."""
 ROWS_MIN: Final = 5
 
 
 class Board:
-    """Draws until cancelled; what is printed to ``console`` meanwhile appears above."""
+    """Redraws the lease table until cancelled. Other output to ``console`` appears above the table."""
 
     def __init__(self, console: Console, quorum: LocalQuorum) -> None:
         self._console = console
         self._quorum = quorum
 
     async def run(self) -> None:
-        """Read every node's leases and draw them, again and again."""
+        """Poll every node for its leases and redraw the table, until cancelled."""
         async with contextlib.AsyncExitStack() as stack:
             clients = []
             for node in self._quorum.nodes:
@@ -67,7 +67,7 @@ class Board:
 
 
 async def _read(client: Client) -> list[LeaseInfo]:
-    """Return the leases that one node knows; empty if the node is unreachable."""
+    """Return the leases known to one node, or an empty list if the node is unreachable."""
     if not client.endpoint:
         return []
     try:
@@ -77,7 +77,7 @@ async def _read(client: Client) -> list[LeaseInfo]:
 
 
 def merge(views: Iterable[Sequence[LeaseInfo]]) -> list[LeaseInfo]:
-    """Merge the lists of several nodes: the newest state of each lease, with the candidates of all nodes. Pure."""
+    """Merge the lease lists from several nodes, keeping each lease's newest state and combining its candidates."""
     newest: dict[str, LeaseInfo] = {}
     candidates: dict[str, list[str]] = {}
     for info in (info for view in views for info in view):
@@ -111,7 +111,7 @@ def _node(node: LocalNode) -> Text:
 
 
 def table_of(leases: list[LeaseInfo], rows_max: int, width: int) -> Table:
-    """Draw leases. Names share the width that the other columns leave, so that no column is pushed out."""
+    """Build the lease table. The name columns share the remaining width, so that every column stays visible."""
     digits = max([TERM_DIGITS, *(len(str(info.term)) for info in leases[:rows_max])])
     share = max(SHARE_MIN, (width - digits - REMAINING_CELLS - 4 * PADDING) // 3)
     table = Table(box=None, pad_edge=False, header_style="bold", padding=(0, PADDING, 0, 0))

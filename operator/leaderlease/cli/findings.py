@@ -1,4 +1,7 @@
-"""What the answers of several nodes say together: a second quorum, lost disks, and the next era (F2, F4). Pure."""
+"""Pure functions that analyze node responses to detect split brain and lost disks.
+
+They also choose the era (the cluster's recovery count) for the next disaster recovery (F2, F4).
+"""
 
 from collections.abc import Iterable, Sequence
 from itertools import combinations
@@ -17,7 +20,7 @@ from leaderlease.wire.standing import NO_ERA, VOTING, Standing
 
 
 class _Voter(msgspec.Struct, frozen=True):
-    """A node that serves clients, with the disks of its epoch and, if it says so, of the previous one."""
+    """A voting node, with the member UUIDs in its current membership and, if reported, its previous membership."""
 
     endpoint: str
     status: NodeStatus
@@ -26,7 +29,7 @@ class _Voter(msgspec.Struct, frozen=True):
 
 
 def second_quorum(nodes: Sequence[Seen]) -> str:
-    """Return a report and the next step if these nodes do not all vote in one history; otherwise nothing."""
+    """Return a split-brain warning if the nodes belong to more than one quorum, or an empty string otherwise."""
     voters = [_voter(node, node.status) for node in nodes if node.status is not None]
     for voter in voters:
         latest = max(map(_mark, _nodes_of_any_era(voter.status.cluster, nodes)))
@@ -62,31 +65,34 @@ def _voter(node: Seen, status: NodeStatus) -> _Voter:
 def _are_rivals(earlier: _Voter, later: _Voter) -> bool:
     if earlier.status.epoch == later.status.epoch:
         return earlier.members != later.members
-    # A member that has missed changes has no majority any more, or it shares disks with the later epoch.
+    # A member that has only missed changes either has no majority or shares disks with the later epoch.
     return earlier.status.is_quorum_available and earlier.members.isdisjoint(later.members | later.before)
 
 
 def without_majority(nodes: Sequence[Seen]) -> str:
-    """Return the next step for a quorum whose voters are not a majority. Silent members may have their disks (F2)."""
+    """Return recovery advice for a quorum that has lost its voting majority.
+
+    An unreachable member is not assumed to have lost its disk (F2).
+    """
     standings = [node.standing for node in nodes if node.standing is not None]
     voters = [(one, one.configuration) for one in standings if one.state == VOTING and one.configuration is not None]
     if not voters:
         return ""
     voter, configuration = max(voters, key=lambda one: one[1].epoch)
     command = recover_command(voter.origin or configuration.cluster)
-    # A voter has also heard nodes that are not among the endpoints.
+    # A voter's report also covers nodes that are not among the endpoints.
     reports = (one.reason for one, _ in voters if one.reason.startswith(DISKS_LOST))
     lost = lost_majority(voter.origin, configuration, standings) or next(reports, "")
     return lost or f"If a majority of the disks is lost: `{command}`"
 
 
 def settings_warnings(standings: Iterable[Standing | None]) -> list[str]:
-    """Return the warnings of all nodes about the members' settings, each once."""
+    """Return the configuration warnings reported by the nodes, sorted and without duplicates."""
     return sorted({warning for standing in standings if standing is not None for warning in standing.warnings})
 
 
 def locks_warnings(nodes: Sequence[Seen]) -> list[str]:
-    """Return a warning for each era in which permanent locks wait for a confirmation (F8)."""
+    """Return a warning for each recovery whose permanent locks are blocked until ``confirm-locks`` is run (F8)."""
     eras = {node.status.era for node in nodes if node.status is not None and node.status.locks_wait}
     return [
         f"era {era} grants no permanent lock yet. When all holders from before the recovery have stopped, run "
@@ -96,14 +102,14 @@ def locks_warnings(nodes: Sequence[Seen]) -> list[str]:
 
 
 def next_era(cluster: str, nodes: Sequence[Seen]) -> int:
-    """Return the era above every mark of this cluster's nodes.
+    """Return the era number for a disaster recovery, which is one more than the highest era recorded by any node.
 
     Args:
-        cluster: The UUID of ``--cluster``, or that of the present era.
+        cluster: The UUID given as ``--cluster``, or the cluster's UUID in the current era.
 
     Raises:
         ConfigError: The nodes belong to another cluster.
-        ConnectionFailed: No node that knows an era answers. The text says how a person finds it.
+        ConnectionFailed: No reachable node reported an era. The message explains how to find the era manually.
     """
     relatives = _nodes_of_any_era(cluster, nodes)
     latest = max(map(_mark, relatives), default=NO_ERA)
@@ -123,13 +129,13 @@ def next_era(cluster: str, nodes: Sequence[Seen]) -> int:
 
 
 def _mark(node: Seen) -> int:
-    """Return the highest era that a node knows as founded. The era that it asks for proves nothing."""
+    """Return the highest era (recovery count) known to a node, ignoring eras that were requested but never started."""
     marks = (node.standing.mark, node.standing.listed) if node.standing is not None else ()
     return max((*marks, node.status.era if node.status is not None else NO_ERA))
 
 
 def _uuids(node: Seen) -> set[str]:
-    """Return the UUIDs under which a node knows its cluster: that of ``--cluster``, and those of eras."""
+    """Return every cluster UUID known to a node, including its ``--cluster`` value and UUIDs assigned by recoveries."""
     found = {node.status.cluster} if node.status is not None else set()
     if (standing := node.standing) is not None:
         if standing.origin:
@@ -140,7 +146,10 @@ def _uuids(node: Seen) -> set[str]:
 
 
 def _nodes_of_any_era(cluster: str, nodes: Sequence[Seen]) -> list[Seen]:
-    """Return the nodes of any era of the cluster that has this UUID in one of its eras."""
+    """Return the nodes that belong to a cluster, whether from before or after a disaster recovery.
+
+    Each recovery assigns a new cluster UUID, and ``cluster`` may be any of these UUIDs or the original.
+    """
     known = {cluster.lower()}
     # The first pass leads from the UUID of an era to that of --cluster, and the second from there to all eras.
     for _ in range(2):

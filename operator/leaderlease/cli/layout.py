@@ -1,8 +1,8 @@
-"""Fits a table into a terminal without dropping a column. Pure.
+"""Pure functions that fit a table to the terminal width without dropping any columns.
 
-First, the columns that may be shortened give up their width. If that is not enough, the table continues in further
-blocks, each of which repeats the column that names the row. Names are shortened last, in the middle, because the pods
-of a workload differ only in the end of their names.
+Shrinkable columns are narrowed first. If the table is still too wide, it is split into blocks, each of which repeats
+the key column. Names are truncated only as a last resort. They are truncated in the middle, because a workload's pod
+names differ only in their suffix.
 """
 
 from collections.abc import Sequence
@@ -11,23 +11,23 @@ from typing import Final
 from rich.cells import cell_len
 
 GAP: Final = 2
-"""Blanks between two columns."""
+"""The number of spaces between columns."""
 SHORTENED_MIN: Final = 9
-"""Minimum width of a shortened column: the first block of a uuid and an ellipsis."""
+"""The minimum width of a truncated column, which fits the first group of a UUID plus an ellipsis."""
 ELLIPSIS: Final = "…"
 
 
 def blocks(
     wanted: Sequence[int], width: int, *, shrinking: Sequence[int], key: int, together: int
 ) -> list[dict[int, int]]:
-    """Return the columns of each block, by index, with their widths.
+    """Split a table into blocks that fit the terminal, and return each block's column widths by column index.
 
     Args:
         wanted: The width of each column's longest cell.
-        width: The width of the terminal.
-        shrinking: The columns that are shortened first.
-        key: The column that names a row.
-        together: This many columns from the left stay in the first block.
+        width: The terminal width.
+        shrinking: The indexes of the columns to narrow first.
+        key: The index of the column that identifies a row.
+        together: The number of leading columns that must stay in the first block.
     """
     least = [min(full, SHORTENED_MIN) if column in shrinking else full for column, full in enumerate(wanted)]
     groups = [list(range(together))]
@@ -39,7 +39,7 @@ def blocks(
 
 
 def _fitted(widths: dict[int, int], width: int, shrinking: Sequence[int]) -> dict[int, int]:
-    """Narrow the widest column, one cell at a time, until the block fits or no column can be narrower."""
+    """Repeatedly narrow the widest column until the block fits or every column is at its minimum width."""
     while _total(list(widths.values())) > width:
         wide = [column for column, size in widths.items() if size > SHORTENED_MIN]
         if not wide:
@@ -53,12 +53,12 @@ def _total(widths: Sequence[int]) -> int:
 
 
 def shorten_end(text: str, width: int) -> str:
-    """Return the text, or its beginning and an ellipsis, in at most ``width`` cells."""
+    """Truncate text to ``width`` terminal cells, replacing the end with an ellipsis if necessary."""
     return text if cell_len(text) <= width else _beginning(text, width - 1) + ELLIPSIS
 
 
 def shorten_middle(text: str, width: int) -> str:
-    """Return the text, or its two ends around an ellipsis, in at most ``width`` cells."""
+    """Truncate text to ``width`` terminal cells, replacing the middle with an ellipsis if necessary."""
     if cell_len(text) <= width:
         return text
     end = _beginning(text[::-1], width // 2)[::-1]

@@ -1,6 +1,7 @@
-"""The options of every command that is a client of the nodes, ``leaderlease run`` included.
+"""Options shared by all commands that connect to nodes, including ``leaderlease run``.
 
-This module imports little: ``run`` forks its watchdog early, and the watchdog keeps everything imported by then.
+Keep this module's imports minimal. ``run`` forks a watchdog process at startup, and every module imported before the
+fork stays in the watchdog's memory.
 """
 
 from collections.abc import Callable
@@ -14,11 +15,11 @@ from leaderlease.errors import ConfigError
 from leaderlease.parsing.files import read_token, shown_path
 
 Tls = tuple[str | None, str | None, str]
-"""Paths of certificate, key and CA."""
+"""The paths to the certificate, private key and CA certificate files."""
 
 
 def client_options(command: Any) -> Any:
-    """Give a command ``endpoints``, ``tls_ca``, ``tls_cert``, ``tls_key`` and ``token_file``."""
+    """Add the options ``endpoints``, ``tls_ca``, ``tls_cert``, ``tls_key`` and ``token_file`` to a command."""
     for option in reversed(_options()):
         command = option(command)
     return command
@@ -66,10 +67,10 @@ def _options() -> list[Callable[[Any], Any]]:
 
 
 def tls_paths(cert: Path | None, key: Path | None, ca: Path | None) -> Tls | None:
-    """Return the ``tls`` argument of a client; None means plain TCP.
+    """Validate the TLS options and return the client's ``tls`` argument, or None for plain TCP.
 
     Raises:
-        ConfigError: A certificate or key without a CA, or a key without a certificate.
+        ConfigError: A certificate or key was given without a CA, or a key was given without a certificate.
     """
     if ca is None:
         if cert is not None or key is not None:
@@ -81,7 +82,7 @@ def tls_paths(cert: Path | None, key: Path | None, ca: Path | None) -> Tls | Non
 
 
 def token_of(path: Path | None) -> str | Callable[[], str]:
-    """Return the ``token`` argument of a client: none, or a function that reads the file for each connection.
+    """Return a function that rereads the token file for each connection, or an empty string if ``path`` is None.
 
     Raises:
         ConfigError: The file does not contain a token.

@@ -1,4 +1,4 @@
-"""The picture of a demo for the documentation: ``leaderlease demo --svg``."""
+"""Records the demo as an SVG image for the documentation: ``leaderlease demo --svg``."""
 
 import io
 import re
@@ -17,7 +17,7 @@ THEME: Final = TerminalTheme(
     [(125, 133, 144), (255, 150, 142), (126, 231, 135), (242, 204, 96), (140, 200, 255), (225, 190, 255),
      (120, 225, 235), (255, 255, 255)],
 )  # fmt: skip
-"""Colours of the recorded picture."""
+"""The colour theme for the SVG recording."""
 
 
 def console() -> Console:
@@ -28,7 +28,7 @@ def console() -> Console:
 
 
 def draw(recorded: Console) -> str:
-    """Draw what was printed. The picture loads no font from elsewhere: pages that embed it forbid that."""
+    """Export the recorded output as SVG, without external fonts, which the pages that embed the image would block."""
     style = re.sub(r"\n *@font-face \{\{.*?\n *\}\}", "", CONSOLE_SVG_FORMAT, flags=re.DOTALL)
     fonts = "'DejaVu Sans Mono', 'Cascadia Mono', Menlo, Consolas, monospace"
     style = style.replace("Fira Code, monospace", fonts).replace("font-family: arial", "font-family: sans-serif")

@@ -1,4 +1,4 @@
-"""Asks every endpoint what it knows, also nodes that wait or have stopped voting."""
+"""Queries the state of every endpoint, including nodes that are waiting or have stopped voting."""
 
 import asyncio
 import time
@@ -13,12 +13,12 @@ from leaderlease.wire.standing import Standing
 
 
 class Seen(msgspec.Struct, frozen=True):
-    """The answers of one endpoint.
+    """The results of querying one endpoint.
 
     Attributes:
-        status: Only from a node that serves clients.
-        standing: From any node that answers.
-        failure: Why there is no ``status``.
+        status: The node's full status. Available only if the node is serving clients.
+        standing: The node's lifecycle state, such as voting or waiting. Available from any node that responds.
+        failure: The error message if the status query failed.
     """
 
     endpoint: str
@@ -29,19 +29,19 @@ class Seen(msgspec.Struct, frozen=True):
 
     @property
     def reason(self) -> str:
-        """What is wrong with this node, in its own words if it has answered; empty if nothing is."""
+        """The problem reported by the node, falling back to the query error. Empty if there is neither."""
         return (self.standing.reason if self.standing is not None else "") or self.failure
 
 
 async def survey(connection: Connection) -> list[Seen]:
-    """Return the answers of all endpoints, in their order."""
+    """Query all endpoints concurrently, and return the results in endpoint order."""
     asked = asyncio.gather(*(_ask_status(connection, endpoint) for endpoint in connection.endpoints))
     answers, standings = await asyncio.gather(asked, ask_standings(connection, connection.timeout_s))
     return [msgspec.structs.replace(one, standing=standing) for one, standing in zip(answers, standings, strict=True)]
 
 
 async def ask_standings(connection: Connection, timeout_s: float) -> list[Standing | None]:
-    """Return the standing of each endpoint; None if it does not answer."""
+    """Return each node's lifecycle state, such as voting or waiting, with None for nodes that do not respond."""
 
     async def ask(endpoint: str) -> Standing | None:
         await connection.resolve([endpoint])

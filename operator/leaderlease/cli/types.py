@@ -1,6 +1,6 @@
 """Option types for click, based on ``leaderlease.parsing``.
 
-It imports little: ``run`` forks its watchdog before it imports the rest.
+Keep this module's imports minimal, because ``leaderlease run`` loads it before forking the watchdog process.
 """
 
 import contextlib
@@ -19,11 +19,14 @@ from leaderlease.parsing.values import parse_restriction, parse_switch, refuse
 
 
 class Parsed(click.ParamType):  # type: ignore[type-arg]  # generic since click 8.4 only
-    """An option type that a function parses. Errors name the flag, and the variable if the value came from one.
+    """An option type that delegates to a parser function.
+
+    Error messages include the flag, and the environment variable if the value came from the environment.
 
     Args:
-        name: The name of the type, for display.
-        read: Takes a value and its field; raises ``ConfigError``.
+        name: The type name shown in the help text.
+        read: The parser. It receives the value and a field name for error messages, and raises ``ConfigError`` if the
+            value is invalid.
     """
 
     def __init__(self, name: str, read: Callable[[Any, str], Any]) -> None:
@@ -31,35 +34,39 @@ class Parsed(click.ParamType):  # type: ignore[type-arg]  # generic since click 
         self._read = read
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
-        """Read a value."""
+        """Parse and validate the option's value."""
         return self._read(value, _field(param, ctx))
 
 
 class _Restriction(Parsed):
-    """A list in an option that can be repeated."""
+    """The type of a repeatable option whose value is a list."""
 
     def split_envvar_value(self, rv: str) -> list[str]:
-        """Keep the variable whole: click would split a blank one into no values, as if it were not set."""
+        """Return the environment variable's value unsplit. Otherwise click would treat a blank value as unset."""
         return [rv]
 
 
 class _SecuritySwitch(click.types.BoolParamType):
-    """A switch that turns a check on. A blank value is refused, where click would read it as false."""
+    """A boolean option type for security settings. It rejects a blank value, which click would treat as false."""
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
-        """Read a value."""
+        """Parse a boolean, rejecting blank values."""
         return parse_switch(value, _field(param, ctx))
 
 
 class _Seconds(float):
-    """A default that `--help` shows as people write it; programs that read the options get the number."""
+    """A float number of seconds that ``--help`` displays as a human-readable duration."""
 
     def __str__(self) -> str:
         return format_duration(round(self * 1_000))
 
 
 def option(*names: str, downward: str = "", **attributes: Any) -> Callable[[click.decorators.FC], click.decorators.FC]:
-    """Make an option that shows its default and its variables: LEADERLEASE_DATA for --data, then ``downward``."""
+    """Create an option whose help text shows its default and its environment variables.
+
+    The variable name is derived from the flag, for example LEADERLEASE_DATA for --data. ``downward`` is an optional
+    fallback variable, such as POD_NAME from the Kubernetes downward API.
+    """
     variable = "LEADERLEASE_" + names[0].partition("/")[0].removeprefix("--").replace("-", "_").upper()
     default = attributes.get("default")
     if isinstance(default, float):
@@ -74,19 +81,19 @@ def option(*names: str, downward: str = "", **attributes: Any) -> Callable[[clic
 
 
 def kubeconfig_options(command: Any) -> Any:
-    """Give a command ``kubeconfig`` and ``context``, which name the API server."""
+    """Add the ``kubeconfig`` and ``context`` options, which select the API server, to a command."""
     where = "Path of the kubeconfig.  [default: the pod's own credentials, otherwise ~/.kube/config]"
     command = option("--context", default="", help="Context in the kubeconfig.")(command)
     return option("--kubeconfig", default="", help=where)(command)
 
 
 def seconds(least_s: float, most_s: float = math.inf) -> Parsed:
-    """Return the type of a time limit, which a command gets in seconds."""
+    """Return an option type that parses a time limit into seconds."""
     return Parsed("time", lambda value, field: parse_seconds(value, field, least_s, most_s))
 
 
 def _term(value: Any, field: str) -> int:
-    """Accept every term that a request can carry: the nodes answer whether it is the current one."""
+    """Parse a term, accepting any positive integer that fits in a request. The nodes decide whether it is current."""
     with contextlib.suppress(ValueError):
         if 1 <= (term := int(value)) <= WIRE_INTEGER_MAX:
             return term
@@ -94,22 +101,25 @@ def _term(value: Any, field: str) -> int:
 
 
 def restriction(item: str) -> Parsed:
-    """Return the type of a list whose absence permits everything. A command gets a list for each use of the option."""
+    """Return an option type that parses each occurrence of an allowlist option into a list.
+
+    Omitting the option allows everything.
+    """
     return _Restriction("text", lambda value, field: parse_restriction(value, field, item))
 
 
 SECURITY_SWITCH = _SecuritySwitch()
 DURATION = Parsed("duration", lambda value, field: format_duration(parse_duration(value, field)))
-"""How long a lease lasts; a command gets it as a text."""
+"""The option type for a lease duration. The command receives it as a string."""
 LEASE = Parsed("lease", lambda value, field: parse_lease(value))
-"""A lease by its full name."""
+"""The option type for a full lease name."""
 TERM = Parsed("term", _term)
-"""A fencing token."""
+"""The option type for a lease term (fencing token)."""
 IDENTITY = Parsed("text", lambda value, field: value and plain_identity(value, field))
-"""The name of a holder; an empty one leaves the choice to the command."""
+"""The option type for a holder's name. If it is empty, the command chooses a default."""
 LOG_LEVEL = click.Choice(["debug", "info", "warning", "error"], case_sensitive=False)
 PULL_POLICY = click.Choice(["", "Always", "IfNotPresent", "Never"], case_sensitive=False)
-"""When Kubernetes pulls an image; empty leaves it to Kubernetes."""
+"""The option type for an image pull policy. If it is empty, Kubernetes chooses the policy."""
 
 
 def _field(param: click.Parameter | None, ctx: click.Context | None) -> str:

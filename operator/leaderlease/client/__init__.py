@@ -1,1 +1,1 @@
-"""The client: a pure session core, its asyncio adapter, and the SDK on top, async and blocking."""
+"""The client library: a sans-I/O session core, its asyncio transport, and the async and blocking SDKs."""

@@ -1,8 +1,9 @@
-"""Argument checks. An invalid argument raises ``ConfigError`` in the call itself, before anything is sent.
+"""Validation of SDK arguments. An invalid argument raises ``ConfigError`` before any request is sent.
 
-Rule 1: a value with one clear meaning is accepted in any type: a UUID or an enum as a text, any number as a time.
-Rule 2: an empty item is never dropped from a list, because an empty list can admit everybody.
-Rule 3: no error shows a token or keys.
+Rule 1: values of other types are converted when their meaning is unambiguous. For example, a UUID or an enum is
+        accepted as a string, and any numeric type is accepted as a duration.
+Rule 2: empty items are never removed from a list, because an empty allowlist can allow every client.
+Rule 3: error messages never include tokens or keys.
 """
 
 import contextlib
@@ -32,51 +33,54 @@ from leaderlease.paxos.lease import TERM_MAX
 
 UID_CHARS_MAX: Final = 64
 LEASE_CHARS_MAX: Final = 2 * NAME_CHARS_MAX + 1
-"""Length of a full name."""
+"""The maximum length of a ``namespace/name`` lease name."""
 ARGUMENT_CHARS_MAX: Final = 128 << 10
-"""Maximum length of a text for which nodes have no limit of their own. It fits into a frame in any alphabet."""
+"""The length limit for strings with no server-side limit. It ensures that even multibyte text fits in one frame."""
 KEYS_BYTES_MAX: Final = 256 << 10
 
 texts, nonce = parse_texts, parse_nonce
 
 
 def text(value: object, field: str) -> str:
-    """Return a text that nodes only compare, exactly as given."""
+    """Validate a string argument's type and length, and return the string without normalizing it."""
     return parse_text(_as_text(value), field, ARGUMENT_CHARS_MAX, is_plain=False)
 
 
 def line(value: object, field: str, most: int = ARGUMENT_CHARS_MAX) -> str:
-    """Return a text that people may read in a terminal, so without control characters."""
+    """Validate a string argument and return it without control characters, so that it is safe to display."""
     return parse_text(plain_line(text(value, field)), field, most)
 
 
 def lines(values: object, field: str) -> tuple[str, ...]:
-    """Return a list of such texts, including the empty ones (rule 2)."""
+    """Apply :func:`line` to each item of a list, keeping empty items (rule 2)."""
     return tuple(line(value, field) for value in parse_items(values, field))
 
 
 def client_name(value: object) -> str:
-    """Return the name under which nodes log a client, shortened if necessary; empty if there is none."""
+    """Validate the client name shown in node logs, truncating it if necessary. None becomes an empty string."""
     return line(value or "", "name")[:TEXT_CHARS_MAX]
 
 
 def identity(value: object, field: str = "identity") -> str:
-    """Return the name of a holder."""
+    """Validate and normalize a lease holder's name."""
     return plain_identity(_as_text(value), field)
 
 
 def identities(values: object) -> tuple[str, ...]:
-    """Return the names of permitted holders. Each item is one name, and an empty one is refused (rule 2)."""
+    """Validate and normalize a list of permitted holder names. An empty name is rejected (rule 2)."""
     return tuple(identity(value, "identities") for value in parse_items(values, "identities"))
 
 
 def successor(value: object) -> str:
-    """Return the name of the next holder, written as :func:`identity` does; empty if there is none."""
+    """Validate a successor's name and normalize it as in :func:`identity`. None becomes an empty string."""
     return "" if value is None else line(value, "successor")
 
 
 def token(value: object) -> str:
-    """Return a bearer token without the white space around it; empty for None (rule 3)."""
+    """Validate a bearer token and strip surrounding whitespace. None becomes an empty string.
+
+    Error messages never include the token (rule 3).
+    """
     found = "" if value is None else value
     if not isinstance(found, str) or len(found) > ARGUMENT_CHARS_MAX or not is_encodable(found):
         refuse_secret("token", value, f"None, or a string of at most {ARGUMENT_CHARS_MAX} characters of UTF-8")
@@ -84,19 +88,19 @@ def token(value: object) -> str:
 
 
 def choice(value: object, field: ChoiceField) -> str:
-    """Return one of the words that a field allows."""
+    """Check that ``value`` is one of the choices allowed for ``field``, and return that choice."""
     return parse_choice(_as_text(value), field.name, field.allowed)
 
 
 def lease_name(value: object) -> str:
-    """Return the name of a lease, ``namespace/name``."""
+    """Validate and return a lease name of the form ``namespace/name``."""
     name = parse_text(value, "lease name", LEASE_CHARS_MAX)
     parse_name(name)
     return name
 
 
 def integer(value: object, field: str, most: int = TERM_MAX, least: int = 0) -> int:
-    """Return a whole number."""
+    """Check that ``value`` is an integer from ``least`` to ``most``, and return it as an ``int``."""
     number = value.value if isinstance(value, Enum) else value
     # Beyond TERM_MAX, a float can be the rounded form of another number.
     if isinstance(number, float) and number.is_integer() and abs(number) <= TERM_MAX:
@@ -105,37 +109,40 @@ def integer(value: object, field: str, most: int = TERM_MAX, least: int = 0) -> 
 
 
 def term(value: object, field: str = "term") -> int:
-    """Return a term to compare with. One that no lease can have, such as -1, is simply not current."""
+    """Validate a term that will be compared with a lease's current term.
+
+    A term that can never be granted, such as -1, passes validation and simply does not match.
+    """
     return integer(value, field, most=WIRE_INTEGER_MAX, least=WIRE_INTEGER_MIN)
 
 
 def duration(value: object) -> int | None:
-    """Return the duration of a lease in milliseconds; None for a permanent lock."""
+    """Parse a lease duration into milliseconds. Return None for a permanent lock."""
     return parse_duration(_as_number(value))
 
 
 def span(value: object, field: TimeField) -> int:
-    """Return a time in milliseconds that is 0, or lies within the bounds."""
+    """Parse a duration into milliseconds, and check that it is either 0 or within the range allowed for ``field``."""
     return field.parse(_as_number(value), field.name)
 
 
 def seconds(value: object, field: str = "timeout") -> float:
-    """Return a number of seconds. Infinity means no limit, and a negative number means no wait."""
+    """Parse a timeout into seconds. Infinity means wait indefinitely, and a negative value means do not wait."""
     return parse_seconds(_as_number(value), field, least_s=-math.inf, most_s=math.inf)
 
 
 def limit(value: object) -> float:
-    """Return a timeout in seconds; infinity for None."""
+    """Parse a timeout into seconds, treating None as infinity."""
     return math.inf if value is None else seconds(value)
 
 
 def patience(value: object, field: str = "timeout") -> float | None:
-    """Return a timeout in seconds, or None. Each caller defines what None means."""
+    """Parse an optional timeout into seconds. None is returned unchanged for the caller to interpret."""
     return None if value is None else seconds(value, field)
 
 
 def keys(value: object) -> bytes:
-    """Return a key set (rule 3)."""
+    """Validate a JSON Web Key Set without showing it in errors (rule 3)."""
     if not isinstance(value, bytes | bytearray | memoryview) or len(value) > KEYS_BYTES_MAX:
         refuse_secret("jwks", value, f"at most {KEYS_BYTES_MAX} bytes")
     return bytes(value)
@@ -149,7 +156,7 @@ def functions(**values: object) -> None:
 
 
 def _as_text(value: object) -> object:
-    """Return the string for an object that messages carry as one, such as a UUID; else the value (rule 1)."""
+    """Convert an object that serializes as a string, such as a UUID. Return other values unchanged (rule 1)."""
     if not isinstance(value, str | bytes | bytearray | memoryview):
         with contextlib.suppress(TypeError, ValueError, RecursionError):
             if isinstance(found := msgspec.to_builtins(value), str):
@@ -158,7 +165,7 @@ def _as_text(value: object) -> object:
 
 
 def _as_number(value: object) -> object:
-    """Return the float for a number of another type, such as a bool or a Fraction; else the value (rule 1)."""
+    """Convert a number such as a bool or a Fraction to float. Return other values unchanged (rule 1)."""
     if type(value) not in (int, float, str) and isinstance(value, SupportsFloat):
         with contextlib.suppress(TypeError, ValueError, OverflowError):
             return float(value)

@@ -1,4 +1,4 @@
-"""Finds out whether a lease that was released for another process is free, or still has to expire (S7)."""
+"""Determines whether a lease released on behalf of another process is already free or must first expire (S7)."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -10,10 +10,10 @@ from leaderlease.wire.session import LeaseInfo
 
 
 class Expiry(NamedTuple):
-    """A lease that is no longer renewed, and stays held until it expires.
+    """A lease that is no longer being renewed but remains held until it expires.
 
     Attributes:
-        remaining_ms: None if no majority has answered the read.
+        remaining_ms: The time until expiry, or None if the lease could not be read from a majority.
     """
 
     name: str
@@ -30,12 +30,12 @@ class Expiry(NamedTuple):
 async def read_expiry(
     read: Callable[[str], Awaitable[LeaseInfo | None]], name: str, term: int, timeout_s: float
 ) -> Expiry | None:
-    """Return the expiry of a term whose release a node has confirmed; None if the term has already ended.
+    """Look up when a lease will expire after a confirmed release. Return None if ``term`` is already over.
 
-    A failed read raises nothing, because the release has taken effect.
+    Read errors are suppressed, because the release itself has succeeded.
 
     Args:
-        read: Reads a lease from a majority.
+        read: A function that reads a lease from a majority of nodes.
     """
     try:
         async with asyncio.timeout(timeout_s):

@@ -1,4 +1,4 @@
-"""The block whose body runs while a lease is held: ``async with client.lead(...)``."""
+"""The async context manager returned by ``client.lead``, which holds a lease while its body runs."""
 
 import asyncio
 import logging
@@ -19,12 +19,13 @@ logger = logging.getLogger("leaderlease.lease")
 
 
 class Lead:
-    """``async with`` block whose body runs while the lease is held; see :meth:`Client.lead`.
+    """An async context manager that holds a lease while its body runs. See :meth:`Client.lead`.
 
-    The block can be entered repeatedly, also by several tasks. Each entry acquires and monitors its own lease.
+    An instance can be reused and shared between tasks. Each ``async with`` statement acquires and monitors its own
+    lease.
 
     Args:
-        acquire: Waits until the lease is granted.
+        acquire: A coroutine function that waits until the lease is granted.
     """
 
     def __init__(self, acquire: Callable[[], Awaitable[Lease]]) -> None:
@@ -53,12 +54,12 @@ class Lead:
 
 
 class _Block:
-    """One use of a :class:`Lead`: a lease, and the task that is cancelled when it ends.
+    """The state of one active :class:`Lead` block, consisting of the lease and the task to cancel if it is lost.
 
-    That task is the one that entered the block. If it finishes inside the block, as with ``asyncio.wait_for`` in Python
-    3.11, the task that called ``client.lead`` takes its place. Without such a task nothing can stop the work, so the
-    lease is reported as lost. The client still renews it until the block exits, so that no other holder runs
-    concurrently.
+    Normally the task that entered the block is cancelled. If that task finishes without exiting the block, as happens
+    with ``asyncio.wait_for`` in Python 3.11, the task that called ``client.lead`` is used instead. If neither task is
+    running, the work cannot be cancelled, so the lease is reported as lost. The client still renews the lease until the
+    block exits, so that no other holder runs concurrently.
     """
 
     def __init__(
@@ -82,7 +83,7 @@ class _Block:
         worker.remove_done_callback(self._worker_ended)
         is_ours = False
         if self._is_cancelled:
-            # As asyncio.timeout does it: only our own cancellation turns into another exception.
+            # As in asyncio.timeout, only our own cancellation is converted into another exception.
             is_last = worker.uncancel() <= self._cancelling
             is_ours = is_last and kind is asyncio.CancelledError and worker is asyncio.current_task()
         is_lost = lease.lost.is_set()

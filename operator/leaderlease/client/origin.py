@@ -1,4 +1,4 @@
-"""The process and event loop that entered a client. Only they renew its leases, so only they may use them."""
+"""Restricts a client to the process and event loop that opened it, because its leases are renewed only there."""
 
 import asyncio
 import os
@@ -20,14 +20,14 @@ def elsewhere(process: int) -> str:
 
 
 class Origin:
-    """The process and the event loop that entered a client."""
+    """The process and event loop in which a client was opened."""
 
     def __init__(self) -> None:
         self.process = os.getpid()
         self._loop = asyncio.get_running_loop()
 
     def check(self) -> None:
-        """Check that the caller runs in the process and event loop that entered the client.
+        """Check that the caller runs in the process and event loop that opened the client.
 
         Raises:
             ConnectionFailed: The caller is in another process, as after a fork, or in another event loop.

@@ -1,1 +1,1 @@
-"""The Kubernetes operator: declares leases to the quorum, and mirrors what the quorum decided."""
+"""The Kubernetes operator, which declares leases to the quorum and mirrors election results to Kubernetes objects."""

@@ -1,4 +1,4 @@
-"""The actions of a plan. They are values: ``apply`` does the I/O."""
+"""The actions that make up a reconciliation plan. Actions are plain data, and are executed by the ``apply`` module."""
 
 from typing import Any, Final
 
@@ -18,7 +18,7 @@ class Declare(msgspec.Struct, frozen=True):
 
 
 class Withdraw(msgspec.Struct, frozen=True):
-    """Withdraw a declaration."""
+    """Remove a lease's declaration from its quorum."""
 
     quorum: str
     name: str
@@ -32,7 +32,10 @@ class Apply(msgspec.Struct, frozen=True):
 
 
 class Merge(msgspec.Struct, frozen=True):
-    """Merge a patch into an existing object. It replaces whole lists, while ``Apply`` keeps others' entries."""
+    """Apply a merge patch to an existing object.
+
+    A merge patch replaces lists entirely, whereas ``Apply`` preserves entries owned by other field managers.
+    """
 
     kind: Kind
     namespace: str
@@ -41,7 +44,7 @@ class Merge(msgspec.Struct, frozen=True):
 
 
 class Delete(msgspec.Struct, frozen=True):
-    """Delete an object, if it is still the one with this uid."""
+    """Delete an object, provided that its UID still matches ``uid``."""
 
     kind: Kind
     namespace: str
@@ -50,10 +53,10 @@ class Delete(msgspec.Struct, frozen=True):
 
 
 class Evict(msgspec.Struct, frozen=True):
-    """Delete a pod, so that its StatefulSet recreates it, if it is still the one with this uid.
+    """Evict a pod so that its controller recreates it, provided that its UID still matches ``uid``.
 
     Attributes:
-        is_free: Delete the pod directly, without regard to its disruption budget.
+        is_free: If True, delete the pod directly, bypassing its PodDisruptionBudget.
     """
 
     namespace: str
@@ -63,7 +66,7 @@ class Evict(msgspec.Struct, frozen=True):
 
 
 class Scale(msgspec.Struct, frozen=True):
-    """Set the replicas of a StatefulSet."""
+    """Set a StatefulSet's replica count."""
 
     namespace: str
     name: str
@@ -71,7 +74,7 @@ class Scale(msgspec.Struct, frozen=True):
 
 
 class ChangeMembers(msgspec.Struct, frozen=True):
-    """Add and remove members of a quorum, by uuid. A repeated request continues the same change."""
+    """Add and remove quorum members by UUID. Repeating the request resumes the change that is in progress."""
 
     quorum: str
     add: tuple[str, ...]
@@ -79,20 +82,20 @@ class ChangeMembers(msgspec.Struct, frozen=True):
 
 
 class Compact(msgspec.Struct, frozen=True):
-    """Drop the vacant leases of a quorum."""
+    """Compact a quorum's storage by removing leases that have no holder."""
 
     quorum: str
 
 
 class Label(msgspec.Struct, frozen=True):
-    """Set a pod's role label; None removes it."""
+    """Set a pod's role label, or remove the label if ``role`` is None."""
 
     pod: Pod
     role: str | None
 
 
 class Annotate(msgspec.Struct, frozen=True):
-    """Set an annotation of a pod."""
+    """Set an annotation on a pod."""
 
     pod: Pod
     name: str
@@ -100,17 +103,17 @@ class Annotate(msgspec.Struct, frozen=True):
 
 
 class Post(msgspec.Struct, frozen=True):
-    """Create an Event, unless it exists: its name identifies the change that it reports."""
+    """Create a Kubernetes Event unless it already exists. The Event's name uniquely identifies the reported change."""
 
     body: Json
 
 
 class PatchStatus(msgspec.Struct, frozen=True):
-    """Apply a status.
+    """Write an object's status with server-side apply.
 
     Attributes:
-        version: The resourceVersion that the object must have; empty for any. It is needed because the API server does
-            not compare the uid when it applies a status.
+        version: The resourceVersion that the object must have, or an empty string to skip the check. This precondition
+            is needed because the API server does not check the UID when it applies a status.
     """
 
     kind: Kind
@@ -126,20 +129,20 @@ Action = QuorumAction | Apply | Merge | Delete | Evict | Scale | Label | Annotat
 
 
 SHARED_LISTS: Final = ("metadata.ownerReferences", "spec.ports")
-"""Lists to which others may add entries."""
+"""Paths of list fields to which other writers may add entries."""
 
 
 def covers(observed: Any, wanted: Any) -> bool:
-    """Return whether an object already has the wanted fields. Fields that the server or others added are ignored."""
+    """Return whether ``observed`` matches every field in ``wanted``. Extra fields in ``observed`` are ignored."""
     return difference(observed, wanted) is None
 
 
 def difference(observed: Any, wanted: Any, path: str = "") -> str | None:
-    """Return the path of the first wanted field that an object lacks; None if it has all.
+    """Return the path of the first field in ``wanted`` that ``observed`` does not match, or None if all fields match.
 
-    Maps may have extra entries, and lists other than ``SHARED_LISTS`` may not. An empty list equals a missing one,
-    because the server returns it as null or omits it. An empty map does not, because the presence of some fields has a
-    meaning.
+    Observed maps may have extra entries. Observed lists may not, unless they are in ``SHARED_LISTS``. An empty list
+    matches a missing list, because the API server omits empty lists or returns them as null. An empty map does not
+    match a missing map, because the mere presence of some fields is significant.
     """
     if isinstance(wanted, dict) and isinstance(observed, dict):
         paths = (difference(observed.get(key), value, f"{path}.{key}".lstrip(".")) for key, value in wanted.items())
@@ -155,7 +158,7 @@ def difference(observed: Any, wanted: Any, path: str = "") -> str | None:
 
 
 def changed_field(action: Action, answer: Json | None) -> str | None:
-    """Return a field that the API server has stored differently than it was written."""
+    """Return a field whose value, as stored by the API server, differs from the value written."""
     match action:
         case Apply(kind, body) if answer is not None:
             wanted = {**body, "metadata": without(body["metadata"], "resourceVersion")}
@@ -174,5 +177,5 @@ def changed_field(action: Action, answer: Json | None) -> str | None:
 
 
 def without(fields: Json, name: str) -> Json:
-    """Return a map without one of its keys."""
+    """Return a copy of ``fields`` without the key ``name``."""
     return {key: value for key, value in fields.items() if key != name}

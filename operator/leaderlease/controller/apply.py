@@ -1,10 +1,10 @@
-"""Sends the writes of plans to the API server and to quorums.
+"""Sends planned writes to the API server and to quorums.
 
-Rule 1: before each write, the replica checks that it may still write.
-Rule 2: the answer to a write goes into the cache, so the next plan sees it before the watch reports it.
-Rule 3: while no replica can lead, actions that need a leader are skipped, and the others still run.
-Rule 4: a deleted object needs no write, nor does a new object with its name. Every other refusal is raised, so that the
-        write is repeated, also after a conflict with another writer.
+Rule 1: before each write, the operator replica checks that it is still allowed to write.
+Rule 2: the response to a write is cached, so that the next reconcile sees the change even before the watch reports it.
+Rule 3: while no replica can become the leader, only actions that do not require leadership are executed.
+Rule 4: a write is dropped if its object has been deleted, or recreated under the same name. All other errors, including
+        conflicts, are raised so that the write is retried.
 """
 
 import logging
@@ -50,7 +50,7 @@ from leaderlease.controller.link.quorum_link import QuorumLink
 from leaderlease.errors import LeaderLeaseError
 
 CHANGE_WAIT_S: Final = 60.0
-"""How long the operator waits for a change of members. The nodes continue it after that."""
+"""How long the operator waits for a membership change. The nodes continue the change after this timeout."""
 
 logger = logging.getLogger("leaderlease.operator.apply")
 
@@ -60,10 +60,10 @@ class NotLeading(LeaderLeaseError):
 
 
 def is_report(action: Action) -> bool:
-    """Return whether an action may be carried out while nobody can lead.
+    """Return whether an action is allowed while no operator replica can become the leader.
 
-    Such an action reports that the leader is unknown, starts a node that does not run and that the quorum may need,
-    or gives the nodes what they need for that.
+    Such an action reports that the leader is unknown, starts a stopped node that the quorum may need, or provides the
+    configuration that nodes need to start.
     """
     if isinstance(action, Apply | Merge):
         return action.kind in (CONFIG_MAP, LEADER_QUORUM)
@@ -73,15 +73,15 @@ def is_report(action: Action) -> bool:
 
 
 class Applier:
-    """Applies actions.
+    """Executes planned actions against the API server and the quorums.
 
     Args:
-        api: The API server.
-        cache: Gets the answers.
-        link: Finds a quorum by its name.
-        may_write: This replica leads.
-        can_write_status: This replica may report that nobody can lead.
-        instance: Name of this replica, in Events.
+        api: The API server client.
+        cache: The cache that is updated with the API server's responses.
+        link: Returns the connection to the quorum with the given name.
+        may_write: Returns whether this operator replica is the leader.
+        can_write_status: Returns whether this replica may report status because no replica can become the leader.
+        instance: The name of this replica, used as ``reportingInstance`` in Events.
     """
 
     def __init__(
@@ -101,10 +101,10 @@ class Applier:
         self._instance = instance
 
     def permits(self, action: Action) -> bool:
-        """Return whether this replica may carry out an action now (rules 1 and 3).
+        """Return whether this operator replica is currently allowed to execute ``action`` (rules 1 and 3).
 
         Raises:
-            NotLeading: Another replica writes.
+            NotLeading: Another replica is active.
         """
         if self._may_write():
             return True
@@ -129,10 +129,10 @@ class Applier:
                 await link.quorum.compact(timeout=CHANGE_WAIT_S)
 
     async def carry_out(self, action: Action) -> Json | None:
-        """Carry out an action that :meth:`permits` allows. Return the written object, as it was stored.
+        """Execute an action that :meth:`permits` allows. Return the object as stored by the API server, if any.
 
         Raises:
-            ApiError: The API server refused, or did not answer.
+            ApiError: The API server rejected the request or did not respond.
             LeaderLeaseError: The quorum did not accept the request.
         """
         match action:
@@ -165,7 +165,7 @@ class Applier:
         return None
 
     def _store(self, kind: Kind, answer: Json) -> Json:
-        # No watch would report the deletion of a child whose label a policy has removed.
+        # Do not cache a child whose label a policy has removed, because no watch would report its deletion.
         if kind in WATCHED and (kind not in CHILDREN or LABEL_LEASE in (answer["metadata"].get("labels") or {})):
             self._cache.put(kind, answer)
         return answer
@@ -206,11 +206,14 @@ class Applier:
             return None
 
     async def _apply_status(self, action: PatchStatus, body: Json) -> Json:
-        """Apply a status, and patch it if fields remain that another manager shares, such as a restore tool."""
+        """Write a status with server-side apply, then remove any leftover fields with a merge patch.
+
+        Fields are left over when another field manager, such as a restore tool, also owns them.
+        """
         try:
             found = await self._api.apply(action.kind, body, "status")
         except ApiError as error:
-            # Together with such fields, the status may be invalid.
+            # The leftover fields may make the merged status invalid.
             cached = self._cache.get(action.kind, action.namespace, action.name)
             if error.status != INVALID or cached is None or cached["metadata"]["resourceVersion"] != action.version:
                 raise
@@ -222,7 +225,7 @@ class Applier:
         return await self._api.merge(action.kind, action.namespace, f"{action.name}/status", patch)
 
     async def _is_gone(self, error: ApiError, kind: Kind, namespace: str, name: str, uid: str) -> bool:
-        """Return whether a refusal means that the object with this uid is not there any more (rule 4)."""
+        """Return whether an API error means that the object with this uid no longer exists (rule 4)."""
         # A patch with the wrong uid fails as invalid, not as a conflict. The operator cannot get a single LeaderQuorum,
         # because its role omits that rarely needed permission.
         if error.status not in (CONFLICT, INVALID) or kind is LEADER_QUORUM:

@@ -1,10 +1,10 @@
-"""What the operator remembers of its attempts at one write, and when it tries again. Pure.
+"""Tracks the operator's write attempts and decides when to retry. Performs no I/O.
 
-Rule 1: a write that failed is tried again after a pause, which doubles with each failure. A write with other content
-        does not wait: a new leader must not pay for the refusals of the old one.
-Rule 2: a write that is needed again and again is undone by somebody. It counts as failed, so that the two do not fight
-        at full speed.
-Rule 3: a conflict only means that our copy was stale. It is reported if it keeps happening.
+Rule 1: a failed write is retried with exponential backoff. A write with different content skips the backoff, so that
+        earlier failures do not delay the updates for a new leader.
+Rule 2: if the same write is needed repeatedly, another writer is reverting it. The write is then treated as failed, so
+        that the two writers do not overwrite each other in a tight loop.
+Rule 3: a conflict only means that the cached object was stale. Conflicts are reported only if they keep recurring.
 """
 
 from typing import Final
@@ -34,15 +34,15 @@ from leaderlease.controller.kube.resource import EVENT, LEADER_QUORUM, POD
 
 PAUSE_FIRST_S: Final = 0.25
 PAUSE_MAX_S: Final = 15.0
-"""Bounds of the pause of rule 1."""
+"""Bounds of the backoff after a failed write (rule 1)."""
 REPEATS_MAX: Final = 3
-"""How often the same write, or the same conflict, may occur before it counts as failed."""
+"""How many times a write may be repeated, or may conflict, before it is treated as failed."""
 CALM_S: Final = 15.0
-"""A write that has stayed for this long is forgotten."""
+"""How long a successful write must stay in effect before its attempt history is discarded."""
 DECLARATION: Final = "declaration"
-"""Stands for the kind of what a quorum stores about a lease."""
+"""The pseudo-kind for a lease declaration stored in a quorum."""
 READ: Final = "Read"
-"""The verb of a read that a write depends on."""
+"""The ``Target.verb`` value for a read that must succeed before a write."""
 
 REFUSED: Final = "Refused"
 CHANGED: Final = "ChangedByPolicy"
@@ -51,10 +51,10 @@ NO_ANSWER: Final = "NoAnswer"
 
 
 class Target(msgspec.Struct, frozen=True):
-    """What an action writes.
+    """Identifies an operation and the object that it modifies.
 
     Attributes:
-        verb: The class of the action.
+        verb: The action's class name.
     """
 
     verb: str
@@ -64,11 +64,11 @@ class Target(msgspec.Struct, frozen=True):
 
 
 class Failure(msgspec.Struct, frozen=True):
-    """A write that has not succeeded.
+    """A failed write.
 
     Attributes:
-        reason: One word, for programs.
-        message: What the API server or the quorum answered.
+        reason: A machine-readable, one-word reason.
+        message: The error message from the API server or the quorum.
     """
 
     target: Target
@@ -77,15 +77,15 @@ class Failure(msgspec.Struct, frozen=True):
 
 
 class Attempts(msgspec.Struct, frozen=True):
-    """The latest attempts at one target. Times are monotonic seconds.
+    """The recent history of attempts to write one object. Times are in seconds on the monotonic clock.
 
     Attributes:
-        action: What was tried last.
-        at_s: When that attempt ended.
-        due_s: When the same may be tried again.
-        failed: Consecutive failures.
-        written: Consecutive successes with the same content.
-        reason: Of the failure; empty if there is none to report.
+        action: The most recently attempted action.
+        at_s: When the last attempt finished.
+        due_s: The earliest time at which the same action may be retried.
+        failed: The number of consecutive failures.
+        written: The number of consecutive successful writes with the same content.
+        reason: The failure reason, or an empty string if there is no failure to report.
     """
 
     action: Action
@@ -98,7 +98,7 @@ class Attempts(msgspec.Struct, frozen=True):
 
 
 def target_of(action: Action) -> Target:
-    """Return what an action writes."""
+    """Return the ``Target`` that identifies the action's type and the object that it modifies."""
     verb = type(action).__name__
     match action:
         case Declare() | Withdraw():
@@ -119,13 +119,13 @@ def target_of(action: Action) -> Target:
 
 
 def _content(action: Action) -> object:
-    """Return what an action wants, without the versions and times that differ between two plans."""
+    """Return the desired content of an action, without the versions and timestamps that vary between plans."""
     match action:
         case Apply() | Merge():
             return {**action.body, "metadata": without(action.body.get("metadata") or {}, "resourceVersion")}
         case PatchStatus():
             conditions = [without(one, "lastTransitionTime") for one in action.status.get("conditions") or ()]
-            # The count of transitions is computed from the stored status, so it moves if somebody changes that.
+            # The transition count derives from the stored status, so it changes if another writer edits the status.
             return action.uid, {**without(action.status, "transitions"), "conditions": conditions}
         case Label():
             return action.pod.uid, action.role
@@ -138,7 +138,7 @@ def _content(action: Action) -> object:
 
 
 def is_due(known: Attempts | None, action: Action, now_s: float) -> bool:
-    """Return whether an action may be carried out now (rule 1)."""
+    """Return whether ``action`` may be attempted now, given the previous attempts in ``known`` (rule 1)."""
     if known is None or _content(known.action) != _content(action):
         return True
     # The Event exists, or the plan has not seen the written version of the pod yet.
@@ -147,8 +147,8 @@ def is_due(known: Attempts | None, action: Action, now_s: float) -> bool:
 
 
 def after_success(known: Attempts | None, action: Action, now_s: float) -> Attempts:
-    """Record a write that was accepted (rule 2)."""
-    # The others are requests that may be repeated until they take effect.
+    """Return the updated attempt history after a successful write (rule 2)."""
+    # Other actions are requests, which may be repeated until they take effect.
     is_kept = isinstance(action, Apply | Merge | Delete | Scale | Label | Annotate | PatchStatus)
     if known is None or not is_kept or is_forgotten(known, now_s):
         return Attempts(action, now_s, written=1)
@@ -169,7 +169,7 @@ def after_success(known: Attempts | None, action: Action, now_s: float) -> Attem
 
 
 def after_failure(known: Attempts | None, action: Action, now_s: float, reason: str, message: str) -> Attempts:
-    """Record a write that failed (rule 1)."""
+    """Return the updated attempt history, including the next retry time, after a failed write (rule 1)."""
     failed = known.failed + 1 if known is not None else 1
     return Attempts(
         action=action,
@@ -183,7 +183,7 @@ def after_failure(known: Attempts | None, action: Action, now_s: float, reason: 
 
 
 def after_conflict(known: Attempts | None, action: Action, now_s: float, message: str) -> Attempts:
-    """Record a write that was planned from a stale copy (rule 3)."""
+    """Return the updated attempt history after a write conflict caused by a stale cached object (rule 3)."""
     if known is not None and known.failed >= REPEATS_MAX:
         return after_failure(known, action, now_s, UNDONE, message)
     known = known or Attempts(action, now_s)
@@ -191,12 +191,12 @@ def after_conflict(known: Attempts | None, action: Action, now_s: float, message
 
 
 def is_forgotten(known: Attempts, now_s: float) -> bool:
-    """Return whether a successful write has stayed long enough to be forgotten."""
+    """Return whether a successful write has stayed in effect long enough to stop tracking it."""
     return not known.failed and now_s >= calm_at_s(known)
 
 
 def calm_at_s(known: Attempts) -> float:
-    """Return when a successful write is forgotten."""
+    """Return the time at which the attempt history of a successful write can be discarded."""
     return max(known.at_s, known.due_s) + CALM_S
 
 

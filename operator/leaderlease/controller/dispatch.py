@@ -1,4 +1,4 @@
-"""Passes a key of the queue to what reconciles it, counts the result, and schedules its failed writes."""
+"""Dispatches each queue key to its reconciler, records the result, and schedules retries of failed writes."""
 
 import contextlib
 import logging
@@ -20,10 +20,10 @@ logger = logging.getLogger("leaderlease.operator")
 
 
 class Dispatcher:
-    """Reconciles keys of every kind. An error in one affects no other.
+    """Routes work queue keys to their reconcilers. A failure for one key does not affect other keys.
 
     Attributes:
-        pod_checks: Each is called with namespace and name of a pod, and writes with :meth:`write_for_pod`.
+        pod_checks: Callbacks that receive a pod's namespace and name. They must write through :meth:`write_for_pod`.
     """
 
     def __init__(
@@ -37,7 +37,7 @@ class Dispatcher:
         self.pod_checks: list[Callable[[str, str], Awaitable[None]]] = []
 
     async def reconcile(self, key: QueueKey) -> float | None:
-        """Reconcile one key. Return None when done, otherwise the shortest pause before the next attempt."""
+        """Reconcile one work queue key. Return the minimum retry delay in seconds, or None if no retry is needed."""
         kind, namespace, name = key
         began = time.perf_counter()
         try:
@@ -58,7 +58,7 @@ class Dispatcher:
         return pause_s
 
     async def write_for_pod(self, actions: Sequence[Action]) -> None:
-        """Carry out actions that write a pod, or an Event about one; raises as ``Writer.require``."""
+        """Execute actions that modify a pod or post an Event about it. Errors from ``Writer.require`` propagate."""
         for action in actions:
             target = target_of(action)
             name = action.body["regarding"]["name"] if isinstance(action, Post) else target.name
@@ -66,7 +66,7 @@ class Dispatcher:
             try:
                 await self._writer.require(key, [action])
             finally:
-                if isinstance(action, Evict | Post):  # evictions do not come from the queue, which must end the round
+                if isinstance(action, Evict | Post):  # evictions bypass the queue, but only the queue concludes writes
                     self._queue.add_later(key, self._writer.next_s(key) or 0.0)
 
     async def _reconcile_kind(self, key: QueueKey) -> float | None:
@@ -84,7 +84,7 @@ class Dispatcher:
     async def _reconcile_pod(self, key: QueueKey) -> None:
         _, namespace, name = key
         for check in self.pod_checks:
-            with contextlib.suppress(WriteFailed):  # the writer remembers it
+            with contextlib.suppress(WriteFailed):  # the writer has recorded the failure
                 await check(namespace, name)
         pod = self._cache.pod(namespace, name)
         if pod is None:

@@ -1,6 +1,6 @@
-"""The operator as a kopf application: kopf runs the process and the watches, and the manager reconciles.
+"""The operator's kopf handlers. kopf runs the process and the watches, while ``Manager`` does the reconciling.
 
-There are no handlers for changes, and no daemons or timers: for those, kopf writes annotations or finalizers.
+Change handlers, daemons and timers are not used, because they would make kopf write annotations or finalizers.
 """
 
 import asyncio
@@ -22,16 +22,16 @@ WATCH_S: Final = 300
 CONNECT_TIMEOUT_S: Final = 5
 RECONNECT_FIRST_S: Final = 0.25
 RECONNECT_MAX_S: Final = 2.0
-"""Bounds of the pause before kopf tries again to reach the API server."""
+"""Bounds of the delay between kopf's attempts to reconnect to the API server."""
 EXIT_S: Final = 15.0
-"""kopf kills the process if it takes longer to exit."""
+"""Shutdown timeout, after which kopf kills the process."""
 
 
 @kopf.on.startup()
 async def configure(settings: kopf.OperatorSettings, memo: kopf.Memo, **_: Any) -> None:
-    """Have kopf only read, and only the objects that concern us."""
+    """Configure kopf to be read-only, and to watch only the relevant objects."""
     settings.posting.enabled = False
-    settings.scanning.disabled = True  # it needs the right to watch all definitions and namespaces
+    settings.scanning.disabled = True  # scanning needs permission to watch all CRDs and namespaces
     settings.process.ultimate_exiting_timeout = EXIT_S
     settings.watching.server_timeout = WATCH_S
     settings.watching.chunk_size = None  # only a whole list shows what was deleted
@@ -52,7 +52,10 @@ async def start(memo: kopf.Memo, **_: Any) -> None:
 
 @kopf.on.login()
 async def login(memo: kopf.Memo, **_: Any) -> kopf.AiohttpSession:
-    """Watch with the connection settings and the token of our own requests, once these have worked."""
+    """Return an API session for kopf that uses the operator's connection settings and token.
+
+    The session is returned only after the operator's initial list requests have succeeded.
+    """
     await memo.manager.lists.synced.wait()
     return await session(memo.manager.configuration, memo.manager.watches.supervise)
 
@@ -64,13 +67,13 @@ async def login(memo: kopf.Memo, **_: Any) -> kopf.AiohttpSession:
 @kopf.on.event("discovery.k8s.io/v1", "endpointslices")
 @kopf.on.event("coordination.k8s.io/v1", "leases")
 async def observe(event: kopf.RawEvent, resource: kopf.Resource, memo: kopf.Memo, **_: Any) -> None:
-    """Put the object into the cache, which queues what must be reconciled."""
+    """Update the cache from a watch event, and queue the affected objects for reconciliation."""
     memo.manager.on_event(KINDS[resource.plural], event["type"], dict(event["object"]))
 
 
 @kopf.on.cleanup()
 async def stop(memo: kopf.Memo, **_: Any) -> None:
-    """Stop writing, release the operator's lease, and close the ports."""
+    """Stop the manager, release the operator's own lease, and shut down its servers."""
     memo.stop.set()
     await asyncio.wait([memo.running])
     await memo.servers.aclose()
@@ -97,7 +100,7 @@ async def run(manager: Manager, servers: contextlib.AsyncExitStack, stop: asynci
 
 
 def _log_error(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-    """Log an error of a callback, unless it is that of kopf about a second signal."""
+    """Log an unhandled event loop exception, ignoring the ``InvalidStateError`` that a second signal causes in kopf."""
     # kopf sets the result of one future for each signal. From Python 3.13 on, the message does not name the signal.
     is_signal = context["message"].startswith("Exception in callback Future.set_result(")
     if not (is_signal and isinstance(context.get("exception"), asyncio.InvalidStateError)):
@@ -105,7 +108,7 @@ def _log_error(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None
 
 
 class _Backoffs:
-    """Pauses between attempts; they never end, because an operator waits for its API server indefinitely."""
+    """An infinite sequence of retry delays, so that the operator waits indefinitely for the API server."""
 
     def __iter__(self) -> Iterator[float]:
         pause_s = RECONNECT_FIRST_S

@@ -1,8 +1,8 @@
-"""Hands the API server's public keys to the quorums, so that nodes verify ServiceAccount tokens without asking it.
+"""Sends the API server's public keys to the quorums, so that nodes can verify ServiceAccount tokens locally.
 
-Rule 1: a quorum gets the keys again when keys, issuer or audience have changed.
-Rule 2: it gets them at once after each outage, because a recreated or recovered quorum does not have them.
-Rule 3: a failure is retried with growing pauses, and becomes a condition of the LeaderQuorum if it lasts.
+Rule 1: the keys are resent whenever the keys, the issuer or the audience change.
+Rule 2: the keys are resent immediately after each quorum outage, because a recreated or recovered quorum has no keys.
+Rule 3: failures are retried with exponential backoff. A persistent failure is reported as a LeaderQuorum condition.
 """
 
 import asyncio
@@ -23,18 +23,18 @@ from leaderlease.errors import LeaderLeaseError
 KEYS_EVERY_S: Final = 10.0
 """How often the API server's issuer and public keys are read."""
 PERIOD_S: Final = 0.2
-"""How often the links are checked for rule 2."""
+"""How often to check for quorums that are back after an outage (rule 2)."""
 RETRY_FIRST_S: Final = 0.5
-"""The first pause after a failure. It doubles up to ``KEYS_EVERY_S``."""
+"""The initial retry delay, which doubles after each failure up to ``KEYS_EVERY_S``."""
 FAILURES_MAX: Final = 3
-"""Consecutive failures after which a quorum gets the condition."""
+"""Consecutive failures after which a quorum gets the TokenKeysStale condition."""
 TOKEN_KEYS_STALE: Final = "TokenKeysStale"
 EFFECT: Final = "so the nodes may refuse the tokens of pods"
 
 logger = logging.getLogger("leaderlease.operator.keys")
 
 Handed = dict[str, tuple[str, str, bytes]]
-"""Quorum name -> the issuer, the audience and the keys that it was given."""
+"""Maps each quorum name to the issuer, audience and keys last sent to that quorum."""
 
 
 class _Discovery(msgspec.Struct):
@@ -42,19 +42,19 @@ class _Discovery(msgspec.Struct):
 
 
 async def hand_over_keys(api: Api, links: Sequence[QuorumLink], audience: str, handed: Handed) -> dict[str, Condition]:
-    """Write the keys to every quorum that does not have them (rule 1).
+    """Send the API server's token verification keys to every quorum that does not have them yet (rule 1).
 
     Args:
-        api: The API server whose keys they are.
-        links: The quorums.
+        api: The client for the API server to read the keys from.
+        links: The quorum connections.
         audience: The audience that tokens must have.
-        handed: What each quorum was given. This function updates it.
+        handed: The values last sent to each quorum. Updated in place.
 
     Returns:
-        A condition for each quorum that may lack the current keys.
+        A status condition for each quorum that may lack the current keys.
 
     Raises:
-        ApiError: The API server did not answer.
+        ApiError: The API server did not respond.
     """
     try:
         issuer = msgspec.json.decode(await api.raw("/.well-known/openid-configuration"), type=_Discovery).issuer
@@ -68,7 +68,7 @@ async def hand_over_keys(api: Api, links: Sequence[QuorumLink], audience: str, h
     for link in links:
         if link.client is None or handed.get(link.name) == wanted:
             continue
-        # The write may take effect although it fails.
+        # The write may take effect even if it reports a failure.
         handed.pop(link.name, None)
         try:
             await link.client.set_keys(*wanted)
@@ -82,14 +82,14 @@ async def hand_over_keys(api: Api, links: Sequence[QuorumLink], audience: str, h
 
 
 class KeyCourier:
-    """Keeps the keys of all quorums current.
+    """Keeps the ServiceAccount token verification keys up to date in every quorum.
 
     Args:
-        api: The API server.
-        links: Quorums by name.
-        audience: The audience that tokens must have; empty hands over no keys.
-        is_active: Whether this replica writes.
-        on_change: Called with the name of a quorum whose condition has changed.
+        api: The API server client.
+        links: The quorum connections, keyed by name.
+        audience: The audience that tokens must have. If empty, no keys are sent.
+        is_active: Returns whether this is the active operator replica.
+        on_change: Called with a quorum's name when its ``TokenKeysStale`` condition changes.
     """
 
     def __init__(
@@ -111,11 +111,11 @@ class KeyCourier:
         self._problems: dict[str, Condition] = {}
 
     def problem(self, quorum: str) -> Condition | None:
-        """Return the condition of a quorum that may lack the current keys; None if it has them."""
+        """Return the quorum's ``TokenKeysStale`` condition, or None if there is no problem to report."""
         return self._problems.get(quorum)
 
     async def run(self) -> None:
-        """Run until cancelled."""
+        """Poll the API server's token verification keys and send changes to the quorums, until cancelled."""
         served: set[tuple[QuorumLink, int]] = set()
         due_s = -math.inf
         retry_s = 0.0
@@ -134,7 +134,7 @@ class KeyCourier:
                 due_s = time.monotonic() + max(retry_s or KEYS_EVERY_S, self._api.pause_s)
 
     def _reachable(self) -> list[QuorumLink]:
-        """Return the quorums that can take keys now. The others have a condition of their own."""
+        """Return the quorums that can currently accept keys. Unavailable quorums are reported by another condition."""
         if not self._audience or not self._is_active():
             return []
         return [link for link in self._links.values() if link.view.is_available and link.is_history_known]

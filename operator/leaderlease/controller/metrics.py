@@ -1,4 +1,4 @@
-"""The operator's metrics, in a registry of their own."""
+"""The operator's Prometheus metrics, which use a dedicated registry."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
@@ -11,11 +11,15 @@ from leaderlease.background.backlog import DROPPED_HELP, dropped_lines
 from leaderlease.version import __version__
 
 ReadCertificate = Callable[[], tuple[Mapping[str, float], bool]]
-"""Returns the expiry of each certificate in use, in Unix seconds by kind, and whether the current files are invalid."""
+"""A function that reports certificate state for the metrics.
+
+It returns the expiry time of each certificate in use (Unix seconds, keyed by kind), and whether the files on disk are
+invalid.
+"""
 
 
 class Metrics:
-    """Counters of one operator."""
+    """The Prometheus metrics for one operator replica."""
 
     def __init__(self) -> None:
         # Otherwise each series gets an unneeded ``_created`` series.
@@ -56,11 +60,11 @@ class Metrics:
         )
 
     def gauges(self, read: Callable[[], dict[str, tuple[str, float]]]) -> None:
-        """Add gauges that are read when they are scraped: name -> (help, value)."""
+        """Register gauges that are computed on each scrape. ``read`` returns (help text, value) pairs keyed by name."""
         self.registry.register(_Gauges(read))
 
     def certificates(self, found: Sequence[ReadCertificate]) -> None:
-        """Add gauges of the certificates that this process uses; the list may grow later."""
+        """Register gauges for the certificates that this process uses. The caller may append to ``found`` later."""
         self.registry.register(_Certificates(found))
 
 

@@ -1,11 +1,11 @@
-"""Reconciles one object: observe, plan, write.
+"""Reconciles an object by observing its state, planning the changes and writing them.
 
-Rule 1: for all changed leases, the writes that traffic and candidates wait for come first. Reports of the changes
-        follow when nothing urgent is left: the loss of a host moves 200 leases at a time.
+Rule 1: across all changed leases, writes that traffic routing and candidates depend on have priority. Writes that only
+        report a change are deferred until no urgent work remains, because one host failure can move 200 leases at once.
 Rule 2: a holder is asked to step down before anything is written to the API server.
-Rule 3: the status is written when no other write is due, whether those have succeeded or not.
-Rule 4: a LeaderLease shows the failed writes for itself and its pods. The operator's LeaderQuorum shows those that no
-        LeaderLease can show, such as a refused status.
+Rule 3: the status is written once no other write is due, regardless of whether the other writes succeeded.
+Rule 4: failed writes for a LeaderLease or its pods are reported in that LeaderLease's status. Other failures, such as a
+        rejected status update, are reported on the operator's LeaderQuorum.
 """
 
 import logging
@@ -37,34 +37,40 @@ from leaderlease.controller.writer import Writer
 from leaderlease.errors import LeaderLeaseError
 
 PASSES_MAX: Final = 6
-"""Plans in a row for one object: a declaration, a new Service and an adoption change the input of the next plan."""
+"""Maximum number of planning passes per reconcile.
+
+Declaring a lease, creating a Service or adopting an object changes the planner's input, which requires another pass.
+"""
 TAKEN_RETRY_S: Final = 30.0
-"""How often a foreign object with a wanted name is checked: no watch reports its deletion."""
+"""How often to recheck a name conflict with an object that the operator does not own.
+
+Such objects are not watched, so their deletion can only be detected by polling.
+"""
 RETRY_S: Final = 2.0
-"""Pause after a read or a request to step down has failed."""
+"""Retry delay after a failed read or step-down request."""
 NOBODY_LEADS: Final = "the quorum of the operator has no majority, so nothing can be declared"
 
 logger = logging.getLogger("leaderlease.operator.reconcile")
 
 
 class Reconciler:
-    """Reconciles objects for the queue's workers.
+    """Reconciles the objects that workers take from the work queue.
 
     Args:
-        api: The API server.
-        cache: The copies of its objects.
-        links: Quorums by name.
-        leadership: Whether this replica writes.
-        writer: Carries out actions.
-        queue: Gets the keys to process again (rule 1).
+        api: The Kubernetes API client.
+        cache: The local cache of Kubernetes objects.
+        links: The quorum connections, by quorum name.
+        leadership: Determines whether this operator replica may write.
+        writer: Executes the planned actions.
+        queue: The work queue, used to requeue keys (rule 1).
         namespace: The operator's namespace.
         lease_quorum: The name of the operator's LeaderQuorum (rule 4).
-        own_quorum: A LeaderQuorum that is applied where it is missing or different.
-        installation: Knows the pods of our own quorum.
-        on_pod: Called with namespace and name of a pod whose LeaderLease was deleted.
+        own_quorum: The desired LeaderQuorum, applied if the existing object is missing or differs.
+        installation: Provides the pod state of the operator's own quorum.
+        on_pod: Called with the namespace and name of a pod whose LeaderLease was deleted.
 
     Attributes:
-        problems: Functions from the name of a LeaderQuorum to a condition that it has only while something is wrong.
+        problems: Checks that each take a LeaderQuorum name and return an error condition, or None if nothing is wrong.
     """
 
     def __init__(
@@ -104,7 +110,7 @@ class Reconciler:
         """Reconcile a LeaderQuorum.
 
         Raises:
-            LeaderLeaseError: A read failed, or another replica writes.
+            LeaderLeaseError: A read failed, or another operator replica is the leader.
         """
         subject: QueueKey = ("quorum", "", name)
         actions: list[Action] = []
@@ -144,7 +150,7 @@ class Reconciler:
         """Reconcile a LeaderLease. Return None when done, otherwise the seconds until the next attempt.
 
         Raises:
-            LeaderLeaseError: Its spec cannot be read, or another replica writes.
+            LeaderLeaseError: The spec cannot be parsed, or another operator replica is the leader.
         """
         subject: QueueKey = ("lease", *key)
         status = _status_of(LEADER_LEASE.name, *key)
@@ -178,7 +184,7 @@ class Reconciler:
         return 0.0 if due else None
 
     def _plan_withdrawals(self, key: Key, quorum: str) -> list[Action]:
-        """Return the withdrawals from the quorums that a LeaderLease no longer names."""
+        """Return the actions that withdraw a lease's declaration from quorums that its spec no longer refers to."""
         name = "/".join(key)
         actions = []
         for link in self._links.values():
@@ -229,10 +235,10 @@ class Reconciler:
         await self._write(subject, actions)
 
     async def reconcile_role(self, namespace: str, name: str) -> None:
-        """Remove the role label of a pod if no LeaderLease maintains it.
+        """Remove a pod's role label if the label is no longer managed for any LeaderLease.
 
         Raises:
-            LeaderLeaseError: A request failed, or another replica writes.
+            LeaderLeaseError: A request failed, or another operator replica is the leader.
         """
         actions: list[Action] = []
         body = await self._api.get(POD, namespace, name) if self._cache.pod(namespace, name) is None else None
@@ -278,7 +284,10 @@ class Reconciler:
             await self._writer.write(subject, action)
 
     async def _report(self, subject: QueueKey, actions: Sequence[Action]) -> bool:
-        """Carry out the reports of a change; return False if the traffic of another lease comes first (rule 1)."""
+        """Execute low-priority writes, such as Events and status updates (rule 1).
+
+        If another lease has urgent writes pending, requeue ``subject`` and return False.
+        """
         is_between = False
         for action in actions:
             # Never stop between an Event and the status write that marks it as reported.
@@ -290,7 +299,7 @@ class Reconciler:
         return True
 
     def _find_status_object(self, subject: QueueKey) -> QueueKey:
-        """Return the object whose status shows the failures of a subject (rule 4)."""
+        """Return the key of the object whose status reports the failed writes of ``subject`` (rule 4)."""
         kind, namespace, name = subject
         if kind == "pod":
             pod = self._cache.pod(namespace, name)

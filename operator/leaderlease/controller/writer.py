@@ -1,16 +1,18 @@
-"""Carries out each write on its own, and remembers those that failed.
+"""Executes the operator's writes independently of each other, and tracks failed writes.
 
-A subject is the queue key for which a write is made.
+In this module, ``subject`` is the work queue key of the object on whose behalf a write is made.
 
-Rule 1: nobody waits long for a write. An admission webhook can hold one for 30 s, so it continues in the background,
-        and its subject is queued when it has ended. The same object is not written again before that.
-Rule 2: a namespace with such writes gets less patience, and a bounded number of them, so that it cannot occupy the
-        workers or the connections.
-Rule 3: a failure is kept while its write is wanted. No later plan repeats an Event, so a refused one is kept here.
-Rule 4: nothing is created for the objects of a terminating namespace. They are known by uid, because a new namespace
-        with the same name must not wait.
-Rule 5: a status or Event that could not reach the API server is repeated, but not reported: that report would arrive
-        only when it is no longer true.
+Rule 1: callers wait only briefly for a write, because an admission webhook can delay it by 30 s. A slow write continues
+        in the background, and its subject is requeued when it finishes. The same object is not written again until
+        then.
+Rule 2: in a namespace with slow writes, the wait is shorter and concurrent writes are limited, so that one namespace
+        cannot occupy all workers or connections.
+Rule 3: a failure is remembered for as long as the write is still needed. Each Event is planned only once, so rejected
+        Events are stored here for retry.
+Rule 4: nothing is created for objects in a terminating namespace. These objects are tracked by UID, so that a new
+        namespace with the same name is not delayed.
+Rule 5: a status update or Event that could not reach the API server is retried. The failure is not reported, because
+        the report could only be delivered after the problem was resolved.
 """
 
 import asyncio
@@ -34,27 +36,27 @@ from leaderlease.errors import LeaderLeaseError
 PATIENCE_S: Final = 2.0
 """How long a caller waits for a write. After that, the write is reported as unanswered."""
 PATIENCE_SHORT_S: Final = 0.2
-"""The same for a write that has failed before, and in a namespace with slow writes."""
+"""How long a caller waits for a write that has failed before, or in a namespace with slow writes."""
 SLOW_MAX: Final = 4
-"""Slow writes of one kind in one namespace at which further ones wait."""
+"""Maximum number of concurrent slow writes per kind and namespace. Further writes wait."""
 EVENTS_MAX: Final = 10
-"""Refused Events that are kept for one subject; the oldest is dropped."""
+"""Maximum number of rejected Events stored for retry per queue key. The oldest Event is dropped first."""
 ENDING_S: Final = 30.0
-"""How long rule 4 holds after a refusal."""
+"""How long to suspend object creation in a namespace after the API server reports it as terminating (rule 4)."""
 UNANSWERED: Final = "no answer yet; an admission webhook may be slow"
 
 logger = logging.getLogger("leaderlease.operator.apply")
 
 
 class WriteFailed(LeaderLeaseError):
-    """A write that further steps depend on has failed, or waits for its next attempt."""
+    """A write that later steps depend on has failed or is waiting to be retried."""
 
 
 class _Running(msgspec.Struct):
-    """A write that has not ended.
+    """A write in progress.
 
     Attributes:
-        is_slow: Its caller no longer waits for it.
+        is_slow: Whether the caller has stopped waiting, leaving the write to finish in the background.
     """
 
     task: "asyncio.Task[None]"
@@ -63,16 +65,16 @@ class _Running(msgspec.Struct):
 
 
 class Writer:
-    """Decides when each write is tried.
+    """Executes the operator's writes and decides when to retry those that fail.
 
     Args:
-        carry_out: Carries out one action, and returns the object that the API server answered with, if any.
-        permits: Whether this replica may carry out an action; raises ``NotLeading`` if it may carry out none.
-        uids: Returns the uids of the LeaderLeases and pods of a namespace.
+        carry_out: Executes one action and returns the object from the API server's response, if any.
+        permits: Returns whether this replica may execute an action. Raises ``NotLeading`` if it may not write at all.
+        uids: Returns the UIDs of the LeaderLeases and pods in a namespace.
 
     Attributes:
-        on_change: Called with a subject whose failures have changed.
-        on_end: Called with a subject that waits for a slow write, when that has ended.
+        on_change: Called with a queue key when its recorded failures change.
+        on_end: Called with a queue key when a slow write that it was waiting for finishes.
     """
 
     def __init__(
@@ -89,20 +91,20 @@ class Writer:
         self._known: dict[QueueKey, dict[Target, Attempts]] = {}
         self._running: dict[Target, _Running] = {}
         self._waiting: dict[QueueKey, set[Target]] = {}
-        """The wanted writes of each subject that are slow, or wait for slow ones."""
+        """For each queue key, the pending writes that are slow or are blocked by other slow writes."""
         self._failing: set[QueueKey] = set()
         self._required: dict[QueueKey, set[Target]] = {}
         self._ending: dict[str, float] = {}
-        """The uids of rule 4, each with the time until which it holds."""
+        """The uids of objects in terminating namespaces, each with the time at which the entry expires (rule 4)."""
         self._swept_s = time.monotonic()
 
     # --- writing ---------------------------------------------------------------------------------------------
 
     def is_due(self, subject: QueueKey, action: Action) -> bool:
-        """Return whether an action may be tried now.
+        """Return whether an action may be attempted now.
 
         Raises:
-            NotLeading: Another replica writes.
+            NotLeading: Another operator replica is the leader.
         """
         target = target_of(action)
         now_s = time.monotonic()
@@ -116,10 +118,10 @@ class Writer:
         return True
 
     async def write(self, subject: QueueKey, action: Action) -> None:
-        """Try an action if it is due. A failure is remembered, not raised.
+        """Attempt an action if it is due. A failed write is recorded instead of raising an error.
 
         Raises:
-            NotLeading: Another replica writes.
+            NotLeading: Another operator replica is the leader.
         """
         target = target_of(action)
         known = self._known.get(subject, {}).get(target)
@@ -131,11 +133,11 @@ class Writer:
         await self._start(subject, action, PATIENCE_SHORT_S if is_doubtful else PATIENCE_S)
 
     async def require(self, subject: QueueKey, actions: Sequence[Action]) -> None:
-        """Carry out actions that depend on each other, in their order. End the round with :meth:`conclude`.
+        """Execute dependent actions in order. Call :meth:`conclude` at the end of the reconcile pass.
 
         Raises:
-            NotLeading: Another replica writes.
-            WriteFailed: An action other than an Event is not done, so the rest was not tried.
+            NotLeading: Another operator replica is the leader.
+            WriteFailed: An action other than an Event did not complete, so the remaining actions were skipped.
         """
         for action in actions:
             target = target_of(action)
@@ -154,27 +156,33 @@ class Writer:
                 raise WriteFailed(known.message or f"{target.kind} {target.name} was modified concurrently")
 
     async def conclude(self, subject: QueueKey, also: Iterable[Target] = ()) -> None:
-        """End a round: forget the failures that :meth:`require` was not asked for again, and repeat refused Events.
+        """Finish a reconcile pass by clearing obsolete failures and retrying rejected Events.
+
+        A failure is obsolete if its write was not passed to :meth:`require` during this pass.
 
         Args:
-            subject: Whose round it is.
-            also: Further writes that are still wanted.
+            subject: The queue key of the reconciled object.
+            also: Additional writes that are still needed.
 
         Raises:
-            NotLeading: Another replica writes.
+            NotLeading: Another operator replica is the leader.
         """
         self.keep(subject, {*self._required.pop(subject, ()), *also})
         await self.repeat_events(subject)
 
     async def repeat_events(self, subject: QueueKey) -> None:
-        """Try the refused Events of a subject again, if they are due (rule 3); raises as :meth:`write`."""
+        """Retry the rejected Events for ``subject`` whose retry delay has elapsed (rule 3).
+
+        Raises:
+            NotLeading: Another operator replica is the leader.
+        """
         for known in self._refused_events(subject):
             await self.write(subject, known.action)
 
     # --- failures --------------------------------------------------------------------------------------------
 
     def keep(self, subject: QueueKey, wanted: Iterable[Target]) -> None:
-        """Forget the failures of writes that are no longer wanted (rule 3)."""
+        """Clear the recorded failures of writes for ``subject`` that are not in ``wanted`` (rule 3)."""
         wanted = set(wanted)
         now_s = time.monotonic()
         for target, known in list(self._known.get(subject, {}).items()):
@@ -187,12 +195,12 @@ class Writer:
             self._waiting[subject] = left
 
     def drop_events(self, subject: QueueKey) -> None:
-        """Forget the refused Events about an object that was deleted."""
+        """Stop retrying the rejected Events for a deleted object."""
         for known in self._refused_events(subject):
             self._forget(subject, target_of(known.action))
 
     def failures(self, subject: QueueKey) -> list[Failure]:
-        """Return the writes of a subject that have failed, or have not been answered in time."""
+        """Return the writes for the queue key ``subject`` that failed or did not receive a response in time."""
         found = {
             target: Failure(target, known.reason, known.message)
             for target, known in self._known.get(subject, {}).items()
@@ -204,7 +212,7 @@ class Writer:
         return list(found.values())
 
     def failing(self) -> set[QueueKey]:
-        """Return the subjects that may have failures."""
+        """Return the queue keys that may have failed writes."""
         return self._failing | self._waiting.keys()
 
     def is_ending(self, namespace: str) -> bool:
@@ -213,20 +221,20 @@ class Writer:
         return bool(self._ending) and any(self._ending.get(uid, 0.0) > now_s for uid in self._uids(namespace))
 
     def next_s(self, subject: QueueKey) -> float | None:
-        """Return the seconds until the failures of a subject need another check; None if it has none."""
+        """Return the seconds until the failed writes for ``subject`` should be rechecked, or None if there are none."""
         now_s = time.monotonic()
         times = [at_s for at_s in self._check_times(subject, now_s) if at_s < float("inf")]
         return max(0.0, min(times) - now_s) if times else None
 
     def end_pauses(self) -> None:
-        """Let all failed writes be tried at once: the API server or a quorum is back."""
+        """Reset the backoff of all failed writes. Called when the API server or a quorum becomes available again."""
         for subject in self._failing:
             for target, known in self._known[subject].items():
                 if known.failed:
                     self._known[subject][target] = replace(known, due_s=0.0, failed=1)
 
     def reset(self) -> None:
-        """Cancel the slow writes and forget everything: this replica starts or stops writing."""
+        """Cancel slow writes and clear the tracked attempts. Called when this replica gains or loses leadership."""
         for running in self._running.values():
             if running.is_slow:
                 running.task.cancel()
@@ -329,7 +337,7 @@ class Writer:
             self._known.pop(subject, None)
 
     def _sweep(self) -> None:
-        """Bound the memory: forget the successful writes of subjects that were not checked again."""
+        """Discard old records of successful writes, to limit memory use for objects that are not reconciled again."""
         now_s = time.monotonic()
         if now_s < self._swept_s + attempts.CALM_S:
             return
@@ -350,7 +358,7 @@ class Writer:
         ]
 
     def _unanswered_at_s(self, target: Target) -> float:
-        """Return from when a waiting write is reported."""
+        """Return the time at which a waiting write is reported as unanswered."""
         began_s = min(
             (one.began_s for one in self._find_slow_writes(target.namespace, target.kind)), default=float("inf")
         )
@@ -363,7 +371,7 @@ class Writer:
             if target in waiting:
                 continue
             if known.failed:
-                # A write that is due and was not tried is one that this replica may not make now.
+                # If a due write was not attempted, this replica is not currently allowed to make it.
                 yield known.due_s if known.due_s > now_s else now_s + PATIENCE_S
             elif known.reason:
                 yield known.due_s if known.due_s > now_s else attempts.calm_at_s(known)
@@ -374,7 +382,7 @@ class Writer:
 
 
 def _owner_uid(action: Action) -> str:
-    """Return the uid of the object for which an action may create another; empty if it creates none."""
+    """Return the UID of the object that an Event refers to, or of an applied object's owner; otherwise ""."""
     if isinstance(action, Post):
         return str(action.body["regarding"]["uid"])
     owners = action.body["metadata"].get("ownerReferences") if isinstance(action, Apply) else None

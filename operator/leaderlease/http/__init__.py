@@ -1,1 +1,1 @@
-"""HTTP for nodes, sidecars and the operator."""
+"""HTTP server components shared by the nodes, the sidecar and the operator."""

@@ -1,4 +1,4 @@
-"""Requests, responses and errors, as handlers see them."""
+"""The request, response and error types used by HTTP handlers."""
 
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
@@ -7,12 +7,12 @@ from typing import Any, Final
 import msgspec
 
 QUOTED_CHARS_MAX: Final = 80
-"""The longest part of a request that an error quotes."""
+"""Maximum number of characters from a request that are quoted in an error message."""
 
 
 @dataclass(slots=True)
 class Request:
-    """One request, complete."""
+    """A fully received HTTP request."""
 
     method: str
     path: str
@@ -72,11 +72,11 @@ def json_response(status: int, content: Any) -> Response:
 def error_response(
     status: int, text: str, *, details: Mapping[str, object] | None = None, has_status_key: bool = True
 ) -> Response:
-    """Return ``{"error": text, "status": status}``.
+    """Return a JSON error response with the body ``{"error": text, "status": status}``.
 
     Args:
-        details: Further keys.
-        has_status_key: False omits ``status``, for the routes that were released without it.
+        details: Additional keys to include in the body.
+        has_status_key: If False, omit ``status``, for backward compatibility on routes that never included it.
     """
     content = {**(details or {}), "error": text}
     if has_status_key:

@@ -1,7 +1,7 @@
-"""Checks where a request comes from, so that a foreign web page cannot make a browser change anything.
+"""Checks the origin of HTTP requests to prevent cross-site request forgery.
 
-``check_origin`` accepts every program and the pages of this machine. The sidecar uses it. A node is stricter with
-changes of members: it requires both ``is_addressed_to_loopback`` and ``is_json``.
+The sidecar uses ``check_origin``, which accepts all non-browser clients and pages served from this machine. Nodes apply
+a stricter check to membership changes, requiring both ``is_addressed_to_loopback`` and ``is_json``.
 """
 
 import ipaddress
@@ -12,20 +12,23 @@ from leaderlease.http.messages import QUOTED_CHARS_MAX, HttpError, Request
 from leaderlease.parsing import hosts
 
 BROWSER_HEADERS: Final = ("origin", "referer", "sec-fetch-site")
-"""A browser sends Origin with every POST, and a page cannot remove it. Other programs send none of these."""
+"""Headers that identify a request as coming from a browser.
+
+Browsers send Origin with every POST, and a page cannot remove it. Other clients send none of these headers.
+"""
 
 
 def check_origin(request: Request, listens_at: str) -> None:
-    """Refuse requests of a browser for a foreign page, and foreign host names that point here.
+    """Reject cross-site browser requests and DNS rebinding attempts with status 403.
 
-    Other programs can use any host name, such as an alias or that of a proxy. So can a browser, if the server listens
-    on more than loopback.
+    Non-browser clients may use any host name, such as an alias or a proxy's name. Browsers may use any host name only
+    if the server listens on a non-loopback address.
     """
     if not any(name in request.headers for name in BROWSER_HEADERS):
         return
     origin = _host(request.headers["origin"]) if "origin" in request.headers else None
     if origin is not None and _is_loopback(origin):
-        # A page of this machine. For a browser, localhost and 127.0.0.1 are different sites.
+        # The page is served from this machine. Browsers treat localhost and 127.0.0.1 as different sites.
         return
     host = _host("//" + request.headers.get("host", ""))
     if request.headers.get("sec-fetch-site", "") == "cross-site":
@@ -43,7 +46,7 @@ def is_addressed_to_loopback(request: Request) -> bool:
 
 
 def is_json(request: Request) -> bool:
-    """Return whether the body is declared as JSON. A foreign page needs a CORS preflight to send such a request."""
+    """Return whether the Content-Type is JSON, which a cross-origin page cannot send without a CORS preflight."""
     return request.headers.get("content-type", "").partition(";")[0].strip() == "application/json"
 
 

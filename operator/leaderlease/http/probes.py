@@ -1,4 +1,4 @@
-"""The responses of ``/livez`` and ``/readyz``."""
+"""Builds the responses for the ``/livez`` and ``/readyz`` probes."""
 
 from collections.abc import Mapping, Sequence
 from enum import Enum
@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 from leaderlease.http.messages import Request, Response, json_response, text_response
 
 OK: Final = "ok"
-"""The text of a check that has passed."""
+"""The message reported for a check that passed."""
 
 
 class Verdict(Enum):
@@ -20,7 +20,7 @@ class Verdict(Enum):
 
 
 class Check(NamedTuple):
-    """One line of ``/readyz?verbose``."""
+    """The result of one readiness check, shown as a line in ``/readyz?verbose``."""
 
     name: str
     verdict: Verdict
@@ -28,12 +28,12 @@ class Check(NamedTuple):
 
 
 def required(texts: Mapping[str, str]) -> list[Check]:
-    """Return one check for each name. It fails unless its text is ``OK``."""
+    """Convert a mapping of check names to messages into checks. A check passes only if its message is ``OK``."""
     return [Check(name, Verdict.PASSED if text == OK else Verdict.FAILED, text) for name, text in texts.items()]
 
 
 def readiness(request: Request, checks: Sequence[Check]) -> Response:
-    """Answer 200, or 503 with the failed checks. With ``?verbose``, list all checks."""
+    """Return a 200 response, or a 503 response that lists the failed checks. ``?verbose`` lists all checks."""
     failed = [check for check in checks if check.verdict is Verdict.FAILED]
     if "verbose" in request.query:
         lines = [f"[{check.verdict.value}] {check.name}: {check.text}" for check in checks]
@@ -43,10 +43,10 @@ def readiness(request: Request, checks: Sequence[Check]) -> Response:
 
 
 def ok(request: Request) -> Response:
-    """Answer a probe that has nothing to check."""
+    """Return a plain-text 200 response, for a probe that always succeeds."""
     return text_response(200, f"{OK}\n")
 
 
 def ok_as_json(request: Request) -> Response:
-    """Answer a probe that has nothing to check, in JSON."""
+    """Return a JSON 200 response, for a probe that always succeeds."""
     return json_response(200, {"status": OK})

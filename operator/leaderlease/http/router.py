@@ -1,4 +1,4 @@
-"""Finds the handler of a request in a table of routes."""
+"""Routes HTTP requests to handlers by method and path."""
 
 from collections.abc import Callable, Sequence
 from typing import Final, Generic, TypeVar
@@ -17,12 +17,12 @@ def split_path(path: str) -> list[str]:
 
 
 class Route(Generic[Result]):
-    """One row of the table.
+    """Maps a set of HTTP methods and a path pattern to a handler.
 
     Args:
-        pattern: A path such as ``/v1/leases/NAME/verify?term=N``. A segment in capitals matches any segment. The query
-            is only an example for users.
-        handler: Receives the request, and one keyword argument for each segment in capitals: here, ``name``.
+        pattern: A path such as ``/v1/leases/NAME/verify?term=N``. An uppercase segment is a placeholder that matches
+            any segment. The query string only documents the route and is ignored when matching.
+        handler: Called with the request and one keyword argument per placeholder (``name`` in the example).
     """
 
     def __init__(self, methods: Sequence[str], pattern: str, handler: Callable[..., Result]) -> None:
@@ -45,7 +45,7 @@ class Route(Generic[Result]):
 
 
 class Router(Generic[Result]):
-    """The routes of one server.
+    """Dispatches each request to the matching route.
 
     Args:
         split: Splits a path into segments. A server whose segments can contain a slash passes its own function.
@@ -60,11 +60,11 @@ class Router(Generic[Result]):
         self.patterns = list(dict.fromkeys(route.pattern for route in routes))
 
     def handle(self, request: Request) -> Result:
-        """Call the handler of the first route that matches the path and the method.
+        """Call the handler of the first route that matches the request's path and method.
 
         Raises:
-            HttpError: 404 if no route matches the path. 405 if none of those that match accepts the method; the Allow
-                header lists the methods of the first. Handlers raise it too.
+            HttpError: With status 404 if no route matches the path, or 405 if no matching route accepts the method. For
+                405, the Allow header lists the first matching route's methods. Handlers may also raise this error.
         """
         segments = self._split(request.path)
         allowed = ""

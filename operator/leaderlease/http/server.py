@@ -1,11 +1,12 @@
-"""An HTTP/1.1 server on asyncio and h11, with a limit on every resource that a client can consume.
+"""An HTTP/1.1 server built on asyncio and h11 that limits every resource a client can consume.
 
-Rule 1: invalid HTTP gets one answer with a reason, and the connection ends. Other connections continue.
-Rule 2: a request that needs the quorum runs as a task. A connection has at most one, and reads nothing meanwhile.
-Rule 3: a stream is written to until the client leaves or does not keep up.
-Rule 4: each iteration of the event loop answers at most one request, so the rest of the process runs in between.
-Rule 5: the next request of a connection waits until the client has read the answer to the last one.
-Rule 6: an error never quotes a header line or a whole query, because they can hold tokens.
+Rule 1: an invalid request receives one error response, and its connection is closed. Other connections are unaffected.
+Rule 2: a request that needs the quorum runs as a task. A connection runs at most one task at a time, and stops reading
+        until that task finishes.
+Rule 3: a streaming response continues until the client disconnects or reads too slowly.
+Rule 4: at most one request is handled per event loop iteration, so that requests cannot starve other work.
+Rule 5: the next request on a connection is not handled until the client has read the previous response.
+Rule 6: error messages never quote a header line or a whole query string, because these can contain tokens.
 """
 
 import asyncio
@@ -31,40 +32,43 @@ from leaderlease.http.messages import (
 )
 
 HEADER_BYTES_MAX: Final = 64 << 10
-"""Request line and headers together, with room for the cookies and tokens that browsers and proxies add."""
+"""Maximum size of the request line and headers, with room for the cookies and tokens that browsers and proxies add."""
 HEADER_LINES_MAX: Final = 3_000
-"""Lines of unfinished headers after which the server stops reading. Each line takes time to parse."""
+"""Maximum number of lines in an incomplete header block. This limits the time spent on parsing."""
 READ_BYTES_MAX: Final = 16 << 10
 """Maximum size of one read from a connection."""
 BODY_BYTES_MAX: Final = 4 << 10
 CONNECTIONS_MAX: Final = 128
-"""Connections at a time; further ones are answered 503 and closed."""
+"""Maximum number of open connections. Further ones get a 503 response and are closed."""
 STREAMS_MAX: Final = 32
-"""Streams at a time, within the bound of connections."""
+"""Maximum number of open streams. They also count toward ``CONNECTIONS_MAX``."""
 STREAM_BUFFER_BYTES_MAX: Final = 64 << 10
-"""Maximum unread data of a stream. Beyond it, the server closes the connection."""
+"""Maximum number of bytes buffered for a streaming response before the server closes the connection."""
 REQUEST_TIMEOUT_S: Final = 5.0
 """A request must be complete within this time of its first byte."""
 IDLE_TIMEOUT_S: Final = 75.0
 """Timeout for an idle connection, and for a response that the client does not read."""
 SWEEP_S: Final = 1.0
 STREAM_COMMENT_S: Final = 15.0
-"""Interval of the comments on an idle stream. They keep proxies from closing it, and detect departed clients."""
+"""Interval between keepalive comments on an idle event stream.
+
+The comments prevent proxies from closing the stream, and let the server detect disconnected clients.
+"""
 QUERY_FIELDS_MAX: Final = 16
 BUG: Final = "internal error; see the log of this server"
 
 _QUOTED_BYTES: Final = re.compile(r""":? (bytearray\(|b['"]).*""", re.DOTALL)
-"""The end of a message of h11, from where it quotes the request."""
+"""Matches the part of an h11 error message that quotes the request."""
 
 log = logging.getLogger("leaderlease.wire.http")  # users filter logs by this name
 
 
 class Server:
-    """Listens on one address.
+    """An HTTP server that passes every request to a single handler.
 
     Attributes:
-        counts: Answers by status.
-        streams: Streams that are open.
+        counts: The number of responses sent, by status code.
+        streams: The number of open streaming responses.
     """
 
     def __init__(self, handler: Handler) -> None:
@@ -92,7 +96,7 @@ class Server:
         return bound
 
     def close(self) -> None:
-        """Stop listening and end all connections."""
+        """Stop listening and close all connections."""
         for server in self._servers:
             server.close()
         if self._sweeper is not None:
@@ -101,7 +105,7 @@ class Server:
             connection.close()
 
     def take_turn(self, connection: "_Connection") -> None:
-        """Queue a connection to advance in its own iteration of the event loop (rule 4)."""
+        """Queue a connection for processing. One connection is processed per event loop iteration (rule 4)."""
         self._ready.append(connection)
         if len(self._ready) == 1:
             asyncio.get_running_loop().call_soon(self._turn)
@@ -123,7 +127,7 @@ class Server:
 
 
 class _Connection(asyncio.BufferedProtocol):
-    """One client."""
+    """One client's HTTP connection."""
 
     def __init__(self, server: Server, loop: asyncio.AbstractEventLoop) -> None:
         self._server = server
@@ -147,13 +151,13 @@ class _Connection(asyncio.BufferedProtocol):
 
     @property
     def _is_free(self) -> bool:
-        """Whether the next request may be taken."""
+        """Whether the connection is ready to process its next request."""
         return self._is_open and self._task is None and self._stream is None and not self._is_unread
 
     # --- asyncio ---------------------------------------------------------------------------------------------
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Accept the connection, unless too many are open."""
+        """Accept the connection, or reject it with status 503 if the connection limit has been reached."""
         # A cast: uvloop's transports do not inherit from asyncio's.
         self._transport = cast(asyncio.Transport, transport)
         self._transport.set_write_buffer_limits(0)
@@ -163,7 +167,7 @@ class _Connection(asyncio.BufferedProtocol):
         self._server.connections.add(self)
 
     def get_buffer(self, sizehint: int) -> bytearray:
-        """Return the server's shared buffer. Its content is copied before any other connection reads."""
+        """Return the shared read buffer. Sharing is safe because the data is copied out before the next read."""
         return self._server.buffer
 
     def buffer_updated(self, nbytes: int) -> None:
@@ -187,11 +191,11 @@ class _Connection(asyncio.BufferedProtocol):
         return True
 
     def pause_writing(self) -> None:
-        """Stop taking requests until the client has read the response (rule 5)."""
+        """Stop processing requests until the client has read the pending response (rule 5)."""
         self._is_unread = True
 
     def resume_writing(self) -> None:
-        """Take requests again, because the client has read the response."""
+        """Resume processing requests now that the client has read the response."""
         self._is_unread = False
         self._go_on()
 
@@ -204,7 +208,7 @@ class _Connection(asyncio.BufferedProtocol):
             self._task.cancel()
 
     def sweep(self, now: float) -> None:
-        """Enforce the timeouts, and keep idle streams open."""
+        """Close the connection if it has timed out, or send a keepalive comment if it carries an idle stream."""
         if self._transport is None or self._task is not None or self._is_in_turn or now < self._deadline:
             return
         if self._stream is not None:
@@ -248,7 +252,7 @@ class _Connection(asyncio.BufferedProtocol):
             self._transport.resume_reading()
 
     def advance(self) -> None:
-        """Handle one request and answer it (rule 4), or find that there is none yet."""
+        """Parse the buffered input and handle at most one request (rule 4)."""
         self._is_in_turn = False
         try:
             while self._is_free:
@@ -266,7 +270,7 @@ class _Connection(asyncio.BufferedProtocol):
                 self._refuse(HttpError(error.error_status_hint, f"not a valid HTTP/1.1 request: {reason}"))
 
     def _take_event(self) -> bool:
-        """Handle the next part of a request; return whether this turn continues."""
+        """Handle the next h11 event, and return whether parsing should continue in this event loop iteration."""
         size = len(self._http.trailing_data[0])
         event = self._http.next_event()
         if event is h11.NEED_DATA:
@@ -309,7 +313,7 @@ class _Connection(asyncio.BufferedProtocol):
         except HttpError as error:
             answer = error.response()
         except Exception:
-            # A bug in a handler must not cost the lease.
+            # A bug in a handler must not cause this process to lose its lease.
             log.exception("a request failed")
             answer = error_response(500, BUG)
         if isinstance(answer, Response | Stream):
@@ -324,7 +328,7 @@ class _Connection(asyncio.BufferedProtocol):
         except HttpError as error:
             answer = error.response()
         except Exception:
-            # A bug in a handler must not cost the lease.
+            # A bug in a handler must not cause this process to lose its lease.
             log.exception("a request failed")
             answer = error_response(500, BUG)
         self._task = None
@@ -382,7 +386,7 @@ class _Connection(asyncio.BufferedProtocol):
             stream.stop()
 
     def _refuse(self, error: HttpError) -> None:
-        """Answer an invalid request, and end the connection (rule 1)."""
+        """Send an error response and close the connection (rule 1)."""
         if self._transport is None or not self._is_open:
             return
         answer = error.response()

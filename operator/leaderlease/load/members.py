@@ -1,4 +1,4 @@
-"""The scenarios of ``leaderlease bench`` that change the members or need very many registers."""
+"""``leaderlease bench`` scenarios that change the membership or require a large number of registers."""
 
 import asyncio
 import contextlib
@@ -18,14 +18,14 @@ from leaderlease.paxos.register import LEASE, Record
 from leaderlease.storage.sqlite import open_storage
 
 WAIT_S: Final = 300.0
-"""Bound for a node to start, and for a learner to catch up."""
+"""Timeout for a node to start, and for a learner to catch up."""
 LOOK_S: Final = 0.2
 FILL_BATCH: Final = 10_000
-"""Records that wait for the disk at a time."""
+"""Number of records written to disk in one batch."""
 
 
 def change(bench: Bench) -> dict[str, float]:
-    """Add and remove a member while many short leases are held."""
+    """Measure the impact on clients of adding and removing a member while many short leases are held."""
     learner = _caught_up(bench)
     with connect(bench.endpoints) as client, _measure_clients(bench) as measured:
         client.quorum.add(learner.name)
@@ -42,7 +42,7 @@ def catch_up(bench: Bench) -> dict[str, float]:
 
 
 def start(bench: Bench) -> dict[str, float]:
-    """Measure how long a killed node with many registers takes to become ready."""
+    """Measure how long a node with many registers takes to become ready after it is killed and restarted."""
     quorum = _fill(bench, bench.sizes.start_registers)
     quorum.kill(quorum.nodes[0])
     started = time.monotonic()
@@ -52,7 +52,7 @@ def start(bench: Bench) -> dict[str, float]:
 
 
 def compact(bench: Bench) -> dict[str, float]:
-    """Compact many released leases while many short ones are held."""
+    """Measure the compaction of many released leases while clients hold many short leases."""
     _fill(bench, bench.sizes.compact_registers)
     with connect(bench.endpoints) as client, _measure_clients(bench) as measured:
         started = time.monotonic()
@@ -71,11 +71,11 @@ MEMBER_SCENARIOS: Final[Mapping[str, Callable[[Bench], dict[str, float]]]] = {
     "start": start,
     "compact": compact,
 }
-"""All of them need a local quorum."""
+"""The membership scenarios by name. All of them need a local quorum."""
 
 
 def _start_steady_load(bench: Bench) -> Load:
-    """Start one client at each node that acquires and releases in a loop."""
+    """Start one client per node, each of which acquires and releases a lease in a loop."""
     load = bench.start("steady", prefix=fresh("steady"), clients=len(bench.endpoints), held=0)
     load.wait_for("ready")
     return load
@@ -83,7 +83,7 @@ def _start_steady_load(bench: Bench) -> Load:
 
 @contextlib.contextmanager
 def _measure_clients(bench: Bench) -> Iterator[dict[str, float]]:
-    """Run clients during the block; afterwards the result holds their measurements."""
+    """Run a client workload during the block, and store its measurements in the yielded dictionary on exit."""
     sizes = bench.sizes
     measured: dict[str, float] = {}
     with contextlib.ExitStack() as stack:
@@ -106,7 +106,7 @@ def _measure_clients(bench: Bench) -> Iterator[dict[str, float]]:
 
 
 def _rate_during(bench: Bench, work: Callable[[], object]) -> tuple[float, float]:
-    """Return how long ``work`` takes, and the acquires per second of clients meanwhile."""
+    """Return how long ``work`` takes, and the clients' acquires per second during that time."""
     load = _start_steady_load(bench)
     started = time.monotonic()
     try:
@@ -118,7 +118,7 @@ def _rate_during(bench: Bench, work: Callable[[], object]) -> tuple[float, float
 
 
 def _caught_up(bench: Bench) -> LocalNode:
-    """Start a learner, and wait until it has copied everything."""
+    """Start a learner, and wait until it has copied all registers."""
     assert bench.quorum is not None
     learner = bench.quorum.start_learner()
     deadline = time.monotonic() + WAIT_S
@@ -132,7 +132,10 @@ def _caught_up(bench: Bench) -> LocalNode:
 
 
 def _fill(bench: Bench, count: int) -> LocalQuorum:
-    """Restart the quorum with this many released leases. Writing them to the disks saves minutes of acquires."""
+    """Restart the quorum with ``count`` released leases in its storage.
+
+    The leases are written directly to disk, because acquiring them through a client would take minutes.
+    """
     quorum = bench.quorum
     assert quorum is not None
     quorum.stop()

@@ -1,7 +1,8 @@
-"""The scenarios of ``leaderlease bench``: each runs its load in separate processes and returns numbers.
+"""The ``leaderlease bench`` scenarios, which run load generators as subprocesses and return measurements.
 
-Rule 1: load never shares a process with what it measures. The kernel reports the CPU time and memory of the nodes.
-Rule 2: a scenario reports its failures: a figure without them has no meaning.
+Rule 1: the load generator never runs in the process being measured. The nodes' CPU time and memory usage are read from
+        the kernel.
+Rule 2: scenarios report their failure counts, because performance figures are meaningless without them.
 """
 
 import json
@@ -42,11 +43,11 @@ async def main():
         await lease.release()
 asyncio.run(main())
 """
-"""A program that only holds a lease: its memory is the cost of the SDK."""
+"""A minimal program that holds one lease, used to measure the SDK's memory footprint."""
 
 
 class Sizes(msgspec.Struct, frozen=True):
-    """How much each scenario does; ``QUICK`` only shows that everything works."""
+    """The workload sizes for the benchmark scenarios. The ``QUICK`` preset is only large enough for a smoke test."""
 
     acquires: int = 1500
     handovers: int = 100
@@ -102,12 +103,12 @@ Argument = str | float | Sequence[str]
 
 
 class Load:
-    """One load process.
+    """A load generator subprocess.
 
     Args:
-        kind: See ``sdk_load.KINDS``.
-        generator: The command that generates the load.
-        arguments: Arguments of that function.
+        kind: The name of a workload function in ``sdk_load.KINDS``.
+        generator: The command line that starts the load generator.
+        arguments: Keyword arguments for the workload function.
     """
 
     def __init__(self, kind: str, generator: Sequence[str] = GENERATOR, **arguments: Argument) -> None:
@@ -123,10 +124,10 @@ class Load:
         )
 
     def wait_for(self, word: str) -> None:
-        """Wait until it prints this line.
+        """Wait until the process prints a line that consists of ``word``.
 
         Raises:
-            QuorumUnavailable: It ended instead.
+            QuorumUnavailable: The process exited first.
         """
         assert self.process.stdout is not None
         for line in self.process.stdout:
@@ -135,10 +136,10 @@ class Load:
         raise self._failure()
 
     def result(self) -> Any:
-        """End its standard input, wait for it, and return what it measured.
+        """Close the process's standard input, wait for it to exit, and return its measurements.
 
         Raises:
-            QuorumUnavailable: It failed.
+            QuorumUnavailable: The process failed or timed out.
         """
         assert self.process.stdin is not None
         assert self.process.stdout is not None
@@ -156,7 +157,7 @@ class Load:
         return json.loads(output.strip().splitlines()[-1])
 
     def kill(self) -> None:
-        """Send SIGKILL."""
+        """Kill the load generator with SIGKILL and wait for it to exit."""
         self.process.kill()
         self.process.wait()
         self._close()
@@ -175,13 +176,14 @@ class Load:
 
 
 class Bench:
-    """The system under test.
+    """The system under test and the benchmark settings.
 
     Args:
-        endpoints: Where clients connect.
-        quorum: The local quorum. None for a remote one, which skips measurements that need its processes.
-        sizes: How much to do.
-        generator: The command that generates load. Another one runs the same scenarios against another system.
+        endpoints: The addresses that clients connect to.
+        quorum: The local quorum, or None if the quorum is remote. If None, measurements that need access to the node
+            processes are skipped.
+        sizes: The workload sizes.
+        generator: The command line that starts the load generator. Override it to benchmark a different system.
     """
 
     def __init__(
@@ -194,7 +196,7 @@ class Bench:
 
     @property
     def nodes(self) -> list[LocalNode]:
-        """The local nodes that run."""
+        """The running local nodes."""
         return [node for node in self.quorum.nodes if node.is_running] if self.quorum is not None else []
 
     def start(self, kind: str, **arguments: Argument) -> Load:
@@ -207,19 +209,22 @@ class Bench:
 
 
 def acquire(bench: Bench) -> dict[str, float]:
-    """One client that acquires and releases a lease, both phases each time."""
+    """Measure the acquire latency of one client when every acquire needs both Paxos phases."""
     result = bench.run("acquire", prefix=fresh("acquire"), count=bench.sizes.acquires)
     return {"p50": result["p50_ms"], "p99": result["p99_ms"]}
 
 
 def prepared(bench: Bench) -> dict[str, float]:
-    """One client that acquires leases for which its node has completed phase 1."""
+    """Measure the acquire latency of one client when its node has already completed phase 1."""
     result = bench.run("prepared", prefix=fresh("prepared"), count=bench.sizes.acquires)
     return {"p50": result["p50_ms"], "p99": result["p99_ms"]}
 
 
 def _finished(bench: Bench, load: Load) -> tuple[dict[str, Any], float]:
-    """Let a load run from its "ready" to its "done"; return its result, and the CPU seconds of all nodes meanwhile."""
+    """Wait for a load generator, and return its result and the nodes' total CPU seconds during the measurement.
+
+    The measurement lasts from the generator's "ready" line to its "done" line.
+    """
     load.wait_for("ready")
     before = cpu_seconds(bench.nodes)
     load.wait_for("done")
@@ -228,7 +233,7 @@ def _finished(bench: Bench, load: Load) -> tuple[dict[str, Any], float]:
 
 
 def cycles(bench: Bench) -> dict[str, float]:
-    """Many clients in closed loops, each on a lease of its own."""
+    """Measure the throughput of many clients that each acquire and release their own lease in a closed loop."""
     sizes = bench.sizes
     load = bench.start("cycles", prefix=fresh("cycle"), clients=sizes.cycle_clients, seconds=sizes.cycle_s)
     result, spent = _finished(bench, load)
@@ -245,7 +250,7 @@ def cycles(bench: Bench) -> dict[str, float]:
 
 
 def renewals(bench: Bench) -> dict[str, float]:
-    """Renew many leases per session: first at full speed, then at half of the target rate."""
+    """Measure the maximum renewal throughput, and then the renewal latency at half the target throughput."""
     sizes = bench.sizes
     load = bench.start(
         "renewals",
@@ -267,7 +272,7 @@ def renewals(bench: Bench) -> dict[str, float]:
 
 
 def crash(bench: Bench) -> dict[str, float]:
-    """Kill a holder, and measure how much longer than the duration a candidate waits for the lease."""
+    """Kill lease holders, and measure by how much the failover time exceeds the lease duration."""
     sizes = bench.sizes
     delays: list[float] = []
     for start in range(0, sizes.crash_trials, sizes.crash_at_once):
@@ -290,7 +295,7 @@ def _crash_wave(bench: Bench, prefix: str, count: int) -> list[float]:
         waiting = bench.start("candidates", endpoints=rotated, names=names, duration_ms=duration_ms)
         waiting.wait_for("ready")
         for name, one in zip(names, holders, strict=True):
-            # At any moment between two keepalives, which come every third of the duration.
+            # Kill at a random moment between two keepalives, which are a third of the duration apart.
             time.sleep(random.uniform(0, duration_ms / 3000))
             killed[name] = time.monotonic()
             one.kill()
@@ -302,13 +307,13 @@ def _crash_wave(bench: Bench, prefix: str, count: int) -> list[float]:
 
 
 def release(bench: Bench) -> dict[str, float]:
-    """Measure the time from one holder's release to the start of a candidate that waits at another node."""
+    """Measure the time from a lease's release until it is granted to a candidate waiting at another node."""
     result = bench.run("handover", prefix=fresh("release"), count=bench.sizes.handovers)
     return {"p50": result["p50_ms"], "p99": result["p99_ms"]}
 
 
 def node_kill(bench: Bench) -> dict[str, float]:
-    """Kill one node while clients of all nodes acquire, release and hold leases."""
+    """Measure the impact of killing one node while clients on every node acquire, release and hold leases."""
     sizes = bench.sizes
     quorum = bench.quorum
     assert quorum is not None
@@ -332,7 +337,7 @@ def node_kill(bench: Bench) -> dict[str, float]:
 
 
 def capacity(bench: Bench) -> dict[str, float]:
-    """Memory of a node and the time of a scrape while many leases are held; memory of a client with one."""
+    """Measure node memory and metrics scrape time with many leases held, and client memory with one lease held."""
     sizes = bench.sizes
     sessions = len(bench.endpoints)
     load = bench.start(
@@ -354,7 +359,7 @@ def capacity(bench: Bench) -> dict[str, float]:
 
 
 def idle(bench: Bench) -> dict[str, float]:
-    """CPU of each node while leases of 3 s are held: by one session at each node, and by a session for each lease."""
+    """Measure node CPU usage while 3 s leases are held: first with one session per node, then one per lease."""
     sizes = bench.sizes
     nodes = len(bench.endpoints)
     return {
@@ -389,16 +394,16 @@ SCENARIOS: Final[Mapping[str, Callable[[Bench], dict[str, float]]]] = {
     "node-kill": node_kill,
 }
 LOCAL_ONLY: Final = frozenset({"capacity", "idle", "node-kill"})
-"""Scenarios that need the processes of the nodes."""
+"""Scenarios that require direct access to the node processes."""
 
 
 def fresh(kind: str) -> str:
-    """Return a prefix of lease names that nobody has used."""
+    """Return a new, unique prefix for lease names."""
     return f"{kind}-{uuid.uuid4().hex[:8]}"
 
 
 def cpu_seconds(nodes: Sequence[LocalNode]) -> float:
-    """Return user and system time of these processes so far."""
+    """Return the total user and system CPU time that the node processes have used, in seconds."""
     total = 0
     for node in nodes:
         assert node.process is not None
@@ -421,7 +426,7 @@ def _scrape_ms(node: LocalNode) -> float:
 
 
 def fsync_ms(directory: Path) -> dict[str, float]:
-    """Measure appends of 4 KiB with fdatasync in this directory."""
+    """Measure the latency of appending 4 KiB to a file in ``directory`` and calling fdatasync."""
     path = directory / f"fsync-{uuid.uuid4().hex}"
     took = []
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)

@@ -19,13 +19,16 @@ from leaderlease.errors import LeaderLeaseError
 from leaderlease.load import raw_load as load_raw
 
 PREPARED: Final = 40
-"""Leases that are released together, left alone until they are prepared, then acquired one after the other."""
+"""Number of leases per batch in the ``prepared`` workload.
+
+The leases are released together, left idle until the node has run Paxos phase 1, and then acquired one by one.
+"""
 PREPARED_PAUSE_S: Final = 0.08
-"""Longer than a node waits before it does phase 1 in advance (25 ms)."""
+"""The delay between batches. It must exceed the 25 ms after which a node runs Paxos phase 1 in advance."""
 
 
 async def acquire(endpoints: Sequence[str], prefix: str, count: int) -> dict[str, Any]:
-    """Acquire and release one lease through the SDK without a pause: every acquire takes both phases."""
+    """Measure acquire latency when a lease is reacquired immediately, so that both Paxos phases are needed."""
     latencies = []
     async with leaderlease.connect(endpoints) as client:
         for i in range(-count // 10, count):
@@ -38,7 +41,7 @@ async def acquire(endpoints: Sequence[str], prefix: str, count: int) -> dict[str
 
 
 async def prepared(endpoints: Sequence[str], prefix: str, count: int) -> dict[str, Any]:
-    """Acquire leases that were released a while ago at this node, so that phase 1 is done."""
+    """Measure acquire latency for leases that have been vacant long enough for the node to complete Paxos phase 1."""
     latencies: list[float] = []
     async with leaderlease.connect(endpoints) as client:
         for turn in range(1 + -(-count // PREPARED)):
@@ -55,7 +58,7 @@ async def prepared(endpoints: Sequence[str], prefix: str, count: int) -> dict[st
 
 
 async def handover(endpoints: Sequence[str], prefix: str, count: int) -> dict[str, Any]:
-    """Two candidates at two nodes: from the release by one to the start of the other."""
+    """Measure the time from a lease's release until it is granted to a candidate waiting at another node."""
     latencies = []
     rotated = [*endpoints[1:], *endpoints[:1]]
     async with leaderlease.connect(endpoints) as a, leaderlease.connect(rotated) as b:
@@ -77,7 +80,7 @@ async def _await_with_time(task: "asyncio.Task[Lease]") -> tuple[Lease, float]:
 
 
 async def holder(endpoints: Sequence[str], name: str, duration_ms: int) -> None:
-    """Hold one lease until killed, or until standard input ends."""
+    """Hold one lease until the process is killed or stdin is closed."""
     async with leaderlease.connect(endpoints) as client:
         lease = await client.acquire(name, "holder", duration=duration_ms / 1000)
         print("ready", flush=True)
@@ -88,7 +91,7 @@ async def holder(endpoints: Sequence[str], name: str, duration_ms: int) -> None:
 
 
 async def candidates(endpoints: Sequence[str], names: Sequence[str], duration_ms: int) -> dict[str, Any]:
-    """Wait for each of these leases; print when each was granted."""
+    """Wait to acquire each lease in ``names``, and return the time at which each was granted."""
     granted: dict[str, float] = {}
 
     async def one(client: leaderlease.Client, name: str) -> None:
@@ -98,7 +101,7 @@ async def candidates(endpoints: Sequence[str], names: Sequence[str], duration_ms
 
     async with leaderlease.connect(endpoints) as client:
         tasks = [asyncio.create_task(one(client, name)) for name in names]
-        # A round trip after the requests were sent: then all are queued.
+        # One round trip after sending the requests ensures that all of them are queued.
         await client.status()
         print("ready", flush=True)
         await asyncio.gather(*tasks)
@@ -106,10 +109,13 @@ async def candidates(endpoints: Sequence[str], names: Sequence[str], duration_ms
 
 
 async def steady(endpoints: Sequence[str], prefix: str, clients: int, held: int) -> dict[str, Any]:
-    """Keep clients of every node busy until standard input ends: each holds leases, and acquires and releases another.
+    """Run a steady workload against every node until stdin is closed.
 
-    Returns: ``pauses_ms``: by index of the first endpoint, the longest time between two successes of one client;
-    ``lost`` leases, ``failed`` acquires, ``cycles``.
+    Each client holds ``held`` leases, and repeatedly acquires and releases one additional lease.
+
+    Returns: The numbers of lost leases (``lost``), failed acquires (``failed``) and cycles (``cycles``). In addition,
+    ``pauses_ms`` maps each endpoint index to the longest gap between successful acquires of any client that started at
+    that endpoint.
     """
     ended = asyncio.Event()
     pauses = dict.fromkeys(range(len(endpoints)), 0.0)
@@ -150,7 +156,7 @@ async def steady(endpoints: Sequence[str], prefix: str, clients: int, held: int)
 
 
 async def crowd(endpoints: Sequence[str], prefix: str, clients: int, leases: int, duration_ms: int) -> dict[str, Any]:
-    """Hold ``leases`` in each of many clients until standard input ends; return how many were ``lost``."""
+    """Hold ``leases`` leases per client until stdin is closed, and return the number of lost leases as ``lost``."""
     held: list[Lease] = []
     async with contextlib.AsyncExitStack() as stack:
         for number in range(clients):
@@ -184,7 +190,7 @@ async def _run(kind: str, arguments: dict[str, Any]) -> dict[str, Any] | None:
 
 
 def main() -> None:
-    """Run one kind of load and print its result."""
+    """Run the workload named on the command line and print its result as JSON."""
     import uvloop
 
     kind = sys.argv[1]

@@ -1,1 +1,1 @@
-"""A quorum of node processes on this machine: for ``dev``, ``demo``, ``bench`` and the tests."""
+"""Runs a quorum as local processes for the ``dev``, ``demo`` and ``bench`` commands and for tests."""

@@ -1,4 +1,4 @@
-"""Runs a command that owns other processes, and lets it clean up when a signal stops it."""
+"""Signal handling for foreground commands that must clean up their child processes before exiting."""
 
 import asyncio
 import os
@@ -27,13 +27,13 @@ class Stopped(Exception):
 
 
 def run_until_stopped(work: Coroutine[Any, Any, None], *, is_service: bool = False) -> None:
-    """Run ``work``; the first of ``STOP_SIGNALS`` cancels it, later ones do not disturb its cleaning up.
+    """Run ``work``, cancelling it if one of ``STOP_SIGNALS`` arrives. Further signals do not interrupt its cleanup.
 
     Args:
-        is_service: SIGHUP counts only if the terminal has closed, and never under ``nohup``.
+        is_service: If true, ignore SIGHUP unless the terminal has closed, and always ignore it under ``nohup``.
 
     Raises:
-        Stopped: It was cancelled by a signal.
+        Stopped: ``work`` was cancelled by a signal.
     """
     asyncio.run(_run(work, is_service))
 

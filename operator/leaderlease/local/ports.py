@@ -1,7 +1,8 @@
-"""Finds free ports of 127.0.0.1 for the nodes of a local quorum.
+"""Finds free ports on 127.0.0.1 for the nodes of a local quorum.
 
-A node opens its ports some time after they were chosen. So that no other process chooses them meanwhile, each process
-takes its ports from a block that it has claimed. A claim is an abstract Unix socket, which ends with the process.
+There is a delay between choosing a port and binding it. To prevent other processes from choosing the same port in that
+time, each process reserves a block of ports and allocates from it. A block is reserved by binding an abstract Unix
+socket, which the kernel releases when the process exits.
 """
 
 import errno
@@ -14,25 +15,30 @@ from leaderlease.errors import ConfigError
 
 FREE_PORT_MIN: Final = 15_000
 FREE_PORT_MAX: Final = 32_000
-"""Free ports are taken from here: below those that the kernel gives to outgoing connections, which could take the port
-of a node between two of its starts."""
+"""The range from which free ports are chosen.
+
+It lies below the kernel's ephemeral ports, so that an outgoing connection cannot take a node's port during a restart.
+"""
 BLOCK_PORTS: Final = 120
 BLOCKS: Final = (FREE_PORT_MAX - FREE_PORT_MIN) // BLOCK_PORTS
 CLAIMS_MAX: Final = 3
-"""Blocks that one process keeps. The nodes of earlier blocks have long since opened their ports."""
+"""Maximum number of port blocks that a process keeps reserved.
+
+Older reservations can be released because the nodes have already bound those ports.
+"""
 
 _block = os.getpid() % BLOCKS
 _unused: list[int] = []
-"""The first port of each group of three in the latest block that is not used yet."""
+"""The first port of each unallocated three-port range in the most recently reserved block."""
 _claims: deque[int] = deque()
-"""File descriptors of the claims, the oldest first."""
+"""File descriptors of the sockets that reserve port blocks, oldest first."""
 
 
 def free_ports() -> int:
-    """Return the first of three free ports in a row.
+    """Find three consecutive free ports and return the first.
 
     Raises:
-        ConfigError: There are none.
+        ConfigError: No three consecutive ports are free.
     """
     for _ in range(BLOCKS):
         while _unused:
@@ -55,7 +61,7 @@ def is_free(port: int) -> bool:
 
 
 def _claim_next_block() -> None:
-    """Move on to the next block, and take its ports unless another process has claimed it."""
+    """Reserve the next port block and add its ports to the pool, unless another process has already reserved it."""
     global _block
     _block = (_block + 1) % BLOCKS
     first = FREE_PORT_MIN + _block * BLOCK_PORTS

@@ -1,6 +1,6 @@
 """Keeps the nodes of a local quorum running.
 
-Rule 1: a node that ends is started again after a pause, which doubles while it keeps ending.
+Rule 1: a node that exits is restarted after a delay, which doubles if the node keeps exiting.
 """
 
 import asyncio
@@ -13,16 +13,16 @@ from leaderlease.backoff import grown
 from leaderlease.local.quorum import LocalNode, LocalQuorum
 
 POLL_S: Final = 0.1
-"""How often the processes are checked."""
+"""How often to check whether the node processes are still running."""
 PAUSE_FIRST_S: Final = 0.5
 PAUSE_MAX_S: Final = 10.0
-"""Bounds of the pause before a node is started again."""
+"""The initial and maximum delay before a node is restarted."""
 STABLE_S: Final = 10.0
-"""The pause is reset after a node has run for this long."""
+"""The restart backoff is reset once a node has run for this long."""
 
 
 class Supervisor:
-    """Watches all nodes of a quorum.
+    """Monitors the nodes of a local quorum and restarts any node that exits.
 
     Args:
         say: Called with a message for each exit and restart.
@@ -33,7 +33,7 @@ class Supervisor:
         self._say = say
 
     async def run(self) -> None:
-        """Watch until cancelled."""
+        """Monitor the node processes and restart any that exit, until the task is cancelled."""
         # Not a TaskGroup: an exception must reach the command directly, not inside an ExceptionGroup.
         await asyncio.gather(*map(self._keep_running, self._quorum.nodes))
 
@@ -55,7 +55,7 @@ class Supervisor:
 
 
 def how_it_ended(node: LocalNode) -> str:
-    """Return how the latest process of a node ended."""
+    """Describe how the node's most recent process exited."""
     code = node.process.returncode if node.process is not None else None
     if code is None:
         return "runs"

@@ -1,1 +1,1 @@
-"""One member of the quorum: the effect loop, peers, sessions, and its HTTP pages."""
+"""The quorum node, including its protocol engine, peer connections, client sessions and HTTP endpoints."""

@@ -1,4 +1,4 @@
-"""Where a member is dialled, how often, and which address it announces to clients (F3, F11). Pure."""
+"""Pure functions that choose peer addresses, reconnect delays and the address advertised to clients (F3, F11)."""
 
 import ipaddress
 from collections.abc import Collection
@@ -10,18 +10,21 @@ from leaderlease.wire.session.members import MemberEndpoint
 
 BACKOFF_FIRST_S: Final = 0.05
 BACKOFF_MAX_S: Final = 2.0
-"""Bounds of the time from the start of one attempt to the start of the next, at each address of a missing member."""
+"""The initial and maximum interval between connection attempts to each address of an unreachable member."""
 PAUSE_SHARE: Final = 0.7
-"""The share of that time between two rounds. The rest is left for head starts, lookups and a busy event loop."""
+"""The fraction of the backoff interval to wait between rounds of connection attempts.
+
+The remainder is a margin for staggered attempts, DNS lookups and a busy event loop.
+"""
 ROUND_MAX_S: Final = PAUSE_SHARE * BACKOFF_MAX_S
-"""After this time, the next round begins even if attempts of the last one are still waiting."""
+"""Time after which a new round of connection attempts starts, even if earlier attempts are still pending."""
 
 
 def pause_s(failures: int, chance: float) -> float:
-    """Return the time between the starts of two rounds. It doubles with each failure.
+    """Return the interval between rounds of connection attempts, which doubles with each failure up to a limit.
 
     Args:
-        chance: From 0 to 1; 0 halves the time.
+        chance: A random number from 0 to 1, used for jitter. A value of 0 halves the interval.
     """
     limit_s = doubled(failures + 1, first=BACKOFF_FIRST_S, longest=BACKOFF_MAX_S)
     return jittered(PAUSE_SHARE * limit_s, chance=chance)
@@ -30,24 +33,26 @@ def pause_s(failures: int, chance: float) -> float:
 def addresses_to_dial(
     *, announced: str, configured: str, stored: str, last_used: str, taken: Collection[str]
 ) -> list[str]:
-    """Return the addresses at which a member may be, the most likely one first.
+    """Return the addresses to try when connecting to a member, most likely address first.
 
     Args:
-        announced: From its latest hello; may be empty, like ``configured``.
-        configured: From ``--peers``.
-        stored: From the configuration.
-        last_used: Where it answered last.
-        taken: Addresses of this node, and of the nodes that it is connected to.
+        announced: The address from the member's latest hello message. May be empty.
+        configured: The address from ``--peers``. May be empty.
+        stored: The address in the stored cluster configuration.
+        last_used: The address at which the member last responded.
+        taken: Addresses to skip because they belong to this node or to an already connected node.
     """
     known = [one for one in dict.fromkeys((announced, configured, stored)) if one and one not in taken]
     return sorted(known, key=lambda one: one != last_used)
 
 
 def own_endpoint(member: str, *, listen_client: str, peer_address: str, bound_port: int = 0) -> MemberEndpoint:
-    """Return where clients reach this node. If it listens on every address, that is its host in ``--peers``.
+    """Return the endpoint at which clients can reach this node.
+
+    If the node listens on all interfaces, its host from ``--peers`` is used.
 
     Args:
-        bound_port: The port that the system chose for port 0. Without it, such a node has no address yet.
+        bound_port: The port that the OS assigned if port 0 was configured. Until it is known, the address is empty.
     """
     host, port = parse_listen(listen_client, "--listen-client")
     peer_host = peer_address.strip().rpartition(":")[0].strip("[]")
@@ -59,13 +64,13 @@ def own_endpoint(member: str, *, listen_client: str, peer_address: str, bound_po
 
 
 def own_names(*addresses: str) -> list[str]:
-    """Return the DNS names in the addresses at which this node listens."""
+    """Return the hosts in the given ``host:port`` addresses that are DNS names rather than IP addresses."""
     hosts = [address.strip().rpartition(":")[0].strip("[]") for address in addresses]
     return [host for host in hosts if host and not _is_address(host)]
 
 
 def endpoint_for_remote(endpoint: MemberEndpoint, *, is_local: bool) -> MemberEndpoint:
-    """Return what remains of an endpoint at the other end of a connection: a loopback address stays on its machine."""
+    """Return the endpoint to share over a connection. A loopback address is omitted unless the connection is local."""
     return endpoint if is_local or not is_loopback(endpoint.address) else MemberEndpoint(endpoint.member)
 
 

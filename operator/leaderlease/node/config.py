@@ -1,4 +1,4 @@
-"""The settings of a node."""
+"""Node settings and their validation."""
 
 from contextlib import suppress
 from pathlib import Path
@@ -19,44 +19,52 @@ PORT_PEER: Final = 7401
 PORT_HTTP: Final = 7402
 BOOTSTRAP_TIMEOUT_S: Final = 60.0
 LISTEN_S: Final = 2.5
-"""How long a founder listens. Members dial a missing member more often than this."""
+"""How long a founding member listens for an existing cluster before it bootstraps a new one.
+
+This is longer than the interval at which running members try to reconnect to an unreachable member.
+"""
 REPLACE_AFTER_S: Final = 60.0
 REPLACE_AFTER_MIN_S: Final = 1.0
 REPLACE_AFTER_MAX_S: Final = 7 * 86_400.0
 LONGEST_GRANT_S: Final = 3_600.0
 LONGEST_GRANT_MAX_S: Final = 2 * 3_600.0
-"""The longest duration, and the longest lock delay."""
+"""The maximum lease duration plus the maximum lock delay."""
 AUTH_MODES: Final = ("open", "tokens")
 
 
 class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """Settings of one node, checked.
+    """A node's validated settings.
 
     Attributes:
-        name: Name of this node; one of ``peers``.
-        data: Its data directory.
-        peers: (name, host:port of the peer port) of every initial member, this one included.
-        cluster: uuid that all eras of the cluster share; required with ``bootstrap``, otherwise compared with the disk.
-        bootstrap: Start a new cluster if all initial members are reachable and blank.
-        known_clusters: File with the uuids of clusters that have run: ``bootstrap`` starts none of these again.
+        name: This node's name, which must appear in ``peers``.
+        data: The data directory.
+        peers: The name and peer address (host:port) of every initial member, including this node.
+        cluster: The cluster UUID, which is the same in all eras. Required with ``bootstrap``, and otherwise checked
+            against the UUID on disk.
+        bootstrap: Create a new cluster if all initial members are reachable and have empty disks.
+        known_clusters: A file that lists the UUIDs of clusters that have already run and must not be bootstrapped
+            again.
         bootstrap_timeout_s: Seconds to wait for the other members.
-        listen_s: Seconds for which a founder listens for the members of a running cluster.
-        await_permit: Found a cluster only with the permit of an operator.
-        join: With an empty disk, wait to become a member of the running cluster.
-        replace_damaged: Set a damaged disk aside, and join with an empty one.
-        auto_replace: A member that is lost is replaced by a node with its name and an empty disk.
-        replace_after_s: Seconds without contact after which a member is lost.
-        era: The era to found, after a majority of the disks was lost. With 0, that of the disk or the running cluster.
-        longest_grant_s: Seconds after which an era begins: all leases of the previous one have ended.
-        locks_ended: The holders of permanent locks of the previous era have ended.
+        listen_s: Seconds to listen for members of an existing cluster before bootstrapping.
+        await_permit: Bootstrap a cluster only after the operator has given permission.
+        join: If the disk is empty, wait to be added to the running cluster.
+        replace_damaged: If the data on disk is corrupt, move it aside and join as an empty node.
+        auto_replace: Automatically replace a lost member with a node that has the same name and an empty disk.
+        replace_after_s: Seconds without contact after which a member is considered lost.
+        era: The era (cluster generation) to bootstrap after losing a majority of the disks. If 0, the era is taken from
+            the disk or the running cluster.
+        longest_grant_s: Seconds to wait before starting a new era, so that all leases from the previous era expire.
+        locks_ended: Confirms that all holders of permanent locks from the previous era have stopped.
         disk_timeout_s: Seconds without a successful write after which the node exits.
-        listen_client: host:port; port 0 takes any.
-        listen_peer: host:port.
-        listen_http: host:port; empty serves no HTTP.
-        auto_declare: Clients can acquire undeclared leases.
-        tls_cert: PEM file, set together with the next two. Members verify each other; clients verify the node.
-        tls_client_auth: Clients need a certificate of the same CA, too.
-        auth: ``open``, or ``tokens``: clients show a certificate of the CA, or a ServiceAccount token.
+        listen_client: The host:port for client connections. If the port is 0, a free port is chosen.
+        listen_peer: The host:port for peer connections.
+        listen_http: The host:port for HTTP. If empty, HTTP is disabled.
+        auto_declare: Allow clients to acquire undeclared leases.
+        tls_cert: A PEM certificate file, which requires ``tls_key`` and ``tls_ca``. With TLS, members verify each other
+            and clients verify the node.
+        tls_client_auth: Require clients to present a certificate signed by the same CA.
+        auth: ``open`` or ``tokens``. With ``tokens``, clients must present a CA-signed certificate or a ServiceAccount
+            token.
     """
 
     name: str
@@ -88,7 +96,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def address(self) -> str:
-        """Where the others reach this node."""
+        """The address at which peers reach this node."""
         return dict(self.peers)[self.name]
 
     @property
@@ -98,10 +106,10 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def parse_peers(text: str) -> tuple[tuple[str, str], ...]:
-    """Read a list of ``name=host:port``. In a list with commas, a name can contain blanks and semicolons.
+    """Parse a list of ``name=host:port`` entries. If it is comma-separated, names may contain spaces and semicolons.
 
     Raises:
-        ConfigError: Names what is wrong.
+        ConfigError: The list is invalid.
     """
     try:
         return _peers(split_list(text))
@@ -110,7 +118,7 @@ def parse_peers(text: str) -> tuple[tuple[str, str], ...]:
     with suppress(ConfigError):
         return _peers([part.strip() for part in text.split(",") if part.strip()])
     if "@" in text or "?" in text:
-        # The refusal quotes one part, which can be a piece of a password.
+        # The original error quotes one list item, which could be part of a password.
         refuse_address("--peers", text, "a list of name=host:port, without credentials or a query")
     raise refusal
 
@@ -129,7 +137,7 @@ def _peers(parts: list[str]) -> tuple[tuple[str, str], ...]:
 
 
 def check_config(config: NodeConfig) -> list[str]:
-    """Check the settings, without the disk and the network.
+    """Validate the node settings without accessing the disk or the network.
 
     Returns: Warnings for the log.
 
@@ -177,7 +185,7 @@ def check_config(config: NodeConfig) -> list[str]:
 
 
 def _shared_addresses(peers: tuple[tuple[str, str], ...]) -> list[str]:
-    """Return a warning for peers with the same address; port 0 does not count."""
+    """Return a warning for each address that several peers share. Addresses with port 0 are ignored."""
     names: dict[str, list[str]] = {}
     for name, address in peers:
         if not address.endswith(":0"):
@@ -190,7 +198,7 @@ def _shared_addresses(peers: tuple[tuple[str, str], ...]) -> list[str]:
 
 
 def size_warnings(size: int) -> list[str]:
-    """Return warnings about the failures that a quorum of this size does not tolerate."""
+    """Return a fault tolerance warning if the quorum has a single node or an even number of nodes."""
     if size == 1:
         return ["a quorum of 1 node tolerates no failures: while it is down, no lease is granted or renewed"]
     if size % 2 == 0:

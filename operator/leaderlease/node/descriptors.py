@@ -1,6 +1,7 @@
-"""Computes how many clients this process can serve: the limit of open files, less what the process needs itself.
+"""Derives the maximum number of client connections from the process's open file limit.
 
-Without this limit, a process without free descriptors could not refuse clients, answer probes or open its disk.
+Some file descriptors are reserved for the node itself. Otherwise clients could use them all, leaving the node unable to
+reject connections, respond to probes or open its data files.
 """
 
 import logging
@@ -8,15 +9,15 @@ import resource
 from typing import Final
 
 CONNECTIONS_MAX: Final = 20_000
-"""Client connections of one node."""
+"""Maximum number of client connections per node."""
 RESERVED: Final = 512
-"""Descriptors for HTTP, members, the disk, certificates, handshakes, and clients that are being refused."""
+"""File descriptors reserved for HTTP, peers, storage, certificates, handshakes and rejecting excess clients."""
 
 logger = logging.getLogger("leaderlease.node")
 
 
 def raise_descriptor_limit() -> int:
-    """Raise the soft limit as far as needed and allowed; return how many client connections fit."""
+    """Increase the soft open file limit as needed, up to the hard limit, and return the client connection capacity."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = CONNECTIONS_MAX + RESERVED
     reachable = wanted if hard == resource.RLIM_INFINITY else min(wanted, hard)

@@ -1,4 +1,4 @@
-"""Opens connections to other nodes. A name server that hangs delays no other address, and no known name (F3)."""
+"""Opens connections to other nodes. A hung DNS lookup does not delay other addresses or cached names (F3)."""
 
 import asyncio
 import contextlib
@@ -15,16 +15,16 @@ from leaderlease.wire.reasons import reason_of
 from leaderlease.wire.tls_dial import dial_options
 
 CONNECT_TIMEOUT_S: Final = 2.0
-"""The timeout of the TCP connection, and again of the TLS handshake."""
+"""The timeout that applies separately to the TCP connection and to the TLS handshake."""
 HINT_S: Final = 15.0
-"""How long an IP address that an administrator has given for a name is tried before those of DNS."""
+"""How long an IP address that an administrator supplied for a host name takes precedence over DNS results."""
 
 
 class Dialer:
-    """Dials peer ports.
+    """Opens outgoing connections to peers.
 
     Args:
-        tls: None is plain TCP.
+        tls: The TLS context. If None, connections use plain TCP.
     """
 
     def __init__(self, tls: ssl.SSLContext | None) -> None:
@@ -34,7 +34,7 @@ class Dialer:
         self._hints: dict[str, tuple[str, float]] = {}
 
     def keep(self, addresses: Iterable[str]) -> None:
-        """Replace the addresses whose names are resolved ahead. An invalid one fails when it is dialled."""
+        """Set the addresses to resolve in advance. An invalid address fails only when it is dialled."""
         before = self._kept
         self._kept = set(addresses)
         if before == self._kept:
@@ -46,17 +46,17 @@ class Dialer:
         self._names.keep(places)
 
     def hint(self, address: str, ip: str) -> None:
-        """Try this IP address first for the name in an address of ``--peers``. Any other text is ignored."""
+        """Temporarily prefer ``ip`` over DNS results when connecting to ``address``. An invalid ``ip`` is ignored."""
         with contextlib.suppress(ValueError):
             name, _ = parse_address(address, "address")
             self._hints[name] = str(ipaddress.ip_address(ip)), asyncio.get_running_loop().time() + HINT_S
 
     async def dial(self, connection: Connection, address: str, host: str = "") -> str:
-        """Establish a connection. Return why that failed, or an empty string.
+        """Connect to ``address``. Return an error message on failure, or an empty string on success.
 
         Args:
-            address: ``host:port``. A name in it is compared with the certificate.
-            host: An IP address to use instead of looking up that name.
+            address: The peer's ``host:port``. A host name is verified against the peer's certificate.
+            host: An IP address to use instead of resolving the host name.
         """
         loop = asyncio.get_running_loop()
         try:

@@ -1,13 +1,16 @@
-"""Accepts TLS clients a few at a time. When a node fails, hundreds arrive at once, and each costs milliseconds.
+"""Limits how many client TLS handshakes start at a time.
 
-Rule 1: at most ``GROUP_MAX`` handshakes begin together, and the next ones ``KEY_EXCHANGE_TURNS`` turns of the event
-        loop later. Renewals are served in those turns.
-Rule 2: clients queue in the order in which their first bytes arrive. One that sends nothing delays nobody.
-Rule 3: a client that has given up gets no handshake. Otherwise a node that is behind would never catch up.
-Rule 4: a node that is short of CPU time begins one at a time. Otherwise they delay its renewals, and late renewals
-        make more holders connect.
-Rule 5: when the oldest client has waited for ``BEHIND_S``, the newest goes first. The oldest would give up during its
-        handshake, and so would each one after it.
+When a node fails, hundreds of its clients reconnect at once, and each handshake takes milliseconds of CPU time.
+
+Rule 1: at most ``GROUP_MAX`` handshakes start together. The next group starts ``KEY_EXCHANGE_TURNS`` event loop
+        iterations later, so that renewals are served in between.
+Rule 2: clients are queued in the order in which their first bytes arrive, so an idle connection does not delay other
+        clients.
+Rule 3: a client that has disconnected is skipped. Otherwise a node with a backlog would never catch up.
+Rule 4: a CPU-starved node starts one handshake at a time. Otherwise handshakes would delay renewals, which would cause
+        even more holders to reconnect.
+Rule 5: once the oldest client has waited for ``BEHIND_S``, the newest client is served first. Otherwise every client in
+        turn would time out during its handshake.
 """
 
 import asyncio
@@ -24,27 +27,27 @@ from leaderlease.node.descriptors import CONNECTIONS_MAX
 
 GROUP_MAX: Final = 4
 KEY_EXCHANGE_TURNS: Final = 4
-"""Turns of the event loop from the beginning of a handshake until its costly part is done."""
+"""Number of event loop iterations from the start of a handshake until its expensive key exchange is complete."""
 STARVED_S: Final = 0.02
-"""A node that has waited this long for a processor during those turns is short of CPU time."""
+"""A node that waits this long for a CPU during one group of handshakes counts as short of CPU time."""
 BEHIND_S: Final = 0.25
-"""The bound of rule 5. A client without a lease gives up after 1 s."""
+"""The queueing delay above which the newest client goes first (rule 5). A client without a lease gives up after 1 s."""
 ACCEPTS_PER_TURN: Final = 64
 CLOSES_MAX: Final = 64
-"""Clients that are closed in one search for a client that still waits."""
+"""Maximum number of abandoned connections closed in one search for a client that is still waiting."""
 WAITING_MAX: Final = CONNECTIONS_MAX
-"""Connections before their handshake. Further ones are closed."""
+"""Maximum number of connections waiting for a handshake. Further ones are closed."""
 ACCEPT_PAUSE_S: Final = 0.1
-"""The pause when no descriptor is left. Clients wait in the listen queue meanwhile."""
+"""Delay before accepting again after running out of file descriptors. Clients wait in the listen queue meanwhile."""
 _GONE: Final = select.POLLHUP | select.POLLERR | getattr(select, "POLLRDHUP", 0)
 
 
 class Handshakes:
-    """Serves listening sockets until ``close``, and then closes them.
+    """Accepts connections on listening sockets and paces their TLS handshakes. ``close`` closes the sockets.
 
     Args:
-        accept: Makes the protocol of one connection.
-        limit_s: The timeout of a client's first bytes, of its handshake, and of its shutdown.
+        accept: Factory that creates the protocol object for a connection.
+        limit_s: Timeout that applies separately to a client's first bytes, its handshake and its TLS shutdown.
     """
 
     def __init__(
@@ -70,7 +73,7 @@ class Handshakes:
             self._watch(listener)
 
     def close(self) -> None:
-        """Accept no more connections, and close those whose handshake has not begun."""
+        """Stop accepting connections, and close any connections that are still waiting for a handshake."""
         if self._serving is not None:
             self._serving.cancel()
         for timer in self._silent.values():
@@ -104,7 +107,7 @@ class Handshakes:
             self._loop.add_reader(client.fileno(), self._enqueue, client)
 
     def _enqueue(self, client: socket.socket) -> None:
-        """Queue a client that has sent something, or whose time is over (rule 2)."""
+        """Queue a client that has sent its first bytes or has timed out (rule 2)."""
         self._silent.pop(client).cancel()
         self._loop.remove_reader(client.fileno())
         self._queue.append((client, self._loop.time()))
@@ -115,7 +118,7 @@ class Handshakes:
         while self._queue:
             before_s = _off_processor_s()
             self._begin_some()
-            # The loop does not sleep during these turns, so its time off the processor is time that it was denied.
+            # The loop never sleeps during these iterations, so any time off the CPU means that it was starved.
             for _ in range(KEY_EXCHANGE_TURNS):
                 await asyncio.sleep(0)
             is_starved = _off_processor_s() - before_s >= STARVED_S
@@ -130,7 +133,7 @@ class Handshakes:
             task.add_done_callback(self._under_way.discard)
 
     def _next(self) -> socket.socket | None:
-        """Take the client whose turn it is (rule 5), and close some that have given up (rule 3)."""
+        """Dequeue the next client to serve (rule 5), closing abandoned connections along the way (rule 3)."""
         for _ in range(min(CLOSES_MAX, len(self._queue))):
             oldest, since_s = self._queue[0]
             is_behind = self._loop.time() - since_s > BEHIND_S and _waits_for_answer(oldest)

@@ -1,4 +1,4 @@
-"""The hellos of a node that votes or learns (R8). ``lifecycle.report`` has that of a node that does neither."""
+"""Builds the hello messages of voting members and learners (R8). For other nodes, see ``lifecycle.report``."""
 
 from msgspec.structs import replace
 
@@ -14,7 +14,7 @@ from leaderlease.wire.standing import Standing
 def hello_to_peers(
     config: NodeConfig, identity: Identity, configuration: Configuration, standing: Standing, *, is_learner: bool
 ) -> Hello:
-    """Return the hello for a connection to a member. A learner names no epoch."""
+    """Return the hello message to send to a member. A learner's hello has its epoch set to 0."""
     hello = replace(_hello(config, identity, configuration), initial=standing.founders, standing=standing)
     if is_learner:
         return replace(hello, role=LEARNER, epoch=0)
@@ -22,7 +22,7 @@ def hello_to_peers(
 
 
 def hello_to_clients(config: NodeConfig, identity: Identity, configuration: Configuration) -> Hello:
-    """Return the answer to the hello of a client."""
+    """Return the hello message that this node sends in response to a client's hello."""
     origin = config.cluster or configuration.cluster
     return replace(_hello(config, identity, configuration), role="node", origin=origin, era=configuration.era)
 

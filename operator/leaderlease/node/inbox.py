@@ -1,13 +1,16 @@
-"""Received messages that wait for their turn, so that no connection holds the event loop (S10).
+"""Queues incoming messages and schedules them fairly, so that no connection monopolizes the event loop (S10).
 
-Rule 1: one turn of the event loop handles a bounded number of messages, and only as many as fit into ``TURN_US``.
-        Connections that share a ``TurnBudget`` share this budget, one message each.
-Rule 2: a renewal or a ping passes the waiting messages of its connection, and the first one of each read needs no
-        budget. Members tolerate any order. A keepalive passes no cancel: its answer confirms that to the client.
-Rule 3: above ``BACKLOG_BYTES_MAX``, a connection with waiting messages is not read.
-Rule 4: the end of a connection comes after its messages. A client may release its lease and close at once.
-Rule 5: while the node is busy, a connection with more than ``FLOOD_MIN`` waiting messages starts no reads and ballots.
-        So a flood is served as fast as the members answer, and nobody's requests time out behind it.
+Rule 1: each event loop iteration handles a limited number of messages, for at most ``TURN_US``. Connections that share
+        a ``TurnBudget`` are served round-robin.
+Rule 2: renewals and pings overtake other queued messages on their connection, and the first such message in each socket
+        read is exempt from the budget. Members tolerate reordering. A keepalive never overtakes a cancel request,
+        because the client treats the keepalive response as confirming the cancellation.
+Rule 3: while the backlog exceeds ``BACKLOG_BYTES_MAX``, reading is paused on connections that have queued messages.
+Rule 4: a disconnect is handled after the connection's queued messages, so a client can release its lease and disconnect
+        immediately.
+Rule 5: while the node is busy, a connection with more than ``FLOOD_MIN`` queued messages cannot start reads or ballots.
+        A flood of requests is thus served only as fast as the members respond, and does not cause other clients'
+        requests to time out.
 """
 
 import asyncio
@@ -19,22 +22,22 @@ from leaderlease.paxos.messages import Ping, Pong, Renew, Renewed
 from leaderlease.wire import session as wire
 
 CLIENT_MESSAGES_PER_TURN: Final = 128
-"""Of all clients together."""
+"""The message budget per event loop iteration, shared by all clients."""
 MEMBER_MESSAGES_PER_TURN: Final = 512
-"""Of each connection with a member. One request of a client causes several."""
+"""The message budget per event loop iteration for each member connection. A client request causes several messages."""
 KEEPALIVES_MAX: Final = 4
-"""Keepalives of one client that wait. Older ones are dropped: the answer to a later one covers them."""
+"""Maximum number of queued keepalives per client. Older ones are dropped: the reply to a later one covers them."""
 FLOOD_MIN: Final = 128
 BUSY_PAUSE_S: Final = 0.002
-"""How long a flood waits before the node is checked again."""
+"""How long a throttled connection waits before it checks again whether the node is busy."""
 TURN_US: Final = 5_000
 IDLE_US: Final = 1_000
-"""After a pause of this length, the budget is whole again."""
+"""The budget is reset after this much idle time."""
 BACKLOG_BYTES_MAX: Final = 4 << 20
-"""Received bytes that may wait in all connections that share a budget. Each may exceed it by one read."""
+"""Maximum bytes queued across all connections that share a budget. Each connection may overshoot by one read."""
 
 END: Final = object()
-"""Stands for the end of the connection among its messages."""
+"""A sentinel in the message queue that marks the end of the connection."""
 _URGENT: Final = frozenset({Renew, Renewed, Ping, Pong, wire.ResumeRequest})
 _ASK_MEMBERS: Final = frozenset(
     {
@@ -65,13 +68,13 @@ _PASSED_BY_KEEPALIVES: Final = frozenset(
 
 
 class TurnBudget:
-    """The budget of one or more connections (rule 1).
+    """The message budget per event loop iteration, shared by one or more connections (rule 1).
 
     Args:
-        is_busy: See rule 5.
+        is_busy: Returns whether the node is so busy that flooding connections must be throttled (rule 5).
 
     Attributes:
-        backlog_bytes: The size of the messages that wait in all of them.
+        backlog_bytes: Total size of the messages queued on the connections that share this budget.
     """
 
     def __init__(
@@ -87,11 +90,11 @@ class TurnBudget:
         self._is_planned = self._is_working = False
 
     def charge(self, messages: int) -> None:
-        """Count work that a message has caused for later, as so many messages."""
+        """Charge deferred work to the budget, expressed as a number of messages."""
         self._messages += messages
 
     def serve(self, inbox: "Inbox") -> None:
-        """Handle the messages of an inbox: now, as far as the budget allows, and the rest in later turns."""
+        """Handle as many of an inbox's messages as the budget allows, and defer the rest to later loop iterations."""
         if not inbox.has_turn:
             inbox.has_turn = True
             self._waiting.append(inbox)
@@ -130,14 +133,14 @@ class TurnBudget:
 
 
 class Inbox:
-    """The waiting messages of one connection.
+    """The queue of received but unhandled messages for one connection.
 
     Args:
-        handle: Called with each message, and last with ``END``.
-        read: Called with False when the connection must not be read any more, and with True when it may.
+        handle: Called with each message, and finally with ``END`` after the connection has closed.
+        read: Called with False to pause reading from the connection, and with True to resume reading.
 
     Attributes:
-        has_turn: It is in the rotation of ``turns``.
+        has_turn: Whether this inbox is in the round-robin queue of ``turns``.
     """
 
     def __init__(
@@ -154,13 +157,13 @@ class Inbox:
         self._read = read
         self._urgent: deque[tuple[Any, int]] = deque()
         self._others: deque[tuple[Any, int]] = deque()
-        """Both hold each message with its share of the bytes."""
+        """Both queues store each message with its share of the received bytes."""
         self._barriers = 0
-        """The messages in ``_others`` that no keepalive may pass."""
+        """The number of messages in ``_others`` that a keepalive must not overtake."""
         self._is_held = self._is_full = self._is_resting = False
 
     def put(self, messages: Sequence[Any], size_bytes: int) -> None:
-        """Take the messages of one read."""
+        """Queue the messages decoded from one socket read."""
         share = size_bytes // len(messages)
         self.turns.backlog_bytes += share * len(messages)
         for message in messages:
@@ -179,26 +182,26 @@ class Inbox:
             self._read(False)
 
     def hold(self, is_held: bool) -> None:
-        """Handle only urgent messages from now on, or all again."""
+        """Pause or resume the handling of non-urgent messages."""
         self._is_held = is_held
         if self._others and not is_held:
             self.turns.serve(self)
 
     def end(self) -> None:
-        """Report the end of the connection after the waiting messages (rule 4)."""
+        """Queue the ``END`` sentinel, so that the disconnect is handled after all queued messages (rule 4)."""
         self._others.append((END, 0))
         self._barriers += 1
         self.hold(False)
 
     def clear(self) -> None:
-        """Drop the waiting messages, but not the end."""
+        """Drop the queued messages, except the ``END`` sentinel."""
         self.turns.backlog_bytes -= sum(share for queue in (self._urgent, self._others) for _, share in queue)
         self._urgent.clear()
         self._others = deque(item for item in self._others if item[0] is END)
         self._barriers = len(self._others)
 
     def handle_next(self) -> bool:
-        """Handle one message; return whether another one could follow."""
+        """Handle the next queued message, and return whether more messages are ready to be handled."""
         if self._urgent:
             message, share = self._urgent.popleft()
         elif self._others and not self._is_held and not self._must_wait():
@@ -214,7 +217,7 @@ class Inbox:
         return bool(self._urgent or (self._others and not self._is_held))
 
     def _must_wait(self) -> bool:
-        """Return whether the next message has to wait (rule 5), and plan the next check."""
+        """Return whether the next message is throttled (rule 5). If so, schedule another check."""
         if len(self._others) <= FLOOD_MIN or not _asks_members(self._others[0][0]) or not self.turns.is_busy():
             return False
         if not self._is_resting:

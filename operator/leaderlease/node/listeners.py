@@ -1,4 +1,4 @@
-"""The peer port and the client port of a node, and its certificates."""
+"""Manages a node's peer and client listening sockets and their TLS certificates."""
 
 import asyncio
 import ssl
@@ -14,17 +14,17 @@ from leaderlease.wire.reasons import cannot_listen
 from leaderlease.wire.reload import Reloader
 
 LISTEN_BACKLOG: Final = 4096
-"""Linux allows no more by default. A client beyond it would repeat its SYN only after a second."""
+"""The default maximum on Linux. If the backlog overflows, a client resends its SYN only after a second."""
 
 Accept = Callable[[], asyncio.Protocol]
 
 
 class Listeners:
-    """Opens each port once, and follows the certificate files until ``close``.
+    """Opens a node's peer and client ports, and reloads changed certificate files until ``close`` is called.
 
     Attributes:
-        peers, clients: None until the port is open.
-        certificates, dial_tls: None without TLS.
+        peers, clients: The listening servers. Each is None until its port is open.
+        certificates, dial_tls: The certificate reloader and the outgoing TLS context. Both are None without TLS.
     """
 
     def __init__(self, config: NodeConfig) -> None:
@@ -42,24 +42,24 @@ class Listeners:
 
     @property
     def client_port(self) -> int:
-        """The number of the client port; 0 until it is open."""
+        """The client port number, or 0 if the port is not open yet."""
         return self.clients.sockets[0].getsockname()[1] if self.clients is not None else 0
 
     async def open_for_peers(self, accept: Accept) -> None:
-        """Open the peer port.
+        """Start listening on the peer port.
 
         Raises:
-            ConfigError: It cannot be opened.
+            ConfigError: The port cannot be opened.
         """
         self.peers = await _listen(
             flag="--listen-peer", address=self._config.listen_peer, tls=self._peer_tls, accept=accept
         )
 
     async def open_for_clients(self, accept: Accept) -> None:
-        """Open the client port, unless it is open already.
+        """Start listening on the client port, unless it is already open.
 
         Raises:
-            ConfigError: It cannot be opened.
+            ConfigError: The port cannot be opened.
         """
         if self.clients is not None:
             return
@@ -79,7 +79,7 @@ class Listeners:
                 raise cannot_listen(flag, address, error) from error
 
     def close(self) -> None:
-        """Accept no more connections."""
+        """Close the listening sockets and stop reloading certificates."""
         if self._following is not None:
             self._following.cancel()
         if self._handshakes is not None:

@@ -1,7 +1,8 @@
-"""Prometheus metrics of a node, read from its state at each scrape. Names follow etcd's where possible.
+"""A node's Prometheus metrics, computed from its state at each scrape. Names follow etcd's where possible.
 
-Rule 1: a scrape changes nothing and costs nothing between scrapes.
-Rule 2: series for single leases stop at ``LEASE_SERIES_MAX``; ``lease_series_dropped`` says how many have none.
+Rule 1: a scrape has no side effects, and the collector does no work between scrapes.
+Rule 2: per-lease series are exported for at most ``LEASE_SERIES_MAX`` leases. ``lease_series_dropped`` reports how many
+        leases were omitted.
 """
 
 import platform
@@ -30,20 +31,20 @@ PREFIX: Final = "leaderlease_"
 
 
 def registry_of(node: Node) -> CollectorRegistry:
-    """Return the metrics registry of this node."""
+    """Create a Prometheus registry that exposes the node's metrics."""
     registry = CollectorRegistry()
     registry.register(NodeCollector(node))
     return registry
 
 
 class NodeCollector(Collector):
-    """Reads one node."""
+    """Collects the Prometheus metrics of one node."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
 
     def describe(self) -> list[Metric]:
-        """Declare nothing ahead: the names depend on the state."""
+        """Return no descriptions, because the set of metrics depends on the node's state."""
         return []
 
     def collect(self) -> Iterator[Metric]:
@@ -221,7 +222,7 @@ def _leases(sessions: Sessions) -> Iterator[Metric]:
 def _previously_held(
     registers: Mapping[str, Register], keys: Iterable[str], now_ms: int
 ) -> Iterator[tuple[str, Register]]:
-    """Yield those of these registers that are vacant leases and have had a holder."""
+    """Yield the key and register of each lease in ``keys`` that was previously held and is now vacant."""
     for key in keys:
         register = registers.get(key) if key.startswith(LEASE) else None
         if register is not None and register.value is not None and not register.is_live(now_ms):
@@ -229,7 +230,10 @@ def _previously_held(
 
 
 def _last_lost_term(view: View) -> int | None:
-    """Return the latest term that its holder did not end itself; 0 if there was none, None if it is no longer known."""
+    """Return the most recent term that ended in an expiry, a revocation or a transfer.
+
+    Return 0 if there is no such term, or None if none was found but the history may have been truncated.
+    """
     history = view.history or ()
     for place, transition in reversed(list(enumerate(history))):
         if transition.kind in ("expired", "revoked"):

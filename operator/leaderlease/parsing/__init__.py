@@ -1,7 +1,8 @@
-"""Parses what people write: times, lists, hosts, names, numbers and switches, each in one place.
+"""Parsers for user-supplied durations, lists, hosts, names, numbers and booleans.
 
-Flags, variables, settings files, SDK calls, HTTP requests, annotations and custom resources share these functions.
+Flags, environment variables, settings files, SDK calls, HTTP requests, annotations and custom resources all share these
+parsers.
 
 Rule 1: the same text has the same meaning everywhere.
-Rule 2: everything else raises a ``ConfigError`` that names the field, its value and what is allowed.
+Rule 2: invalid input raises a ``ConfigError`` that gives the field, its value and the allowed values.
 """

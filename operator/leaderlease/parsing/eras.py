@@ -1,12 +1,13 @@
-"""The UUID of a cluster in each of its eras."""
+"""Derives the UUID that a cluster uses in each era. Every disaster recovery starts a new era."""
 
 from uuid import UUID, uuid5
 
 
 def cluster_of(origin: str, era: int) -> str:
-    """Return the uuid of a cluster in an era: members and clients of one era reject those of another.
+    """Derive a cluster's UUID for ``era`` from its original UUID, ``origin``.
 
-    A text that is not a UUID, as a peer may send it, has no later eras and is returned as it is.
+    Each era has a distinct UUID so that members and clients from different eras reject each other. If ``origin`` is not
+    a valid UUID, which can happen when it comes from a peer, it is returned unchanged.
     """
     try:
         return str(uuid5(UUID(origin), f"era {era}") if era else UUID(origin))

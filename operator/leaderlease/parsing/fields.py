@@ -1,4 +1,4 @@
-"""The kinds of field that a declaration has. ``wire/spec.py`` defines the fields."""
+"""Field types for lease declarations. The fields themselves are defined in ``wire/spec.py``."""
 
 from typing import NamedTuple
 
@@ -7,12 +7,12 @@ from leaderlease.parsing.times import format_duration, format_range, parse_span
 
 
 class TimeField(NamedTuple):
-    """A time that is 0, which is its default, or lies within bounds.
+    """A duration field whose value is either 0 (the default) or between ``least_ms`` and ``most_ms``.
 
     Attributes:
-        name: The name of the SDK argument. The flag has hyphens instead of underscores.
-        summary: The help text of the flag.
-        is_empty_zero: An empty text means 0.
+        name: The SDK argument name. The command-line flag uses hyphens instead of underscores.
+        summary: The flag's help text.
+        is_empty_zero: Whether an empty string is parsed as 0.
     """
 
     name: str
@@ -28,21 +28,21 @@ class TimeField(NamedTuple):
 
     @property
     def default(self) -> str:
-        """The default, as users write it."""
+        """The default value, as a duration string."""
         return "0s"
 
     def parse(self, value: object, label: str) -> int:
-        """Return a time that a user wrote, in milliseconds.
+        """Parse a user-supplied duration and return it in milliseconds.
 
         Raises:
-            ConfigError: The value is invalid. The message calls the field ``label``.
+            ConfigError: The value is invalid. The message refers to the field as ``label``.
         """
         if self.is_empty_zero and value == "":
             return 0
         return parse_span(value, label, self.least_ms, self.most_ms)
 
     def check(self, value_ms: int) -> None:
-        """Raise ``ConfigError`` if a value of ``Spec`` is out of bounds."""
+        """Raise ``ConfigError`` if ``value_ms`` is neither 0 nor within this field's bounds."""
         if not value_ms or self.least_ms <= value_ms <= self.most_ms:
             return
         if self.least_ms > 1:
@@ -52,12 +52,12 @@ class TimeField(NamedTuple):
         raise ConfigError(f"{self.name}: {value_ms} ms must be {allowed}")
 
     def format(self, value_ms: int) -> str:
-        """Return a value of ``Spec`` as users write it."""
+        """Format a value in milliseconds as a human-readable duration."""
         return format_duration(value_ms)
 
 
 class ChoiceField(NamedTuple):
-    """One word from a list. ``name`` and ``summary`` are as in ``TimeField``."""
+    """A field whose value must be one of the ``allowed`` strings. See ``TimeField`` for ``name`` and ``summary``."""
 
     name: str
     allowed: tuple[str, ...]
@@ -70,16 +70,16 @@ class ChoiceField(NamedTuple):
 
     @property
     def default(self) -> str:
-        """The first allowed word."""
+        """The default value, which is the first entry in ``allowed``."""
         return self.allowed[0]
 
     def check(self, value: str) -> None:
-        """Raise ``ConfigError`` if a value of ``Spec`` is not allowed."""
+        """Raise ``ConfigError`` if ``value`` is not one of the allowed choices."""
         if value not in self.allowed:
             raise ConfigError(f"{self.name}: {value!r} must be one of {', '.join(self.allowed)}")
 
     def format(self, value: str) -> str:
-        """Return a value of ``Spec`` as users write it."""
+        """Return the value unchanged, because a choice needs no formatting for display."""
         return value
 
 

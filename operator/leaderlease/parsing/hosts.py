@@ -1,7 +1,8 @@
-"""Hosts and ports.
+"""Parses hosts and ports.
 
-Rule 1: a host name contains no separator, so that a list is never mistaken for one host. The resolver judges the rest,
-        because a name can be in any alphabet, or a placeholder such as ``$(NODE_IP)`` in a manifest.
+Rule 1: a host name may not contain a separator, so that a list is never mistaken for one host. Further validation is
+        left to the resolver, because a name can be in any alphabet, or a placeholder such as ``$(NODE_IP)`` in a
+        manifest.
 Rule 2: an IPv6 address needs brackets, except where the port is mandatory.
 Rule 3: an error shows neither the credentials nor the query of a URL that was given as an address.
 """
@@ -22,7 +23,7 @@ _SCHEME: Final = re.compile(r"\s*[a-z]{1,10}://")
 
 
 def without_credentials(text: str) -> str:
-    """Return an address, a URL or a list of them as errors show it (rule 3).
+    """Redact the credentials and the query from an address, a URL or a list of them, for error messages (rule 3).
 
     A password can contain any separator, so this hides everything before the last ``@``.
     """
@@ -36,12 +37,12 @@ def without_credentials(text: str) -> str:
 
 
 def refuse_address(field: str, text: str, allowed: str) -> NoReturn:
-    """Raise the error for an invalid address or URL (rule 3)."""
+    """Raise ``ConfigError`` for an invalid address or URL, with credentials and query redacted (rule 3)."""
     refuse(field, without_credentials(text), allowed)
 
 
 def parse_address(text: str, field: str) -> tuple[str, int]:
-    """Split ``host:port`` or ``[v6]:port``; port 0 is any.
+    """Split ``host:port`` or ``[v6]:port``. Port 0 means any free port.
 
     Raises:
         ConfigError: The text has neither form. The other functions here also raise it for invalid input.
@@ -54,7 +55,7 @@ def parse_address(text: str, field: str) -> tuple[str, int]:
 
 
 def parse_listen(text: str, field: str) -> tuple[str, int]:
-    """Split an address to listen on; without a host, or with ``*``, it is every address of this machine."""
+    """Parse a listen address into a host and a port. An empty host or ``*`` means all local addresses."""
     host, colon, port = text.strip().rpartition(":")
     if colon and host in ("", "*") and _is_port(port):
         return "", int(port)
@@ -62,7 +63,7 @@ def parse_listen(text: str, field: str) -> tuple[str, int]:
 
 
 def parse_endpoint(text: str, field: str, port: int) -> tuple[str, int]:
-    """Split an address to connect to, whose port may be left out.
+    """Parse a remote address of the form ``host[:port]`` into a host and a port.
 
     Args:
         port: The default port.
@@ -92,7 +93,7 @@ def is_host(text: str) -> bool:
 
 
 def is_loopback(address: str) -> bool:
-    """Return whether ``host:port`` can be reached from this machine alone."""
+    """Return whether the host in ``host:port`` is a loopback address or ``localhost``."""
     host = address.rpartition(":")[0].strip("[]")
     try:
         return ipaddress.ip_address(host).is_loopback

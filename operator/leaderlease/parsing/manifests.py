@@ -1,10 +1,10 @@
-"""Manifests: a stream is read as kubectl reads it, and changed without losing what people wrote.
+"""Reads manifest streams the way kubectl does, and edits them while preserving comments and layout.
 
-Rule 1: lines that start with ``---`` divide the stream into sections. A section holds JSON objects, one after another,
-        or one YAML document. Whatever follows that document is marked, because kubectl ignores it.
-Rule 2: the texts of all documents, joined, are the stream.
-Rule 3: an error names the line in the whole stream.
-Rule 4: a changed document is read again, and must mean exactly the new content.
+Rule 1: lines that start with ``---`` divide the stream into sections. A section holds a sequence of JSON objects, or
+        one YAML document. Any text after that document is marked as ignored, because kubectl ignores it.
+Rule 2: concatenating the texts of all documents reproduces the stream.
+Rule 3: line numbers in errors refer to the whole stream.
+Rule 4: an edited document is parsed again, and must yield exactly the new content.
 """
 
 import contextlib
@@ -41,12 +41,12 @@ _JSON: Final = json.JSONDecoder(parse_int=lambda text: int(text) if len(text) <=
 
 @dataclass
 class Document:
-    """A piece of a stream.
+    """One segment of a manifest stream, which is either a document or the text between documents.
 
     Attributes:
-        line: The line of the stream in which the text starts, from 1.
-        value: The content; None for separators, comments and ignored text that cannot be read.
-        is_ignored: kubectl does not read it, because no ``---`` separates it from the document before.
+        line: The 1-based line number at which the segment starts in the stream.
+        value: The parsed content. None for separators, comments, and ignored text that cannot be parsed.
+        is_ignored: Whether kubectl skips the segment because no ``---`` separates it from the previous document.
     """
 
     text: str
@@ -55,7 +55,7 @@ class Document:
     is_ignored: bool = False
 
     def line_of(self, path: Sequence[str | int] = ()) -> int:
-        """Return the line of a value in the stream. If the value is missing, return that of its nearest parent."""
+        """Return the line number of the value at ``path``, or of its nearest ancestor if the value is missing."""
         node = self._root
         if node is None:
             return self._line_at(_end_of(_FILLER, self.text, 0))
@@ -88,7 +88,10 @@ class Document:
 
 
 def split_documents(text: str) -> Iterator[str]:
-    """Split a stream into sections, without losing a character: no scalar can have --- at the beginning of a line."""
+    """Split a YAML stream before each ``---`` separator line, preserving all the text.
+
+    No parsing is needed, because a YAML scalar cannot contain a separator at the start of a line.
+    """
     starts = [0, *(found.start() for found in _SEPARATOR.finditer(text) if found.start() > 0), len(text)]
     for begin, end in pairwise(starts):
         yield text[begin:end]
@@ -116,7 +119,10 @@ def read_documents(text: str, what: str) -> Iterator[Document]:
 
 
 def _read_section(section: str) -> Iterator[tuple[str, Any, bool]]:
-    """Yield text, content and whether kubectl ignores it. The index of an error counts from the last text's end."""
+    """Parse one section of a stream, and yield ``(text, value, is_ignored)`` for each segment.
+
+    Error positions are relative to the end of the most recently yielded text.
+    """
     position = _end_of(_HEAD, section, 0)
     yield section[:position], None, False
     is_ignored = False
@@ -138,7 +144,7 @@ def _read_section(section: str) -> Iterator[tuple[str, Any, bool]]:
 
 
 def _read_json(text: str, position: int, *, is_ignored: bool = False) -> tuple[Json, int, int] | None:
-    """Return the JSON object that comes next, with its start and end; None if something else comes."""
+    """Parse the JSON object at ``position``. Return it with its start and end, or None if there is none."""
     start = _end_of(_BLANKS, text, position)
     if not text.startswith("{", start):
         return None
@@ -182,7 +188,7 @@ def _read_yaml(text: str, *, is_ignored: bool) -> Iterator[tuple[str, Any, bool]
 
 
 def _as_json_error(text: str, error: Unreadable) -> Unreadable:
-    """Return the error of the JSON parser if a text is meant as JSON, else that of the YAML parser."""
+    """Return the JSON parser's error if the text looks like JSON. Otherwise return the YAML parser's ``error``."""
     start = _end_of(_BLANKS, text, 0)
     if _JSON_START.match(text, start):
         try:
@@ -200,13 +206,13 @@ def _end_of(pattern: re.Pattern[str], text: str, position: int) -> int:
 
 
 def load(text: str, what: str) -> Any:
-    """Return the content of a text with one document.
+    """Parse a single YAML or JSON document and return its content.
 
     Args:
-        what: Name of the text in errors.
+        what: The name of the input, for error messages.
 
     Raises:
-        ConfigError: It is not valid, exceeds a limit, or has several documents.
+        ConfigError: The input is invalid, exceeds a limit, or contains more than one document.
     """
     found = [one for one in read_documents(text, what) if one.value is not None or one.is_ignored]
     if len(found) > 1:
@@ -215,15 +221,15 @@ def load(text: str, what: str) -> Any:
 
 
 def rewrite(text: str, before: Json, after: Json) -> tuple[str, bool]:
-    """Return a document with a change in it (rule 4), and whether its comments and layout could be kept.
+    """Return the edited document (rule 4), and whether its comments and layout were preserved.
 
     Args:
-        text: The document.
-        before: The document's content.
-        after: The new content. It has all top-level keys of ``before``.
+        text: The document's source text.
+        before: The document's parsed content.
+        after: The new content, which must include all the top-level keys in ``before``.
 
     Raises:
-        ConfigError: It cannot be rewritten.
+        ConfigError: The document cannot be rewritten.
     """
     try:
         if found := _read_json(text, 0):
@@ -251,7 +257,7 @@ def _parses_to(text: str, value: Json) -> bool:
 
 
 def _is_same(read: Any, wanted: Any) -> bool:
-    """Compare two values. A caller may have replaced a ``Verbatim`` by its meaning."""
+    """Return whether two parsed values are deeply equal. A ``Verbatim`` in ``read`` also matches its ``meaning``."""
     waiting = [(read, wanted)]
     while waiting:
         one, other = waiting.pop()

@@ -1,4 +1,4 @@
-"""Names of leases, holders, terms and clusters."""
+"""Parses and validates lease names, holder identities, terms, nonces and cluster UUIDs."""
 
 import re
 from collections.abc import Iterable
@@ -21,9 +21,9 @@ from leaderlease.parsing.values import (
 )
 
 NAME_CHARS_MAX: Final = 63
-"""Maximum length of a namespace, and of a name in it."""
+"""Maximum length of each part of ``namespace/name``."""
 NAMES_KEPT: Final = 1_024
-"""Valid lease names that are remembered: client and node check the name of every request."""
+"""Size of the cache of valid lease names. Clients and nodes validate the name in every request."""
 IDENTITY_CHARS_MAX: Final = TEXT_CHARS_MAX
 LABEL_FORM: Final = (
     f"at most {NAME_CHARS_MAX} lower-case letters, digits and '-', beginning and ending with a letter or digit"
@@ -35,17 +35,16 @@ _NONCE: Final = re.compile(rf"[0-9a-f]{{{NONCE_HEX}}}\Z")
 
 
 def is_label(name: str) -> bool:
-    """Return whether this is a valid name of a namespace, a lease or a quorum (RFC 1123)."""
+    """Return whether ``name`` is an RFC 1123 label, as required for namespace, lease and quorum names."""
     return _LABEL.match(name) is not None
 
 
 @lru_cache(maxsize=NAMES_KEPT)
 def parse_name(name: str) -> tuple[str, str]:
-    """Split ``namespace/name``, exactly as nodes store it.
+    """Validate a lease name of the form ``namespace/name`` and return its two parts. The name is not normalized.
 
     Raises:
-        ConfigError: The text is not two labels joined by one slash. The other functions here raise it for their invalid
-            values, too.
+        ConfigError: The name is not two labels joined by a slash. All parsers in this module raise this error type.
     """
     namespace, _, short = name.partition("/")
     if not _LABEL.match(namespace) or not _LABEL.match(short):
@@ -57,7 +56,7 @@ def parse_name(name: str) -> tuple[str, str]:
 
 
 def parse_lease(text: str, namespace: str = "") -> str:
-    """Return the full name of a lease that somebody typed.
+    """Return the full ``namespace/name`` of a lease from user input.
 
     Args:
         namespace: The default namespace; if empty, the name must include one.
@@ -70,28 +69,28 @@ def parse_lease(text: str, namespace: str = "") -> str:
 
 
 def parse_leases(texts: Iterable[str], namespace: str = "") -> tuple[str, ...]:
-    """Return the full names of leases; each text may be a list."""
+    """Parse lease names into ``namespace/name`` form. Each input string may contain several names."""
     return tuple(parse_lease(name, namespace) for text in texts for name in split_list(text))
 
 
 def parse_identity(value: object, field: str = "identity") -> str:
-    """Return the name of a holder: any text without control characters."""
+    """Validate and return a holder name, which must be 1 to 253 characters long with no control characters."""
     return parse_text(value, field, IDENTITY_CHARS_MAX, 1)
 
 
 def plain_identity(value: object, field: str = "identity") -> str:
-    """Return the name of a holder as nodes accept it, for example without the line end of the file that it is from."""
+    """Normalize a holder's name so that nodes accept it, for example by removing a newline read from a file."""
     return parse_identity((plain_line(value) or value) if isinstance(value, str) else value, field)
 
 
 def parse_identities(texts: Iterable[str], field: str = "identity") -> tuple[str, ...]:
-    """Return the names of permitted holders. Each text is one of these:
+    """Parse the identities that are allowed to hold a lease. Each input string has one of three forms:
 
     - a JSON list, whose items can contain any separator;
-    - one name that contains ``=``, such as ``CN=billing,O=shop``, of which no part alone may be admitted;
-    - a list for :func:`split_phrases`, because names can contain spaces.
+    - a single name containing ``=``, such as ``CN=billing,O=shop``, which is never split into parts;
+    - a list as accepted by :func:`split_phrases`, which allows spaces within names.
 
-    A text without a name is refused, because an empty list admits everybody.
+    A string that contains no names is rejected, because an empty list would allow every client.
     """
     return tuple(dict.fromkeys(plain_identity(name, field) for text in texts for name in _identities(text, field)))
 
@@ -108,19 +107,19 @@ def _identities(text: str, field: str) -> list[str]:
 
 
 def parse_term(text: str, field: str = "term", least: int = 1) -> int:
-    """Return a fencing token that is written in digits."""
+    """Parse a term (fencing token) from decimal digits."""
     return parse_digits(text, field, TERM_MAX, least)
 
 
 def parse_nonce(value: object, field: str = "nonce") -> str:
-    """Return the nonce of a holder."""
+    """Validate and return a holder's nonce, which must consist of 32 lower-case hexadecimal digits."""
     if not isinstance(value, str) or not _NONCE.match(value):
         refuse(field, value, f"{NONCE_HEX} lower-case hexadecimal digits")
     return parse_text(value, field)
 
 
 def parse_uuid(text: str, field: str) -> str:
-    """Return a uuid as nodes write it: in lower case, with hyphens."""
+    """Validate a UUID and return it in canonical form (lower case, with hyphens)."""
     try:
         return str(UUID(text.strip()))
     except ValueError:

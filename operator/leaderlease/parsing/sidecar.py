@@ -1,4 +1,4 @@
-"""The names and bounds that the sidecar shares with injection, which configures it."""
+"""Constants shared by the sidecar and the injection code that configures it."""
 
 from typing import Final
 
@@ -9,11 +9,11 @@ SUCCESSOR_PREFERENCES: Final = ("none", "newest-replicaset", "lowest-ordinal")
 SECONDS_MAX: Final = 3_600.0
 STALE_AFTER_MIN_S: Final = 0.5
 MAX_REMAINING_MIN_S: Final = 0.5
-"""The sidecar renews a deadline that ``--max-remaining`` limits five times within it, so at most every 100 ms."""
+"""The sidecar extends a deadline capped by ``--max-remaining`` five times per period, so at most every 100 ms."""
 HEALTH_PERIOD_MIN_S: Final = 0.05
 HEALTH_TIMEOUT_MIN_S: Final = 0.01
 THRESHOLD_MAX: Final = 100
-"""Maximum number of health checks in a row that a verdict can require."""
+"""The upper limit for a health check threshold, in consecutive results."""
 FILE_TERMINATING: Final = "terminating"
 """The file in the state directory that the pod's ``preStop`` hook creates."""
 VARIABLE_POD_LABEL: Final = "LEADERLEASE_POD_LABEL"

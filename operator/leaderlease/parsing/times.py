@@ -1,7 +1,8 @@
 """Parses and formats durations and timeouts.
 
-Rule 1: ``500ms``, ``3s``, ``1.5s``, ``1m30s``, ``1h`` and ``PT1M30S`` are times; a number without a unit is seconds.
-Rule 2: each field has bounds, and an error names them as people write them.
+Rule 1: accepted forms include ``500ms``, ``3s``, ``1.5s``, ``1m30s``, ``1h`` and ``PT1M30S``. A number without a unit
+        is interpreted as seconds.
+Rule 2: each field has bounds, which error messages show in human-readable form.
 """
 
 import contextlib
@@ -14,9 +15,9 @@ from leaderlease.parsing.bounds import DURATION_MAX_MS, DURATION_MIN_MS
 from leaderlease.parsing.values import refuse
 
 TIMES_KEPT: Final = 16
-"""Size of the cache of parsed times: a program passes the same duration with every acquire."""
+"""Size of the cache of parsed durations. Programs typically pass the same duration to every acquire call."""
 TIME_CHARS_MAX: Final = 64
-"""Maximum length of a written time: enough for every unit, and short enough for exact arithmetic."""
+"""Maximum length of a duration string. Long enough to use every unit, and short enough for exact arithmetic."""
 NEVER: Final = "never"
 FORMS: Final = "a time such as 500ms, 3s, 1m30s or 1h (a number alone is seconds)"
 
@@ -27,11 +28,10 @@ _TIME: Final = re.compile(
 
 
 def parse_duration(value: object, field: str = "duration") -> int | None:
-    """Return a lease duration in milliseconds. None and ``never`` mean a permanent lock, and return None.
+    """Parse a lease duration into milliseconds. Return None, meaning a permanent lock, for None or ``never``.
 
     Raises:
-        ConfigError: The value is not a time, or not from 100 ms to 1 h. The other functions here raise it with their
-            own bounds.
+        ConfigError: The value is not a duration between 100 ms and 1 h. All parsers in this module raise this type.
     """
     if value is None or (isinstance(value, str) and value.strip().lower() == NEVER):
         return None
@@ -42,7 +42,7 @@ def parse_duration(value: object, field: str = "duration") -> int | None:
 
 
 def parse_span(value: object, field: str, least_ms: int, most_ms: int) -> int:
-    """Return a time in milliseconds that is 0, or lies in [``least_ms``, ``most_ms``]."""
+    """Parse a duration into milliseconds, and check that it is 0 or between ``least_ms`` and ``most_ms``."""
     milliseconds = _whole(value, field)
     if milliseconds and not least_ms <= milliseconds <= most_ms:
         refuse(field, value, f"0, or {_bounds(least_ms, most_ms)}")
@@ -50,7 +50,10 @@ def parse_span(value: object, field: str, least_ms: int, most_ms: int) -> int:
 
 
 def parse_seconds(value: object, field: str, least_s: float, most_s: float) -> float:
-    """Return a time in seconds that lies in [``least_s``, ``most_s``]; ``math.inf`` sets no bound."""
+    """Parse a duration into seconds, and check that it is between ``least_s`` and ``most_s`` inclusive.
+
+    If ``most_s`` is ``math.inf``, there is no upper bound.
+    """
     seconds = _milliseconds(value, field) / 1_000
     if not least_s <= seconds <= most_s:
         if most_s == math.inf:
@@ -60,7 +63,7 @@ def parse_seconds(value: object, field: str, least_s: float, most_s: float) -> f
 
 
 def parse_timeout(value: object, field: str) -> float:
-    """Return a time in seconds that is greater than 0; ``inf`` sets no limit."""
+    """Parse a timeout into seconds, and check that it is positive. A value of ``inf`` means no timeout."""
     seconds = _milliseconds(value, field) / 1_000
     if seconds <= 0:
         refuse(field, value, "longer than 0s")
@@ -81,12 +84,12 @@ def format_duration(duration_ms: int | None) -> str:
 
 
 def format_range(least_ms: int, most_ms: int) -> str:
-    """Format two bounds for display: ``100ms to 1h``."""
+    """Format a range of durations for display, for example ``100ms to 1h``."""
     return f"{format_duration(least_ms)} to {format_duration(most_ms)}"
 
 
 def format_rounded(time_ms: int) -> str:
-    """Format milliseconds for people, rounded down to at most two units: ``7s``, ``3m12s``, ``5h20m``, ``4d``."""
+    """Format milliseconds for display, truncated to at most two units, such as ``7s``, ``3m12s`` or ``4d``."""
     seconds = time_ms // 1_000
     if seconds < 60:
         return f"{seconds}s"
@@ -102,7 +105,7 @@ def _bounds(least_ms: int, most_ms: int) -> str:
 
 
 def _whole(value: object, field: str, also: str = "") -> float:
-    """Return a time in whole milliseconds, or infinity, which is outside of every bound."""
+    """Parse a duration and round it to whole milliseconds. Infinity is returned as is, for the caller to reject."""
     milliseconds = _milliseconds(value, field, also)
     return round(milliseconds) if abs(milliseconds) < math.inf else milliseconds
 
@@ -123,7 +126,7 @@ def _milliseconds(value: object, field: str, also: str = "") -> float:
 
 @lru_cache(maxsize=TIMES_KEPT)
 def _read(text: str) -> float | None:
-    """Parse a time into milliseconds; None if it is invalid."""
+    """Parse a duration string into milliseconds. Return None if the string is invalid."""
     with contextlib.suppress(ValueError):
         return float(text) * 1_000
     match = _TIME.match(text.removeprefix("pt"))

@@ -1,7 +1,8 @@
-"""Texts, lists of texts, numbers and switches.
+"""Parses and validates strings, lists of strings, numbers and booleans.
 
-Rule 1: results have exactly the type ``str``, ``int``, ``float`` or ``bool``: a subclass may not be encodable.
-Rule 2: an error shows the value, shortened if necessary. It never shows a secret.
+Rule 1: results have exactly the type ``str``, ``int``, ``float`` or ``bool``, because a subclass might not be
+        serializable.
+Rule 2: error messages include the invalid value, truncated if necessary, but never include a secret.
 """
 
 import json
@@ -17,9 +18,9 @@ from leaderlease.errors import ConfigError, conceal
 TEXT_CHARS_MAX: Final = 253
 LIST_ITEMS_MAX: Final = 65_536
 SHOWN_CHARS_MAX: Final = 100
-"""Characters of an invalid value that an error shows."""
+"""Maximum number of characters of an invalid value shown in an error message."""
 DIGITS_MAX: Final = 20
-"""Maximum length of a written whole number: longer than the largest one, and short enough for arithmetic."""
+"""Maximum number of digits in an integer. Enough for any valid value, while keeping conversion cheap."""
 SWITCHES: Final = {
     **dict.fromkeys(("true", "yes", "on", "1", "t", "y"), True),
     **dict.fromkeys(("false", "no", "off", "0", "f", "n"), False),
@@ -38,14 +39,14 @@ _BRACKETS: Final = re.compile(r'\s*\[\s*(?:"|\]\s*\Z)')
 
 
 class _Shortener(reprlib.Repr):
-    """Hides secrets first: after shortening, the end of a token could no longer be recognized."""
+    """A ``Repr`` that redacts secrets before truncating, because a truncated token could not be detected."""
 
     def repr_str(self, x: str, level: int) -> str:
-        """Return a string as errors show it."""
+        """Format a string for an error message."""
         return super().repr_str(conceal(x), level)
 
     def repr_instance(self, x: object, level: int) -> str:
-        """Return an object of any other type as errors show it."""
+        """Format an object of any other type for an error message."""
         try:
             text = conceal(repr(x))
         except Exception:  # noqa: BLE001  (the object belongs to the caller)
@@ -58,7 +59,7 @@ _shorten.maxstring = _shorten.maxlong = SHOWN_CHARS_MAX
 
 
 def shown(value: object) -> str:
-    """Return a value as errors show it, whatever it is."""
+    """Format any value for an error message, shortened and with secrets hidden."""
     try:
         return _shorten.repr(value)
     except ValueError:
@@ -67,46 +68,46 @@ def shown(value: object) -> str:
 
 
 def kind_of(value: object) -> str:
-    """Describe a value without showing it."""
+    """Return a description of the value's type that does not reveal the value itself."""
     return f"a value of type {type(value).__name__}"
 
 
 def printable(text: str) -> str:
-    """Escape the characters of an untrusted text that could control a terminal."""
+    """Escape terminal control characters in untrusted text."""
     return _UNSEEN.sub(lambda found: ascii(found[0])[1:-1], text)
 
 
 def printable_line(text: str) -> str:
-    """The same as :func:`printable`, and line ends too, so that the text cannot start a line of a log."""
+    """Like :func:`printable`, but also escape newlines, so that the text cannot inject a line into a log."""
     return printable(text).replace("\n", "\\n")
 
 
 def refuse(field: str, value: object, allowed: str) -> NoReturn:
-    """Raise the error for an invalid value.
+    """Raise a ``ConfigError`` that gives the field, its invalid value and the allowed values.
 
     Raises:
-        ConfigError: Always. The other functions here raise it for invalid values, too.
+        ConfigError: Always. The parsers in this module use this function to reject invalid values.
     """
     raise ConfigError(f"{field}: {shown(value)} must be {allowed}")
 
 
 def refuse_secret(field: str, value: object, allowed: str) -> NoReturn:
-    """Raise the error for an invalid value that can contain a secret. The error names only its type."""
+    """Raise ``ConfigError`` for an invalid value that may be secret. The message shows only the value's type."""
     raise ConfigError(
         f"{field}: must be {allowed}; it is {kind_of(value)}, which is not shown because it may be a secret"
     )
 
 
 def is_encodable(text: str) -> bool:
-    """Return whether UTF-8 can hold a text. Unlike the error of ``encode``, the answer does not contain the text."""
+    """Return whether a string can be encoded as UTF-8. Avoids ``encode``, whose exception would contain the string."""
     return text.isascii() or not _SURROGATE.search(text)
 
 
 def parse_text(value: object, field: str, most: int = TEXT_CHARS_MAX, least: int = 0, *, is_plain: bool = True) -> str:
-    """Return a text of ``least`` to ``most`` characters that UTF-8 can hold.
+    """Validate a string of ``least`` to ``most`` characters that can be encoded as UTF-8.
 
     Args:
-        is_plain: Refuse control characters: people will read it in a terminal.
+        is_plain: Reject control characters, because the string will be shown in a terminal.
     """
     if not isinstance(value, str) or not least <= len(value) <= most:
         refuse(field, value, f"a string of {least} to {most} characters")
@@ -119,12 +120,15 @@ def parse_text(value: object, field: str, most: int = TEXT_CHARS_MAX, least: int
 
 
 def parse_texts(values: object, field: str, items: int = LIST_ITEMS_MAX, most: int = TEXT_CHARS_MAX) -> tuple[str, ...]:
-    """Return a list of strings, none of them empty. A single string is refused."""
+    """Validate an iterable of non-empty strings and return it as a tuple. A bare string is rejected."""
     return tuple(parse_text(value, field, most, 1) for value in parse_items(values, field, items))
 
 
 def parse_items(values: object, field: str, items: int = LIST_ITEMS_MAX) -> tuple[object, ...]:
-    """Return the items of a list of strings, unchecked. A single string is refused: its items would be letters."""
+    """Convert an iterable of at most ``items`` elements to a tuple, without validating the elements.
+
+    A bare string is rejected, because it would be split into characters.
+    """
     if isinstance(values, str | bytes | bytearray) or not isinstance(values, Iterable):
         refuse(field, values, "a list of strings")
     found = tuple(islice(values, items + 1))
@@ -134,17 +138,17 @@ def parse_items(values: object, field: str, items: int = LIST_ITEMS_MAX) -> tupl
 
 
 def plain_line(text: str) -> str:
-    """Return a text without control characters: drop line ends and tabs around it, and escape the others."""
+    """Strip leading and trailing newlines and tabs, and escape all remaining control characters."""
     if text.isprintable():
         return text
     return _CONTROL.sub(lambda found: ascii(found[0])[1:-1], text.strip("\r\n\t"))
 
 
 def split_list(text: str) -> list[str]:
-    """Split a list at commas, semicolons and white space, including line ends.
+    """Split a string into items at commas, semicolons and whitespace, including newlines.
 
-    So a folded line of YAML gives the same list, and so does a JSON list, as ``kubectl get -o jsonpath`` prints it.
-    Blanks around ``=`` belong to the item.
+    Folded YAML strings are therefore accepted, as are JSON lists printed by ``kubectl get -o jsonpath``. Spaces around
+    ``=`` do not split an item.
     """
     if _BRACKETS.match(text):
         text = text.strip()[1:-1].replace('"', " ")
@@ -152,12 +156,12 @@ def split_list(text: str) -> list[str]:
 
 
 def split_phrases(text: str) -> list[str]:
-    """Split a list at commas, semicolons and line ends. Its items may contain spaces."""
+    """Split a string into items at commas, semicolons and newlines. Items may contain spaces."""
     return [item.strip() for item in _ENDS_OF_PHRASES.split(text) if item.strip()]
 
 
 def json_list(text: str) -> list[str] | None:
-    """Return the items of a JSON list of strings, exactly as written; None if the text is anything else."""
+    """Parse a JSON array of strings. Return None if the text is anything else."""
     if not _BRACKETS.match(text):
         return None
     try:
@@ -168,12 +172,13 @@ def json_list(text: str) -> list[str] | None:
 
 
 def parse_restriction(text: str, field: str, item: str) -> list[str]:
-    """Split a list whose absence permits everything, as :func:`split_list` does.
+    """Split an allowlist using :func:`split_list`, and reject an empty list.
 
-    A list without an item is refused: it comes from a variable that is not set, and would lift the restriction.
+    An empty list usually comes from an unset variable. If accepted, it would allow everything, just as omitting the
+    setting does.
 
     Args:
-        item: What the list names, for the error message.
+        item: A noun describing the list's items, for the error message.
     """
     items = split_list(text)
     if not items:
@@ -182,7 +187,7 @@ def parse_restriction(text: str, field: str, item: str) -> list[str]:
 
 
 def parse_integer(value: object, field: str, most: int, least: int = 0) -> int:
-    """Return a whole number; ``True``, ``1.5`` and ``"7"`` are refused."""
+    """Validate and return an integer between ``least`` and ``most``. Booleans, floats and strings are rejected."""
     try:
         number = None if isinstance(value, bool) else int(operator.index(value))  # type: ignore[arg-type]
     except TypeError:
@@ -193,7 +198,7 @@ def parse_integer(value: object, field: str, most: int, least: int = 0) -> int:
 
 
 def parse_digits(text: str, field: str, most: int, least: int = 0, also: str = "") -> int:
-    """Parse a whole number written in digits. Surrounding white space is ignored.
+    """Parse a decimal integer and check that it is between ``least`` and ``most``. Surrounding space is ignored.
 
     Args:
         also: Other allowed values, for the error message.
@@ -217,7 +222,7 @@ def parse_switch(value: object, field: str) -> bool:
 
 
 def parse_choice(value: object, field: str, allowed: tuple[str, ...]) -> str:
-    """Return the one of ``allowed`` that the value names. Letter case and surrounding white space are ignored."""
+    """Return the entry of ``allowed`` that matches the value, ignoring case and surrounding white space."""
     word = value.strip().lower() if isinstance(value, str) else None
     for choice in allowed:
         if choice.lower() == word:

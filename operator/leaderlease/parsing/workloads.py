@@ -21,16 +21,16 @@ TEMPLATES: Final[dict[str, tuple[str, ...]]] = {
     "Job": ("spec", "template"),
     "CronJob": ("spec", "jobTemplate", "spec", "template"),
 }
-"""Kind -> where its pod is."""
+"""The path to the pod or pod template in each workload kind."""
 REPEATED_OBJECTS_MAX: Final = 1_000
 """Maximum number of objects that aliases repeat in the Lists of one document. Each is written in full."""
 
 
 class BadField(ConfigError):
-    """A value is refused.
+    """A field of a manifest is invalid.
 
     Attributes:
-        path: Where it is in its document.
+        path: The field's location in its document.
     """
 
     def __init__(self, path: Path, reason: str) -> None:
@@ -87,12 +87,12 @@ class _Pod(_Object, kw_only=True):
 
 @dataclass(frozen=True, slots=True)
 class Item:
-    """An object in a document.
+    """A Kubernetes object found in a manifest document.
 
     Attributes:
-        path: Where it is in its document.
-        kind: Its own kind, or the one that a list such as PodList gives it; empty if it has none.
-        lists: The kinds of the lists around it, from the outside; empty for a list without a kind.
+        path: The object's location in the document.
+        kind: The object's kind, which may be inferred from an enclosing list such as a PodList. Empty if unknown.
+        lists: The kinds of the enclosing lists, outermost first. A list without a kind has an empty string.
     """
 
     body: Json
@@ -102,7 +102,10 @@ class Item:
 
     @property
     def is_workload(self) -> bool:
-        """Whether it has a known kind. A custom resource may have such a name and another shape."""
+        """Whether the object is a known kind of workload.
+
+        A custom resource that reuses a built-in kind's name qualifies only if it has containers at the expected path.
+        """
         if self.kind not in TEMPLATES:
             return False
         version = self.body.get("apiVersion")
@@ -111,10 +114,10 @@ class Item:
 
 
 def items(document: Any) -> Iterator[Item]:
-    """Yield the objects of a document, also from lists in lists.
+    """Yield the Kubernetes objects in a document, including objects inside nested lists.
 
     Raises:
-        BadField: A List has no list of items, or aliases repeat too many objects.
+        BadField: A List's ``items`` field is not a list, or YAML aliases repeat too many objects.
     """
     seen = set()
     repeated = 0
@@ -147,7 +150,7 @@ def items(document: Any) -> Iterator[Item]:
 
 
 def mappings(value: Any) -> Iterator[tuple[Path, Json]]:
-    """Yield all mappings in a value with their paths, each only once however many aliases it has."""
+    """Yield the path and content of every mapping nested in ``value``, skipping repeats caused by YAML aliases."""
     seen = set()
     waiting: list[tuple[Path, Iterator[tuple[Any, Any]]]] = [((), iter([(None, value)]))]
     while waiting:
@@ -165,14 +168,17 @@ def mappings(value: Any) -> Iterator[tuple[Path, Json]]:
 
 
 def value_at(value: Any, path: Path) -> Any:
-    """Return the value below some keys; None if it is missing."""
+    """Return the value at a path of nested keys; None if it is missing."""
     for key in path:
         value = value.get(key) if isinstance(value, dict) else None
     return value
 
 
 def replaced(value: Any, changes: dict[Path, Any]) -> Any:
-    """Return a copy with other values at some paths. It shares everything else, so that aliases keep their values."""
+    """Return a copy of ``value`` in which each path in ``changes`` is set to its new value.
+
+    Unchanged parts are shared with the original. The original is not modified, so YAML aliases keep their values.
+    """
     if () in changes:
         return changes[()]
     below: dict[str | int, dict[Path, Any]] = {}
@@ -185,10 +191,10 @@ def replaced(value: Any, changes: dict[Path, Any]) -> Any:
 
 
 def checked_pod(item: Item) -> Json:
-    """Return the pod or pod template of a workload. Its integers and booleans get the types that kubectl gives them.
+    """Validate and return a workload's pod or pod template, coercing integer and boolean fields as kubectl does.
 
     Raises:
-        BadField: An API server would refuse the workload.
+        BadField: The API server would reject the workload.
     """
     _check_shape(item.body, _Object, item.path)
     inner = TEMPLATES[item.kind]
@@ -204,7 +210,7 @@ def checked_pod(item: Item) -> Json:
 
 
 def _coerce_types(spec: Any) -> None:
-    """Turn ``n`` into false, and ``8e1`` and ``80.0`` into 80, where a boolean or an integer belongs."""
+    """Coerce a pod spec's boolean and integer fields in place, for example ``n`` to false and ``8e1`` to 80."""
     fields = [(spec, "hostNetwork"), (spec, "terminationGracePeriodSeconds")]
     for key in ("containers", "initContainers"):
         for container in _list(spec.get(key)):
@@ -220,7 +226,7 @@ def _list(value: Any) -> list[Any]:
 
 
 def _check_shape(value: Json, shape: type[_Object], path: Path) -> None:
-    """Refuse documents that an API server would refuse, before any of them is used."""
+    """Raise ``BadField`` if ``value`` does not match ``shape``, or has a non-string label or annotation value."""
     for part in ("labels", "annotations"):
         values = value_at(value, ("metadata", part))
         for key, one in values.items() if isinstance(values, dict) else ():

@@ -1,8 +1,8 @@
-"""Writes a change into the text of a YAML document.
+"""Applies changes to the text of a YAML document.
 
-Rule 1: text that the change does not concern stays as it is, to the character.
+Rule 1: text that is unaffected by the change is preserved exactly.
 Rule 2: a value changes in one place only. If it has aliases, they become copies of the old value.
-Rule 3: new text follows its surroundings: block style or flow style, and the indentation of lists.
+Rule 3: new text matches the surrounding style: block or flow, and the indentation of lists.
 """
 
 import re
@@ -22,13 +22,15 @@ _NEXT_TEXT: Final = re.compile(r"\n*+( *+)(?:\S|\Z)")
 
 
 def edit(text: str, tree: Tree, before: Any, after: Any) -> str:
-    """Return a document with a change in it. Read the result again: rare forms, such as ``? key``, can go wrong.
+    """Edit a YAML document's text so that its content changes from ``before`` to ``after``, and return the new text.
+
+    The caller must verify the result by parsing it, because rare syntax such as ``? key`` may be edited incorrectly.
 
     Args:
-        text: The document, with a line break at its end.
-        tree: Its tree, with parts.
-        before: Its content.
-        after: Its new content.
+        text: The document's source text, ending in a newline.
+        tree: The document's parse tree, read with ``has_parts=True``.
+        before: The current content.
+        after: The new content.
 
     Raises:
         Unreadable: The new text is too large.
@@ -40,13 +42,13 @@ def edit(text: str, tree: Tree, before: Any, after: Any) -> str:
 
 
 def write(value: Any) -> str:
-    """Return a new document for a mapping that is not empty, or raise ``Unreadable`` if it is too large."""
+    """Serialize a non-empty mapping as a YAML document. Raise ``Unreadable`` if the output is too large."""
     writer = _Writer(INDENT)
     return writer.join(writer.block(value, 0, has_literals=True))
 
 
 def join_bounded(pieces: Iterable[str], used: int = 0) -> str:
-    """Join new text, or raise ``Unreadable`` as soon as it is too large with the characters already ``used``."""
+    """Concatenate strings, raising ``Unreadable`` once their length plus ``used`` exceeds ``WRITTEN_CHARS_MAX``."""
     kept = []
     for piece in pieces:
         used += len(piece)
@@ -57,10 +59,10 @@ def join_bounded(pieces: Iterable[str], used: int = 0) -> str:
 
 
 class _Writer:
-    """Turns values into text.
+    """Serializes values as YAML text.
 
     Args:
-        list_indent: Columns between a key and the dashes of its list.
+        list_indent: Number of columns by which a list's dashes are indented relative to the parent key.
     """
 
     def __init__(self, list_indent: int) -> None:
@@ -73,7 +75,7 @@ class _Writer:
         return text
 
     def flow(self, value: Any) -> Iterator[str]:
-        """Write a value on one line."""
+        """Yield the text fragments that represent ``value`` in single-line YAML flow style."""
         if not isinstance(value, dict | list):
             yield spell(value)
             return
@@ -84,11 +86,11 @@ class _Writer:
         yield "}" if isinstance(value, dict) else "]"
 
     def block(self, value: Any, column: int, *, has_literals: bool, is_indented: bool = False) -> Iterator[str]:
-        """Write a collection as whole lines.
+        """Yield the text fragments that represent a mapping or list in YAML block style.
 
         Args:
-            has_literals: Whether strings may be literal blocks.
-            is_indented: The first line is already filled up to the column.
+            has_literals: Whether multi-line strings may be written as literal blocks.
+            is_indented: Whether the first line has already been indented to ``column``.
         """
         for place, one in enumerate(value):
             yield "" if is_indented and not place else " " * column
@@ -105,12 +107,12 @@ class _Writer:
                 yield f" {''.join(self.flow(part))}\n"
 
     def column_below(self, column: int, value: Any) -> int:
-        """Return the column of a collection whose key has this column."""
+        """Return the column at which to write the collection ``value`` when its parent key is at ``column``."""
         return column + (self._list_indent if isinstance(value, list) else INDENT)
 
 
 class _Editor:
-    """Collects replacements of parts of the text. Those at the same position keep their order."""
+    """Collects text replacements for a YAML document. Replacements at the same position are applied in order."""
 
     def __init__(self, text: str, writer: _Writer) -> None:
         self._text = text
@@ -127,7 +129,7 @@ class _Editor:
         return "".join([*pieces, self._text[position:]])
 
     def update(self, node: Node, before: Any, after: Any) -> None:
-        """Write the changes into a mapping or list, and keep the rest."""
+        """Record the edits that change a mapping or list from ``before`` to ``after``, preserving unchanged text."""
         self._changed.add(node)
         if isinstance(after, list):
             self._update_list(node, before, after)
@@ -140,7 +142,7 @@ class _Editor:
                 added[key] = value
             else:
                 self._put(parent=node, entry=entry, before=before.get(key), after=value)
-        # At the end, new keys win over those of a merge key.
+        # Append new keys at the end, so that they override those from a merge key.
         self._insert(node, len(node.parts), added)
 
     def _update_list(self, node: Node, before: list[Any], after: list[Any]) -> None:
@@ -158,7 +160,7 @@ class _Editor:
         self._insert(node, old, added)
 
     def _put(self, parent: Node, entry: tuple[Node | None, Node], before: Any, after: Any) -> None:
-        """Change one value of a collection. The entry of a list has no key."""
+        """Record the edits that change one value in a collection. For a list item, the key in ``entry`` is None."""
         key, node = entry
         is_bare_pair = node.is_flow and self._text[node.first - 1] not in "[{"
         if node.parts and not is_bare_pair and _only_grows(before, after):
@@ -184,7 +186,7 @@ class _Editor:
             self._edits.append((start, end, gap + self._writer.join(self._writer.flow(after))))
 
     def _insert(self, node: Node, place: int, added: dict[str, Any] | list[Any]) -> None:
-        """Insert entries or items before the part with this number."""
+        """Insert mapping entries or list items before the child at index ``place``."""
         if not added:
             return
         if node.is_flow:
@@ -203,13 +205,13 @@ class _Editor:
         self._edits.append((position, position, new))
 
     def _forget(self, node: Node) -> None:
-        """Record that a node leaves the text, with all anchors in it."""
+        """Record that a node, including all anchors inside it, is removed from the text."""
         self._changed.add(node)
         for part in node.parts:
             self._forget(part)
 
     def copy_aliases(self, aliases: list[Node]) -> None:
-        """Replace the aliases of changed values by the old values (rule 2). Call this after all other changes."""
+        """Replace each alias of a changed value with a copy of the old value (rule 2). Must be the last edit."""
         for alias in aliases:
             if alias.target in self._changed and alias not in self._changed:
                 self._edits.append((alias.start, alias.end, self._writer.join(self._writer.flow(alias.value))))
@@ -221,7 +223,7 @@ class _Editor:
         return self._text.index("\n", position - 1) + 1
 
     def _above_comments(self, position: int) -> int:
-        """Return the start of a line, or of the comments directly above it, which belong to that line."""
+        """Return the start offset of the line containing ``position``, or of the comment block directly above it."""
         start = self._text.rfind("\n", 0, position) + 1
         while start:
             above = self._text.rfind("\n", 0, start - 1) + 1
@@ -236,7 +238,7 @@ def _column(text: str, node: Node) -> int:
 
 
 def _list_indent(text: str, root: Node) -> int:
-    """Return the columns between a key and its dashes, as in the first block list of a document."""
+    """Return how far list dashes are indented from their key, based on the document's first block list."""
     waiting = [(root, root)]
     while waiting:
         parent, node = waiting.pop()
@@ -256,7 +258,7 @@ def _is_equal(one: Any, other: Any) -> bool:
 
 
 def _only_grows(before: Any, after: Any) -> bool:
-    """Return whether every key or item of a collection is still there, perhaps changed."""
+    """Return whether ``after`` still has every key or item in ``before``, possibly with a modified value."""
     if isinstance(before, list) and isinstance(after, list):
         rest = iter(after)
         return len(before) == len(after) or all(any(_is_same(one, other) for other in rest) for one in before)
@@ -264,7 +266,7 @@ def _only_grows(before: Any, after: Any) -> bool:
 
 
 def _is_same(one: Any, other: Any) -> bool:
-    """Return whether two items of a list are the same one, perhaps changed."""
+    """Return whether two list items represent the same entry. Mappings with a ``name`` key are matched by name."""
     if isinstance(one, dict) and isinstance(other, dict) and "name" in one:
         return _is_equal(one["name"], other.get("name"))
     return _is_equal(one, other)

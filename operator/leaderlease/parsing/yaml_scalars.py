@@ -1,4 +1,4 @@
-"""The meaning of a YAML scalar for kubectl, and a spelling of a value that all versions of YAML read alike.
+"""Parses YAML scalars the way kubectl does, and formats values so that all YAML versions read them the same way.
 
 Source: ``resolve.go`` of go-yaml v2, which kubectl uses. Dates, ``12:30``, ``=`` and unknown tags give strings.
 """
@@ -13,7 +13,7 @@ import yaml
 
 TAG: Final = "tag:yaml.org,2002:"
 INTEGER_CHARS_MAX: Final = 400
-"""A longer row of digits exceeds every float, so kubectl reads it as a string."""
+"""A longer string of digits overflows a float, so kubectl reads it as a string."""
 
 _WORDS: Final[dict[str, Any]] = {
     word: value
@@ -37,11 +37,13 @@ _UNPRINTABLE: Final = re.compile("[\x7f-\x9f\u2028\u2029\ud800-\udfff\ufeff\ufff
 
 
 class Verbatim(str):
-    """A scalar that counts as a string here, but may not be one for kubectl. A copy has the same spelling.
+    """A YAML scalar that is handled as a string, although kubectl may interpret it as another type.
+
+    The original spelling is preserved when the scalar is written back.
 
     Attributes:
-        spelling: How it is written in YAML.
-        meaning: Its value for kubectl.
+        spelling: The scalar's YAML source text.
+        meaning: The value as kubectl interprets it.
     """
 
     spelling: str
@@ -49,7 +51,7 @@ class Verbatim(str):
 
     @classmethod
     def of(cls, text: str, *, spelling: str, meaning: Any) -> Self:
-        """Return the scalar for a text."""
+        """Create a ``Verbatim`` string with the given YAML spelling and kubectl interpretation."""
         found = cls(text)
         found.spelling = spelling
         found.meaning = meaning
@@ -57,10 +59,10 @@ class Verbatim(str):
 
 
 def read_scalar(text: str, tag: str | None, *, is_plain: bool) -> Any:
-    """Return the value of a scalar.
+    """Convert a YAML scalar to a Python value.
 
     Raises:
-        ValueError: The text does not fit its tag.
+        ValueError: The text is not valid for its explicit tag.
     """
     if tag is not None:
         return _read_tagged(text, tag)
@@ -105,7 +107,7 @@ def _read_tagged(text: str, tag: str) -> Any:
 
 
 def spell(value: Any) -> str:
-    """Return a scalar on one line, in a form that is valid in block style and in flow style."""
+    """Format a scalar as a single line of YAML that is valid in both block style and flow style."""
     if isinstance(value, Verbatim):
         return value.spelling
     if isinstance(value, str):
@@ -116,7 +118,7 @@ def spell(value: Any) -> str:
 
 
 def escape_unprintable(text: str) -> str:
-    """Return a JSON text that means the same as YAML, which is how kubectl reads it after a ``---``."""
+    """Escape JSON text so that it means the same when parsed as YAML, as kubectl does after a ``---``."""
     return _UNPRINTABLE.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
 
 

@@ -1,11 +1,12 @@
-"""Builds the values of a YAML document from the parser's events, and remembers where each value is written.
+"""Builds a YAML document's values from parser events, and records each value's position in the source text.
 
-PyYAML's own builder recurses without a limit, refuses an anchor that is used twice, and merges in another order than
-kubectl.
+PyYAML's own builder is not used because it recurses without a limit, rejects redefined anchors, and applies merge keys
+in a different order than kubectl.
 
-Rule 1: the last of two equal keys wins. A merge key counts where it stands, so it overrides the keys before it.
-Rule 2: an alias stands for the last anchor of its name. It shares that value, which is never copied.
-Rule 3: the depth and the expansion of aliases are limited, and recursive aliases are refused.
+Rule 1: if a key is duplicated, the last occurrence wins. A merge key is applied at its position, so it overrides
+        earlier keys.
+Rule 2: an alias refers to the most recent anchor with that name. The anchored value is shared rather than copied.
+Rule 3: nesting depth and alias expansion are limited, and recursive aliases are rejected.
 """
 
 from dataclasses import dataclass, field
@@ -18,22 +19,22 @@ from leaderlease.parsing.yaml_scalars import TAG, Verbatim, read_scalar, spell
 DEPTH_MAX: Final = 500
 """Maximum number of nested mappings and lists. Code that recurses once per level stays within Python's limit."""
 ALIASED_VALUES_MAX: Final = 1_000_000
-"""Maximum number of values that the aliases of one document stand for."""
+"""Maximum number of values that the aliases in one document may expand to."""
 SECOND_TRY_CHARS_MAX: Final = 1 << 20
-"""A larger document goes to the slow parser only if libyaml refuses a token, not if it refuses the structure."""
+"""Above this size, the slow parser is tried only if libyaml rejects a token, not if it rejects the structure."""
 TOO_DEEP: Final = f"mappings and lists are nested more than {DEPTH_MAX} levels deep"
 
 _FastParser: Final = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 
 
 class _TolerantParser(yaml.SafeLoader):
-    """The parser in Python: it is slow, but like kubectl it accepts ``[a:]`` and ``"it\\'s"``, unlike libyaml."""
+    r"""The slow pure-Python parser. Like kubectl, and unlike libyaml, it accepts ``[a:]`` and ``"it\'s"``."""
 
     ESCAPE_REPLACEMENTS: ClassVar[dict[str, str]] = {**yaml.SafeLoader.ESCAPE_REPLACEMENTS, "'": "'"}  # type: ignore[misc]
 
 
 class Unreadable(Exception):
-    """A document is refused.
+    """A document is invalid, or exceeds a limit.
 
     Attributes:
         index: The position of the fault in the document's text, in characters.
@@ -46,16 +47,16 @@ class Unreadable(Exception):
 
 @dataclass(slots=True, eq=False)
 class Node:
-    """A value and its place in the text. Positions count characters.
+    """A parsed YAML value and its position in the source text. Positions are character offsets.
 
     Attributes:
-        start: Where it begins, with its anchor and tag.
-        end: Where its last character ends; comments that follow are outside.
-        first: In a collection, the position of the first key or dash, or the position after the opening bracket.
-        parts: The items of a list, or the keys and values of a mapping in turn.
-        target: The node that an alias stands for.
-        size: The number of values in it, with aliases expanded.
-        depth: The number of levels in it, with aliases expanded.
+        start: The start offset, including any anchor and tag.
+        end: The offset after the last character, excluding trailing comments.
+        first: For a collection, the offset of the first key or dash, or the offset after the opening bracket.
+        parts: A list's items, or a mapping's alternating keys and values.
+        target: For an alias, the node that the alias refers to.
+        size: The number of values in this subtree, with aliases expanded.
+        depth: The nesting depth of this subtree, with aliases expanded.
     """
 
     value: Any
@@ -70,7 +71,7 @@ class Node:
     depth: int = 0
 
     def entry(self, key: Any) -> "tuple[Node, Node] | None":
-        """Return the key and the value that count in a mapping; None if it lacks the key, or has it from a merge."""
+        """Return the effective key and value nodes for ``key``; None if it is missing or comes from a merge key."""
         for place in range(len(self.parts) - 2, -1, -2):
             name, value = self.parts[place : place + 2]
             if name.is_merge_key:
@@ -83,11 +84,11 @@ class Node:
 
 @dataclass(frozen=True, slots=True)
 class Tree:
-    """The first document of a text.
+    """The parse tree of the first YAML document in a string.
 
     Attributes:
-        aliases: All aliases, in the order of the text.
-        end: The position of the first token that does not belong to the document.
+        aliases: All alias nodes, in source order.
+        end: The offset of the first token after the document.
     """
 
     root: Node
@@ -96,13 +97,13 @@ class Tree:
 
 
 def read_tree(text: str, *, has_parts: bool = True) -> Tree:
-    """Read the first document of a text.
+    """Parse the first YAML document in ``text``.
 
     Args:
-        has_parts: False keeps only the values, which needs a fraction of the memory.
+        has_parts: Whether to store child nodes. If false, only the values are stored, which uses far less memory.
 
     Raises:
-        Unreadable: It is not valid YAML, or exceeds a limit (rule 3).
+        Unreadable: The text is not valid YAML or exceeds a limit (rule 3).
     """
     if unprintable := yaml.reader.Reader.NON_PRINTABLE.search(text):
         raise Unreadable(unprintable.start(), f"not valid YAML: remove the character U+{ord(unprintable[0]):04X}")
@@ -118,12 +119,12 @@ def read_tree(text: str, *, has_parts: bool = True) -> Tree:
             # The parser in Python does not check the range of an escape, which libyaml has already refused.
             if not errors:
                 raise
-    # The parser that came further has passed what only the other one refuses.
+    # Report the error that is furthest into the text: an earlier one is only a limitation of the other parser.
     raise _invalid(text, max(errors, key=lambda error: error.problem_mark.index if error.problem_mark else 0))
 
 
 def _invalid(text: str, error: yaml.MarkedYAMLError) -> Unreadable:
-    """Return a parser's error, at the place that needs the correction."""
+    """Convert a parser error to ``Unreadable``, positioned where the text needs to be corrected."""
     index = error.problem_mark.index if error.problem_mark else 0
     last = max(len(text.rstrip()) - 1, 0)
     hint = ": use spaces instead of tabs" if text[index : index + 1] == "\t" else ""
@@ -136,7 +137,7 @@ def _invalid(text: str, error: yaml.MarkedYAMLError) -> Unreadable:
 
 @dataclass(slots=True)
 class _Open:
-    """A collection whose end has not come yet, and the key that waits for its value."""
+    """A collection that is still being parsed, and the key whose value comes next."""
 
     node: Node
     key: Node | None = None
@@ -248,7 +249,7 @@ def _span(event: Any) -> tuple[int, int]:
 
 
 def _key(node: Node) -> str:
-    """Return a key as a string: kubectl turns numbers and booleans into strings, too."""
+    """Return a mapping key as a string, converting numbers and booleans as kubectl does."""
     if isinstance(node.value, dict | list):
         raise Unreadable(node.start, "not valid YAML: a key is a mapping or a list; write {{ ... }} in quotes")
     if isinstance(node.value, str):
@@ -257,7 +258,7 @@ def _key(node: Node) -> str:
 
 
 def _merged(node: Node) -> list[dict[str, Any]]:
-    """Return the mappings that the value of a merge key names."""
+    """Return the list of mappings to merge, given the value node of a ``<<`` merge key."""
     found = node.value if isinstance(node.value, list) else [node.value]
     if not all(isinstance(one, dict) for one in found):
         raise Unreadable(node.start, "not valid YAML: the merge key << needs a mapping, or a list of mappings")

@@ -1,1 +1,1 @@
-"""The protocol and nothing else: no I/O, no clock, no randomness. Normative text: ``docs/protocol.md``."""
+"""The pure protocol logic, without I/O, clocks or randomness. The specification is ``docs/protocol.md``."""

@@ -1,10 +1,11 @@
-"""Ballots: the numbers of attempts, totally ordered.
+"""Ballots, the totally ordered identifiers of Paxos attempts.
 
-Rule 1: a ballot is used for one value only (R3). The incarnation is durable before the first message of a process and
-        distinguishes the starts of a member, so counters may begin at zero after a restart.
-Rule 2: ballots order attempts and may skip; terms order grants (``lease.py``).
-Rule 3: a ballot of a later epoch is higher than all earlier ones, whatever the counters (K6). Otherwise a value that
-        one old member accepted and nobody chose could outrank a chosen one.
+Rule 1: a ballot is used for only one value (R3). Each ballot includes the member's incarnation, a restart counter that
+        is persisted before the process sends any message. Ballot counters can therefore start from zero after a
+        restart.
+Rule 2: ballots order Paxos attempts and may skip numbers. Lease grants are ordered by terms instead (``lease.py``).
+Rule 3: a ballot from a later epoch is higher than every ballot from an earlier epoch (K6). Otherwise a value that a
+        single former member accepted, but that was never chosen, could outrank a chosen value.
 """
 
 from functools import lru_cache
@@ -18,16 +19,16 @@ EPOCH_BITS = 44
 """A counter is ``(epoch - 1) << EPOCH_BITS | n``: in epoch 1 it is n."""
 EPOCH_MAX = 1 << 63 - EPOCH_BITS
 COUNTER_JUMP_MAX = 2**32
-"""Largest step of a counter above all known ones. A larger one is an attack or a bug (R3, H12)."""
+"""How far a counter may exceed the highest known one. A larger jump is an attack or a bug (R3, H12)."""
 
 
 class Ballot(msgspec.Struct, frozen=True, order=True, array_like=True, gc=False):
-    """``(counter, member, incarnation)``, compared in this order.
+    """A Paxos ballot number, ordered by ``(counter, member, incarnation)``.
 
     Attributes:
-        counter: In [0, 2**63), the epoch in its highest bits; 0 belongs to ``ZERO`` alone.
-        member: uuid of the proposing member.
-        incarnation: Which boot of that member, from 1.
+        counter: A number in [0, 2**63) whose high bits encode the epoch. Only ``ZERO`` has the counter 0.
+        member: UUID of the proposing member.
+        incarnation: The proposing member's restart counter, starting at 1.
     """
 
     counter: int
@@ -36,7 +37,7 @@ class Ballot(msgspec.Struct, frozen=True, order=True, array_like=True, gc=False)
 
     @property
     def epoch(self) -> int:
-        """The epoch in which this ballot may decide."""
+        """The epoch in which this ballot is valid."""
         return epoch_of(self.counter)
 
     def __str__(self) -> str:
@@ -44,27 +45,27 @@ class Ballot(msgspec.Struct, frozen=True, order=True, array_like=True, gc=False)
 
 
 def epoch_of(counter: int) -> int:
-    """Return the epoch to which a counter belongs."""
+    """Return the epoch encoded in a ballot counter."""
     return (counter >> EPOCH_BITS) + 1
 
 
 def first_counter(epoch: int) -> int:
-    """Return the counter below all counters of an epoch."""
+    """Return an epoch's base ballot counter. Every counter used in the epoch is greater than this base."""
     return max(0, epoch - 1) << EPOCH_BITS
 
 
 def shown_counter(counter: int) -> str:
-    """Return a counter for display: ``13``, and ``2:13`` in epoch 2."""
+    """Format a ballot counter for display, for example ``13`` in epoch 1 or ``2:13`` in epoch 2."""
     number = counter & (1 << EPOCH_BITS) - 1
     return f"{epoch_of(counter)}:{number}" if counter >> EPOCH_BITS else str(number)
 
 
 ZERO = Ballot(0, "", 0)
-"""Below every ballot that a member can use: nothing promised, nothing accepted."""
+"""A ballot lower than every real ballot. It means that nothing has been promised or accepted."""
 
 
 def ceiling_ballot(counter: int) -> Ballot:
-    """Return the ballot that stands above every ballot with this counter, and below all with the next (R5)."""
+    """Return a ballot that sorts after all ballots with ``counter`` and before those with ``counter + 1`` (R5)."""
     return Ballot(counter + 1, "", 0) if counter else ZERO
 
 
@@ -74,15 +75,16 @@ def _counters(epoch: int) -> tuple[int, int]:
 
 
 def check_ballot(ballot: Ballot, highest_seen: int, epoch: int = 1) -> None:
-    """Refuse a ballot that no honest member can send.
+    """Validate a ballot received from a peer.
 
     Args:
-        ballot: From a peer; content is untrusted.
-        highest_seen: The highest counter that this acceptor promised anywhere.
-        epoch: The epoch of the message. A ballot is valid in only one epoch (K6).
+        ballot: The untrusted ballot.
+        highest_seen: The highest counter that this acceptor has promised for any register.
+        epoch: The message's epoch. A ballot is valid in only one epoch (K6).
 
     Raises:
-        RemoteProtocolError: No member, another epoch, or a counter outside [1, highest_seen + 2**32] (R3).
+        RemoteProtocolError: The ballot has no member, belongs to another epoch, or has a counter outside [1,
+            highest_seen + 2**32] (R3).
     """
     first, last = _counters(epoch)
     seen = highest_seen if highest_seen > first else first

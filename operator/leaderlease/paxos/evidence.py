@@ -1,4 +1,4 @@
-"""The only definition of when evidence lifts a guard (R1)."""
+"""The single definition of when an acceptor may ignore its lease timer because the holder was superseded (R1)."""
 
 from collections.abc import Iterable
 
@@ -7,17 +7,17 @@ from leaderlease.paxos.messages import Evidence
 
 
 def lifts_guard(seen: Iterable[Evidence], guarded: Ballot, nonce: str, asking: Ballot | None = None) -> bool:
-    """Return whether the values that others accepted prove that a majority had given up the holder that a guard
-    protects.
+    """Return whether the values accepted by other members prove that the holder ``nonce`` has been superseded.
 
-    Only a durably accepted ballot of *another* nonce, above the guarded one and below the asking one, proves that. A
-    mere promise does not, nor does the holder's own higher ballot, nor a lower ballot: all three break exclusion.
+    The only valid proof is a durably accepted ballot for a *different* nonce that is higher than ``guarded`` and lower
+    than ``asking``. Relying on a promise, on the holder's own higher ballot, or on a lower ballot would break mutual
+    exclusion.
 
     Args:
-        seen: What members accepted.
-        guarded: The ballot that the guard protects.
-        nonce: Nonce of the holder.
-        asking: The ballot that requests a promise; None for a reader.
+        seen: The ballots and nonces that members have accepted.
+        guarded: The holder's ballot, for which the acceptor's lease timer is still running.
+        nonce: The holder's nonce.
+        asking: The ballot for which a promise is requested, or None for a read.
     """
     return any(
         guarded < pair.ballot and pair.nonce != nonce and (asking is None or pair.ballot < asking) for pair in seen

@@ -1,8 +1,8 @@
-"""Leases: names, holders, agreed values, and the timing law (protocol, section 4).
+"""Data types for lease holders and lease values, and the lease timing rules (protocol, section 4).
 
-Rule 1: holders are equal when their nonces are equal, and never by name (H19).
-Rule 2: a value is bytes that were agreed; its duration is part of it (H20).
-Rule 3: a holder rounds down and stops early; an acceptor rounds up and waits the whole duration.
+Rule 1: holders are compared by nonce, never by name (H19).
+Rule 2: acceptors agree on the exact bytes of a value, which include the lease duration (H20).
+Rule 3: a holder rounds its remaining time down and stops early. An acceptor rounds up and waits for the full duration.
 """
 
 import hashlib
@@ -24,7 +24,7 @@ LOCK_DELAY_MAX_MS: Final = 3_600_000
 RHO_PPM_DEFAULT: Final = 500
 """Bound on the rate error of CLOCK_MONOTONIC_RAW, in parts per million."""
 RHO_PPM_WITHOUT_RAW_CLOCK: Final = 100_000
-"""On platforms without CLOCK_MONOTONIC_RAW and CLOCK_BOOTTIME; chrony may slew the monotonic clock by 10 %."""
+"""The bound without CLOCK_MONOTONIC_RAW and CLOCK_BOOTTIME, because chrony may slew the monotonic clock by 10 %."""
 MARGIN_MIN_MS: Final = 20
 MARGIN_SHARE: Final = 50
 """The margin is one part in fifty, 2 %, of the duration, and at least ``MARGIN_MIN_MS``."""
@@ -36,9 +36,9 @@ class Holder(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The identity of a holder or candidate.
 
     Attributes:
-        name: For display; need not be unique.
-        pod_uid: Kubernetes pod, or empty.
-        nonce: 32 hexadecimal digits, drawn once per campaign; the only thing that is compared.
+        name: A display name, which need not be unique.
+        pod_uid: The Kubernetes pod UID, or an empty string.
+        nonce: 32 random hexadecimal digits, generated once per campaign. Holders are compared only by nonce.
     """
 
     name: str
@@ -47,15 +47,15 @@ class Holder(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Value(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """The value of a register, on which the acceptors agree.
+    """The value stored in a Paxos register.
 
     Attributes:
-        term: Number of the grant, from 1; the fencing token. For other registers, the generation.
-        holder: None if nobody holds the lease, and for other registers.
-        duration_ms: How long acceptors wait after the last renewal; None for a permanent lock.
-        lock_delay_ms: Additional time that acceptors wait after the lease expires.
-        acquired_at_ms: Wall clock of the granting node, for display only; nothing is decided by it.
-        body: Content of registers other than leases.
+        term: The grant number, starting at 1, which is the fencing token. For a non-lease register, the generation.
+        holder: The lease holder, or None for a vacant lease or a non-lease register.
+        duration_ms: How long after the last renewal the lease expires, or None for a permanent lock.
+        lock_delay_ms: Additional time for which acceptors reject new holders after the lease expires.
+        acquired_at_ms: The granting node's wall-clock time. Used only for display.
+        body: The content of a non-lease register.
     """
 
     term: int
@@ -72,7 +72,7 @@ class Value(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     @property
     def is_permanent(self) -> bool:
-        """Return whether somebody holds this as a permanent lock."""
+        """Return whether this value is a held permanent lock."""
         return self.holder is not None and self.duration_ms is None
 
 
@@ -81,15 +81,15 @@ _encode = msgspec.msgpack.Encoder().encode
 
 @lru_cache(maxsize=DIGESTS_KEPT)
 def digest(value: Value) -> bytes:
-    """Return a digest of 8 bytes, which distinguishes two values under one ballot (R3)."""
+    """Return an 8-byte hash of the value, used to detect different values under the same ballot (R3)."""
     return hashlib.blake2b(_encode(value), digest_size=8).digest()
 
 
 def check_value(value: Value) -> None:
-    """Refuse a value that no acceptor may store (H20).
+    """Validate a value before an acceptor stores it (H20).
 
     Raises:
-        ConfigError: Term, duration or lock delay lie outside their ranges.
+        ConfigError: The term, duration or lock delay is out of range, or the nonce has the wrong length.
     """
     if not 0 <= value.term <= TERM_MAX:
         raise ConfigError(f"term: {value.term} must be from 0 to 2^53 - 1")
@@ -105,7 +105,7 @@ def check_value(value: Value) -> None:
 
 
 def validity_ms(duration_ms: int | None, rho_ppm: int = RHO_PPM_DEFAULT) -> float:
-    """Return a holder's validity, counted from its own send: ``d (1-ρ)/(1+ρ) - max(2 % d, 20 ms)``.
+    """Return how long a holder's lease is valid after it sent its request: ``d (1-ρ)/(1+ρ) - max(2 % d, 20 ms)``.
 
     Args:
         duration_ms: The agreed duration; None for a permanent lock.

@@ -1,7 +1,7 @@
-"""The member register: the voting members and their epoch (protocol, section 6; R8, K1).
+"""The quorum's configuration, which consists of the voting members and their epoch (protocol, section 6; R8, K1).
 
-Exactly one set of members decides in each epoch. The members of the next epoch are a value of this register, chosen by
-a majority of the present ones; ``reconfiguration`` implements the steps after that.
+Each epoch has exactly one set of voting members. A majority of the current members chooses the next configuration by
+writing it to the membership register. The ``reconfiguration`` module then carries out the transition.
 """
 
 from collections.abc import Iterable, Mapping
@@ -17,7 +17,7 @@ from leaderlease.paxos.quorum import Quorum, quorum_of
 MEMBER_KEY = "m/members"
 """The register that holds the configuration."""
 SEAL_KEY = "m/sealed"
-"""The record that says which configuration has ended the epoch of a member."""
+"""Key of the record that stores the configuration which superseded a member's epoch."""
 MEMBERS_MAX = 15
 ERA_BITS = 40
 """Terms of era n start above n << 40, which is more than one era ever grants (protocol, section 6)."""
@@ -25,7 +25,7 @@ ERA_MAX = TERM_MAX >> ERA_BITS
 
 
 class Member(msgspec.Struct, frozen=True, array_like=True):
-    """One node: ``uuid`` was minted when its disk was formatted; ``name`` and ``address`` are for reaching it."""
+    """A node's identity and address. The ``uuid`` is generated when the node's disk is initialized."""
 
     uuid: str
     name: str
@@ -33,15 +33,15 @@ class Member(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Configuration(msgspec.Struct, frozen=True, array_like=True):
-    """A configuration: the members that decide.
+    """The voting members of one epoch.
 
     Attributes:
-        cluster: uuid of the cluster, sent in every hello.
-        epoch: Number of this configuration, from 1, sent in every request.
-        members: Sorted by uuid.
-        before: Members of the previous epoch, from which these copy (K3); none in epoch 1. Versions that cannot change
-            members treat them as a second set that must agree, so they decide nothing alone.
-        floor: All new terms are above this one.
+        cluster: The cluster UUID, which is sent in every hello.
+        epoch: The configuration's sequence number, starting at 1, which is sent in every request.
+        members: The voting members, sorted by UUID.
+        before: The previous epoch's members, from which registers are copied (K3). Empty in epoch 1. Versions without
+            support for membership changes require a majority of both ``members`` and ``before``.
+        floor: An exclusive lower bound for all new terms.
     """
 
     cluster: str
@@ -52,16 +52,16 @@ class Configuration(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def era(self) -> int:
-        """How many times the cluster was abandoned and replaced by one with greater terms."""
+        """The cluster's generation number, which increases with each disaster recovery. Later eras use higher terms."""
         return self.floor >> ERA_BITS
 
     @property
     def is_compaction(self) -> bool:
-        """Return whether this epoch has the members of the previous one, and so only drops vacant leases (K9)."""
+        """Return whether this epoch is a compaction, which keeps the same members and deletes vacant leases (K9)."""
         return self.members == self.before
 
     def quorum(self) -> Quorum:
-        """Return the quorum: a majority of the members (R8)."""
+        """Return a ``Quorum`` consisting of this configuration's members (R8)."""
         return quorum_of({member.uuid for member in self.members})
 
     def member(self, uuid: str) -> Member | None:
@@ -73,10 +73,10 @@ class Configuration(msgspec.Struct, frozen=True, array_like=True):
         return next((member for member in self.members if name in (member.name, member.uuid)), None)
 
     def next(self, members: Iterable[Member], floor: int = 0) -> "Configuration":
-        """Return the configuration of the next epoch.
+        """Return the configuration for the next epoch, with the given members.
 
         Raises:
-            ConfigError: No member, too many, or two with the same name.
+            ConfigError: The member list is empty, is too long, or contains duplicate names.
         """
         listed = tuple(sorted(members, key=lambda member: member.uuid))
         _check_size(len(listed))
@@ -92,15 +92,15 @@ class Configuration(msgspec.Struct, frozen=True, array_like=True):
 
 
 def first_configuration(cluster: str, members: Mapping[str, tuple[str, str]], era: int = 0) -> Configuration:
-    """Make epoch 1 from all initial members; every member computes the same.
+    """Build the configuration for epoch 1 from all initial members. Every member computes the same result.
 
     Args:
-        cluster: uuid of the cluster.
-        members: uuid -> (name, address), of every initial member.
-        era: Greater than the era of the cluster that this one replaces.
+        cluster: The cluster UUID.
+        members: Maps each initial member's UUID to its name and address.
+        era: The cluster's generation. In a disaster recovery, it must exceed the replaced cluster's era.
 
     Raises:
-        ConfigError: No member, or too many.
+        ConfigError: The member list is empty or too long.
     """
     _check_size(len(members))
     listed = tuple(Member(uuid, *members[uuid]) for uuid in sorted(members))
@@ -117,13 +117,13 @@ _decoder = msgspec.msgpack.Decoder(Configuration)
 
 
 def encode_configuration(configuration: Configuration) -> bytes:
-    """Return the bytes that all members compare. Versions that do not know ``floor`` return the same."""
+    """Encode a configuration for comparison between members. A zero ``floor`` is omitted, to match older versions."""
     fields = [getattr(configuration, name) for name in Configuration.__struct_fields__]
     return _encoder.encode(fields if configuration.floor else fields[:-1])
 
 
 def configuration_value(configuration: Configuration) -> tuple[Ballot, Value]:
-    """Return the content of the member register after the first start: every member has the same ballot and value."""
+    """Return the initial ballot and value for the membership register. Every member computes the same result."""
     body = encode_configuration(configuration)
     return Ballot(1, configuration.members[0].uuid, 0), Value(configuration.epoch, None, None, body=body)
 
@@ -132,11 +132,11 @@ def read_encoded(body: bytes) -> Configuration:
     """Decode the result of ``encode_configuration``.
 
     Raises:
-        msgspec.MsgspecError: The bytes are something else.
+        msgspec.MsgspecError: The bytes are not a valid encoded configuration.
     """
     return _decoder.decode(body)
 
 
 def read_configuration(value: Value) -> Configuration:
-    """Return the configuration that the member register holds."""
+    """Decode the configuration stored in a membership register value."""
     return read_encoded(value.body)

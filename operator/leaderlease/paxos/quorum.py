@@ -1,4 +1,4 @@
-"""Quorums are computed from the set of members that answered, never from a count of answers (R6, H34)."""
+"""Majority calculations, based on the set of members that responded rather than on a response count (R6, H34)."""
 
 from collections.abc import Collection, Mapping
 from enum import Enum
@@ -23,10 +23,10 @@ def majority(size: int) -> int:
 
 
 class Quorum(msgspec.Struct, frozen=True, dict=True):
-    """The members of which a majority decides (R8).
+    """The voting members. Decisions require a majority (R8).
 
     Attributes:
-        members: Their uuids; at least one.
+        members: The members' UUIDs. The set must not be empty.
     """
 
     members: frozenset[str]
@@ -38,7 +38,7 @@ class Quorum(msgspec.Struct, frozen=True, dict=True):
 
     @cached_property
     def need(self) -> int:
-        """How many members are a majority."""
+        """The number of members required for a majority."""
         return majority(len(self.members))
 
     def is_met(self, yes: Collection[str]) -> bool:
@@ -46,34 +46,35 @@ class Quorum(msgspec.Struct, frozen=True, dict=True):
         return len(self.members.intersection(yes)) >= self.need
 
     def tally(self, yes: Collection[str], no: Collection[str]) -> Tally:
-        """Return whether ``yes`` is a majority, can become one, or cannot any more because ``no`` refused."""
+        """Return whether the vote is won, still pending, or lost, given the members that voted ``yes`` and ``no``."""
         if self.is_met(yes):
             return Tally.WON
         left = len(self.members) - len(self.members.intersection(no).difference(yes))
         return Tally.LOST if left < self.need else Tally.PENDING
 
     def can_lose(self, healthy: Collection[str]) -> int:
-        """Return how many more members may fail before no majority is left; -1 or less if there is none now."""
+        """Return how many more member failures can be tolerated. The result is negative if there is no majority."""
         return len(self.members.intersection(healthy)) - self.need
 
     def free_in_ms(self, guards: Mapping[str, int | None]) -> int | None:
-        """Return the time until the guards of a majority have expired; None if they never do.
+        """Return the time until the lease timers at a majority of members have expired, or None if they never will.
 
         Args:
-            guards: Member -> time left on its guard, None for a permanent lock. Missing members do not count.
+            guards: The time left on each member's lease timer, or None for a permanent lock. Members that are not
+                listed do not count towards the majority.
         """
         waits = sorted(wait for member, wait in guards.items() if member in self.members and wait is not None)
         return waits[self.need - 1] if len(waits) >= self.need else None
 
     def missing(self, answered: Collection[str]) -> str:
-        """Return a text such as "2 of 5 nodes answer, 3 are needed"."""
+        """Return a message describing the missing majority, such as "2 of 5 nodes answer, 3 are needed"."""
         count = len(self.members.intersection(answered))
         verb = "answers" if count == 1 else "answer"
         return f"{count} of {len(self.members)} nodes {verb}, {self.need} {'is' if self.need == 1 else 'are'} needed"
 
 
 def quorum_of(members: Collection[str]) -> Quorum:
-    """Make the quorum of these members.
+    """Create a ``Quorum`` from the given member UUIDs.
 
     Raises:
         ConfigError: ``members`` is empty.

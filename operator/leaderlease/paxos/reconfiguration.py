@@ -1,13 +1,16 @@
-"""Decides which members the next epoch can copy from, and which registers and timers it copies (K3, K4). Pure.
+"""Pure functions that select the source members, registers and timers to copy into a new epoch (K3, K4).
 
-Rule 1: a majority of the members of epoch e reports every value chosen in e, if each of them was open in e and is
-        sealed. One that was not open in e may lack values, and one that is not sealed may still help to choose some.
-Rule 2: a member that is open in e + 1 has copied them already, so one such member is enough.
-Rule 3: the copy replaces the member's own registers: values of older epochs could outrank chosen ones.
-Rule 4: a holder has a running timer at one member of every majority. So nobody holds a lease that is vacant at every
-        member of a sealed majority, and a compaction may drop it (K9).
-Rule 5: copies are compared with the member's own registers in advance. The pause then depends on the leases that are
-        held or differ, not on all registers.
+A member is "open" in an epoch while it votes in that epoch, and "sealed" once it has permanently stopped voting there.
+
+Rule 1: a majority of the members of epoch e reports every value chosen in e, provided that each was open in e and is
+        now sealed. A member that was never open in e may lack values. An unsealed member may still help to choose new
+        values.
+Rule 2: a member that is open in e + 1 has already copied the chosen values, so one such member is a sufficient source.
+Rule 3: the copied registers replace the member's own. Otherwise values from older epochs could outrank chosen values.
+Rule 4: every majority includes a member that runs a timer for the current holder. A lease that is vacant at every
+        member of a sealed majority therefore has no holder, and a compaction may drop it (K9).
+Rule 5: copied registers are compared with the member's own in advance. The length of the voting pause then depends only
+        on the leases that are held or that differ, not on the total number of registers.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -23,11 +26,11 @@ from leaderlease.paxos.register import NEVER, Record
 from leaderlease.paxos.timers import UNREAD, Reported, end_at, report
 
 COPY_PAGE_MAX: Final = 1_024
-"""Registers in one page of a copy."""
+"""Maximum number of registers in one ``CopyPage`` message."""
 COPY_BYTES_MAX: Final = 256 << 10
-"""A page is full once its keys and bodies exceed this many bytes."""
+"""A ``CopyPage`` message is full once its keys and value bodies exceed this many bytes."""
 DISPUTE_MS: Final = 200
-"""Sources disagree on a timer if their times differ by more than this."""
+"""Two source members disagree about a lease timer if their expiry times differ by more than this many milliseconds."""
 
 
 def copy_page(acceptor: Acceptor, msg: CopyRequest, now_ms: int) -> CopyPage:
@@ -79,7 +82,10 @@ def _copied(acceptor: Acceptor, key: str) -> Copied:
 
 
 def to_write(acceptor: Acceptor, copies: Mapping[str, Copied]) -> Iterator[Record]:
-    """Yield the values that must be durable before a member opens: those that differ from its own."""
+    """Yield a record for each copied value that differs from the acceptor's own register.
+
+    The member must persist these records before it starts voting in the new epoch.
+    """
     for key, copied in copies.items():
         if copied.value is None:
             continue
@@ -89,11 +95,12 @@ def to_write(acceptor: Acceptor, copies: Mapping[str, Copied]) -> Iterator[Recor
 
 
 class Copy:
-    """The registers read so far from one member.
+    """The registers copied so far from another member.
 
     Attributes:
-        differing: Keys whose entry differs from the reader's own register; complete once ``compare`` returns True.
-        reported: The member's timers; None if its version reports none. Those of an open member count from 0.
+        differing: The keys whose copied entry differs from the local register. Complete once ``compare`` returns True.
+        reported: The source member's lease timers, or None if its version does not report timers. If the source is
+            still voting, the times are relative to 0 instead of the local clock.
     """
 
     def __init__(self) -> None:
@@ -110,24 +117,27 @@ class Copy:
 
     @property
     def is_first_pass(self) -> bool:
-        """Return whether fewer entries were read than the member had when the copy began."""
+        """Return whether fewer entries have been read than the source member had when copying started."""
         return self._unread > 0
 
     @property
     def below(self) -> int:
-        """The position below which the member's timers are still unread; 0 if none is missing."""
+        """The index below which the source member's timers have not been read yet, or 0 if none remain."""
         return 0 if self.reported is None else self.reported.below
 
     def request(self, number: int, epoch: int) -> CopyRequest:
-        """Return the request for the next page. ``epoch`` is the one to open, or 0 for a copy in advance."""
+        """Return the request for the next page of registers.
+
+        ``epoch`` is the epoch that this node is about to enter, or 0 when copying ahead of a membership change.
+        """
         return CopyRequest(number, self.after, epoch, UNREAD if self.reported is None else self.below)
 
     def lacks_timers(self, epoch: int) -> bool:
-        """Return whether the member has more timers to report to a node that opens this epoch."""
+        """Return whether the source member has more timers to report before this node can enter ``epoch``."""
         return self.below > 0 and self.epoch + self.is_sealed == epoch
 
     def take(self, page: CopyPage, own: Acceptor, now_ms: int) -> None:
-        """Add a page. The answers to one follower arrive in order."""
+        """Add a page of registers received from the source member. Pages arrive in order."""
         self._take_timers(page, now_ms)
         if page.is_from_start:
             self.entries.clear()
@@ -146,7 +156,7 @@ class Copy:
         self.is_compacting = page.is_compacting
 
     def compare(self, own: Acceptor, limit: int | None = None) -> bool:
-        """Compare up to ``limit`` of the reader's changed registers with the copy; return whether none is left."""
+        """Compare up to ``limit`` changed local registers with the copied entries, and return True when done."""
         count = 0
         for key, number in islice(own.changes.after(self._compared), limit):
             # ``take`` has compared its entries with all that had changed before the copy began.
@@ -157,7 +167,7 @@ class Copy:
         return count != limit
 
     def get(self, key: str) -> Copied:
-        """Return one register; without a value if the member lacks it."""
+        """Return the copied entry for ``key``. The entry's value is None if the source member lacks the register."""
         return self.entries.get(key) or Copied(key, ZERO, None)
 
     def _take_timers(self, page: CopyPage, now_ms: int) -> None:
@@ -186,7 +196,7 @@ class Copy:
 
 
 def own_state(acceptor: Acceptor) -> Copy:
-    """Return a member's own epoch and seal state, as a ``Copy`` without entries."""
+    """Return an empty ``Copy`` that records the local member's epoch and whether the member has stopped voting."""
     copy = Copy()
     copy.epoch = acceptor.epoch
     copy.is_sealed = acceptor.is_sealed
@@ -195,12 +205,11 @@ def own_state(acceptor: Acceptor) -> Copy:
 
 
 def sources(target: Configuration, copies: Mapping[str, Copy]) -> tuple[str, ...]:
-    """Return the members from which a member of ``target`` can copy its first registers; empty if there are not enough
-    yet.
+    """Return the members to copy the initial registers of ``target`` from, or an empty tuple if too few are ready.
 
     Args:
-        target: The configuration to open.
-        copies: The copy of each member, including its own.
+        target: The configuration of the new epoch.
+        copies: The state copied so far from each member, including the local member.
     """
     read = {member: copy for member, copy in copies.items() if copy.has_ended and not copy.below}
     is_open = sorted(
@@ -220,10 +229,10 @@ def sources(target: Configuration, copies: Mapping[str, Copy]) -> tuple[str, ...
 
 
 def merged(entries: Sequence[Copied], *, is_compacting: bool = False) -> Copied:
-    """Return the value with the highest ballot among the sources' entries for one register.
+    """Merge the source members' entries for one register, keeping the value with the highest ballot.
 
-    It counts as released if any source knows that (K4). It counts as vacant only in a compaction, and only if every
-    source that has a value says so (rule 4).
+    The result is marked as released if any source has recorded the release of that value (K4). It is marked as vacant
+    only during a compaction, and only if every source that has a value reports the lease as vacant (rule 4).
     """
     best = entries[0]
     for entry in entries[1:]:
@@ -234,16 +243,19 @@ def merged(entries: Sequence[Copied], *, is_compacting: bool = False) -> Copied:
 
 
 class Plan(NamedTuple):
-    """How a member opens an epoch.
+    """The changes that a member applies to its registers and timers before it starts voting in a new epoch.
 
     Attributes:
-        copies: The registers that differ at some source. Those without a value are removed.
-        is_compacting: The member may drop vacant registers afterwards.
-        ends_ms: When the timers of the copies end.
-        unchanged: The same for the leases whose values are equal at all sources.
-        is_from_open: The source is open, and renews holders while this member cannot. So the times count from this
-            member's own opening. Otherwise it would report live holders as expired after a slow write.
-        is_disputed: Another sealed source could shorten a timer, for example because one source has restarted (R5).
+        copies: The registers for which at least one source member differs from this member. Registers without a value
+            are removed.
+        is_compacting: Whether the member may drop vacant registers afterwards.
+        ends_ms: The timer expiry times for the leases in ``copies``.
+        unchanged: The timer expiry times for the leases that have the same value at all sources.
+        is_from_open: Whether the source already votes in the new epoch, and so renews leases while this member cannot.
+            If True, the times are relative to the moment at which this member starts voting. Otherwise a slow write
+            would cause this member to report held leases as expired.
+        is_disputed: Whether reading from an additional member of the old epoch could shorten a timer, for example
+            because one source has restarted (R5).
     """
 
     copies: dict[str, Copied]
@@ -254,7 +266,7 @@ class Plan(NamedTuple):
     is_disputed: bool = False
 
     def at(self, now_ms: int) -> "Plan":
-        """Return the plan for an opening at this time."""
+        """Return the plan with its expiry times adjusted for a member that enters the new epoch at ``now_ms``."""
         if not self.is_from_open:
             return self
         ends_ms = {key: now_ms + left_ms for key, left_ms in self.ends_ms.items()}
@@ -263,14 +275,14 @@ class Plan(NamedTuple):
 
 
 def plan(acceptor: Acceptor, target: Configuration, others: Sequence[Copy], now_ms: int, *, is_source: bool) -> Plan:
-    """Return what a member has to change to open ``target``.
+    """Return the register and timer changes that a member must apply before it votes in the new epoch.
 
     Args:
         acceptor: The member's own registers.
-        target: The configuration to open.
-        others: The copies of the other members among ``sources``.
-        now_ms: Monotonic milliseconds.
-        is_source: The member itself is among them, too.
+        target: The configuration of the new epoch.
+        others: The state copied from the other members that ``sources`` selected.
+        now_ms: The current monotonic time, in milliseconds.
+        is_source: Whether ``sources`` also selected this member.
     """
     is_compacting = target.is_compaction and all(copy.is_sealed or copy.is_compacting for copy in others)
     keys: dict[str, None] = {}
@@ -296,9 +308,10 @@ def plan(acceptor: Acceptor, target: Configuration, others: Sequence[Copy], now_
 
 
 class _Timers:
-    """Merges the times of the sources: of all majorities among them, the one whose longest time is the shortest counts.
+    """Merges the lease timers that the source members have reported.
 
-    A lease is then held for as long as a read from these sources would have said.
+    The merged expiry time is found by taking the latest expiry within each majority, and then the earliest across all
+    majorities. A lease therefore remains held for as long as a quorum read from the same members would have reported.
     """
 
     def __init__(self, own: Acceptor, others: Sequence[Copy], now_ms: int, majority: int, *, is_source: bool) -> None:
@@ -309,7 +322,10 @@ class _Timers:
         self.is_disputed = False
 
     def of_holder(self, nonce: str, entries: Sequence[Copied]) -> int:
-        """Return the end of a holder's timer. A timer for an earlier holder does not count: that one has stopped."""
+        """Return the merged expiry time for the holder identified by ``nonce``.
+
+        Timers for earlier holders are ignored, because those holders have already stopped.
+        """
         ends_ms = [end_at(reported, entry) for reported, entry in zip(self._reported, entries, strict=False)]
         if self._own is not None:
             register = self._own.registers.get(entries[-1].key)
@@ -318,7 +334,7 @@ class _Timers:
         return self._merged([end_ms if counts else 0 for end_ms, counts in zip(ends_ms, is_its, strict=True)])
 
     def of_unchanged(self, keys: Sequence[str]) -> dict[str, int]:
-        """Return the ends of the timers of leases that have the same value at all sources, and are vacant at none."""
+        """Return the merged expiry times for leases that are held, with the same value, at every source member."""
         columns = [
             [NEVER] * len(keys) if reported is None else [reported.ends_ms.get(key, 0) for key in keys]
             for reported in self._reported

@@ -1,12 +1,14 @@
-"""Carries the timers of leases from one epoch into the next (F10). Pure.
+"""Pure functions that transfer lease timers from one epoch to the next (F10).
 
-Rule 1: a time counts only if its source was sealed, or open in the new epoch, when it reported it. Before that, a
-        renewal may still extend it.
-Rule 2: a holder has a running timer at one member of every majority. So the longest time within any one majority of
-        sealed members covers it.
-Rule 3: times are passed on unscaled. A holder's validity allows for the fastest clock during the whole duration, so it
-        does not matter which members' clocks count the parts. A surcharge would grow with every change.
-Rule 4: a source of an earlier version reports no time. Each lease that is not vacant there counts as a whole duration.
+Rule 1: a reported remaining time is valid only if the source member had already stopped voting in the old epoch, or was
+        voting in the new epoch. Until then, a renewal can still extend the timer.
+Rule 2: every majority includes a member that runs a timer for the current holder. The longest time reported by any one
+        majority that has stopped voting therefore covers the holder's validity period.
+Rule 3: times are not adjusted for clock drift. The holder's validity period already allows for the fastest clock over
+        the full duration, so it does not matter which member's clock measures which part. An extra margin would
+        accumulate with every epoch change.
+Rule 4: a source member that runs an older version reports no times. Each lease that is not vacant at that member gets a
+        full lease duration.
 """
 
 from collections.abc import Sequence
@@ -18,16 +20,20 @@ from leaderlease.paxos.register import NEVER
 from leaderlease.paxos.table import Table
 
 TIMERS_PAGE_MAX: Final = 2_048
-"""Timers in one page of a copy, including those of its entries. With the longest names, the page still fits a frame."""
+"""Maximum number of timers in one ``CopyPage``, including the timers for the page's own entries.
+
+Even with the longest lease names, the page still fits in one frame.
+"""
 UNREAD: Final = 1 << 31
-"""The position above all timers, where a reader begins."""
+"""The initial cursor for reading a member's timers. It is higher than any index, because timers are read backwards."""
 
 
 def report(table: Table, entries: Sequence[Copied], below: int, now_ms: int, *, is_end: bool) -> Timers:
-    """Return the timers of a page's entries. The last page also gets the next timers below a position.
+    """Return the lease timers to send in a ``CopyPage`` that contains ``entries``.
 
-    Positions are those of ``table.guarded``, read from its end. A lease only moves down there, so none is missed. One
-    that is added later is a change, and comes as an entry.
+    The last page also includes the next batch of timers with an index lower than ``below``. Indexes refer to
+    ``table.guarded``, which is read backwards. A lease's index can only decrease, so no lease is missed. A lease that
+    is added later is recorded as a change and sent as an entry.
     """
     keys = [entry.key for entry in entries if entry.key in table.guarded]
     is_first = is_end and below == UNREAD
@@ -40,11 +46,11 @@ def report(table: Table, entries: Sequence[Copied], below: int, now_ms: int, *, 
 
 
 class Reported:
-    """The timers that one source has reported since it last sealed, opened or started.
+    """The lease timers that a source member has reported since it last restarted, stopped voting or entered an epoch.
 
     Attributes:
-        ends_ms: When each timer ends. Once ``below`` is 0, a lease that is not listed has no timer at the source.
-        below: The position below which the timers are still unread.
+        ends_ms: The expiry time for each lease. Once ``below`` is 0, an unlisted lease has no timer at the source.
+        below: The index below which the source's timers have not been read yet.
     """
 
     def __init__(self) -> None:
@@ -52,19 +58,22 @@ class Reported:
         self.below = UNREAD
 
     def take(self, timers: Timers, entries: Sequence[Copied], since_ms: int) -> None:
-        """Add the timers of a page, counted from ``since_ms``."""
+        """Record the timers from one ``CopyPage``, treating their remaining times as relative to ``since_ms``."""
         for entry in entries:
             self.ends_ms.pop(entry.key, None)
         # Rounded up: a clock read in whole milliseconds may be one behind.
         ends_ms = [left_ms and since_ms + left_ms + 1 for left_ms in timers.remaining_ms]
         self.ends_ms.update(zip(timers.keys, ends_ms, strict=False))
-        # A page that continues an earlier reading cannot begin this one.
+        # Ignore the position of a page that continues an earlier scan: this scan needs its own first page.
         if timers.is_first or self.below != UNREAD:
             self.below = timers.below
 
 
 def end_at(reported: Reported | None, entry: Copied) -> int:
-    """Return when the timer of an entry ends at its source; ``NEVER`` stands for a whole duration (rule 4)."""
+    """Return when the lease timer for ``entry`` expires at the source member.
+
+    A result of ``NEVER`` means that the source reports no timers, so a full lease duration applies (rule 4).
+    """
     if reported is None:
         return 0 if entry.is_vacant else NEVER
     return reported.ends_ms.get(entry.key, 0)

@@ -1,1 +1,1 @@
-"""``leaderlease run``: a command that runs while its lease is held, and the watchdog that ends it in time."""
+"""``leaderlease run`` runs a command while holding a lease. A watchdog stops the command before the lease expires."""

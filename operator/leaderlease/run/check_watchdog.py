@@ -1,8 +1,8 @@
-"""Runs the command of a health check under a watchdog, so that nothing that it started outlives it or its timeout.
+"""Runs a health check command under a watchdog, so that none of its processes outlives the command or its timeout.
 
-Rule 1: one watchdog serves all checks, one after the other. It ends with the sidecar, and is replaced if it dies.
-Rule 2: a check does not start while a process of the previous one is left, so processes cannot pile up.
-Rule 3: the watchdog starts the command and enforces the timeout, so the event loop waits for neither.
+Rule 1: one watchdog runs all checks, one at a time. It exits with the sidecar, and is replaced if it dies.
+Rule 2: a check does not start while a process of the previous one remains, so processes cannot pile up.
+Rule 3: the watchdog starts the command and enforces the timeout, so neither blocks the event loop.
 """
 
 import asyncio
@@ -19,9 +19,9 @@ from leaderlease.background.worker import Worker
 from leaderlease.run.watchdog import MESSAGE_BYTES_MAX, boot_ms
 
 START_TIMEOUT_S: Final = 10.0
-"""How long the start of a watchdog may take. It does not count as time of the check."""
+"""How long the watchdog may take to start. This does not count toward the check's timeout."""
 KILL_TIMEOUT_S: Final = 1.0
-"""How long after the timeout a check waits for the report that its processes have ended."""
+"""Extra time after a check's timeout to wait for the watchdog to report that the check's processes have exited."""
 _PROGRAM: Final = (
     "import sys; sys.path.append(sys.argv[1]); "
     "from leaderlease.run.watchdog import serve_checks; serve_checks(sys.argv[2:])"
@@ -29,7 +29,7 @@ _PROGRAM: Final = (
 
 
 class CheckWatchdog:
-    """The sidecar's end of the connection to the watchdog, which starts with the first check."""
+    """The sidecar's connection to the health check watchdog. The watchdog process is started on the first check."""
 
     def __init__(self, argv: Sequence[str]) -> None:
         self._argv = tuple(argv)
@@ -38,13 +38,13 @@ class CheckWatchdog:
         self._link: socket.socket | None = None
         self._process: subprocess.Popen[bytes] | None = None
         self._is_busy = False
-        """The watchdog has yet to report its start, or the end of a check."""
+        """True while waiting for the watchdog to report that it has started or that a check has finished."""
 
     async def run(self, timeout_s: float) -> int:
-        """Run the command once, and return its exit code; it is negative after a signal.
+        """Run the health check command once and return its exit code, which is negative if a signal killed it.
 
         Raises:
-            OSError: The command cannot be started, or it has not ended in time (``TimeoutError``).
+            OSError: The command could not be started, or it timed out (``TimeoutError``).
         """
         async with self._turn:
             if self._link is None:
@@ -54,7 +54,7 @@ class CheckWatchdog:
                 await self._report(timeout_s)
             assert self._link is not None
             kill_ms = boot_ms() + timeout_s * 1000
-            with contextlib.suppress(ConnectionError):  # The report says that the watchdog has ended.
+            with contextlib.suppress(ConnectionError):  # _report() detects that the watchdog has exited.
                 self._link.send(f"start\0{kill_ms}\0{kill_ms}".encode())
             self._is_busy = True
             match await self._report(timeout_s + KILL_TIMEOUT_S):
@@ -65,7 +65,7 @@ class CheckWatchdog:
             raise TimeoutError
 
     async def close(self) -> None:
-        """End the watchdog, and with it a check that still runs."""
+        """Stop the watchdog, which also kills any running check."""
         self._hang_up()
         self._worker.submit(self._reap, "reap")
         await self._worker.catch_up(KILL_TIMEOUT_S)
@@ -99,7 +99,7 @@ class CheckWatchdog:
             self._link = None
 
     async def _report(self, timeout_s: float) -> list[str]:
-        """Wait until the watchdog is free. Return its last message, or ``late`` if it has ended the command."""
+        """Wait until the watchdog is idle. Return its last message, or ``late`` if it had to kill the command."""
         assert self._link is not None
         late: list[str] = []
         async with asyncio.timeout(timeout_s):
@@ -118,7 +118,7 @@ class CheckWatchdog:
                 late = fields
 
     async def _receive(self, link: socket.socket) -> bytes:
-        """Return the next message. Unlike ``sock_recv``, this loses none if it is cancelled."""
+        """Return the watchdog's next message. Unlike with ``sock_recv``, cancellation never loses a message."""
         loop = asyncio.get_running_loop()
         is_readable = asyncio.Event()
         descriptor = link.fileno()

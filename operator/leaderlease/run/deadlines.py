@@ -1,15 +1,15 @@
-"""When the watchdog ends CMD. All times are CLOCK_BOOTTIME milliseconds."""
+"""The deadlines at which the watchdog stops CMD. All times are CLOCK_BOOTTIME milliseconds."""
 
 from typing import NamedTuple
 
 
 class Deadlines(NamedTuple):
-    """The deadlines of one run of CMD.
+    """The signal deadlines for one execution of CMD.
 
     Attributes:
-        soft_ms: When CMD gets SIGTERM.
-        hard_ms: When CMD gets SIGKILL.
-        is_stopping: CMD has had its SIGTERM.
+        soft_ms: When to send SIGTERM to CMD.
+        hard_ms: When to send SIGKILL to CMD.
+        is_stopping: Whether SIGTERM has already been sent.
     """
 
     soft_ms: float
@@ -17,7 +17,7 @@ class Deadlines(NamedTuple):
     is_stopping: bool = False
 
     def renewed(self, soft_ms: float, hard_ms: float) -> "Deadlines":
-        """Return the deadlines after a renewal, which also gives more time to a CMD that is stopping."""
+        """Return the deadlines after a lease renewal. They are extended even if CMD has already received SIGTERM."""
         return Deadlines(soft_ms, hard_ms, self.is_stopping)
 
     def stopping(self, hard_ms: float) -> "Deadlines":
@@ -29,9 +29,9 @@ class Deadlines(NamedTuple):
         return self.hard_ms if self.is_stopping else min(self.soft_ms, self.hard_ms)
 
     def is_late(self, now_ms: float) -> bool:
-        """Return whether a deadline has passed before CMD was asked to stop."""
+        """Return whether a deadline has passed and CMD has not been sent SIGTERM yet."""
         return not self.is_stopping and now_ms >= self.due_ms()
 
     def must_kill(self, now_ms: float) -> bool:
-        """Return whether CMD may not run any longer."""
+        """Return whether the SIGKILL deadline has been reached."""
         return now_ms >= self.hard_ms

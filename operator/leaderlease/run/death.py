@@ -1,9 +1,13 @@
-"""``--release-on-death``: the watchdog releases the lease of a wrapper that was killed.
+"""Implements ``--release-on-death``, which makes the watchdog release the lease if the wrapper process is killed.
 
-Rule 1: death never releases a permanent lock, or a lease whose lock delay is not known to be 0.
-Rule 2: the release comes after ``--hold-at-least``. Nobody renews meanwhile, so the lease may expire first.
-Rule 3: the status file is removed first, because the next holder begins before the deadline in it.
-Rule 4: the will names the members that the wrapper has learned, because its own endpoints may all be gone (F11).
+The wrapper sends the lease details to the watchdog in advance, in a ``will`` message.
+
+Rule 1: the watchdog never releases a permanent lock, or a lease whose lock delay is nonzero or unknown.
+Rule 2: the watchdog delays the release until ``--hold-at-least`` has elapsed. The lease is not renewed during this
+        delay, so it may expire first.
+Rule 3: the status file is removed before the release, because the next holder starts before the deadline in the file.
+Rule 4: the ``will`` message lists the members that the wrapper has discovered, because the configured endpoints may no
+        longer exist (F11).
 """
 
 import asyncio
@@ -23,13 +27,13 @@ from leaderlease.run.watchdog import WatchdogLink, boot_ms
 from leaderlease.wire.session.members import Endpoints, MemberEndpoint
 
 RELEASE_LIMIT_S: Final = 3.0
-"""How long the watchdog tries to reach a node and to get its answer. After that, the lease expires."""
+"""Timeout for the watchdog to connect to a node and release the lease. On timeout, the lease is left to expire."""
 EXIT_LIMIT_S: Final = 5
-"""The kernel ends the watchdog this long after it began to release, even if a file, the log or a name server blocks."""
+"""SIGALRM kills the watchdog this long after it begins a release, even if file I/O, logging or DNS blocks."""
 
 
 def why_not_released(duration_s: float | None, lock_delay_s: float | None) -> str:
-    """Return why the death of its wrapper does not release such a lease; empty if it does (rule 1)."""
+    """Return the reason why ``--release-on-death`` cannot release a lease, or an empty string if it can (rule 1)."""
     if duration_s is None:
         return "it is a permanent lock"
     if lock_delay_s is None:
@@ -38,10 +42,12 @@ def why_not_released(duration_s: float | None, lock_delay_s: float | None) -> st
 
 
 def leave_will(watchdog: WatchdogLink, client: Client, lease: Lease, hold_until_ms: float) -> None:
-    """Send the fields that :class:`ReleaseOnDeath` needs, now and whenever the members change (rule 4).
+    """Send the watchdog the lease details that :class:`ReleaseOnDeath` needs.
+
+    The details are sent again whenever the membership changes (rule 4).
 
     Args:
-        hold_until_ms: A time of CLOCK_BOOTTIME.
+        hold_until_ms: The earliest time at which to release the lease, in CLOCK_BOOTTIME milliseconds.
     """
     session = client._session
 
@@ -54,17 +60,19 @@ def leave_will(watchdog: WatchdogLink, client: Client, lease: Lease, hold_until_
 
 
 def withdraw_will(watchdog: WatchdogLink, client: Client) -> None:
-    """Tell the watchdog that there is nothing to release."""
+    """Notify the watchdog that it no longer needs to release a lease if the wrapper dies."""
     client._session.on_learned = lambda: None
     watchdog.send("will")
 
 
 class ReleaseOnDeath:
-    """The watchdog's ``OnDeath``. Made before the fork, so that only the connection is left to do after the death.
+    """The ``OnDeath`` callback that releases the lease from the watchdog process.
+
+    The callback is created before the fork, so that connecting to a node is the only setup left when the wrapper dies.
 
     Args:
-        client: Not entered. Only the watchdog uses it.
-        complain: Called with the reason if the lease has to expire.
+        client: A client whose context manager has not been entered yet. Only the watchdog uses it.
+        complain: Called with an error message if the release fails.
     """
 
     def __init__(self, client: Client, status: StatusFile, complain: Callable[[str], None]) -> None:
@@ -73,7 +81,7 @@ class ReleaseOnDeath:
         self._complain = complain
 
     def __call__(self, will: list[str]) -> None:
-        """Release the lease that ``leave_will`` has described."""
+        """Release the lease described by ``will``, the message fields that ``leave_will`` sent."""
         name, nonce, duration_s, hold_until_ms, *members = will
         known = tuple(msgspec.json.decode(member, type=MemberEndpoint) for member in members)
         self._client._session.routes.learn(Endpoints(known))

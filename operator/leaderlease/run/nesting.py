@@ -1,8 +1,10 @@
-"""Recognises a holder that is an outer ``leaderlease run``: one whose command started this process.
+"""Detects whether a lease is held by an enclosing ``leaderlease run`` whose command started this process.
 
-Rule 1: the holder's nonce decides. Names, terms and identities repeat at other quorums; a nonce does not.
-Rule 2: CMD gets only a mark, which is a hash of the nonce. Environments end up in logs, and a nonce releases its lease.
-Rule 3: the result leads to a warning, never to a refusal: the outer command may end without waiting for this process.
+Rule 1: the holder is identified by its nonce. Unlike names, terms and identities, a nonce is unique across quorums.
+Rule 2: CMD receives only a hash of the nonce. Environment variables often end up in logs, and the nonce itself could be
+        used to release the lease.
+Rule 3: nesting causes a warning rather than an error, because the outer command may exit without waiting for this
+        process.
 """
 
 import contextlib
@@ -17,15 +19,15 @@ from leaderlease.run import processes
 from leaderlease.wire.session import lease_mark
 
 VARIABLE: Final = "LEASE_MARKS"
-"""For CMD: the marks of all wrappers around it, separated by blanks."""
+"""The environment variable that gives CMD the nonce hashes of all enclosing wrappers, separated by spaces."""
 MARKS_MAX: Final = 64
-"""Maximum number of marks in the variable. The outermost ones are dropped."""
+"""Maximum number of nonce hashes in ``LEASE_MARKS``. The hashes of the outermost wrappers are dropped first."""
 ANCESTORS_MAX: Final = 256
-"""Maximum number of ancestors that are looked at."""
+"""Maximum number of ancestor processes to inspect."""
 
 
 def default_identity(pid: int) -> str:
-    """Return the identity of a wrapper outside a pod that has no ``--identity``."""
+    """Return the identity that ``leaderlease run`` uses outside a pod when ``--identity`` is not set."""
     return f"{socket.gethostname()}-{pid}"
 
 
@@ -34,17 +36,19 @@ def _mark(nonce: str) -> str:
 
 
 def marks_with(nonce: str) -> str:
-    """Return the value of the variable for a command that runs under this nonce."""
+    """Return the inherited value of ``LEASE_MARKS`` with the hash of ``nonce`` appended."""
     return " ".join([*os.environ.get(VARIABLE, "").split(), _mark(nonce)][-MARKS_MAX:])
 
 
 @dataclass(frozen=True, slots=True)
 class OuterRuns:
-    """The wrappers around this process.
+    """The ``leaderlease run`` wrappers that enclose this process.
 
     Attributes:
-        marks: From the variable of this process, and from that of its ancestors: ``sudo`` and ``env -i`` clear it.
-        identities: The default identities of ancestors that are wrappers, in case no process has kept the variable.
+        marks: The nonce hashes in ``LEASE_MARKS``. The environments of ancestor processes are also read, because
+            ``sudo`` and ``env -i`` clear the variable.
+        identities: The default identities of the enclosing wrappers, as a fallback if no process has preserved
+            ``LEASE_MARKS``.
     """
 
     marks: frozenset[str] = frozenset()
@@ -54,12 +58,12 @@ class OuterRuns:
         return bool(self.marks or self.identities)
 
     def include(self, holder: Holder | None) -> bool:
-        """Return whether a holder is one of them."""
+        """Return whether a holder is one of the enclosing wrappers."""
         return holder is not None and (_mark(holder.nonce) in self.marks or holder.name in self.identities)
 
 
 def find_outer_runs() -> OuterRuns:
-    """Return the wrappers around this process, as far as this user can see them."""
+    """Return the enclosing ``leaderlease run`` processes that the current user has permission to inspect."""
     marks = set(os.environ.get(VARIABLE, "").split())
     identities = set()
     for pid, name, parent in _ancestors():

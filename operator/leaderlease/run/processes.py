@@ -1,6 +1,7 @@
-"""Finds and ends the descendants of a process, daemons included, through ``/proc``.
+"""Uses ``/proc`` to find and kill the descendants of a process, including daemons.
 
-Rule 1: a list can miss processes that start meanwhile, so the caller repeats it until none is left.
+Rule 1: a scan can miss processes that start while it runs, so the caller must repeat the scan until no descendants
+        remain.
 """
 
 import contextlib
@@ -27,7 +28,7 @@ def has_proc() -> bool:
 
 
 def check_proc() -> None:
-    """Make sure that processes can be found.
+    """Check that ``/proc`` can be used to find processes.
 
     Raises:
         ConfigError: ``/proc`` is not mounted, or belongs to another PID namespace.
@@ -52,7 +53,7 @@ def name_and_parent(pid: int) -> tuple[str, int]:
 
 
 def kill_below(pid: int) -> list[int]:
-    """Send SIGKILL to all descendants of a process, and return those that could be signalled."""
+    """Send SIGKILL to all descendants of a process, and return the PIDs that were signalled successfully."""
     return [found for found in list(_find_descendants(pid, _find())) if _kill(found)]
 
 
@@ -73,7 +74,7 @@ def _kill(pid: int) -> bool:
 
 
 def _find() -> Callable[[int], list[int]]:
-    """Return a function that finds the children of a process: in its own file, or by all processes' parents."""
+    """Return a function that lists a process's children, from its ``children`` files or by scanning all processes."""
     me = os.getpid()
     if (PROC / f"{me}/task/{me}/{CHILDREN}").exists():
         return _listed

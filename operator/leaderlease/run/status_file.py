@@ -13,10 +13,13 @@ from leaderlease.client.lease import Lease
 
 
 class StatusFile:
-    """Writes the status file in a thread, so that a disk that hangs stops no renewal. Without a path, it does nothing.
+    """Writes the status file in a background thread, so that a hung disk cannot block lease renewals.
+
+    If ``path`` is None, no file is written.
 
     Args:
-        complain: Called once with the reason if the file cannot be written, and again after a success in between.
+        complain: Called with an error message if the file cannot be written. Consecutive failures are reported only
+            once.
     """
 
     def __init__(self, path: Path | None, complain: Callable[[str], None]) -> None:
@@ -27,7 +30,7 @@ class StatusFile:
         self._not_removed: OSError | None = None
 
     def write(self, lease: Lease, deadline_ms: float) -> None:
-        """Begin to replace the file."""
+        """Schedule a write of the status file in the background."""
         if (path := self._path) is None:
             return
         content: dict[str, Any] = {
@@ -39,12 +42,12 @@ class StatusFile:
         self._worker.submit(lambda: self._replace(path, content), path)
 
     def withdraw(self) -> None:
-        """Begin to remove the file, after a write that is under way."""
+        """Schedule the removal of the status file, after any write in progress."""
         if self._path is not None:
             self._worker.submit(self._try_to_remove, self._path)
 
     async def is_current(self, timeout_s: float) -> bool:
-        """Wait for the latest write or removal, and return whether it has ended in time.
+        """Wait for the latest write or removal of the status file, and return whether it finished before the timeout.
 
         Raises:
             OSError: The file cannot be removed.
@@ -55,7 +58,7 @@ class StatusFile:
         return is_done
 
     def remove(self) -> None:
-        """Remove the file in the calling thread."""
+        """Remove the status file synchronously, in the calling thread."""
         if self._path is not None:
             self._path.unlink(missing_ok=True)
 
@@ -66,7 +69,10 @@ class StatusFile:
             self._not_removed = error
 
     def _replace(self, path: Path, content: dict[str, Any]) -> None:
-        """Replace the file. If that fails, remove it: it may name an earlier term, even one without a deadline."""
+        """Atomically replace the status file, or remove it if the write fails.
+
+        A stale file could otherwise show an earlier term, possibly with no deadline.
+        """
         fresh = path.with_name(f".{path.name}.{os.getpid()}")
         try:
             fresh.write_text(json.dumps(content) + "\n")

@@ -1,13 +1,13 @@
-"""The watchdog of ``leaderlease run``: a small process between the wrapper and CMD that ends CMD in time.
+"""The ``leaderlease run`` watchdog, a small process between the wrapper and CMD that enforces the lease deadlines.
 
-Rule 1: a deadline applies until it is replaced. The watchdog can kill in time even if the wrapper is blocked, paused or
-        dead.
+Rule 1: a deadline applies until it is replaced. The watchdog can kill CMD in time even if the wrapper is blocked,
+        paused or dead.
 Rule 2: no process that CMD started outlives CMD, the lease or the wrapper.
-Rule 3: the end of CMD is reported when none of its processes is left, so the release always comes later.
-Rule 4: the watchdog talks to no node while a process of CMD is left, so no connection can delay a signal.
+Rule 3: CMD's exit is reported only when none of its processes remains, so the release always comes later.
+Rule 4: the watchdog contacts no node while any process of CMD remains, so no connection can delay a signal.
 
-All times are CLOCK_BOOTTIME milliseconds: every process of the machine can compare them, and they continue in a
-suspend.
+All times are CLOCK_BOOTTIME milliseconds: they are comparable across the processes of a machine, and keep advancing
+during a suspend.
 """
 
 import contextlib
@@ -31,7 +31,7 @@ from leaderlease.run.processes import WATCHDOG_NAME, check_proc, children, kill_
 MESSAGE_BYTES_MAX: Final = 65_536
 """Maximum size of a message between wrapper and watchdog. CMD's environment variables are the largest part."""
 REAP_POLL_S: Final = 0.002
-"""Pause between two checks for processes that SIGKILL has not ended yet."""
+"""Polling interval while waiting for processes to exit after SIGKILL."""
 END_TIMEOUT_S: Final = 5.0
 """How long the watchdog and its descendants may take to exit before the wrapper kills them."""
 IGNORED: Final = (
@@ -46,13 +46,22 @@ IGNORED: Final = (
     signal.SIGTTOU,
     signal.SIGPIPE,
 )
-"""Signals that a terminal or supervisor may send to all processes. The watchdog exits only when the wrapper does."""
+"""Signals that the watchdog ignores, because a terminal or supervisor may send them to all processes.
+
+The watchdog must keep running until the wrapper exits.
+"""
 FOR_CMD_ALONE: Final = frozenset({signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2})
-"""Signals that ask a service to reload or to reopen its log. They would kill its workers."""
+"""Signals that are forwarded only to CMD itself, not to its process group.
+
+They ask a service to reload or to reopen its log, but would kill the service's worker processes.
+"""
 CHANGED_BY_PYTHON: Final = (signal.SIGPIPE, signal.SIGXFSZ)
-"""Signals that Python ignores. CMD gets their default handling back."""
+"""Signals that the Python interpreter ignores. Their default handlers are restored for CMD."""
 NAMES_OF_PID: Final = ("LISTEN_PID", "WATCHDOG_PID")
-"""Variables in which systemd names the process that it started. They must name CMD, which uses sockets and watchdog."""
+"""Environment variables that systemd sets to the PID of the process it started.
+
+They are changed to CMD's PID so that CMD can use socket activation and the systemd watchdog.
+"""
 _PR_SET_PDEATHSIG: Final = 1
 _PR_SET_NAME: Final = 15
 _PR_SET_CHILD_SUBREAPER: Final = 36
@@ -60,9 +69,9 @@ _TFD_TIMER_ABSTIME: Final = 1
 _TFD_CLOEXEC: Final = os.O_CLOEXEC if hasattr(os, "O_CLOEXEC") else 0
 
 OnDeath = Callable[[list[str]], None]
-"""Runs in the watchdog when the wrapper and all processes of CMD have ended.
+"""A callback that runs in the watchdog after the wrapper and all of CMD's processes have exited.
 
-It gets the fields of the last ``will``.
+The callback receives the fields of the wrapper's last ``will`` message, which describes the lease to release.
 """
 
 
@@ -82,10 +91,12 @@ class _TimerSpec(ctypes.Structure):
 class WatchdogLink:
     """The wrapper's end of the connection to the watchdog. Messages in both directions are lists of text fields.
 
-    To the watchdog: ``start soft hard K=V...``, ``deadline soft hard``, ``stop hard``, ``signal n``,
-    ``will field...`` (for ``OnDeath``; without fields it is withdrawn).
-    From the watchdog: ``failed errno``, ``late`` (by its own clock CMD must end now), ``exited code``;
-    a code is negative after a signal.
+    The wrapper sends ``start soft hard K=V...``, ``deadline soft hard``, ``stop hard``, ``signal n`` and ``will
+    field...``. A ``will`` message sets the arguments for the ``OnDeath`` callback, or cancels the callback if it has no
+    fields.
+
+    The watchdog sends ``failed errno``, ``late`` and ``exited code``. A ``late`` message means that a deadline has
+    passed according to the watchdog's clock. The exit code is negative if CMD was killed by a signal.
     """
 
     def __init__(self, sock: socket.socket, pid: int) -> None:
@@ -93,16 +104,16 @@ class WatchdogLink:
         self.pid = pid
 
     def send(self, *fields: object) -> None:
-        """Send a message to the watchdog, and wake it if it was stopped.
+        """Send a message to the watchdog, followed by SIGCONT in case the watchdog is stopped.
 
-        A watchdog that accepts no more messages keeps its deadlines (rule 1).
+        If the message cannot be delivered, the previous deadlines remain in effect (rule 1).
         """
         with contextlib.suppress(BlockingIOError, BrokenPipeError, ConnectionResetError):
             self.socket.send("\0".join(map(str, fields)).encode(errors="surrogateescape"))
         self._signal(signal.SIGCONT)
 
     def receive(self) -> list[str] | None:
-        """Return the fields of the next message; an empty list if there is none yet, None if the watchdog has ended."""
+        """Return the next message's fields, an empty list if no message is waiting, or None if the watchdog exited."""
         try:
             data = self.socket.recv(MESSAGE_BYTES_MAX)
         except BlockingIOError:
@@ -112,7 +123,7 @@ class WatchdogLink:
         return data.decode(errors="surrogateescape").split("\0") if data else None
 
     def kill_command(self) -> None:
-        """Send SIGKILL to all descendants of a watchdog that has missed its deadline."""
+        """Send SIGKILL to all of the watchdog's descendants. Used when the watchdog has missed its deadline."""
         if self.pid:
             kill_below(self.pid)
 
@@ -129,15 +140,15 @@ class WatchdogLink:
         self.pid = 0
 
     def reap_others(self) -> None:
-        """Reap inherited child processes that have exited. This does not search ``/proc``, which can take long."""
+        """Reap adopted child processes that have exited, without a potentially slow scan of ``/proc``."""
         with contextlib.suppress(ChildProcessError):
             while (ended := os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)) and ended.si_pid != self.pid:
                 os.waitpid(ended.si_pid, 0)
 
     def close(self) -> None:
-        """End the watchdog, and wait until it and all its descendants have ended. Can be called again.
+        """Stop the watchdog, and wait until it and all its descendants have exited. Idempotent.
 
-        A watchdog that does not end in time is killed. Processes that the kernel cannot end are left alone.
+        A watchdog that does not exit in time is killed. Processes that the kernel cannot kill are left alone.
         """
         self.socket.close()
         self._signal(signal.SIGCONT)
@@ -154,14 +165,15 @@ class WatchdogLink:
 
 
 def fork_watchdog(argv: Sequence[str], on_death: OnDeath | None = None) -> WatchdogLink:
-    """Start the watchdog. Call this early, while this process is small and has no other thread or child.
+    """Fork the watchdog process. Call this early, while memory use is low and there are no other threads or children.
 
     Args:
         argv: CMD and its arguments.
-        on_death: Called if the wrapper ends without having withdrawn its will.
+        on_death: Called in the watchdog if the wrapper exits while a lease is still registered for release (by a
+            ``will`` message).
 
     Raises:
-        ConfigError: This platform is not Linux, or has no ``/proc``.
+        ConfigError: The platform is not Linux, or ``/proc`` is unavailable.
     """
     if sys.platform != "linux":
         raise ConfigError("run: needs Linux, so that the kernel can terminate CMD when this process is killed")
@@ -191,7 +203,7 @@ def fork_watchdog(argv: Sequence[str], on_death: OnDeath | None = None) -> Watch
 
 
 def serve_checks(argv: Sequence[str]) -> None:
-    """Be the watchdog of a sidecar's health checks (``check_watchdog``). The connection is standard input."""
+    """Run the watchdog for a sidecar's health checks. Standard input is the socket connected to the sidecar."""
     link = socket.socket(fileno=os.dup(0))
     os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
     watchdog = _Watchdog(link, argv)
@@ -200,7 +212,10 @@ def serve_checks(argv: Sequence[str]) -> None:
 
 
 def _has_reaped_all() -> bool:
-    """Return whether the watchdog has no child left. It may not be allowed to kill the processes of another user."""
+    """Reap exited children, and return whether the watchdog has no children left.
+
+    Children can remain if they belong to another user and the watchdog lacks permission to kill them.
+    """
     try:
         while os.waitpid(-1, os.WNOHANG) != (0, 0):
             pass
@@ -243,7 +258,10 @@ class _Watchdog:
             self._poll.register(fd, select.POLLIN)
 
     def serve(self) -> list[str]:
-        """Carry out the messages of the wrapper and the deadlines, until the wrapper has ended. Return its will."""
+        """Handle messages and enforce deadlines until the wrapper exits.
+
+        Return the fields of the wrapper's last ``will`` message, which describes the lease to release.
+        """
         if self._timer < 0:
             raise OSError(ctypes.get_errno(), "timerfd_create")
         try:
@@ -346,11 +364,11 @@ class _Watchdog:
             self._become_command(report, {**os.environ, **variables})
         os.close(report)
         with contextlib.suppress(OSError):
-            # The child does it, too; the order does not matter. It fails once CMD runs.
+            # The child calls setpgid too, and the order does not matter. This call fails once CMD is running.
             os.setpgid(self._child, self._child)
 
     def _become_command(self, report: int, environment: dict[str, str]) -> NoReturn:
-        """Turn the forked child into CMD."""
+        """Execute CMD in the forked child."""
         try:
             signal.set_wakeup_fd(-1)
             os.setpgid(0, 0)
@@ -371,7 +389,7 @@ class _Watchdog:
             os._exit(127)
 
     def _read_exec_report(self) -> None:
-        """Read the report of the child: empty if it became CMD, otherwise the reason why it could not."""
+        """Read the child's exec result from the pipe: empty on success, otherwise the errno."""
         failed = os.read(self._report, 16)
         self._close_report()
         if failed:
@@ -389,7 +407,7 @@ class _Watchdog:
         self._report = -1
 
     def _reap_children(self) -> None:
-        """Record that a child stopped or ended, and reap the orphans that CMD left to us."""
+        """Handle CMD exiting or being suspended, and reap any of its orphaned descendants that have exited."""
         if self._report >= 0:
             return
         # WNOWAIT: until CMD is reaped, the ID of its process group cannot be reused.
@@ -414,7 +432,7 @@ class _Watchdog:
                 os.killpg(self._child, number)
 
     def _forward_signal(self, number: int) -> None:
-        """Send a signal to CMD. Before the child has executed CMD it would ignore the signal, so queue it."""
+        """Send a signal to CMD, or queue the signal if the child has not called exec yet and would ignore it."""
         if self._report >= 0:
             self._pending.append(number)
         else:
@@ -426,7 +444,7 @@ class _Watchdog:
         self._forward_signal(signal.SIGCONT)
 
     def _end_all(self) -> None:
-        """Kill CMD and all its descendants, daemons included, and report when none is left (rules 2 and 3)."""
+        """Kill CMD and all its descendants, including daemons, then report the exit to the wrapper (rules 2 and 3)."""
         if not self._child:
             return
         code = None
@@ -450,7 +468,10 @@ class _Watchdog:
     # --- the terminal ----------------------------------------------------------------------------------------
 
     def _foreground_terminal(self) -> int:
-        """Return the terminal that CMD may have; -1 if it is not ours alone (a pipeline, a job in the background)."""
+        """Return the file descriptor of the terminal to hand over to CMD.
+
+        Return -1 if there is no terminal or if it is shared, as in a pipeline or a background job.
+        """
         try:
             is_ours = os.isatty(0) and os.isatty(1) and os.tcgetpgrp(0) == self._wrapper_group
         except OSError:

@@ -1,13 +1,14 @@
-"""``leader.json``: the same answers for programs that would rather read a file.
+"""Writes ``leader.json``, which contains the same state as the HTTP API, for applications that prefer to read a file.
 
-Rule 1: the file is replaced in one step, and removed when the sidecar ends.
-Rule 2: the file states when ``is_leader`` expires, as a CLOCK_BOOTTIME reading of this boot. A reader that checks this
-        deadline is safe even if the sidecar has died.
-Rule 3: a file that cannot be replaced is removed, unless the terms that it reports still lead. If that fails too, the
-        release waits for the last deadline.
-Rule 4: the file of the previous process stays while a lease is being resumed, unless it reports a term that has ended.
-Rule 5: a thread writes the file. Deadlines are computed before that, so a late write cannot extend them. A write counts
-        as published from the moment that it is submitted.
+Rule 1: the file is replaced atomically, and is removed when the sidecar exits.
+Rule 2: the file includes the CLOCK_BOOTTIME deadline at which ``is_leader`` expires. A reader that checks this deadline
+        is safe even if the sidecar has crashed.
+Rule 3: if the file cannot be replaced, it is removed, unless the leadership that it reports is still accurate. If the
+        removal also fails, the lease is not released until the deadline in the file has passed.
+Rule 4: the previous process's file is preserved while a lease is being resumed, unless the file reports a term that is
+        over.
+Rule 5: a background thread writes the file. Deadlines are computed beforehand, so a delayed write cannot extend them. A
+        write is treated as visible to readers as soon as it is queued.
 """
 
 import logging
@@ -25,13 +26,13 @@ from leaderlease.sidecar.identity import boot_id, write_atomically
 from leaderlease.sidecar.view import View
 
 FILE_BYTES_MAX: Final = 1 << 20
-"""How much of the previous process's file is read."""
+"""Maximum number of bytes to read from a ``leader.json`` left by the previous sidecar process."""
 
 log = logging.getLogger(__name__)
 
 
 class Claim(msgspec.Struct, frozen=True):
-    """What the file says about the leadership of one lease."""
+    """The leadership status that ``leader.json`` reports for one lease."""
 
     lease: str
     is_leader: bool
@@ -40,11 +41,11 @@ class Claim(msgspec.Struct, frozen=True):
 
 
 class _Change(NamedTuple):
-    """What the file shall hold next.
+    """A pending update to ``leader.json``.
 
     Attributes:
-        content: None removes the file.
-        standing: The result of ``_standing_term`` for each lease.
+        content: The new file content. If None, the file is removed.
+        standing: For each lease, the term in which the file may report leadership, as returned by ``_standing_term``.
     """
 
     content: bytes | None
@@ -57,10 +58,10 @@ class _Content(msgspec.Struct):
 
 
 class LeaderFile:
-    """Writes the file; with no path, does nothing.
+    """Writes ``leader.json``. If ``path`` is None, no file is written.
 
     Args:
-        worker: Writes the file (rule 5); None: the caller does.
+        worker: The background thread that performs the writes (rule 5). If None, writes are synchronous.
     """
 
     def __init__(self, path: Path | None, views: Sequence[View], clock: Clock, worker: Worker | None = None) -> None:
@@ -71,22 +72,22 @@ class LeaderFile:
         self._boot_id = boot_id()
         self._is_failing = False
         self._lock = threading.Lock()
-        """Protects the next two attributes. It is never held during a system call."""
+        """Protects ``_next`` and ``_claims``. The lock is never held during a system call."""
         self._next: _Change | None = None
         self._claims = [] if path is None else _read_claims(path)
-        """The terms that lead according to the file on the disk, or to the write that is under way."""
+        """The leadership claims in the file on disk, and in any write in progress."""
 
     def reports(self, view: View) -> bool:
-        """Return whether the file says, or may soon say, that this sidecar leads."""
+        """Return whether ``leader.json``, or a pending write to it, reports this sidecar as the leader."""
         return any(claim.lease == view.name for claim in self._possible_claims())
 
     def deadline_ms(self, view: View) -> float:
-        """Return the latest deadline that the file has, or may soon have, for a lease; 0 if there is none."""
+        """Return the lease's latest deadline in ``leader.json`` or in a pending write, or 0 if there is none."""
         claims = [claim for claim in self._possible_claims() if claim.lease == view.name]
         return max((claim.valid_until_boottime_ms or math.inf for claim in claims), default=0.0)
 
     def write(self) -> None:
-        """Replace the file with the present state. A failure is logged once (rules 3 and 4)."""
+        """Write the current state to ``leader.json``. Consecutive failures are logged only once (rules 3 and 4)."""
         if self._path is None:
             return
         is_starting = any(view.state == "starting" for view in self._views)
@@ -156,7 +157,7 @@ class LeaderFile:
         return True
 
     def _describe(self, view: View) -> dict[str, Any]:
-        # The deadline is from a reading before the validity was computed, so it is never too late.
+        # Read the clock before computing the remaining validity, so that the deadline is never too late.
         boot_ms = self._clock().boot_ms
         document: dict[str, Any] = msgspec.to_builtins(view.document())
         remaining_ms = document["remaining_ms"]
@@ -165,14 +166,17 @@ class LeaderFile:
 
 
 def _standing_term(view: View) -> int | None:
-    """Return the term that the file may report: 0 for none, None for any, because the lease is being resumed."""
+    """Return the term in which ``leader.json`` may report this sidecar as the leader.
+
+    Return 0 if the sidecar is not the leader. Return None while the lease is being resumed, when any term is allowed.
+    """
     if view.state == "starting":
         return None
     return view.term if view.is_leader() else 0
 
 
 def _is_wrong(claims: list[Claim], standing: dict[str, int | None]) -> bool:
-    """Return whether one of these claims is for a term that no longer leads."""
+    """Return whether any of these claims is for a term in which this sidecar no longer leads."""
     return any(standing.get(claim.lease) not in (None, claim.term) for claim in claims)
 
 

@@ -1,16 +1,19 @@
-"""The identity of a sidecar over its restarts: the nonce of its lease, stored with the end of its validity.
+"""Saves each lease's nonce and expiry time on disk, so that a restarted sidecar can resume the lease.
 
-Rule 1: a record is written before the lease is announced, and marked as released before its end is announced. So a
-        nonce continues only if it was never reported as lost (H18).
-Rule 2: a nonce continues only in the pod, boot and directory that wrote it, and only during its validity, by both
-        clocks. Otherwise a new one is drawn, because the holder may be alive elsewhere (H18, H31).
-Rule 3: one process at a time uses a directory, so no two share a nonce (H19).
-Rule 4: the next process releases marked nonces when their work has ended, and keeps their records until a majority has
-        answered. It also releases a permanent lock whose holder ended with an earlier boot of this machine.
-Rule 5: while leases are held, a thread writes the records. Rule 1 then holds unless the disk is too slow for a brief
-        wait, because the application must learn of an end at once. A release always waits for its mark.
+Rule 1: a record is written before leadership is announced, and is marked as released before the loss of leadership is
+        announced. A lease is therefore never resumed after it was reported as lost (H18).
+Rule 2: a nonce is reused only if the pod, kernel boot and directory are unchanged, and both clocks show that the lease
+        is still valid. Otherwise a new nonce is generated, because the holder may still be running elsewhere (H18,
+        H31).
+Rule 3: only one process at a time can use a directory, so two processes never share a nonce (H19).
+Rule 4: if a record is marked as released, the next process releases the lease once the application has stopped working,
+        and keeps the record until a majority has responded. It also releases a permanent lock that was held before this
+        machine rebooted.
+Rule 5: while leases are held, a background thread writes the records. The sidecar waits only briefly for a write,
+        because the application must learn immediately that a term is over. Rule 1 may therefore not hold on a slow
+        disk. A release is never sent before its record has been marked as released.
 
-A renewal that was not recorded only makes the record end earlier than the lease.
+If a renewal is not recorded, the record merely expires earlier than the lease.
 """
 
 import contextlib
@@ -35,31 +38,36 @@ from leaderlease.sidecar.lease.state import Application, Term
 BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
 MACHINE_ID: Final = Path("/etc/machine-id")
 SYSTEMD: Final = Path("/run/systemd/system")
-"""Exists where systemd runs the machine; in a container ``MACHINE_ID`` may be that of the image."""
+"""A directory that exists only when the machine is running systemd.
+
+Without it, ``MACHINE_ID`` is not trusted, because in a container the ID may come from the image.
+"""
 SINCE: Final = "since"
-"""The file that says when the first process of this directory began."""
+"""Name of the file that records when a sidecar first started with this state directory."""
 RECORD_BYTES_MAX: Final = 4_096
 FOREVER_MS: Final = 1e15
-"""Stands for the end of a permanent lock."""
+"""A stand-in for infinity, used as the expiry of a permanent lock."""
 
 log = logging.getLogger(__name__)
 
 
 class Record(msgspec.Struct, frozen=True):
-    """A stored nonce, which may continue or must be released.
+    """The saved state of a lease, which the next sidecar process uses to resume or release the lease.
 
     Attributes:
-        until_boot_ms: Reading of CLOCK_BOOTTIME at which its validity ends.
-        until_raw_ms: Reading of CLOCK_MONOTONIC_RAW at which it ends; the earlier end counts.
-        boot_id: The boot of the kernel that these clocks belong to.
-        machine: The pod or machine that wrote it; empty if unknown.
-        place: Device and inode of the directory's lock file; empty in records of earlier versions.
-        is_released: The sidecar no longer reports this nonce as the leader.
-        work_s: After a release, how long its work may still continue.
-        kind: ``permanent``, ``delayed`` (it may have a lock delay) or ``timed``; empty in records of earlier versions.
-        is_listening: The application's port was open.
-        is_locked: The application held the file lock.
-        horizon_ms: For how long the published deadlines can outlast the process; None if only the validity limits them.
+        until_boot_ms: When the lease's validity expires, according to CLOCK_BOOTTIME.
+        until_raw_ms: When the validity expires according to CLOCK_MONOTONIC_RAW. The earlier expiry applies.
+        boot_id: The kernel boot ID at the time of these clock readings.
+        machine: The pod or machine that wrote the record, or an empty string if unknown.
+        place: The device and inode numbers of the directory's lock file. Empty if an older version wrote the record.
+        is_released: Whether the sidecar has stopped reporting leadership for this nonce.
+        work_s: If ``is_released`` is set, how long the application may continue working.
+        kind: ``permanent``, ``delayed`` (the lease may have a lock delay) or ``timed``. Empty if an older version wrote
+            the record.
+        is_listening: Whether the application's port was open.
+        is_locked: Whether the application held the file lock.
+        horizon_ms: How far past the sidecar's exit a deadline reported to the application can extend. None if the
+            lease's validity is the only limit.
     """
 
     lease: str
@@ -80,13 +88,13 @@ class Record(msgspec.Struct, frozen=True):
 
     @property
     def is_permanent(self) -> bool:
-        """Whether the term is, or may be, that of a permanent lock."""
+        """Whether the record is, or may be, for a permanent lock."""
         if self.kind:
             return self.kind == "permanent"
         return self.until_boot_ms >= FOREVER_MS or self.work_s > 0
 
     def inherited(self) -> TermInherited:
-        """Return the event with which the next process begins."""
+        """Return the ``Inherited`` event that starts the state machine from this record."""
         work_ms: float | None = None
         if self.is_released:
             # The marks of earlier versions hold the grace period, not the published deadline.
@@ -105,12 +113,12 @@ class Record(msgspec.Struct, frozen=True):
         )
 
     def remaining_ms(self, now: Instant) -> float:
-        """Return the time left in which the nonce may be resumed; 0 or less once it has expired."""
+        """Return the time left to resume the lease. The result is zero or negative once the record has expired."""
         return min(self.until_boot_ms - now.boot_ms, self.until_raw_ms - now.raw_ms)
 
 
 def boot_id() -> str:
-    """Return the identity of this boot of the kernel; empty if the platform does not provide it."""
+    """Return the kernel's boot ID, or an empty string if the platform does not provide one."""
     try:
         return BOOT_ID.read_text().strip()
     except OSError:
@@ -118,7 +126,10 @@ def boot_id() -> str:
 
 
 def machine_of(pod_uid: str) -> str:
-    """Return the identity of this machine, which is the same after a reboot. A pod never leaves its machine."""
+    """Return a machine identifier that is stable across reboots, or an empty string if none is available.
+
+    In Kubernetes the pod UID is used, because a pod never moves to another machine.
+    """
     if pod_uid or not SYSTEMD.is_dir():
         return pod_uid
     try:
@@ -128,16 +139,17 @@ def machine_of(pod_uid: str) -> str:
 
 
 class StateDir:
-    """Records of all leases of one sidecar; with no path, nothing is kept.
+    """The directory in which a sidecar saves one record per lease. If ``path`` is None, nothing is saved.
 
     Args:
-        pod_uid: UID of the pod that this process runs in; empty outside Kubernetes.
+        pod_uid: The UID of this process's pod, or an empty string outside Kubernetes.
 
     Attributes:
-        worker: Writes the records (rule 5); None: the caller does, as at the start.
+        worker: The background thread that writes the records (rule 5). If None, as during startup, writes are
+            synchronous.
 
     Raises:
-        ConfigError: The directory cannot be used, or another process uses it.
+        ConfigError: The directory is inaccessible or is in use by another process.
     """
 
     def __init__(self, path: Path | None, clock: Clock, pod_uid: str = "") -> None:
@@ -166,9 +178,9 @@ class StateDir:
             raise ConfigError(f"--state-dir {path}: {error.strerror}") from error
 
     def since(self) -> float:
-        """Return when the first process with this directory began, by the wall clock in seconds: the pod's age.
+        """Return the Unix time at which a sidecar first started with this directory, which indicates the pod's age.
 
-        It only orders candidates by age, for leases that prefer the newest.
+        The value is used only to order candidates for leases that prefer the newest ReplicaSet.
         """
         now_s = time.time()
         if self._path is None:
@@ -182,7 +194,7 @@ class StateDir:
             return now_s
 
     def load(self, lease: str, identity: str) -> Record | None:
-        """Return the nonce to continue or to release; None if there is none, or it is no longer valid (rule 2)."""
+        """Load the saved record for a lease. Return None if the record is missing or no longer valid (rule 2)."""
         if self._path is None or not self._boot_id:
             return None
         try:
@@ -210,7 +222,7 @@ class StateDir:
         return None
 
     def _may_continue(self, record: Record) -> bool:
-        """Return whether this pod, boot and directory wrote the record, and its work may still continue."""
+        """Return whether the record matches this pod, boot and directory, and is unexpired or awaiting release."""
         is_here = (record.machine, record.place, record.boot_id) == (self._machine, self._place, self._boot_id)
         if not record.place:
             # Earlier versions recorded no directory, and resumed a permanent lock after a reboot.
@@ -218,7 +230,7 @@ class StateDir:
         return is_here and (record.is_released or record.remaining_ms(self._clock()) > 0)
 
     def _has_died(self, record: Record) -> bool:
-        """Return whether the record's process ended with an earlier boot of this machine."""
+        """Return whether the record was written on this machine before a reboot, so its writer cannot be running."""
         # Compare only the inode, because a reboot may change the device number.
         is_this = bool(record.machine) and record.machine == self._machine
         inode, own = (place.partition(":")[2] for place in (record.place, self._place))
@@ -235,10 +247,11 @@ class StateDir:
         horizon_ms: float,
         now: Instant,
     ) -> None:
-        """Write the record of a lease that is valid for ``remaining_ms`` (rule 1).
+        """Save a record for a lease that remains valid for ``remaining_ms`` (rule 1).
 
         Args:
-            now: Read before ``remaining_ms`` was computed: a pause in between makes the record end sooner, not later.
+            now: A clock reading taken before ``remaining_ms`` was computed, so that a delay between the two can only
+                make the record expire earlier.
         """
         left_ms = min(remaining_ms, FOREVER_MS)
         record = Record(
@@ -259,13 +272,19 @@ class StateDir:
         self._write(record)
 
     def extend_horizon(self, lease: str, horizon_ms: float) -> None:
-        """Record the limit of this process before it publishes a deadline, because its next write may be late."""
+        """Increase the saved limit on how far ahead a reported lease deadline can be to ``horizon_ms``.
+
+        Call this before reporting any deadline to the application, because later writes may be delayed.
+        """
         record = self._records.get(lease)
         if record is not None and record.horizon_ms is not None and record.horizon_ms < horizon_ms:
             self._write(msgspec.structs.replace(record, horizon_ms=None if math.isinf(horizon_ms) else horizon_ms))
 
     def mark(self, lease: str, work_s: float) -> None:
-        """Mark the record for release, once its work has had ``work_s`` seconds to stop; infinity: with proof."""
+        """Mark the lease's record so that the next sidecar process releases the lease after ``work_s`` seconds.
+
+        If ``work_s`` is infinite, the lease is released only once the application is known to have stopped working.
+        """
         if (record := self._records.get(lease)) is None:
             return
         # Earlier versions ignore the mark, so also end the validity.
@@ -303,7 +322,7 @@ class StateDir:
             self._unlink(record.lease)
 
     def erase(self, lease: str, nonce: str = "") -> None:
-        """Remove the record of a lease; with ``nonce``, only if the record has that nonce."""
+        """Remove the saved record for a lease. If ``nonce`` is given, remove the record only if its nonce matches."""
         record = self._records.get(lease)
         if self._path is None or (nonce and (record is None or record.nonce != nonce)):
             return
@@ -317,11 +336,11 @@ class StateDir:
             log.warning("%s: the record of its nonce cannot be removed: %s", lease, error)
 
     async def is_written(self, timeout_s: float = math.inf) -> bool:
-        """Wait until the disk has the changes so far, and return whether it had them in time."""
+        """Wait until all pending changes are written. Return False on timeout."""
         return self.worker is None or await self.worker.catch_up(timeout_s)
 
     def close(self) -> None:
-        """Let another process use the directory, unless a write is still under way (rule 3)."""
+        """Unlock the state directory, unless a write is still in progress (rule 3)."""
         if self.worker is not None and self.worker.backlog:
             return
         if self._lock >= 0:
@@ -334,7 +353,7 @@ class StateDir:
 
 
 def write_atomically(path: Path, content: bytes, mode: int) -> None:
-    """Replace a file in one step: a reader sees the old content or the new one. It need not survive a power loss."""
+    """Replace a file atomically, so that readers never see partial content. The write may not survive a power loss."""
     temporary = path.with_name(f".{path.name}.tmp")
     handle = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, mode)
     try:

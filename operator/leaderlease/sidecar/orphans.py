@@ -1,6 +1,7 @@
-"""Reaps orphaned processes: process 1 of a container inherits those of probes, ``kubectl exec`` and health checks.
+"""Reaps the orphaned processes that the sidecar, as PID 1, inherits from probes, ``kubectl exec`` and health checks.
 
-Rule 1: a process is reaped only if nobody has waited for it during a whole period. Its own parent does so at once.
+Rule 1: a process is reaped only after it has been a zombie for a full polling period. Children that the sidecar started
+        itself are reaped immediately by the code that started them.
 """
 
 import asyncio
@@ -16,7 +17,7 @@ PERIOD_S: Final = 5.0
 
 
 async def reap_orphans() -> None:
-    """Wait for orphans that have ended, until cancelled."""
+    """Reap exited orphan processes periodically, until cancelled."""
     seen: set[int] = set()
     worker = Worker("orphans")
     while True:
@@ -25,7 +26,7 @@ async def reap_orphans() -> None:
 
 
 def _reap(seen: set[int]) -> set[int]:
-    """Reap the processes that had already ended at the last check. Returns those that have ended now."""
+    """Reap the children that had already exited at the previous check, and return the PIDs of all exited children."""
     ended = {pid for pid in children(os.getpid()) if _has_ended(pid)}
     for pid in ended & seen:
         with contextlib.suppress(ChildProcessError):

@@ -1,4 +1,4 @@
-"""Sends the releases of one lease to the quorum. A term's record stays until a majority has answered."""
+"""Sends lease releases to the quorum. A term's saved record is preserved until a majority has responded."""
 
 import asyncio
 import logging
@@ -16,13 +16,19 @@ from leaderlease.sidecar.view import View
 
 RETRY_FIRST_S: Final = 0.25
 RETRY_MAX_S: Final = 5.0
-"""Pause after a refusal, for example of a lease that is not declared yet; it doubles each time."""
+"""Maximum delay between retries of a rejected request, for example for a lease that is not declared yet.
+
+The delay starts at ``RETRY_FIRST_S`` and doubles after each attempt.
+"""
 SUCCESSOR_TIMEOUT_S: Final = 0.3
-"""How long a sidecar looks for a successor at a release."""
+"""Timeout for looking up a successor before releasing a lease."""
 CONFIRM_TIMEOUT_S: Final = 2.0
 """How long a majority may take to confirm that a released term has ended."""
 DISK_TIMEOUT_S: Final = 1.0
-"""How long a release waits for the disk before the lease is left to expire. It still follows when the disk answers."""
+"""How long to wait for disk writes before a release. After this timeout, the lease is left to expire.
+
+The release request is still sent once the writes finish.
+"""
 DISK_HANGS: Final = "the disk of --state-dir or --file does not answer"
 
 T = TypeVar("T")
@@ -30,11 +36,11 @@ log = logging.getLogger(__name__)
 
 
 class Released(NamedTuple):
-    """A term that this process has given up.
+    """The outcome of an attempt to release a lease.
 
     Attributes:
-        duration: The lease duration in seconds; None for a permanent lock, and for a term that was no longer renewed.
-        problem: Why no node confirmed the release; empty if one did.
+        duration: The lease duration in seconds. None for a permanent lock, or if the lease was no longer being renewed.
+        problem: Why the release was not confirmed, or an empty string if a node confirmed it.
     """
 
     term: int
@@ -44,11 +50,11 @@ class Released(NamedTuple):
 
 
 class Releases:
-    """The releases of one lease that are under way.
+    """Manages the pending release requests for one lease.
 
     Args:
-        preference: Which successor to name if the lease has no preference.
-        leave_file: Returns when no write of ``leader.json`` that is under way can report the lease any more.
+        preference: How to choose a successor if the lease itself declares no preference.
+        leave_file: A coroutine function that waits until no pending ``leader.json`` write can report the lease as held.
     """
 
     def __init__(
@@ -66,22 +72,23 @@ class Releases:
         self._directory = directory
         self._preference = preference
         self._attempts: dict[str, asyncio.Task[str]] = {}
-        """The first attempt for each nonce, until it has ended."""
+        """The first release attempt for each nonce, while that attempt is in progress."""
         self._postponed: asyncio.Task[Any] | None = None
         self._tasks: set[asyncio.Task[Any]] = set()
 
     def start(self, term: Term, lease: Lease | None, successor: str | None) -> None:
-        """Release a term whose work has ended.
+        """Start releasing a term in the background. The application must have stopped working.
 
         Args:
-            lease: The term's lease, if this process still renews it.
-            successor: None chooses one by the sidecar's preference.
+            lease: The term's lease, if this process is still renewing it.
+            successor: The candidate to hand the lease to. If None, a successor is chosen using the sidecar's
+                preference.
         """
         attempt = self._attempts[term.nonce] = self._start(self._release(term, lease, successor))
         attempt.add_done_callback(lambda _: self._attempts.pop(term.nonce, None))
 
     async def outcome(self, term: Term) -> str:
-        """Wait for the release of a term, if it is under way. Return why it failed; otherwise an empty string."""
+        """Wait for any pending release of ``term``. Return the reason if it failed, or an empty string otherwise."""
         attempt = self._attempts.get(term.nonce)
         return "" if attempt is None else await asyncio.shield(attempt)
 
@@ -90,12 +97,12 @@ class Releases:
         await asyncio.gather(*self._attempts.values())
 
     def close(self) -> None:
-        """Stop all attempts. The next process repeats them."""
+        """Cancel all pending release attempts. The next sidecar process retries them."""
         for task in self._tasks:
             task.cancel()
 
     async def confirm(self, released: Released) -> str:
-        """Ask a majority whether the term has ended. Return an empty string if so, otherwise the problem."""
+        """Verify a release with a majority. Return an empty string if it is confirmed, or the reason if it is not."""
         if released.problem:
             return released.problem
         try:
@@ -127,7 +134,10 @@ class Releases:
         return await self._send(term, lease, successor)
 
     async def _until_written(self) -> None:
-        """Wait for the mark, so that the next process cannot resume a released term (H18), and for the file (H23)."""
+        """Wait until the saved record is marked as released (H18) and ``leader.json`` is updated (H23).
+
+        Marking the record prevents the next sidecar process from resuming a released term.
+        """
         await self._directory.is_written()
         await self._leave_file()
 
@@ -148,7 +158,10 @@ class Releases:
         return problem
 
     async def _repeat(self, term: Term, successor: str) -> None:
-        """Retry until a majority answers. For its own leases, the client does that."""
+        """Retry the release until a majority responds.
+
+        This is needed only for leases that the client no longer holds, because the client retries its own releases.
+        """
         retry_s = RETRY_FIRST_S
         while True:
             await asyncio.sleep(retry_s)
@@ -175,7 +188,7 @@ class Releases:
         return problem
 
     async def _find_successor(self) -> str:
-        """Return the preferred successor, if the node knows candidates and the settings prefer some."""
+        """Return the successor selected by the sidecar's preference, or an empty string to let the quorum choose."""
         if self._preference == "none":
             return ""
         try:

@@ -1,10 +1,10 @@
-"""Signs of the application's life that need neither a health check nor the API server.
+"""Detects whether the application is running, without using a health check or the API server.
 
-Rule 1: the port is read from the kernel's table of listeners. No connection is made, so a busy application counts as
-        alive, and its log stays clean.
-Rule 2: the file lock is reported as free only while the sidecar holds it exclusively. So an application that restarts
-        gets its lock after the term has ended, and never sees that term.
-Rule 3: threads make the system calls, because a file system can hang.
+Rule 1: the port's state is read from the kernel's table of listening sockets. No connection is opened, so a busy
+        application still counts as running and nothing appears in its log.
+Rule 2: the file lock is reported as free only while the sidecar holds it exclusively. A restarted application therefore
+        acquires the lock only after the old term is over, and never observes that term.
+Rule 3: system calls run in background threads, because a file system can hang.
 """
 
 import asyncio
@@ -22,20 +22,23 @@ from leaderlease.errors import ConfigError
 from leaderlease.parsing.sidecar import FILE_TERMINATING
 
 POLL_S: Final = 0.2
-"""How often the sidecar looks at the port, at a lock that is free, and for the file ``terminating``."""
+"""Polling interval for the application's port, the lock file (while it is unlocked) and the ``terminating`` file."""
 TABLES: Final = (Path("/proc/net/tcp"), Path("/proc/net/tcp6"))
 LISTEN: Final = b"0A"
 READ_BYTES: Final = 128
-"""Less than one line. For a larger read, the kernel also searches the connections of the whole host."""
+"""Buffer size for reading ``/proc/net/tcp``, deliberately shorter than one line.
+
+A larger read would make the kernel also scan the connections of the entire host.
+"""
 
 log = logging.getLogger(__name__)
 
 
 def is_listening(port: int) -> bool:
-    """Return whether a process in this network namespace listens on a TCP port (rule 1).
+    """Return whether a process in this network namespace is listening on a TCP port (rule 1).
 
     Raises:
-        OSError: The table of IPv4 cannot be read.
+        OSError: ``/proc/net/tcp`` cannot be read.
     """
     suffix = b":%04X" % port
     if _has_listener(TABLES[0], suffix):
@@ -59,7 +62,7 @@ def _has_listener(table: Path, suffix: bytes) -> bool:
 
 
 async def watch_port(port: int, report: Callable[[bool], None]) -> None:
-    """Report whether the port is open, at the start and after each change, until cancelled."""
+    """Poll the port until cancelled, reporting whether it is open at startup and after each change."""
     was_open: bool | None = None
     is_failing = False
     worker = Worker("app-port")
@@ -82,7 +85,7 @@ async def watch_port(port: int, report: Callable[[bool], None]) -> None:
 
 
 class LockFile:
-    """The file that the application's processes lock for as long as they live.
+    """The file that the application's processes keep locked while they run.
 
     Attributes:
         is_new: This process has created the file.
@@ -109,7 +112,7 @@ class LockFile:
         return handle
 
     async def watch(self, report: Callable[[bool], Awaitable[None]]) -> None:
-        """Report whether the application holds the lock, at the start and after each change (rule 2)."""
+        """Report whether the application holds the file lock, at startup and after each change (rule 2)."""
         worker = Worker("lock-file")
         is_free_reported = False
         while True:
@@ -129,7 +132,10 @@ class LockFile:
             await asyncio.sleep(POLL_S)
 
     def _try_lock(self, *, keeps: bool) -> bool:
-        """Return whether the lock on the present file is free. With ``keeps``, this process then holds it."""
+        """Try to lock the file without blocking, and return whether the lock was free.
+
+        The lock is released again immediately unless ``keeps`` is True.
+        """
         if not self._is_current():
             with contextlib.suppress(OSError):
                 replaced = self._handle
@@ -151,7 +157,10 @@ class LockFile:
 
 
 async def watch_termination(state_dir: Path, report: Callable[[], None]) -> None:
-    """Report once that the pod is being deleted. A native sidecar gets SIGTERM only after its application has ended."""
+    """Call ``report`` once the ``terminating`` file appears, which indicates that the pod is being deleted.
+
+    The file is needed because a native sidecar receives SIGTERM only after the application has exited.
+    """
     path = state_dir / FILE_TERMINATING
     worker = Worker("termination")
     # The hook also runs before a restart of this container.

@@ -1,4 +1,4 @@
-"""Chooses a successor among the candidates that the node knows.
+"""Chooses a successor from the waiting candidates that a node reports.
 
 A candidate is known by its identity only, which is its pod's name. That is enough for two preferences:
 
@@ -11,11 +11,11 @@ from collections.abc import Iterable
 
 
 def choose_successor(preference: str, identity: str, candidates: Iterable[str]) -> str:
-    """Return the candidate that should be next; empty leaves it to the quorum.
+    """Return the preferred successor, or an empty string to let the quorum choose.
 
     Args:
         preference: ``none``, ``newest-replicaset`` or ``lowest-ordinal``.
-        identity: The holder that releases.
+        identity: The identity of the holder that is releasing the lease.
         candidates: The waiting candidates, in queue order.
     """
     others = [name for name in candidates if name != identity]
@@ -32,6 +32,6 @@ def choose_successor(preference: str, identity: str, candidates: Iterable[str]) 
 
 
 def _deployment(pod: str) -> tuple[str, str]:
-    """Return Deployment and template hash of a pod's name; empty where it has another form."""
+    """Split a pod name into Deployment name and template hash; both are empty if the name has another form."""
     parts = pod.rsplit("-", 2)
     return (parts[0], parts[1]) if len(parts) == 3 else ("", "")

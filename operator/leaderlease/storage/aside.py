@@ -1,6 +1,6 @@
-"""Sets the data of a node aside, so that the node can start with an empty directory.
+"""Moves a node's data into a backup subdirectory, so that the node can start without any data.
 
-The files move into a folder of the data directory, which may be a mount point. Only the latest such folder is kept.
+A subdirectory is used because the data directory itself may be a mount point. Only the most recent backup is retained.
 """
 
 import shutil
@@ -11,15 +11,15 @@ from leaderlease.storage.directory import LOCK, DirectoryLock, explain
 from leaderlease.storage.opening import sync_directory
 
 SET_ASIDE: Final = "set-aside"
-"""Folder for data that was damaged, rolled back or copied."""
+"""Name of the backup subdirectory for data that was corrupted, rolled back or cloned."""
 BEFORE_ERA: Final = "before-era-"
-"""Prefix of the folder for the data of a cluster that was given up."""
+"""Name prefix for the backup subdirectory that holds data from before a cluster recovery."""
 MOVING: Final = "moving-to-"
-"""Prefix of a folder until all files are in it."""
+"""Temporary name prefix for a backup subdirectory while files are being moved into it."""
 
 
 def set_aside(data: Path, name: str) -> None:
-    """Move the files of a node into the folder ``name``.
+    """Move a node's data files into the subdirectory ``name``, and delete earlier backup subdirectories.
 
     Raises:
         StorageError: Another process uses the directory, or the disk fails.
@@ -45,6 +45,6 @@ def set_aside(data: Path, name: str) -> None:
 
 
 def finish_setting_aside(data: Path) -> None:
-    """Complete a move that a crash has interrupted: the remaining files must not be opened."""
+    """Finish any ``set_aside`` call that a crash interrupted, so that the node never opens the leftover files."""
     for moving in sorted(data.glob(f"{MOVING}*")):
         set_aside(data, moving.name.removeprefix(MOVING))

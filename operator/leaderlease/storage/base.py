@@ -1,10 +1,10 @@
-"""The interface of every storage, and what durable means (protocol, section 7; R4, R8, R9).
+"""The storage interface and its durability guarantees (protocol, section 7; R4, R8, R9).
 
-Rule 1: ``append`` takes records in order and makes a batch of them durable at once; the callbacks of a batch run in
-        order, after all of it is durable, in the thread that owns the node. A failed batch runs none of them.
-Rule 2: after a failure nothing is written any more: ``on_failure`` runs once, and the process exits (R9).
-Rule 3: opening a formatted directory raises the incarnation and makes it durable before it returns (R3).
-Rule 4: records are read exactly as they were appended, or opening fails. Partly readable data is not accepted.
+Rule 1: appended records are committed in order, in atomic batches. After a batch is durable, its callbacks run in order
+        in the node's thread. If a batch fails, none of its callbacks run.
+Rule 2: nothing is written after a failure. ``on_failure`` is called once, and the process exits (R9).
+Rule 3: opening an initialized directory durably increments the incarnation number before returning (R3).
+Rule 4: opening fails unless all records can be read exactly as they were appended. Partially readable data is rejected.
 """
 
 from collections.abc import Callable, Sequence
@@ -16,30 +16,32 @@ from leaderlease.paxos.acceptor import Ceiling, Record
 from leaderlease.paxos.membership import Configuration
 
 FORMAT_FIRST = 1
-"""Version of the format of a new disk."""
+"""The storage format version for a newly initialized data directory."""
 FORMAT_FLOOR = 2
-"""Version of a disk with a term floor, which readers of version 1 would ignore."""
+"""The storage format version for data that includes a minimum term, which version 1 readers would ignore."""
 FORMAT = 3
-"""Version of a disk that a process may still use: readers of version 2 would not wait for its timeout. A newer one is
-refused."""
+"""The storage format version for a data directory that a process may still be using.
+
+Version 2 readers would not wait for that process's disk timeout. Data with a higher format version is rejected.
+"""
 BOOT_HISTORY_MAX = 16
-"""Number of earlier starts whose boot nonces a disk keeps."""
+"""Maximum number of boot nonces from earlier node startups to store on disk."""
 
 
 def format_of(*, has_floor: bool, has_owner: bool) -> int:
-    """Return the lowest version whose readers are safe on a disk, so that a rollback works wherever it can."""
+    """Return the lowest storage format version that is safe for the data, to allow downgrades where possible."""
     if has_owner:
         return FORMAT
     return FORMAT_FLOOR if has_floor else FORMAT_FIRST
 
 
 class Boot(msgspec.Struct, frozen=True, array_like=True):
-    """One run of a member, and the history of its earlier starts (H24).
+    """Identifies one startup of a member, along with its recent startup history (H24).
 
     Attributes:
-        incarnation: Counts the starts, from 1; 0 is a disk that was only formatted.
-        boot_nonce: Generated randomly at this start.
-        earlier: Boot nonces of the starts before, the latest first; at most ``BOOT_HISTORY_MAX``.
+        incarnation: The startup counter. It is 1 at the first startup, and 0 for a disk that has only been initialized.
+        boot_nonce: A random value generated at this startup.
+        earlier: The nonces from up to ``BOOT_HISTORY_MAX`` earlier startups, newest first.
     """
 
     incarnation: int
@@ -47,14 +49,15 @@ class Boot(msgspec.Struct, frozen=True, array_like=True):
     earlier: tuple[str, ...] = ()
 
     def next(self, boot_nonce: str) -> "Boot":
-        """Return the boot that begins when this disk is opened again."""
+        """Return the ``Boot`` record for the member's next startup."""
         earlier = (self.boot_nonce, *self.earlier)[:BOOT_HISTORY_MAX] if self.incarnation else ()
         return Boot(self.incarnation + 1, boot_nonce, earlier)
 
     def conflicts_with(self, other: "Boot") -> bool:
-        """Return whether these two starts prove that a disk was restored or copied.
+        """Return whether two startup records show that the member's disk was restored or cloned.
 
-        Without a conflict, the later start names the boot nonce of the earlier one, or happened too many starts later.
+        The records conflict if they have different nonces for the older record's incarnation. No conflict is detected
+        if the newer record's history does not reach back that far.
         """
         older, newer = sorted((self, other), key=lambda boot: boot.incarnation)
         nonces = (newer.boot_nonce, *newer.earlier)
@@ -63,12 +66,12 @@ class Boot(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Identity(msgspec.Struct, frozen=True):
-    """The cluster and member that own a disk.
+    """The cluster and member that a disk belongs to.
 
     Attributes:
-        cluster: uuid; empty until the bootstrap.
-        member: uuid, generated when the disk was formatted.
-        boot: Which boot of the member this is.
+        cluster: The cluster UUID, or an empty string before bootstrap.
+        member: The member UUID, generated when the disk was initialized.
+        boot: The record of the member's latest startup.
     """
 
     cluster: str
@@ -77,7 +80,7 @@ class Identity(msgspec.Struct, frozen=True):
 
 
 class Loaded(msgspec.Struct, frozen=True):
-    """All that was durable when the storage was opened."""
+    """The durable state at the time the storage was opened."""
 
     records: tuple[Record, ...]
     ceiling: int
@@ -88,37 +91,37 @@ Durable = Callable[[], None]
 
 
 class Storage(Protocol):
-    """One member's disk."""
+    """The interface to a member's persistent storage."""
 
     identity: Identity
 
     def load(self) -> Loaded:
-        """Return everything that is durable.
+        """Return the persisted registers, ballot ceiling and configuration.
 
         Raises:
             CorruptRecord: A checksum does not match.
         """
 
     def append(self, record: Record | Ceiling, on_durable: Durable) -> None:
-        """Queue one record; ``on_durable`` runs when its batch is durable (rule 1). Never blocks."""
+        """Queue a record without blocking, and call ``on_durable`` once it has been committed (rule 1)."""
 
     def drop(self, keys: Sequence[str], on_durable: Durable) -> None:
-        """Queue the removal of one or more records, in order with ``append``."""
+        """Queue records for deletion. Deletions and appends are applied in the order in which they were queued."""
 
     def configure(self, configuration: Configuration, on_durable: Durable, dropped: Sequence[str] = ()) -> None:
-        """Make the configuration, and with it the cluster, durable; the same transaction removes ``dropped``."""
+        """Persist the configuration and its cluster UUID, deleting the ``dropped`` keys in the same transaction."""
 
     def remember_peer(self, member: str, boot: Boot, on_durable: Durable) -> None:
-        """Remember a peer's latest boot, to recognise a rolled-back or cloned disk (H24)."""
+        """Persist a peer's latest startup record, so that a rolled-back or cloned disk can be detected (H24)."""
 
     def peers(self) -> dict[str, Boot]:
-        """Return member uuid -> its latest boot, as remembered."""
+        """Return the latest stored startup record for each peer, keyed by member UUID."""
 
     def fsync_seconds(self) -> list[float]:
-        """Return and forget the durations of the latest commits, in seconds; at most some thousands."""
+        """Return and clear the durations of recent commits, in seconds. At most a few thousand are kept."""
 
     def oldest_pending_ms(self) -> float:
-        """Return how long the oldest batch has been waiting for the disk; 0.0 when none does (H26)."""
+        """Return how long the oldest uncommitted batch has been waiting, or 0.0 if no writes are pending (H26)."""
 
     def close(self) -> None:
         """Finish the queued writes, then close. No callback runs afterwards."""

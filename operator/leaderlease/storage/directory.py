@@ -1,10 +1,11 @@
-"""The data directory: its lock, its format, and errors that say what to do.
+"""Locks, initializes and validates the data directory, and converts storage failures into actionable errors.
 
-Rule 1: one process at a time. The kernel drops the lock with the process, however it ends.
-Rule 2: a database appears under its name only when it is complete, so an existing one is never formatted again: an
-        emptied disk must come back as a new member (H24).
-Rule 3: a directory of another format is refused before its data is used, and so is one without the log that
-        its last process left behind (``opening``).
+Rule 1: only one process at a time can use the directory. The kernel releases the lock when the process exits for any
+        reason.
+Rule 2: a new database is renamed into place only when it is complete, so an existing database is never reinitialized. A
+        node whose disk was wiped must rejoin as a new member (H24).
+Rule 3: a directory is rejected before its data is used if its format is unsupported, or if the previous process's
+        write-ahead log is missing (see ``opening``).
 """
 
 import contextlib
@@ -25,9 +26,12 @@ from leaderlease.storage.wal import image, read_wal
 DATABASE: Final = "leaderlease.db"
 LOCK: Final = "leaderlease.lock"
 SQLITE_MIN: Final = (3, 36)
-"""The first version with ``deserialize``. WAL bugs of later versions affect only databases with several connections."""
+"""The minimum SQLite version, which is the first to provide ``deserialize``.
+
+The WAL bugs in later versions affect only databases with multiple connections.
+"""
 LOG_BYTES: Final = 8 << 20
-"""Size of the preallocated log: enough for single commits between two checkpoints."""
+"""Preallocated size of the write-ahead log, large enough for the unbatched commits between two checkpoints."""
 logger = logging.getLogger("leaderlease.storage")
 _DISK_ERRORS: Final = {sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR}
 _DAMAGES: Final = {sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB}
@@ -43,15 +47,15 @@ _KEEP: Final = (
 
 
 class DirectoryLock:
-    """An exclusive lock on a directory, until ``release``.
+    """An exclusive lock on a data directory, held until ``release`` is called.
 
     Args:
-        directory: Must exist.
-        is_required: Create the lock file. Otherwise a directory without one is not locked.
+        directory: The directory to lock, which must exist.
+        is_required: Whether to create a missing lock file. If False, a directory without a lock file is left unlocked.
 
     Raises:
         WrongDirectory: Another process holds the lock.
-        StorageError: The lock file cannot be made or opened.
+        StorageError: The lock file cannot be created or opened.
     """
 
     def __init__(self, directory: Path, *, is_required: bool = True) -> None:
@@ -71,10 +75,10 @@ class DirectoryLock:
             raise explain(directory, error) from error
 
     def check(self) -> None:
-        """Check that the directory and its files are still in place.
+        """Check that the data directory and its files are still in place.
 
         Raises:
-            DiskFailed: Somebody removed, moved or replaced it, or one of its files.
+            DiskFailed: The directory or one of its files was removed, moved or replaced.
         """
         try:
             found = (self.directory / LOCK).stat()
@@ -97,7 +101,10 @@ class DirectoryLock:
 
 
 def _open_lock(path: Path, *, is_required: bool) -> int:
-    """Open the lock file for writing, which NFS requires for an exclusive lock. A copy may be read-only."""
+    """Open the lock file for writing, as NFS requires for an exclusive lock.
+
+    Unless ``is_required`` is set, fall back to read-only access so that a read-only directory can be inspected.
+    """
     try:
         return os.open(path, os.O_RDWR | (os.O_CREAT if is_required else 0), 0o600)
     except OSError as error:
@@ -107,7 +114,7 @@ def _open_lock(path: Path, *, is_required: bool) -> int:
 
 
 def explain(directory: Path, error: Exception) -> StorageError:
-    """Return the error for damaged data. It names the directory, the damage, and what to do."""
+    """Convert an exception into a ``StorageError`` that names the directory, the problem and the remedy."""
     code = getattr(error, "sqlite_errorcode", 0) & 0xFF
     if isinstance(error, StorageError):
         return error
@@ -139,7 +146,7 @@ def locked(directory: Path) -> WrongDirectory:
 
 
 def corrupt(directory: Path, problems: list[str]) -> CorruptRecord:
-    """Return the error for a database that differs from what was written."""
+    """Return a ``CorruptRecord`` error that summarizes ``problems`` and explains how to recover."""
     more = f" (and {len(problems) - 1} more)" if len(problems) > 1 else ""
     return CorruptRecord(f"{directory}: the data is damaged: {problems[0]}{more}. {_REBUILD}")
 
@@ -171,11 +178,11 @@ def check_sqlite() -> None:
 
 
 def check_format(directory: Path, connection: sqlite3.Connection) -> int:
-    """Return the version of the format; refuse an unknown one (rule 3).
+    """Validate and return the database's format version (rule 3).
 
     Raises:
-        WrongDirectory: A newer format.
-        CorruptRecord: No format at all.
+        WrongDirectory: The format is newer than this release supports.
+        CorruptRecord: The database has no format version.
     """
     (found,) = connection.execute("PRAGMA user_version").fetchone()
     if found > FORMAT:
@@ -189,10 +196,10 @@ def check_format(directory: Path, connection: sqlite3.Connection) -> int:
 
 
 def format_directory(directory: Path, member: str) -> None:
-    """Write a database that holds only a member identity, and rename it into place when it is complete (rule 2).
+    """Create a database that contains only the member's identity, then rename it into place (rule 2).
 
     Raises:
-        CorruptRecord: A log without its database: somebody removed one of the two.
+        CorruptRecord: A write-ahead log exists, but its database is missing.
     """
     target = directory / DATABASE
     scratch = directory / f"{DATABASE}.new"
@@ -223,19 +230,19 @@ def format_directory(directory: Path, member: str) -> None:
 
 
 def wal_of(database: Path) -> Path:
-    """Return where SQLite keeps the log of a database."""
+    """Return the path to a database's write-ahead log."""
     return database.with_name(f"{database.name}-wal")
 
 
 def reserve_log(database: Path) -> None:
-    """Fill the empty log with zeros, durably, so that commits overwrite a file that keeps its size.
+    """Preallocate the empty write-ahead log by filling it with zeros, so that commits do not change its size.
 
-    An fdatasync of a growing file takes twice as long, because the file system must also commit the new size.
-    SQLite and ``read_wal`` stop at a frame without the salts of the header, so zeros act as the end of the file.
-    If there is no room for it, the log stays empty, and commits take longer.
+    An fdatasync takes twice as long on a growing file, because the file system must also commit the new size. The zeros
+    are harmless, because SQLite and ``read_wal`` stop at the first frame whose salts do not match the header. If there
+    is not enough space, the log is left empty and commits are slower.
 
     Raises:
-        OSError: The disk fails.
+        OSError: A disk error occurred.
     """
     with wal_of(database).open("r+b", buffering=0) as log:
         try:
@@ -255,13 +262,13 @@ def reserve_log(database: Path) -> None:
 
 
 def read_image(directory: Path) -> Contents:
-    """Read everything without writing a byte: the database and its log are combined in memory.
+    """Read the database without modifying any file, by applying its write-ahead log to an in-memory copy.
 
-    Returns: The contents, with any damage listed in ``problems``.
+    Returns: The database contents, with any corruption listed in ``problems``.
 
     Raises:
-        WrongDirectory: No database, or a newer format.
-        CorruptRecord: The data is too damaged to read.
+        WrongDirectory: The database is missing or has a newer format.
+        CorruptRecord: The data is too corrupt to read.
     """
     path = directory / DATABASE
     if not path.is_file():

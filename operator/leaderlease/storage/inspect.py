@@ -15,19 +15,19 @@ from leaderlease.storage.directory import DirectoryLock, read_image
 
 
 class Inspection(msgspec.Struct, frozen=True):
-    """What a data directory holds.
+    """The result of inspecting a data directory.
 
     Attributes:
-        directory: Path of the directory.
-        format: Version of the data format.
-        identity: None if it cannot be read.
-        configuration: None before the bootstrap.
-        ceiling: Every ballot up to this counter counts as promised.
-        registers: In order of their keys.
-        peers: Member uuid -> its latest boot, as seen.
-        checked: Rows whose checksum was compared.
-        problems: One sentence each; empty if the data is intact.
-        timeout_s: The disk timeout of a process that has not stopped cleanly; None if none is stored.
+        directory: The directory's path.
+        format: The storage format version.
+        identity: The member's identity, or None if it cannot be read.
+        configuration: The cluster configuration, or None before bootstrap.
+        ceiling: The ballot ceiling. All ballots up to this counter are treated as promised.
+        registers: The stored registers, sorted by key.
+        peers: The latest known startup record for each peer, keyed by member UUID.
+        checked: The number of rows whose checksums were checked.
+        problems: A description of each problem found. Empty if the data is intact.
+        timeout_s: The disk timeout left by a process that did not shut down cleanly, or None.
     """
 
     directory: str
@@ -43,17 +43,17 @@ class Inspection(msgspec.Struct, frozen=True):
 
     @property
     def epoch(self) -> int:
-        """Number of the configuration; 0 before the bootstrap."""
+        """The stored configuration's epoch, or 0 before bootstrap."""
         return self.configuration.epoch if self.configuration is not None else 0
 
 
 def inspect(directory: Path) -> Inspection:
-    """Read and check a data directory.
+    """Read a data directory and check its integrity.
 
     Raises:
-        WrongDirectory: It holds no data, a newer format, or a running node has locked it.
-        CorruptRecord: Too damaged to show anything.
-        StorageError: It cannot be read.
+        WrongDirectory: The directory contains no data, has a newer format, or is locked by a running node.
+        CorruptRecord: The data is too corrupt to inspect.
+        StorageError: The directory cannot be read.
     """
     lock = DirectoryLock(directory, is_required=False)
     try:

@@ -1,18 +1,19 @@
-"""A mark beside the database: it names the last process that used a data directory, until that process closes it.
+"""Maintains the marker file that shows a data directory is in use. The file is removed on a clean shutdown.
 
-Rule 1: the mark is durable before a boot writes anything, and is removed when all writes are in the database. So if the
-        mark exists, the log must exist too: without its log, the database has forgotten promises (R9).
-Rule 2: another SQLite program that opens the database after a crash checkpoints the log and removes it. So the mark
-        holds the number of the last checkpointed batch, and at least one batch follows that one. The log was lost only
-        if the database has no later batch.
-Rule 3: the mark holds the boot ID of the kernel that uses the directory. With the same ID, the directory lock proves
-        that the last process has ended. With another ID, that process may still run on a machine that lost the volume.
-        The next process then waits (``proof``). It writes its own ID only afterwards, because it may die while it
-        waits.
-Rule 4: the database holds the timeout of that process. A process that waits leaves it unchanged for the same reason,
-        and stores its own before it answers anybody. A timeout without a mark counts as that of an unknown kernel.
+Rule 1: the marker is synced before the process writes any data, and is removed once all writes have been checkpointed.
+        If the marker exists, the write-ahead log must also exist. Otherwise the database has lost promises (R9).
+Rule 2: another SQLite program that opens the database after a crash checkpoints and removes the log. To detect this
+        case, the marker stores the last checkpointed batch number, and at least one more batch is always written. The
+        log is considered lost only if the database contains no later batch.
+Rule 3: the marker stores the kernel's boot ID. If the ID is unchanged, acquiring the directory lock proves that the
+        previous process has exited. If it differs, that process may still be running on another machine, so the new
+        process waits (see ``proof``). The new process stores its own ID only after the wait, in case it crashes while
+        waiting.
+Rule 4: the database stores the previous process's disk timeout. For the same reason, the new process replaces the
+        timeout only after the wait, and before it responds to any request. A timeout without a marker is treated as
+        coming from an unknown machine.
 
-Older versions ignore this file, and their batches have higher numbers.
+Older releases ignore the marker file, and any batches that they write have higher numbers.
 """
 
 import os
@@ -25,16 +26,16 @@ from leaderlease.storage.proof import heir_wait_s
 
 NAME: Final = "leaderlease.open"
 MARK_BYTES: Final = 256
-"""The mark has a fixed size and takes one write, so an update is atomic."""
+"""The fixed size of the marker file, which allows it to be updated atomically with a single write."""
 _BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
 
 
 class Mark(msgspec.Struct, frozen=True):
-    """The content of the mark file.
+    """The contents of the marker file that shows a data directory is in use.
 
     Attributes:
-        copied: Number of the last batch that the database certainly holds without its log.
-        kernel: Boot ID of the kernel under which the directory may still be in use.
+        copied: The number of the last batch known to have been checkpointed into the database.
+        kernel: The kernel boot ID of the machine that may still be using the directory.
     """
 
     copied: int
@@ -42,11 +43,11 @@ class Mark(msgspec.Struct, frozen=True):
 
 
 UNKNOWN: Final = Mark(1 << 62, "")
-"""Represents a damaged mark: an unknown process has used the directory."""
+"""Placeholder for a corrupt marker file, indicating that an unknown process has used the directory."""
 
 
 def kernel() -> str:
-    """Return the identity of this boot of this machine's kernel."""
+    """Return the kernel's boot ID, or the host name if no boot ID is available."""
     try:
         return _BOOT_ID.read_text().strip()
     except OSError:
@@ -55,7 +56,7 @@ def kernel() -> str:
 
 
 def read_mark(directory: Path) -> Mark | None:
-    """Return the mark of the process that has the directory or did not close it; None after a clean shutdown."""
+    """Read the directory's in-use marker file. Return None if it does not exist, as after a clean shutdown."""
     try:
         return msgspec.json.decode((directory / NAME).read_bytes(), type=Mark)
     except FileNotFoundError:
@@ -65,18 +66,18 @@ def read_mark(directory: Path) -> Mark | None:
 
 
 class Hold:
-    """This process's use of a directory, which begins before its first write (rule 1).
+    """Marks a data directory as in use by this process. Must be created before the first write (rule 1).
 
     Args:
-        directory: Locked by this process.
-        copied: Number of the last batch in the database.
-        stored_s: The timeout in the database, if it has one.
+        directory: The data directory, which this process must have locked.
+        copied: The number of the last batch in the database.
+        stored_s: The disk timeout that the previous process stored, if any.
 
     Attributes:
-        wait_s: How long this process must not answer anybody (rule 3).
+        wait_s: How long this process must wait before responding to any request (rule 3).
 
     Raises:
-        OSError: The disk fails.
+        OSError: A disk error occurred.
     """
 
     def __init__(self, directory: Path, copied: int, stored_s: float | None) -> None:
@@ -94,17 +95,17 @@ class Hold:
         sync_directory(directory)
 
     def copied(self, number: int) -> None:
-        """Note that the log was copied into the database up to this batch; another one must follow (rule 2)."""
+        """Record a checkpoint up to batch ``number``. The caller must then write another batch (rule 2)."""
         self._change(copied=number)
 
     def settle(self) -> None:
-        """Note that ``wait_s`` has passed."""
+        """Write this kernel's boot ID to the marker file, once the wait for the disk's previous owner is over."""
         if self.wait_s:
             self._change(kernel=kernel())
             self.wait_s = 0.0
 
     def release(self) -> None:
-        """Remove the mark: all writes are in the database, and ``wait_s`` has passed."""
+        """Remove the marker file. Call this only after all writes are checkpointed and ``wait_s`` has elapsed."""
         (self._directory / NAME).unlink(missing_ok=True)
         sync_directory(self._directory)
 
@@ -122,7 +123,7 @@ class Hold:
 
 
 def sync_directory(path: Path) -> None:
-    """Make the names in a directory durable."""
+    """Fsync a directory, to make its entries durable."""
     fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     try:
         os.fsync(fd)

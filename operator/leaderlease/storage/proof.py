@@ -1,14 +1,14 @@
 """Tracks whether this process still owns its disk (protocol, R9).
 
-A volume can move to another machine while the first one is only partitioned. The old process needs no disk to
-acknowledge renewals, so one member would vote twice.
+A volume can be moved to another machine while the original machine is partitioned but still running. Acknowledging
+renewals requires no disk access, so without this check two processes could vote as the same member.
 
-Rule 1: the process writes and syncs at least once a second. After its timeout without success, it stops sending and
-        exits. It also exits after a longer pause, measured on any clock: a write that succeeds after the pause proves
-        nothing about the time in between.
-Rule 2: a write that took longer than the timeout proves nothing. The next owner of the disk waits for twice the timeout
-        of the old owner: its last write may have returned a timeout after it reached the disk, and its proof counts
-        from then.
+Rule 1: the process writes and syncs at least once per second. If no write succeeds within the disk timeout, it stops
+        sending messages and exits. It also exits if any clock shows that it was paused for longer than the timeout,
+        because a later write does not prove that it owned the disk during the pause.
+Rule 2: a write that takes longer than the timeout does not prove ownership. A new owner waits for twice the previous
+        owner's timeout. The previous owner's last write may have returned up to one timeout after reaching the disk,
+        and then allowed it to continue for a further timeout.
 """
 
 import time
@@ -19,42 +19,45 @@ from leaderlease.errors import DiskFailed
 
 HEARTBEAT_S: Final = 1.0
 PROOF_S: Final = 25.0
-"""The default timeout: a stall of 20 s, the heartbeat before it, and 4 s for a disk that is slow after the stall."""
+"""The default disk timeout. It allows for one heartbeat interval, a 20 s stall, and 4 s of slow I/O afterwards."""
 PROOF_MIN_S: Final = 2 * HEARTBEAT_S
 PROOF_MAX_S: Final = 240.0
-"""Above this, ``CLOCK_MARGIN_S`` would not cover two clocks that are each wrong by 500 ppm."""
+"""The maximum disk timeout. Beyond it, ``CLOCK_MARGIN_S`` would not cover two clocks that each drift by 500 ppm."""
 PROOF_UNSTORED_S: Final = 5.0
-"""The timeout of the releases that store none."""
+"""The disk timeout assumed for older releases, which do not store their timeout in the database."""
 CLOCK_MARGIN_S: Final = 0.5
 _CLOCKS: Final = tuple(
     getattr(time, name) for name in ("CLOCK_BOOTTIME", "CLOCK_MONOTONIC_RAW", "CLOCK_MONOTONIC") if hasattr(time, name)
 )[:2]
-"""The first continues while the machine sleeps, the second is not slewed."""
+"""CLOCK_BOOTTIME advances during a suspend, and CLOCK_MONOTONIC_RAW is not slewed by NTP."""
 
 Instant = tuple[int, ...]
 
 
 def now() -> Instant:
-    """Read the clocks, in ns."""
+    """Return the current readings of the two clocks in ``_CLOCKS``, in nanoseconds."""
     return time.clock_gettime_ns(_CLOCKS[0]), time.clock_gettime_ns(_CLOCKS[-1])
 
 
 def unslewed_s() -> float:
-    """Read the clock on which the next owner waits. NTP can speed up the clock of the event loop by several percent."""
+    """Return the raw monotonic time in seconds, for timing the wait for a disk's previous owner.
+
+    The event loop's clock is unsuitable, because NTP can speed it up by several percent.
+    """
     return time.clock_gettime_ns(_CLOCKS[-1]) / 1e9
 
 
 def heir_wait_s(stored_s: float | None) -> float:
-    """Return how long a process may outlive the loss of a disk on which it has stored this timeout (rule 2)."""
+    """Return how long a disk's new owner must wait, given the timeout that the previous owner stored (rule 2)."""
     return 2 * (PROOF_UNSTORED_S if stored_s is None else stored_s) + CLOCK_MARGIN_S
 
 
 class Proof:
-    """When this process last proved that the disk is its own.
+    """Tracks the last successful write, which proves that this process still owns the disk.
 
     Args:
-        clock: Reads all clocks; the one on which most time has passed decides.
-        timeout_s: How long one proof lasts.
+        clock: Returns a reading from each clock. The clock that has advanced the most is used.
+        timeout_s: How long the process may assume ownership after a successful write.
     """
 
     def __init__(self, clock: Callable[[], Instant] = now, *, timeout_s: float) -> None:
@@ -65,21 +68,21 @@ class Proof:
         self._count_from(clock())
 
     def age_s(self) -> float:
-        """Return the seconds since the last proof."""
+        """Return the number of seconds since the last successful disk write."""
         return _passed_s(self._at, self.clock())
 
     def holds(self) -> bool:
-        """Return whether this process may still act as this member (rule 1)."""
+        """Return whether the last disk write is recent enough for this process to keep acting as a member (rule 1)."""
         # This runs before every socket write, so it does only two clock reads and two comparisons.
         reading = self.clock()
         ends = self._ends
         return reading[0] <= ends[0] and reading[-1] <= ends[-1]
 
     def take(self, began: Instant) -> None:
-        """Record a write that began at ``began`` and is durable now.
+        """Record that a disk write started at ``began`` has just completed.
 
         Raises:
-            DiskFailed: It took too long (rule 2), or began too long after the proof before (rule 1).
+            DiskFailed: The write itself (rule 2), or the gap since the previous write (rule 1), exceeded the timeout.
         """
         for since, until in ((self._at, began), (began, self.clock())):
             took_s = _passed_s(since, until)
@@ -97,7 +100,7 @@ def _passed_s(since: Instant, until: Instant) -> float:
 
 
 def unproved(seconds: float, timeout_s: float) -> str:
-    """Return the reason why a node exits after such a time without a write."""
+    """Return the message with which a node exits after ``seconds`` without a successful write."""
     return (
         f"no write reached the disk in {seconds:.1f} s, and --disk-timeout is {timeout_s:g} s: another process may "
         "use the disk now, or this process was suspended. Restart the node"

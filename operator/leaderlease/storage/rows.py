@@ -1,9 +1,9 @@
-"""The rows of the database, and the check that they are as they were written.
+"""Defines the database rows and the checksums that verify their integrity.
 
-Rule 1: every row carries the CRC32C of its kind, key and body, so a misplaced row fails like a corrupt one.
-Rule 2: one row holds a sum over all others, and is written with every batch. A missing row, or one of an older version
-        with a valid CRC, fails the sum (H25).
-Rule 3: reading reports damage and never repairs it.
+Rule 1: each row stores a CRC32C of its kind, key and body, so a misplaced row is detected as corrupt.
+Rule 2: every batch updates a row that stores an aggregate checksum of all other rows. This detects missing rows, and
+        outdated rows whose own CRC is valid (H25).
+Rule 3: corruption is reported when the database is read, and is never repaired.
 """
 
 import sqlite3
@@ -33,12 +33,12 @@ SUM: Final = "sum"
 
 
 class Self(msgspec.Struct, frozen=True, array_like=True):
-    """The identity of this member. Only the configuration stores the cluster, so the two cannot disagree.
+    """The row that stores this member's identity. The cluster UUID is stored only in the configuration row.
 
     Attributes:
-        incarnation, boot_nonce, earlier: See ``Boot``. ``earlier`` is empty if the row lacks it.
-        keeps_notes: This boot removes the note of a release before the lease is held again. Versions that do not
-            know such notes write this row without this field, and all notes on the disk are then ignored.
+        incarnation, boot_nonce, earlier: See ``Boot``. ``earlier`` defaults to empty if the row omits it.
+        keeps_notes: Whether the process that wrote this row clears a record's ``released`` flag before the lease is
+            held again. Older releases omit this field, in which case all stored ``released`` flags are ignored.
     """
 
     member: str
@@ -49,18 +49,18 @@ class Self(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def boot(self) -> Boot:
-        """Which boot of the member this is."""
+        """The record of the member's latest startup."""
         return Boot(self.incarnation, self.boot_nonce, self.earlier)
 
 
 class Owner(msgspec.Struct, frozen=True, array_like=True):
-    """The timeout of the process that may still act as this member (``proof``). A clean stop removes this row."""
+    """The row that stores the disk timeout of the process using the database. A clean shutdown removes the row."""
 
     timeout_s: float
 
 
 class Sum(msgspec.Struct, frozen=True, array_like=True):
-    """The sum over all other rows; ``sequence`` counts the batches."""
+    """The row that stores the aggregate checksum of all other rows, and the latest batch's sequence number."""
 
     sequence: int
     total: int
@@ -85,9 +85,10 @@ _decoders: dict[str, msgspec.msgpack.Decoder[Body]] = {
 
 
 class Ledger:
-    """The running sum over all rows (rule 2).
+    """Maintains the aggregate checksum of all database rows (rule 2).
 
-    It adds squares, because a CRC is linear: the same change in two rows would cancel out of a plain sum too often.
+    The checksum is the sum of the squared row CRCs. Because a CRC is linear, identical changes to two rows would cancel
+    out too often in a plain sum.
     """
 
     def __init__(self) -> None:
@@ -97,27 +98,30 @@ class Ledger:
 
     @property
     def total(self) -> int:
-        """The sum, in 64 bits."""
+        """The aggregate checksum, truncated to 64 bits."""
         return self._total & 0xFFFFFFFFFFFFFFFF
 
     def row(self, kind: str, key: str, body: Body) -> Row:
-        """Encode one row and add it to the sum."""
+        """Encode a row and add it to the aggregate checksum."""
         data = _encode(body)
         return kind, key, data, self._add_checksum(kind, key, data)
 
     def remove(self, kind: str, key: str) -> None:
-        """Take a row out of the sum, if it exists."""
+        """Remove a row from the aggregate checksum, if the row exists."""
         crc = self._crcs.pop(f"{kind}\0{key}", 0)
         self._total -= crc * crc
 
     def sum_row(self) -> Row:
-        """Encode the sum itself, once per batch, after its rows."""
+        """Encode the aggregate checksum row. Call this once per batch, after encoding the batch's other rows."""
         self.sequence += 1
         data = _encode(Sum(self.sequence, self.total))
         return SUM, "", data, crc32c(f"{SUM}\0\0".encode() + data)
 
     def check(self, kind: str, key: str, data: bytes, crc: int) -> str:
-        """Add a row to the sum. Returns what is wrong with the row; empty if it is valid."""
+        """Add a stored row to the aggregate checksum, and verify its CRC.
+
+        Return an error message, or an empty string if the CRC matches.
+        """
         return "" if self._add_checksum(kind, key, data) == crc else f"{kind} {key!r}: the checksum does not match"
 
     def _add_checksum(self, kind: str, key: str, data: bytes) -> int:
@@ -130,7 +134,7 @@ class Ledger:
 
 
 class Contents:
-    """The content of a database, and its problems."""
+    """The contents of a database, and any damage found while reading it."""
 
     def __init__(self) -> None:
         self.mine: Self | None = None
@@ -146,31 +150,31 @@ class Contents:
         self.problems: list[str] = []
 
     def loaded(self) -> Loaded:
-        """Return the part that the acceptor starts from."""
+        """Return the registers, ballot ceiling and configuration needed to initialize the acceptor."""
         return Loaded(tuple(self.records), self.ceiling, self.configuration)
 
     @property
     def cluster(self) -> str:
-        """uuid of the cluster; empty until the bootstrap."""
+        """The cluster UUID, or an empty string before bootstrap."""
         return self.configuration.cluster if self.configuration is not None else ""
 
     @property
     def has_floor(self) -> bool:
-        """Whether the configuration has a term floor."""
+        """Whether the configuration sets a minimum term for new grants."""
         return self.configuration is not None and self.configuration.floor > 0
 
     @property
     def identity(self) -> Identity:
-        """The identity of the member that owns the disk. Valid only without problems."""
+        """The identity of the member that owns the disk. Valid only if ``problems`` is empty."""
         invariant(self.mine is not None, "a database without an identity was treated as intact")
         assert self.mine is not None
         return Identity(self.cluster, self.mine.member, self.mine.boot)
 
     def begin(self, boot: Boot) -> list[Row]:
-        """Begin a boot; return the rows that record it, to be written at once.
+        """Record a new startup, and return the rows that must be written in a single transaction.
 
-        Notes of releases are valid only if every later boot has maintained them: a version that does not know them may
-        have renewed a lease without writing to the disk.
+        If the previous process did not maintain the records' ``released`` flags, the flags are cleared. That process
+        may have renewed a lease without writing to disk.
         """
         invariant(self.mine is not None, "a database without an identity was treated as intact")
         assert self.mine is not None
@@ -221,7 +225,7 @@ class Contents:
 
 
 def read_contents(connection: sqlite3.Connection) -> Contents:
-    """Read and check everything (rule 3).
+    """Read all database rows and verify their checksums (rule 3).
 
     Raises:
         sqlite3.DatabaseError: The database is too damaged for SQLite to read.

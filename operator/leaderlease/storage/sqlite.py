@@ -1,12 +1,12 @@
-"""The member's disk in production: one SQLite database, written by one thread (protocol, section 7).
+"""The production storage backend, a SQLite database with a single writer thread (protocol, section 7).
 
-Rule 1: opening reads and checks everything before it writes anything. Damaged data is left as it is (R9, H25).
-Rule 2: then the log is copied into the database. After a failed fsync the page cache shows what the disk may not
-        hold; copying writes and fsyncs it again, so what this boot starts from is durable (H26).
-Rule 3: then the incarnation rises, durably. Only after that does the node tell anybody who it is (R3, H24).
-Rule 4: before that, the directory is marked as in use. The mark is removed last (``opening``).
-Rule 5: the timeout of this process is stored with the new incarnation, or after the wait for the last process. The
-        disk then has format 3, until a clean stop removes the timeout (R9).
+Rule 1: at startup, all data is read and verified before anything is written. Corrupt data is left untouched (R9, H25).
+Rule 2: the write-ahead log is then checkpointed. After a failed fsync, the page cache can contain data that is not on
+        disk. The checkpoint writes and syncs that data again, so the node starts from durable state (H26).
+Rule 3: the incarnation number is then durably incremented, before the node announces its identity (R3, H24).
+Rule 4: the in-use marker file is written before the new incarnation, and is removed last at shutdown (see ``opening``).
+Rule 5: this process's disk timeout is stored with the new incarnation, or after waiting for the previous process. The
+        database then uses format 3 until a clean shutdown removes the timeout (R9).
 """
 
 import contextlib
@@ -56,13 +56,13 @@ Notify = Callable[[Callable[[], None]], object]
 
 
 class SqliteStorage:
-    """One member's disk; see ``base.Storage``. Made by ``open_storage``.
+    """The SQLite implementation of ``base.Storage``. Use ``open_storage`` to create an instance.
 
     Attributes:
-        identity: The owner of the disk; the cluster changes when ``configure`` is durable.
-        configuration: As it was when the disk was opened; None on a blank one.
-        proof: Until when this process may act as this member.
-        stalls: For how long the disk has not answered.
+        identity: The member that owns the disk. Its cluster UUID is updated when ``configure`` commits.
+        configuration: The configuration found when the storage was opened, or None for a blank disk.
+        proof: Tracks whether this process still owns the disk and may act as the member.
+        stalls: Tracks how long the disk has been unresponsive.
     """
 
     def __init__(
@@ -87,15 +87,18 @@ class SqliteStorage:
 
     @property
     def wait_s(self) -> float:
-        """How long this process must not answer anybody: another may still do so as this member (``proof``, rule 2)."""
+        """How long to wait before responding, in case the disk's previous owner still runs (``proof``, rule 2)."""
         return self._hold.wait_s
 
     def settle(self, on_durable: Durable) -> None:
-        """Record that ``wait_s`` has passed, and the timeout of this process. It may answer after ``on_durable``."""
+        """Take ownership of the disk after ``wait_s`` has elapsed, by storing this process's disk timeout.
+
+        The node may respond to requests once ``on_durable`` has been called.
+        """
         self._writer.append(OWNER, "", Owner(self.proof.timeout_s), on_durable)
 
     def load(self) -> Loaded:
-        """Return everything that is durable.
+        """Return the persisted registers, ballot ceiling and configuration.
 
         Raises:
             CorruptRecord: A checksum does not match.
@@ -112,7 +115,7 @@ class SqliteStorage:
         return again.loaded()
 
     def append(self, record: Record | Ceiling, on_durable: Durable) -> None:
-        """Queue one record; ``on_durable`` runs when its batch is durable. Never blocks."""
+        """Queue a record without blocking, and call ``on_durable`` once it has been committed."""
         self._loaded = None
         if type(record) is Record:
             self._writer.append(RECORD, record.key, record, on_durable)
@@ -120,12 +123,12 @@ class SqliteStorage:
             self._writer.append(CEILING, "", record, on_durable)
 
     def drop(self, keys: Sequence[str], on_durable: Durable) -> None:
-        """Queue the removal of one or more records, in order with ``append``."""
+        """Queue records for deletion. Deletions and appends are applied in the order in which they were queued."""
         self._loaded = None
         self._writer.append(RECORD, "", Removal(keys), on_durable)
 
     def configure(self, configuration: Configuration, on_durable: Durable, dropped: Sequence[str] = ()) -> None:
-        """Make the configuration, and with it the cluster, durable; the same transaction removes ``dropped``."""
+        """Persist the configuration and its cluster UUID, deleting the ``dropped`` keys in the same transaction."""
         mine = self.identity
         invariant(
             mine.cluster in ("", configuration.cluster),
@@ -142,7 +145,7 @@ class SqliteStorage:
         self._writer.append(CONFIGURATION, "", Removal(dropped, configuration), _durable)
 
     def remember_peer(self, member: str, boot: Boot, on_durable: Durable) -> None:
-        """Remember a peer's latest boot, to recognise a rolled-back or cloned disk (H24)."""
+        """Persist a peer's latest startup record, so that a rolled-back or cloned disk can be detected (H24)."""
 
         def _durable() -> None:
             self._peers[member] = boot
@@ -151,15 +154,15 @@ class SqliteStorage:
         self._writer.append(PEER, member, boot, _durable)
 
     def peers(self) -> dict[str, Boot]:
-        """Return member uuid -> its latest boot, as remembered."""
+        """Return the latest stored startup record for each peer, keyed by member UUID."""
         return dict(self._peers)
 
     def fsync_seconds(self) -> list[float]:
-        """Return and forget the durations of the latest commits, in seconds."""
+        """Return and clear the durations of recent commits, in seconds."""
         return self._writer.fsync_seconds()
 
     def oldest_pending_ms(self) -> float:
-        """Return how long the oldest batch has been waiting for the disk; 0.0 when none does (H26)."""
+        """Return how long the oldest uncommitted batch has been waiting, or 0.0 if no writes are pending (H26)."""
         return self._writer.oldest_pending_ms()
 
     def close(self) -> None:
@@ -176,18 +179,19 @@ def open_storage(
     expected_cluster: str | None = None,
     timeout_s: float = PROOF_S,
 ) -> SqliteStorage:
-    """Open a member's disk; format it if the directory is empty.
+    """Open a member's storage, initializing it if the directory is empty.
 
     Args:
-        directory: Created if it is missing.
-        notify: Runs a closure in the thread that owns the node: ``loop.call_soon_threadsafe``.
-        on_failure: Runs there once, after a write failed; the process must exit (R9).
-        expected_cluster: Refuse a directory of no era of this cluster. A blank one belongs to none.
-        timeout_s: How long this process may act as the member without a successful write (``proof``).
+        directory: The data directory. It is created if it does not exist.
+        notify: Schedules a callback in the node's thread, typically ``loop.call_soon_threadsafe``.
+        on_failure: Called once in the node's thread if a write fails. The process must then exit (R9).
+        expected_cluster: If set, existing data must belong to this cluster or to a cluster recovered from it. A blank
+            directory is always accepted.
+        timeout_s: How long this process may act as the member without a successful write (see ``proof``).
 
     Raises:
         WrongDirectory: The directory is locked, belongs to another cluster, or has a newer format.
-        CorruptRecord: The data differs from what was written.
+        CorruptRecord: The data is corrupt.
         StorageError: The directory or the disk cannot be used.
     """
     prepare_directory(directory)
@@ -248,7 +252,10 @@ def _open_to_write(
 
 
 def _begin(connection: sqlite3.Connection, contents: Contents, boot: Boot, timeout_s: float | None) -> None:
-    """Store the new boot, and in the same transaction the timeout and its format, if one is given (rules 3 and 5)."""
+    """Persist the new startup record (rule 3).
+
+    If ``timeout_s`` is given, the same transaction stores it and updates the format version (rule 5).
+    """
     rows = []
     if timeout_s is not None:
         contents.timeout_s = timeout_s
@@ -262,7 +269,7 @@ def _begin(connection: sqlite3.Connection, contents: Contents, boot: Boot, timeo
 
 
 def _close(connection: sqlite3.Connection, directory: Path) -> None:
-    """Close a database. If the mark stays, leave a log too: SQLite removes a fully checkpointed one (rule 4)."""
+    """Close a database. If the marker file remains, recreate the log that SQLite removes on close (rule 4)."""
     connection.close()
     with contextlib.suppress(OSError):
         if read_mark(directory) is not None and not wal_of(directory / DATABASE).exists():
@@ -271,7 +278,7 @@ def _close(connection: sqlite3.Connection, directory: Path) -> None:
 
 
 def _connect(directory: Path, contents: Contents) -> sqlite3.Connection:
-    """Let SQLite open the data that was read and checked."""
+    """Open the database for writing, and check that SQLite recovered the same data as ``contents``."""
     path = directory / DATABASE
     connection = sqlite3.connect(path, timeout=0.0, isolation_level=None, check_same_thread=False)
     try:
@@ -298,7 +305,7 @@ def _connect(directory: Path, contents: Contents) -> sqlite3.Connection:
 
 
 def _check(directory: Path, contents: Contents, expected_cluster: str | None) -> Identity:
-    """Check that the directory is intact and is the expected one, and return its owner."""
+    """Check that the data is intact and belongs to the expected cluster, and return the member's identity."""
     if contents.problems:
         raise corrupt(directory, contents.problems)
     found = contents.cluster

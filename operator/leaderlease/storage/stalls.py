@@ -1,4 +1,4 @@
-"""Measures how long a disk keeps its writer waiting, also while the node has nothing but heartbeats to write."""
+"""Measures disk stalls, including those during heartbeat writes on an idle node."""
 
 import contextlib
 import threading
@@ -7,11 +7,11 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 STALL_S: Final = 2.0
-"""A step of the writer that takes longer is a stall."""
+"""A disk operation that takes longer than this counts as a stall."""
 
 
 class Stalls:
-    """The stalls of one disk. The writer measures, and any thread may read."""
+    """Tracks the time spent in disk stalls. The writer thread times each operation, and any thread may read totals."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
@@ -22,7 +22,7 @@ class Stalls:
 
     @contextlib.contextmanager
     def step(self) -> Iterator[None]:
-        """Measure one piece of work on the disk."""
+        """Time one disk operation."""
         self._began_s = self._clock()
         try:
             yield
@@ -32,12 +32,12 @@ class Stalls:
                 self._began_s = None
 
     def present_s(self) -> float:
-        """Return how long the present stall has lasted; 0.0 if there is none."""
+        """Return how long the current disk stall has lasted, or 0.0 if the disk is not stalled."""
         began_s = self._began_s
         took_s = 0.0 if began_s is None else self._clock() - began_s
         return took_s if took_s > STALL_S else 0.0
 
     def total_s(self) -> float:
-        """Return the duration of all stalls, including the present one. It never falls."""
+        """Return the total duration of all stalls, including the current one. The value never decreases."""
         with self._mutex:
             return self._ended_total_s + self.present_s()

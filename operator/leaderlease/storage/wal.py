@@ -22,16 +22,16 @@ import msgspec
 HEADER_BYTES: Final = 32
 FRAME_HEADER_BYTES: Final = 24
 MAGIC: Final = 0x377F0682
-"""If its lowest bit is set, the checksums read big-endian words."""
+"""The magic number in a WAL header. If the header also sets the lowest bit, checksums use big-endian words."""
 
 
 class Wal(msgspec.Struct, frozen=True):
-    """What a log holds.
+    """The committed contents of a write-ahead log.
 
     Attributes:
-        pages: Page number -> content, of committed transactions only.
-        page_count: Size of the database after the last of them; 0 if there is none.
-        problem: Why durable data is lost; empty if none is.
+        pages: The pages written by committed transactions, keyed by page number.
+        page_count: The database size in pages after the last commit, or 0 if the log contains no commits.
+        problem: A description of any corruption that lost committed data, or an empty string.
     """
 
     pages: dict[int, bytes]
@@ -40,7 +40,7 @@ class Wal(msgspec.Struct, frozen=True):
 
 
 def read_wal(path: Path) -> Wal:
-    """Read and check a log. It counts as empty if it is missing, or blank after its header."""
+    """Read and verify a write-ahead log. A log that is missing, or all zeros after its header, is treated as empty."""
     data = path.read_bytes() if path.exists() else b""
     frames = data[HEADER_BYTES:]
     if frames == bytes(len(frames)):
@@ -49,7 +49,7 @@ def read_wal(path: Path) -> Wal:
     order = ">" if magic & 1 else "<"
     running = _checksum(data[:24], order, (0, 0))
     if magic & ~1 != MAGIC or running != (sum1, sum2):
-        # SQLite fsyncs the header before the first frame, so a header that frames follow was once intact.
+        # SQLite fsyncs the header before the first frame, so if there are frames, the header was once intact.
         return Wal({}, 0, "the header of the write-ahead log is damaged")
     salts = data[16:24]
     frame_bytes = FRAME_HEADER_BYTES + page_bytes
@@ -108,7 +108,7 @@ def _was_written_as_commit(frame: bytes, order: str, before: tuple[int, int]) ->
 
 
 def _continues_behind_a_commit(data: bytes, starts: range, salts: bytes, damaged_commit: int | None) -> bool:
-    """Return whether this log continues after the transaction that recovery would drop (rule 1)."""
+    """Return whether the write-ahead log has frames after the transaction that recovery would discard (rule 1)."""
     is_behind_commit = False
     for start in starts:
         if start == damaged_commit:

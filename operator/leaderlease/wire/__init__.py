@@ -1,1 +1,1 @@
-"""Messages on the wire: frames, the vocabulary between clients and nodes, TLS."""
+"""The wire protocol: framing, the messages between clients and nodes, and TLS."""

@@ -1,4 +1,4 @@
-"""Frames: messages to bytes and back, bounded and checked.
+"""Encodes messages into size-limited, checksummed frames, and decodes them.
 
     frame = u32 length of the body | u8 FRAME_VERSION | u32 CRC32C of the body | body      (big endian)
     body  = msgpack array of at most MESSAGES_PER_FRAME_MAX tagged messages
@@ -24,7 +24,7 @@ from leaderlease.wire.session.members import Endpoints
 
 FRAME_VERSION: Final = 1
 FRAME_BYTES_MAX: Final = 1 << 20
-"""One frame with its header, in bytes."""
+"""Maximum size of a frame in bytes, including its header."""
 HEADER_BYTES: Final = 9
 BODY_BYTES_MAX: Final = FRAME_BYTES_MAX - HEADER_BYTES
 MESSAGES_PER_FRAME_MAX: Final = 4096
@@ -44,7 +44,7 @@ Receives = TypeVar("Receives")
 
 
 class Codec(Generic[Sends, Receives]):
-    """One side's view of a connection: which messages it may send, and which it understands.
+    """Encodes and decodes the messages for one end of a connection.
 
     Args:
         sends: Union of the messages that ``encode`` takes.
@@ -77,10 +77,10 @@ class Codec(Generic[Sends, Receives]):
         return _pack(len(body), FRAME_VERSION, _crc32c(body)) + body
 
     def encode_many(self, messages: Sequence[Sends]) -> bytes:
-        """Return the frames for these messages, in order; empty for no messages.
+        """Encode the messages in order, using as many frames as needed. An empty sequence produces no bytes.
 
         Raises:
-            LocalProtocolError: As ``encode``, but for size only when one message alone is too big.
+            LocalProtocolError: A message is not in ``sends``, cannot be encoded, or is too large for a frame.
         """
         if 0 < len(messages) <= MESSAGES_PER_FRAME_MAX and len(body := self._body(messages)) <= BODY_BYTES_MAX:
             return _pack(len(body), FRAME_VERSION, _crc32c(body)) + body
@@ -90,7 +90,7 @@ class Codec(Generic[Sends, Receives]):
         return b"".join(frames)
 
     def decoder(self) -> "Decoder[Receives]":
-        """Return the decoder for one direction of one connection."""
+        """Create a decoder for the incoming data on one connection."""
         return Decoder(self._decode)
 
     def _body(self, messages: Sequence[Sends]) -> bytes:
@@ -121,7 +121,8 @@ class Codec(Generic[Sends, Receives]):
 class Decoder(Generic[Receives]):
     """Incrementally decodes the bytes received on one connection into messages.
 
-    Holds at most one incomplete frame. An error is final: where the next frame begins is unknown.
+    At most one incomplete frame is buffered. The decoder cannot recover from an error, because the next frame boundary
+    is unknown.
     """
 
     __slots__ = ("_buffer", "_decode", "_failure", "_needed")
@@ -134,21 +135,21 @@ class Decoder(Generic[Receives]):
 
     @property
     def pending_bytes(self) -> int:
-        """The buffered bytes of an incomplete frame. If any remain at the end of a stream, it was truncated."""
+        """The number of bytes buffered for an incomplete frame. A nonzero value at EOF indicates truncation."""
         return len(self._buffer)
 
     def feed(self, data: bytes | bytearray | memoryview) -> list[Receives]:
-        """Add the next bytes, and return the messages that they complete.
+        """Consume received bytes, and return the messages from all frames that are now complete.
 
         Args:
-            data: Any number of bytes, cut anywhere. They are not kept.
+            data: The received bytes, which need not end at a frame boundary. No reference to ``data`` is retained.
 
         Returns:
-            Messages in the order in which they were sent, of all frames that are complete now.
+            The decoded messages, in the order in which they were sent.
 
         Raises:
-            RemoteProtocolError: These bytes are not valid frames. Messages that this call found before the bad frame
-                are lost with the connection.
+            RemoteProtocolError: The data contains an invalid frame. Messages decoded earlier in the same call are
+                discarded.
         """
         if self._failure:
             raise RemoteProtocolError(self._failure)
@@ -224,8 +225,8 @@ def _why_not_a_header(head: bytes) -> str:
 
 
 PEER: Codec[PeerMessage, PeerMessage] = Codec(sends=PeerMessage, receives=PeerMessage)
-"""Between members, both ways."""
+"""The codec for both ends of a connection between members."""
 CLIENT: Codec[ClientMessage, NodeMessage] = Codec(sends=ClientMessage, receives=NodeMessage)
-"""The client's end of a session."""
+"""The codec for the client's end of a session."""
 NODE: Codec[NodeMessage, ClientMessage] = Codec(sends=NodeMessage, receives=ClientMessage)
-"""The node's end of a session."""
+"""The codec for the node's end of a session."""

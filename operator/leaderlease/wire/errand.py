@@ -1,7 +1,7 @@
-"""Runs a function that may hang, such as the read of a file on a dead mount, outside of the event loop.
+"""Runs a function that may hang, such as a read from an unresponsive mount, outside the event loop.
 
-It runs in daemon threads. The loop's thread pool would fill up with hung calls, and the process would wait for them
-when it exits.
+Calls run in daemon threads. If the event loop's thread pool were used, hung calls would exhaust it and block process
+exit.
 """
 
 import asyncio
@@ -13,18 +13,18 @@ from typing import Final, Generic, TypeVar
 from leaderlease.background.threads import call_in_thread
 
 STUCK_S: Final = 10.0
-"""After this time, another call may begin beside one that has not returned."""
+"""If a call has not returned after this long, another may start concurrently."""
 THREADS_MAX: Final = 8
-"""Calls of one function that may hang at the same time."""
+"""Maximum number of unfinished calls of one function."""
 
 Result = TypeVar("Result")
 
 
 class Errand(Generic[Result]):
-    """One function, and its calls that are under way.
+    """Runs a blocking function in daemon threads, and tracks the calls that have not returned.
 
     Args:
-        name: The name of its threads.
+        name: The name to give the threads.
     """
 
     def __init__(self, name: str, work: Callable[[], Result]) -> None:
@@ -39,7 +39,7 @@ class Errand(Generic[Result]):
         return bool(self._calls) and not self._calls[-1].done()
 
     def start(self) -> "asyncio.Future[Result | Exception]":
-        """Return the call that is under way, or begin one. Do not cancel it."""
+        """Return the future for the call in progress, starting a new call if needed. Do not cancel the future."""
         loop = asyncio.get_running_loop()
         self._calls = [call for call in self._calls if call.get_loop() is loop]
         hung = [call for call in self._calls if not call.done()]
@@ -53,11 +53,11 @@ class Errand(Generic[Result]):
         return call
 
     async def result(self, limit_s: float) -> Result:
-        """Return the result of the call that is under way, or of a new one.
+        """Wait for the function's result, starting a new call unless one is already in progress.
 
         Raises:
-            TimeoutError: It has not returned in time. It continues.
-            OSError: No thread can be started.
+            TimeoutError: The call did not return within ``limit_s``. It keeps running in the background.
+            OSError: A thread could not be started.
         """
         call = self.start()
         await asyncio.wait({call}, timeout=limit_s)
@@ -68,6 +68,6 @@ class Errand(Generic[Result]):
         return outcome
 
     async def wait(self, age_s: float) -> None:
-        """Wait until the latest call has returned, or is this old."""
+        """Wait until the latest call has returned, or has been running for ``age_s`` seconds."""
         if self.is_busy and (left_s := self._began_s + age_s - time.monotonic()) > 0:
             await asyncio.wait({self._calls[-1]}, timeout=left_s)

@@ -1,14 +1,14 @@
-"""Connects to host names without waiting for a name server.
+"""Caches DNS results so that connections do not have to wait for a name server.
 
-Rule 1: names are resolved before they are needed, and again every ``REFRESH_S``.
-Rule 2: a connection tries the last known addresses at once, and new ones as soon as a fresh lookup has found them.
-Rule 3: a failed lookup keeps the known addresses. They are dropped once the name has been unknown for ``GONE_MAX_S``.
-Rule 4: a lookup outlives the attempt that began it, so a late answer serves the next one.
-Rule 5: a name without known addresses borrows an answer from elsewhere in this process if its own lookup is slow, and
-        the answer is at most ``REFRESH_S`` old. Short-lived clients, such as those that poll each node, need that.
+Rule 1: host names are resolved in advance, and refreshed every ``REFRESH_S``.
+Rule 2: a connection attempt tries cached addresses immediately, and new addresses as soon as a lookup returns them.
+Rule 3: cached addresses survive a failed lookup. They are dropped once the name has not existed for ``GONE_MAX_S``.
+Rule 4: a lookup outlives the connection attempt that started it, so the next attempt can use a late response.
+Rule 5: if a name is not cached and its lookup is slow, a result from another cache in this process is used, provided
+        that it is at most ``REFRESH_S`` old. Short-lived clients, such as those that poll each node, depend on this.
 
-Lookups run in daemon threads, at most one for each name. An event loop would use its thread pool, which the
-application may have filled, and for which the process waits when it exits.
+Lookups run in daemon threads, at most one per name. The event loop's thread pool is avoided because the application may
+have exhausted it, and because its threads block process exit.
 """
 
 import asyncio
@@ -28,20 +28,23 @@ from leaderlease.backoff import doubled, jittered
 from leaderlease.wire.reasons import UNANSWERED
 
 LOOKUP_MAX_S: Final = 15.0
-"""How long a connection waits for a name without known addresses. Each dead name server costs 5 s."""
+"""DNS lookup timeout for a host name with no cached addresses. Each unresponsive name server adds 5 s to a lookup."""
 REFRESH_S: Final = 30.0
-"""The longest time from one answer to the next lookup. CoreDNS caches its answers for as long."""
+"""Maximum delay before a DNS result is refreshed. This matches the CoreDNS cache lifetime."""
 RETRY_FIRST_S: Final = 1.0
-"""The pause after a failed lookup. It doubles up to ``REFRESH_S``."""
+"""Initial retry delay after a failed DNS lookup. The delay doubles up to ``REFRESH_S``."""
 GONE_MAX_S: Final = 600.0
-"""How long the addresses of a name that no longer exists are tried. Another pod may get them."""
+"""How long to keep using cached addresses after their host name ceases to exist.
+
+The time is limited because the addresses may be reassigned to another pod.
+"""
 PATIENCE_S: Final = 0.1
-"""After this time, a lookup counts as slow."""
+"""How long to wait for a DNS lookup before falling back to cached addresses."""
 OTHERS_MAX: Final = 64
-"""Names whose addresses are remembered, besides those given to ``keep``."""
+"""Maximum number of cached names, in addition to those passed to ``keep``."""
 
 Addresses = list[tuple[Any, Any, int, str, Any]]
-"""Addresses in the form of ``socket.getaddrinfo``."""
+"""A list of addresses in the format returned by ``socket.getaddrinfo``."""
 Place = tuple[str, int]
 """Host and port."""
 Answer = Addresses | Exception
@@ -49,11 +52,11 @@ Answer = Addresses | Exception
 
 @dataclass(frozen=True)
 class Known:
-    """What the lookups of one name have shown.
+    """The cached lookup results for one host name.
 
     Attributes:
-        failures: Failed lookups since the last good one.
-        gone_s: When a name server first said that the name does not exist.
+        failures: The number of consecutive failed lookups.
+        gone_s: When a name server first reported that the name does not exist.
     """
 
     found: Addresses = field(default_factory=list)
@@ -62,7 +65,7 @@ class Known:
 
 
 def after(known: Known, answer: Answer, now_s: float) -> Known:
-    """Return what is known after one more lookup (rule 3)."""
+    """Return the cache entry updated with the result of a lookup (rule 3)."""
     if isinstance(answer, list):
         return Known(answer)
     if getattr(answer, "errno", None) != socket.EAI_NONAME:
@@ -72,7 +75,7 @@ def after(known: Known, answer: Answer, now_s: float) -> Known:
 
 
 def refresh_in_s(failures: int, chance: float) -> float:
-    """Return the pause before the next lookup. A chance of 0 shortens it by a quarter, and 1 leaves it whole."""
+    """Return the delay before the next lookup. ``chance``, from 0 to 1, scales it to between 75 % and 100 %."""
     pause_s = doubled(failures - 1, first=RETRY_FIRST_S, longest=REFRESH_S) if failures else REFRESH_S
     return jittered(pause_s, chance=chance, least_share=0.75)
 
@@ -81,7 +84,7 @@ def refresh_in_s(failures: int, chance: float) -> float:
 class _Name:
     known: Known = field(default_factory=Known)
     lookup: "asyncio.Future[Answer] | None" = None
-    """The one under way. It is never cancelled (rule 4)."""
+    """The lookup in progress. It is never cancelled (rule 4)."""
     asked_s: float = 0.0
     refresh: asyncio.TimerHandle | None = None
 
@@ -92,17 +95,20 @@ class _Name:
 
 
 class Names:
-    """The host names of one session or node."""
+    """The DNS cache of one session or node."""
 
     _recent: ClassVar[dict[Place, tuple[Addresses, float]]] = {}
-    """The latest answers in this process, with their times. Replaced as a whole, because threads share it."""
+    """Recent DNS results and their timestamps, shared by the whole process.
+
+    For thread safety, the dictionary is replaced rather than modified.
+    """
 
     def __init__(self) -> None:
         self._names: dict[Place, _Name] = {}
         self._kept: set[Place] = set()
 
     def keep(self, endpoints: Iterable[Place]) -> None:
-        """Replace the set of endpoints that are resolved ahead and refreshed (rule 1). Call it on the event loop."""
+        """Set the endpoints to resolve in advance and keep refreshed (rule 1). Must be called on the event loop."""
         before = self._kept
         self._kept = {(host, port) for host, port in endpoints if _is_name(host)}
         for place in before - self._kept:
@@ -111,22 +117,22 @@ class Names:
             self._look_up(place)
 
     def close(self) -> None:
-        """Stop refreshing. The known addresses stay, and ``keep`` starts again."""
+        """Stop refreshing DNS entries. Cached addresses are preserved, and calling ``keep`` resumes refreshing."""
         self.keep(())
 
     async def connect(self, host: str, port: int, limit_s: float, *, ip: str = "") -> socket.socket:
-        """Return a socket that is connected to one of the addresses of a host (rule 2). Safe to cancel.
+        """Connect to one of the host's addresses and return the socket (rule 2). This method is safe to cancel.
 
-        Without a known address, it waits ``LOOKUP_MAX_S`` for the lookup. If the known ones fail, it waits only until
-        the lookup is ``limit_s`` old, so that the caller can try them again.
+        If no address is cached, wait up to ``LOOKUP_MAX_S`` for the DNS lookup. If the cached addresses fail, wait only
+        until the lookup has been running for ``limit_s``, so that the caller can retry those addresses.
 
         Args:
-            limit_s: The timeout of the TCP connection to each address.
-            ip: An IP address to try before the known ones.
+            limit_s: The TCP connection timeout for each address.
+            ip: An IP address to try before the cached addresses.
 
         Raises:
-            OSError: No address accepts the connection, or the name is not known. ``TimeoutError`` is one of these.
-            UnicodeError: It is not a valid name.
+            OSError: The host cannot be resolved, or no address accepts the connection. This includes ``TimeoutError``.
+            UnicodeError: ``host`` is not a valid host name.
         """
         first = _numeric(ip, port) if ip else []
         if numeric := _numeric(host, port):
@@ -139,7 +145,7 @@ class Names:
         return await _race(known, lookup, limit_s=limit_s, until_s=until_s)
 
     async def addresses(self, host: str, port: int) -> Addresses:
-        """Return the addresses of a host: fresh ones, or the known ones if the lookup fails or is slow.
+        """Resolve a host, falling back to its cached addresses if the lookup fails or is slow.
 
         Raises:
             OSError, UnicodeError: The lookup has failed, and no address is known.
@@ -161,7 +167,7 @@ class Names:
         return [] if lookup.done() else found
 
     def _look_up(self, place: Place) -> "asyncio.Future[Answer]":
-        """Return the lookup that is under way, or begin one."""
+        """Return the future for the endpoint's DNS lookup, starting a lookup if none is in progress."""
         loop = asyncio.get_running_loop()
         name = self._names[place] = self._names.pop(place, _Name())
         for oldest in [one for one in self._names if one not in self._kept][:-OTHERS_MAX]:
@@ -187,7 +193,7 @@ class Names:
 
 
 async def resolve_any(endpoints: Iterable[Place]) -> None:
-    """Wait until one endpoint has addresses, or all lookups have failed. Connections can then borrow them (rule 5)."""
+    """Wait until any endpoint is resolved or all lookups fail. Later connections can reuse the result (rule 5)."""
     names = Names()
     lookups = [asyncio.create_task(names.addresses(host, port)) for host, port in endpoints]
     try:
@@ -202,7 +208,7 @@ async def resolve_any(endpoints: Iterable[Place]) -> None:
 
 
 async def _race(known: Addresses, lookup: "asyncio.Future[Answer]", *, limit_s: float, until_s: float) -> socket.socket:
-    """Connect to the known addresses, and to the others that the lookup finds. Wait for it until ``until_s``."""
+    """Connect to the cached addresses and any new ones from the lookup. Wait for the lookup until ``until_s``."""
     loop = asyncio.get_running_loop()
     attempts = {loop.create_task(_connect(known, limit_s))} if known else set()
     lookups = {lookup}
@@ -231,7 +237,7 @@ async def _race(known: Addresses, lookup: "asyncio.Future[Answer]", *, limit_s: 
 
 
 async def _connect(found: Addresses, limit_s: float) -> socket.socket:
-    """Connect to the first address that answers. The attempts overlap, because an old address answers nothing."""
+    """Connect to the first address that answers. Attempts overlap, because a stale address may never respond."""
     async with asyncio.timeout(limit_s):
         return await start_connection(found, happy_eyeballs_delay=limit_s / (len(found) + 1), interleave=1)
 
@@ -246,7 +252,7 @@ def _timeout_error() -> OSError:
 
 
 def _start_resolver(place: Place, on_answer: Callable[[Answer], None]) -> None:
-    """Ask the system's resolver in a thread, and report its answer on the running loop."""
+    """Run ``getaddrinfo`` in a thread, and pass the result to ``on_answer`` on the running event loop."""
     host, port = place
 
     def look_up() -> Addresses:
@@ -256,7 +262,7 @@ def _start_resolver(place: Place, on_answer: Callable[[Answer], None]) -> None:
 
 
 def _numeric(host: str, port: int) -> Addresses:
-    """Return an IP address in the form of a lookup, or nothing for a name. No name server is asked."""
+    """Return an IP address in ``getaddrinfo`` format, or an empty list for a host name. Sends no DNS query."""
     try:
         return socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
     except socket.gaierror:

@@ -1,15 +1,15 @@
-"""The contents of TLS files, as they were read at one time."""
+"""A snapshot of the contents of the TLS files."""
 
 from dataclasses import dataclass, field
 from pathlib import Path
 
 Files = tuple[Path | None, Path | None, Path | None]
-"""Certificate, key and CA; None for files that a context does not need."""
+"""The paths to the certificate, key and CA files. A path is None if the TLS context does not need that file."""
 
 
 @dataclass(frozen=True)
 class Pems:
-    """The contents of certificate, key and CA files; empty for those that are not given."""
+    """The contents of the certificate, key and CA files. A field is empty if its file is not configured."""
 
     files: Files
     cert: bytes = b""

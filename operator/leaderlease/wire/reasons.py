@@ -9,16 +9,26 @@ REFUSED: Final = "connection refused"
 CLOSED: Final = "the other side closed the connection"
 UNANSWERED: Final = "no name server answers"
 NOT_DECLARED: Final = "is not declared"
-"""In the refusal of a candidate, in every release. Clients wait at this one after a recovery."""
+"""Text that every release includes in the error message for an undeclared lease.
+
+After a cluster recovery, clients that receive this error wait instead of failing.
+"""
 NO_MAJORITY: Final = "it cannot reach a majority of the nodes"
 DISK_STALLED: Final = "its disk does not answer"
-"""Why a node sends a client away, in every release. A holder stays if that node then renews its leases."""
+"""The reason that a node gives when it redirects clients because its disk has stalled.
+
+Like ``NO_MAJORITY``, the text is identical in every release. A holder stays connected if the node subsequently renews
+its leases.
+"""
 DISKS_LOST: Final = "disks lost"
-"""First words of a blank node's refusal if its cluster has run before. The operator searches for them."""
+"""Prefix of the error reported by a node that has no data although its cluster has run before.
+
+The operator matches on this text.
+"""
 
 
 def reason_of(error: BaseException) -> str:
-    """Return what went wrong, without the address, which the caller knows."""
+    """Return a short description of a connection error. The address is omitted because the caller already has it."""
     if isinstance(error, ConnectionRefusedError):
         return REFUSED
     if isinstance(error, ConnectionResetError):
@@ -27,7 +37,7 @@ def reason_of(error: BaseException) -> str:
         return f"unknown host: {UNANSWERED}" if UNANSWERED in error.args else "unknown host"
     if isinstance(error, TimeoutError) and not error.errno:
         return "no answer in time"
-    # ``ssl`` is not imported for this: a client without TLS does not pay for it.
+    # Use getattr instead of importing ``ssl``, so that a client without TLS avoids the cost of the import.
     untrusted = getattr(error, "verify_message", "")
     if untrusted:
         return f"TLS: its certificate is not trusted ({untrusted})"

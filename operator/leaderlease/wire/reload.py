@@ -1,11 +1,12 @@
-"""Renewed certificates: checks the files regularly, and uses renewed ones for new connections.
+"""Polls the TLS files, and uses renewed certificates for new connections.
 
-Rule 1: connections that exist are not touched, so nobody loses a lease when certificates are renewed.
-Rule 2: a renewed CA is trusted in addition to the previous ones, because nodes switch one at a time. That holds even if
-        the certificate beside it is refused.
-Rule 3: files that cannot be used (``tls_trial``) leave the old ones in use; it is logged once for each state of the
-        files. They are tried again at each check, because a certificate can become valid.
-Rule 4: no event loop reads the files. A read that hangs counts as files that cannot be used.
+Rule 1: existing connections are unaffected, so a certificate renewal never causes a lease to be lost.
+Rule 2: a new CA is trusted in addition to the previous CAs, because nodes switch one at a time. This applies even if
+        the accompanying certificate is rejected.
+Rule 3: if the new files are unusable (see ``tls_trial``), the old certificates remain in use, and the error is logged
+        once per version of the files. The files are retried on every poll, because a certificate can become valid
+        later.
+Rule 4: the files are never read on an event loop. If a read hangs, the files are treated as unusable.
 """
 
 import dataclasses
@@ -25,26 +26,26 @@ if TYPE_CHECKING:
     from leaderlease.wire.tls_context import RenewableContext
 
 PERIOD_S: Final = 5.0
-"""How often the files are checked. The kubelet takes longer than this to update them."""
+"""Polling interval for the TLS files. The kubelet takes longer than this to update them."""
 BUNDLES_MAX: Final = 32
-"""Different contents of the CA file that stay trusted."""
+"""Maximum number of versions of the CA file that remain trusted."""
 
 logger = logging.getLogger("leaderlease.tls")
 
 
 class Reloader:
-    """Reloads the files of TLS contexts when they change.
+    """Updates TLS contexts when their certificate, key or CA files change.
 
     Args:
-        files: Certificate, key and CA.
-        contexts: All contexts that use them.
-        explain: Rewrites an error message if flags other than ``--tls-*`` name the files.
-        names: DNS names by which this server is dialled, besides those that its clients have sent.
+        files: The paths to the certificate, key and CA files.
+        contexts: All TLS contexts that use these files.
+        explain: Rewrites error messages when the files were configured by flags other than ``--tls-*``.
+        names: DNS names that clients use for this server, in addition to the names received through SNI.
 
     Attributes:
-        errand: Calls ``poll`` in a thread.
-        reloads: How often renewed files were loaded.
-        is_refused: The present files are invalid, so the older ones stay in use.
+        errand: Runs ``poll`` in a thread.
+        reloads: The number of successful reloads.
+        is_refused: Whether the files on disk are invalid, so that the previous certificates remain in use.
     """
 
     def __init__(
@@ -68,7 +69,7 @@ class Reloader:
         self.is_refused = False
 
     async def run(self) -> None:
-        """Check the files regularly and at each SIGHUP, until cancelled."""
+        """Check the TLS files for changes periodically and on each SIGHUP, until cancelled."""
         await hangup.repeat(self.check, PERIOD_S)
 
     async def check(self) -> bool:
@@ -81,7 +82,10 @@ class Reloader:
             return False
 
     def poll(self) -> bool:
-        """Check the files once, and return whether renewed ones were loaded (rule 3). This can hang."""
+        """Reload the TLS files if they have changed, and return whether new certificates were loaded (rule 3).
+
+        This method can block indefinitely on file I/O.
+        """
         stamp = tls.stamp(self._files)
         if stamp == self._seen and not self.is_refused:
             return False
@@ -102,17 +106,17 @@ class Reloader:
         return is_new
 
     def _add_new_cas(self) -> None:
-        """Add the CAs in the file to the certificate in use (rule 2)."""
+        """Trust the CAs that are now in the CA file, while keeping the current certificate (rule 2)."""
         ca = self._files[2]
         if ca is not None and (bundle := tls.read_ca_bundle(ca, waits=False)) not in self._bundles:
             with self._loading:
                 self._renew_contexts(self._in_use, bundle)
 
     def _apply_pems(self, pems: Pems) -> bool:
-        """Use these contents, and return whether they are new.
+        """Switch to the certificates in ``pems``, and return whether they differ from those previously in use.
 
         Raises:
-            ConfigError: They are worse than those in use.
+            ConfigError: The new certificates fail a check that the current certificates pass.
         """
         from leaderlease.wire.tls_trial import plan_trials, why_worse
 
@@ -144,7 +148,7 @@ class Reloader:
         self.is_refused = True
 
     def pem(self, kind: str) -> bytes:
-        """Return the ``leaf`` or ``authority`` file as it was when it was loaded; empty if there is none."""
+        """Return the loaded PEM data for the certificate (``leaf``) or CA (``authority``), or empty bytes if unset."""
         return self._in_use.cert if kind == "leaf" else self._in_use.ca.encode()
 
     def ends_s(self) -> dict[str, float]:
@@ -168,15 +172,15 @@ class Reloader:
 
 
 class ClientTls(Reloader):
-    """The TLS context for connections to nodes. It is reloaded when its files change.
+    """Provides the TLS context for connections to nodes, and reloads it when its files change.
 
     Args:
-        cert: PEM; None presents no certificate.
-        key: PEM; given exactly when ``cert`` is.
-        ca: PEM; verifies the nodes.
+        cert: The client certificate file, in PEM format. If None, no certificate is presented.
+        key: The private key file, in PEM format. Must be given together with ``cert``.
+        ca: The CA certificate file used to verify the nodes, in PEM format.
 
     Raises:
-        ConfigError: The files cannot be used.
+        ConfigError: A file is missing or invalid.
     """
 
     def __init__(self, cert: Path | None, key: Path | None, ca: Path) -> None:

@@ -1,4 +1,4 @@
-"""The declaration of a lease: its fields, their bounds, and the check that nodes apply.
+"""Defines the fields of a lease declaration, their limits, and the validation that nodes apply.
 
 The SDK, the command line, the operator and the nodes all use these definitions. A test compares the CRD with them.
 """
@@ -16,7 +16,10 @@ from leaderlease.paxos.lease import LOCK_DELAY_MAX_MS, Value, check_value
 
 IDENTITIES_MAX: Final = 256
 MODES: Final = ("Active", "Paused", "ObserveOnly")
-"""``Active`` admits new holders. The other two do not, and with ``ObserveOnly`` the operator leaves routing alone."""
+"""The modes that a lease can be declared with. Only ``Active`` allows new holders.
+
+In ``ObserveOnly`` mode, the operator also leaves traffic routing unchanged.
+"""
 PREFERENCES: Final = ("None", "Priority", "Ordinal", "NewestReplicaSet")
 """The policies that rank the candidates of a lease."""
 
@@ -59,24 +62,29 @@ NO_FAILBACK: Final = TimeField(
 )
 
 EXTRA_FIELDS: Final[tuple[Field, ...]] = (RENEW_DEADLINE, RETRY_PERIOD, PREFERENCE, NO_FAILBACK)
-"""Add a new field here. Nodes then check it, and ``leaderlease declare`` has a flag for it and prints it if set."""
+"""The declaration fields that are handled generically. Add new fields here.
+
+Nodes validate each listed field, and ``leaderlease declare`` provides a flag for it and prints its value if set.
+"""
 
 
 class Spec(msgspec.Struct, frozen=True, array_like=True):
-    """The declaration of a lease: its second register.
+    """A lease declaration. It is stored in a separate register from the lease itself.
 
     Attributes:
-        duration_ms: None for a permanent lock.
-        lock_delay_ms: Time to wait after the lease expires before the next grant.
-        identities: Names of permitted holders; empty admits everybody.
-        mode: Active, Paused (no new holder) or ObserveOnly.
-        service_accounts: Service accounts of permitted pods, in the lease's own namespace; empty admits all.
-        pods: uids of permitted pods; None admits all.
-        source: ``kubernetes`` for the operator, empty for people. Each withdraws only its own declarations.
-        renew_deadline_ms: A holder stops if no renewal was confirmed for this time; 0 lets the client decide.
-        retry_period_ms: Time between two renewals; 0 lets the client decide. Both take effect with the next grant.
+        duration_ms: The lease duration, or None for a permanent lock.
+        lock_delay_ms: How long to wait after the lease expires before granting it again.
+        identities: The identities that may hold the lease. If empty, any identity is allowed.
+        mode: ``Active``, ``Paused`` (no new holders) or ``ObserveOnly``.
+        service_accounts: The allowed service accounts in the lease's namespace. If empty, all are allowed.
+        pods: The UIDs of the allowed pods. If None, all pods are allowed.
+        source: ``kubernetes`` if the operator declared the lease, or empty if a user did. Each source removes only its
+            own declarations.
+        renew_deadline_ms: The holder stops if no renewal is confirmed for this long. If 0, the client chooses.
+        retry_period_ms: The interval between renewals. If 0, the client chooses. Changes to this field and to
+            ``renew_deadline_ms`` take effect with the next grant.
         preference: One of ``PREFERENCES``.
-        no_failback_ms: Time that a holder keeps the lease before a preferred candidate can replace it.
+        no_failback_ms: How long a holder keeps the lease before a preferred candidate can replace it.
     """
 
     duration_ms: int | None
@@ -93,10 +101,10 @@ class Spec(msgspec.Struct, frozen=True, array_like=True):
 
 
 def check_spec(spec: Spec) -> None:
-    """Refuse an invalid specification.
+    """Validate a lease declaration.
 
     Raises:
-        ConfigError: Names the field, the value and what is allowed.
+        ConfigError: A field is invalid. The message gives the field, its value and the allowed values.
     """
     # Nodes accept any lock delay that an acceptor can store. Only clients apply the lower bound.
     check_value(Value(term=1, duration_ms=spec.duration_ms, lock_delay_ms=spec.lock_delay_ms))

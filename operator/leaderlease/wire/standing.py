@@ -1,4 +1,4 @@
-"""What a node says about its disk and its start, in a hello (protocol, F1 to F7). Since level 3."""
+"""The disk and startup state that a node reports in its ``Hello`` (protocol, F1 to F7). Added in protocol level 3."""
 
 from typing import Final
 
@@ -11,11 +11,11 @@ LEARNING: Final = "learning"
 WAITING: Final = "waiting"
 STOPPED: Final = "stopped"
 NO_ERA: Final = -1
-"""The mark of a data directory that has never held or heard of a founded era."""
+"""Sentinel for ``Standing.mark``, the highest known era, when the node has no record of any bootstrapped cluster."""
 
 
 class Start(msgspec.Struct, frozen=True, array_like=True):
-    """The latest start of a member that another member has met."""
+    """A member's most recent startup, as recorded by another member."""
 
     member: str
     incarnation: int
@@ -23,28 +23,32 @@ class Start(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Standing(msgspec.Struct, frozen=True, array_like=True):
-    """One node's account of itself.
+    """The disk and startup state that a node reports about itself.
+
+    An era is one generation of the cluster. Each recovery bootstraps a new era.
 
     Attributes:
-        address: Its peer address, as in its own ``--peers``.
-        member: The identity of its disk; empty if the disk is damaged.
-        state: ``voting``, ``learning``, ``waiting``, or ``stopped`` by a proof against its disk (F5).
-        origin: The UUID that all eras of its cluster share; empty if it does not know it.
-        configuration: The members on its disk; None if it has never been a member.
-        has_data: Its disk is not blank: it has been a member, holds a learner's copy, or is damaged.
-        mark: The highest founded era that its directory has held or heard of (F4).
-        listed: The highest era in its ``--known-clusters``.
-        era: Its ``--era``.
-        founders: The names in its ``--peers``; empty if an earlier release does not say.
-        is_ready: It is ready to found ``era`` (F3).
-        needs_permit: It founds only with the permit of an operator (F7).
-        could_found_again: If its disk were wiped, its settings could found the cluster again (F4).
-        locks_flag_era: The first era in which a node ran with ``--locks-ended``, as far as it knows (F8).
-        starts: The latest start of each other member that it has met (F5).
-        veto: ``NAME at ADDRESS`` of a voter that is not a founder, if it refuses to found for that reason (F3).
-        is_inferred: It runs an earlier release, and this is what its hello implies.
-        reason: Why it does not serve, and the next step; empty if nothing is wrong. For clients only.
-        warnings: About the settings of all members that it has met. For clients only.
+        address: The node's peer address, as listed in its own ``--peers``.
+        member: The member UUID on the node's disk. Empty if the disk is corrupt.
+        state: ``voting``, ``learning``, ``waiting``, or ``stopped`` if the node may not vote with this disk (F5).
+        origin: The UUID shared by all eras of the cluster. Empty if unknown.
+        configuration: The membership stored on disk. None if the node has never been a member.
+        has_data: Whether the disk contains a member's data, data copied as a learner, or corrupt data.
+        mark: The highest era that the node knows to have been bootstrapped (F4).
+        listed: The highest era in the node's ``--known-clusters``.
+        era: The value of the node's ``--era``.
+        founders: The founding members named in the node's ``--peers``. Empty if an older release does not report them.
+        is_ready: Whether the node is ready to bootstrap ``era`` (F3).
+        needs_permit: Whether the node needs the operator's permission to bootstrap an era (F7).
+        could_found_again: Whether the node's settings would allow it to bootstrap the cluster again after a disk wipe
+            (F4).
+        locks_flag_era: The first era in which any node is known to have run with ``--locks-ended`` (F8).
+        starts: The most recent startup that the node has recorded for each other member (F5).
+        veto: A voting node, as ``NAME at ADDRESS``, that blocks the bootstrap because it is not a founding member (F3).
+        is_inferred: Whether this state was inferred from the ``Hello`` of a node that runs an older release.
+        reason: Why the node is not serving, and how to fix the problem. Empty if nothing is wrong. Sent only to
+            clients.
+        warnings: Warnings about the settings of members that the node has been in contact with. Sent only to clients.
     """
 
     name: str
@@ -70,20 +74,25 @@ class Standing(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Permit(msgspec.Struct, frozen=True, array_like=True):
-    """An operator's permission to found one era on these disks, sorted by identity (F7)."""
+    """The operator's permission to bootstrap the cluster generation ``era`` with the given members (F7).
+
+    ``members`` lists the UUIDs of the members' disks in sorted order.
+    """
 
     era: int
     members: tuple[str, ...]
 
 
 class Inquiry(msgspec.Struct, frozen=True, array_like=True):
-    """What the sender of a hello wants. A client that sends one gets the node's standing in the answer.
+    """Optional requests attached to a ``Hello``. A client that sends them receives the node's ``Standing`` in reply.
 
     Attributes:
-        expects: The member that a peer means to reach at this address.
-        permit: From an administrator, for a node that waits.
-        carried_from: A founder asks for the registers that survive the last era, from this byte on (F9).
-        hosts: From an administrator: the present IP address of each node, by name. DNS may be out of date (F11).
+        expects: The member that the connecting peer expects to find at this address.
+        permit: An administrator's permission for a waiting node to bootstrap the cluster.
+        carried_from: The byte offset from which a founding member requests the registers preserved across a recovery
+            (F9).
+        hosts: Each node's name and current IP address, supplied by an administrator because DNS may be out of date
+            (F11).
     """
 
     expects: str = ""
@@ -93,7 +102,10 @@ class Inquiry(msgspec.Struct, frozen=True, array_like=True):
 
 
 class CarriedPart(msgspec.Struct, frozen=True, array_like=True):
-    """A part of the encoded registers that survive an era, with the size and the checksum of the whole."""
+    """A chunk of the encoded registers that are preserved across a cluster recovery.
+
+    ``size`` and ``checksum`` describe the complete data, not this chunk.
+    """
 
     size: int
     checksum: int

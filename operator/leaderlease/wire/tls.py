@@ -1,14 +1,14 @@
 """TLS 1.3 between members, and between clients and nodes.
 
-Policy 1: every certificate that the CA has signed is trusted. A node with a CA verifies each certificate presented to
-it. With ``require_client``, it refuses connections without one.
-Policy 2: the connecting side also compares the DNS name that it dialled with the SAN (``tls_dial``). IP addresses are
-not compared, because pods change theirs. A process that dials an address thus trusts every *server* certificate of the
-CA, so client certificates carry only the extended key usage clientAuth.
-Policy 3: keys are files without a password. ``reload`` renews them, and affects only new connections.
-Policy 4: each file is read once, and loaded from memory. So what was checked is what is used.
+Policy 1: every certificate signed by the CA is trusted. A node that has a CA verifies every certificate presented to
+it. With ``require_client``, the node rejects connections that present no certificate.
+Policy 2: the connecting side also checks the server's DNS name against the SAN (see ``tls_dial``). IP addresses are not
+checked, because pod addresses change. A process that connects by IP address therefore trusts every *server* certificate
+from the CA, so client certificates have only the clientAuth extended key usage.
+Policy 3: private keys are unencrypted files. The ``reload`` module loads renewed files, for new connections only.
+Policy 4: each file is read once and then loaded from memory, so the content cannot change between validation and use.
 
-``ssl`` is imported when it is used: a client without TLS does not pay for it.
+``ssl`` is imported lazily, so that clients without TLS avoid the import cost.
 """
 
 import contextlib
@@ -32,7 +32,7 @@ KEY_FLAG: Final = "--tls-key"
 CA_FLAG: Final = "--tls-ca"
 Stamp = tuple[tuple[int, int, int], ...]
 PEM_BYTES_MAX: Final = 1 << 20
-"""One file of certificates or one key, in bytes."""
+"""Maximum size of a certificate file or key file, in bytes."""
 _BEGIN: Final = re.compile(rb"^-----BEGIN ", re.MULTILINE)
 _KEY_MARKS: Final = ("PRIVATE KEY", "EC PRIVATE KEY", "RSA PRIVATE KEY", "ENCRYPTED PRIVATE KEY")
 _CLOSE_ON_EXEC: Final = 1
@@ -40,16 +40,18 @@ _DESCRIPTORS: Final = Path("/proc/self/fd")
 
 
 def server_context(cert: Path, key: Path, ca: Path | None, *, require_client: bool) -> "RenewableContext":
-    """Return the context of a listening port.
+    """Create a TLS context for accepting connections.
 
     Args:
-        cert: PEM; the certificate of this node, then its intermediates.
-        key: PEM, without a password.
-        ca: PEM; verifies certificates of clients and peers. None does not request any.
-        require_client: Refuse connections without a certificate. A certificate that a client sends is always verified.
+        cert: A PEM file containing this node's certificate, followed by any intermediates.
+        key: A PEM file containing the unencrypted private key.
+        ca: A PEM file containing the CAs used to verify clients and peers. If None, client certificates are not
+            requested.
+        require_client: Whether to reject clients that present no certificate. A presented certificate is always
+            verified.
 
     Raises:
-        ConfigError: A file is missing or invalid, or the key belongs to another certificate.
+        ConfigError: A file is missing or invalid, or the key does not match the certificate.
     """
     import ssl
 
@@ -66,17 +68,19 @@ def server_context(cert: Path, key: Path, ca: Path | None, *, require_client: bo
 
 
 def client_context(cert: Path | None, key: Path | None, ca: Path) -> "RenewableContext":
-    """Return the context of a connection that this process opens.
+    """Create a TLS context for outgoing connections.
 
-    Connect with ``tls_dial.dial_options``: the context compares names (policy 2).
+    The context verifies host names, so use it through ``tls_dial.dial_options`` (policy 2).
 
     Args:
-        cert: PEM; None presents no certificate, which only a server without ``require_client`` accepts.
-        key: PEM, without a password; given exactly when ``cert`` is.
-        ca: PEM; verifies the server. The system's trust store is never used.
+        cert: A PEM file containing the client certificate. If None, no certificate is presented, and servers that set
+            ``require_client`` reject the connection.
+        key: A PEM file containing the unencrypted private key. Must be given together with ``cert``.
+        ca: A PEM file containing the CAs used to verify the server. The system trust store is never used.
 
     Raises:
-        ConfigError: As ``server_context``, or only one of ``cert`` and ``key`` is given.
+        ConfigError: A file is missing or invalid, the key does not match the certificate, or only one of ``cert`` and
+            ``key`` is given.
     """
     import ssl
 
@@ -92,10 +96,10 @@ def client_context(cert: Path | None, key: Path | None, ca: Path) -> "RenewableC
 
 
 def renew(contexts: "Iterable[RenewableContext]", pems: Pems) -> None:
-    """Use these contents for every connection from now on. Connections that exist are not touched.
+    """Switch the TLS contexts to the certificates in ``pems``. Existing connections are unaffected.
 
     Raises:
-        ConfigError: As ``server_context``. No context has changed.
+        ConfigError: The certificates or key are invalid or do not match. In this case, no context is changed.
     """
     import ssl
 
@@ -110,7 +114,7 @@ def renew(contexts: "Iterable[RenewableContext]", pems: Pems) -> None:
 
 
 def read(files: Files, *, waits: bool = True) -> Pems:
-    """Return the contents of the files. Half a pair is not read.
+    """Read the TLS files. The certificate and the key are read only if both are given.
 
     Args:
         waits: Wait for the writer of a FIFO.
@@ -136,7 +140,7 @@ def read(files: Files, *, waits: bool = True) -> Pems:
 
 
 def read_ca_bundle(ca: Path, *, waits: bool = True) -> str:
-    """Return a CA file as plain PEM that every client accepts, even if it is indented, as when copied from YAML.
+    """Read a CA certificate file and normalize it to plain PEM, removing any indentation copied from YAML.
 
     Raises:
         ConfigError: The file cannot be read, or contains no certificate.
@@ -157,7 +161,7 @@ def check_ca_bundle(ca: Path | None, bundle: str) -> None:
 
 
 def stamp(files: Iterable[Path | None]) -> Stamp:
-    """Return a value that changes whenever one of these files does, or appears or disappears.
+    """Return a fingerprint that changes whenever one of the files is modified, created or removed.
 
     It combines inode, size and modification time, because the kubelet updates a volume by swapping a symbolic link.
     """
@@ -172,10 +176,10 @@ def stamp(files: Iterable[Path | None]) -> Stamp:
 
 
 def load_pair(context: "ssl.SSLContext", pems: Pems) -> None:
-    """Give a context its certificate and key.
+    """Load the certificate and private key from ``pems`` into a TLS context.
 
     Raises:
-        ConfigError: One of them is damaged, or they do not belong together.
+        ConfigError: The certificate or key is corrupt, or the key does not match the certificate.
     """
     import ssl
 
@@ -212,7 +216,10 @@ def _load(context: "ssl.SSLContext", pems: Pems) -> None:
 
 
 def _read(flag: str, path: Path, marks: tuple[str, ...], what: str, *, waits: bool) -> tuple[bytes, str]:
-    """Return the content and the text of a PEM file. OpenSSL's own errors name neither the file nor the problem."""
+    """Read a PEM file, check that it contains the expected block type, and return its bytes and decoded text.
+
+    The check is done here because OpenSSL's errors identify neither the file nor the problem.
+    """
     content = read_bytes(path, flag, PEM_BYTES_MAX, waits=waits)
     text = decode(content, what=f"{flag} {path}", most=PEM_BYTES_MAX, errors="replace")
     if not any(f"-----BEGIN {mark}-----" in text for mark in marks):
@@ -222,7 +229,10 @@ def _read(flag: str, path: Path, marks: tuple[str, ...], what: str, *, waits: bo
 
 @contextlib.contextmanager
 def _as_file(content: bytes) -> Iterator[Path]:
-    """Yield a path with this content, because ``ssl`` loads keys only from files. On Linux, it is on no disk."""
+    """Yield the path to a temporary file containing ``content``, because ``ssl`` loads keys only from files.
+
+    On Linux, the file exists only in memory.
+    """
     if _DESCRIPTORS.is_dir() and (descriptor := _file_in_memory()) >= 0:
         with os.fdopen(descriptor, "wb") as file:
             file.write(content)
@@ -238,7 +248,7 @@ def _as_file(content: bytes) -> Iterator[Path]:
 
 
 def _file_in_memory() -> int:
-    """Return the descriptor of a new file, or -1."""
+    """Create an in-memory file and return its descriptor; -1 if that is not possible."""
     with contextlib.suppress(AttributeError, OSError):
         return os.memfd_create("pem")
     with contextlib.suppress(AttributeError, ImportError, OSError):
@@ -260,5 +270,5 @@ def _is_certificate(content: bytes) -> bool:
 
 
 def _reason(error: OSError) -> str:
-    """Return the reason of an error, from OpenSSL or the system."""
+    """Return OpenSSL's or the operating system's description of an error."""
     return getattr(error, "reason", None) or error.strerror or str(error)

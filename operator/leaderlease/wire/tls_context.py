@@ -1,7 +1,8 @@
-"""A TLS context whose certificates can be replaced in one step, from any thread.
+"""A TLS context whose certificates can be replaced atomically from any thread.
 
-A context cannot forget a certificate: after one with another type of key was loaded into it, it may still present the
-first. So renewed files get a new context, which starts all further connections.
+A certificate cannot be removed from an ``SSLContext``. If the new certificate has a different key type, the context may
+keep presenting the old certificate. Each renewal therefore creates a new context, which handles all subsequent
+connections.
 """
 
 import ssl
@@ -10,16 +11,16 @@ from typing import Any, Final
 from leaderlease.wire.pems import Pems
 
 NAMES_MAX: Final = 64
-"""Server names that a context remembers."""
+"""Maximum number of SNI server names that a context records."""
 
 
 class RenewableContext(ssl.SSLContext):
-    """The context that listeners and clients keep.
+    """A long-lived TLS context that delegates new connections to its most recently renewed context.
 
     Attributes:
-        pems: What it was created with.
+        pems: The file contents that it was created with.
         renewed: The context of the latest renewal, if any.
-        asked: The names under which clients have dialled this server, the latest last.
+        asked: The server names that clients have requested, oldest first.
     """
 
     def __init__(self, protocol: int, pems: Pems) -> None:
@@ -29,10 +30,10 @@ class RenewableContext(ssl.SSLContext):
         self.asked: tuple[str, ...] = ()
 
     def note_name(self, connection: object, name: str | None, context: object) -> None:
-        """Remember the name in a client's hello. This is the ``sni_callback``."""
+        """Record the server name that a client requested. Used as the context's ``sni_callback``."""
         if name and name not in self.asked:
             self.asked = (*self.asked, name)[-NAMES_MAX:]
 
     def wrap_bio(self, *arguments: Any, **options: Any) -> ssl.SSLObject:
-        """Start a connection. Event loops call this."""
+        """Create a TLS connection using the most recently loaded certificates. Called by the event loop."""
         return ssl.SSLContext.wrap_bio(self.renewed or self, *arguments, **options)

@@ -1,6 +1,6 @@
-"""The TLS arguments of an outgoing connection: a DNS name is compared with the certificate, an IP address is not.
+"""Builds the TLS arguments for outgoing connections. Host name verification applies to DNS names, not IP addresses.
 
-This is policy 2 of ``tls``. Clients, members and nodes at their first start all connect through it.
+This implements policy 2 of the ``tls`` module. Clients, members and bootstrapping nodes all use these arguments.
 """
 
 import functools
@@ -11,7 +11,7 @@ from typing import Any, Final, TypedDict
 from leaderlease.wire.tls_context import RenewableContext
 
 STAND_INS_MAX: Final = 8
-"""Contexts whose stand-in is kept, so that not every connection creates one."""
+"""Size of the cache of ``_WithoutName`` contexts, which avoids creating one per connection."""
 
 
 class DialOptions(TypedDict, total=False):
@@ -22,7 +22,7 @@ class DialOptions(TypedDict, total=False):
 
 
 def dial_options(context: ssl.SSLContext | None, host: str) -> DialOptions:
-    """Return the arguments that secure a connection to ``host``; none without a context."""
+    """Return the TLS arguments for connecting to ``host``, or an empty dictionary if ``context`` is None."""
     if context is None:
         return {}
     if not _is_address(host):
@@ -46,23 +46,23 @@ def _is_address(host: str) -> bool:
 
 
 class _WithoutName(ssl.SSLContext):
-    """Starts connections with the certificates and checks of another context, but compares no name.
+    """A TLS context that uses another context's certificates and settings, but skips host name verification.
 
-    Recent Python releases refuse to do that with a context that has ``check_hostname``. The other context can belong
-    to an application, so it cannot be copied, and turning the check off for a moment would affect other threads.
+    Recent Python releases require a host name when ``check_hostname`` is enabled. The original context may belong to
+    the application and cannot be copied, and temporarily disabling its check would affect other threads.
     """
 
     _original: ssl.SSLContext
 
     @classmethod
     def around(cls, original: ssl.SSLContext) -> ssl.SSLContext:
-        """Return a context that stands in for ``original``. It trusts no CA of its own."""
+        """Return a wrapper context that delegates to ``original`` and has no trusted CAs of its own."""
         context = cls(ssl.PROTOCOL_TLS_CLIENT)
         context._original = original
         return context
 
     def wrap_bio(self, *arguments: Any, **options: Any) -> ssl.SSLObject:
-        """Start a connection. Event loops call this."""
+        """Create a TLS connection without host name verification. Called by the event loop."""
         try:
             return self._original.wrap_bio(*arguments, **options)
         except ValueError:

@@ -1,9 +1,9 @@
-"""Tries renewed certificates before they are used, with handshakes in memory. OpenSSL judges, as it would at a peer.
+"""Tests renewed certificates before use with in-memory handshakes, so that OpenSSL verifies them as a peer would.
 
-Rule 1: a certificate is tried in each role that it has, as a server and as a client: usage, validity times and chain.
-Rule 2: a server's certificate is tried under each name by which the server is dialled.
-Rule 3: only a trial that the certificate in use passes can refuse the renewed one. So unusual setups keep working, and
-        an expired certificate is replaced by any other.
+Rule 1: a certificate's key usage, validity period and chain are tested for each of its roles (server and client).
+Rule 2: a server certificate is tested against every DNS name that clients use for the server.
+Rule 3: a renewed certificate is rejected only if it fails a test that the current certificate passes. This keeps
+        unusual setups working, and allows any certificate to replace an expired certificate.
 """
 
 import contextlib
@@ -15,15 +15,16 @@ from leaderlease.wire import tls
 from leaderlease.wire.pems import Pems
 
 FLIGHTS: Final = 3
-"""Exchanges after which a handshake has ended."""
+"""The number of exchanges needed to complete a handshake."""
 
 
 class Trial(NamedTuple):
-    """One use of a certificate.
+    """One test handshake for a certificate.
 
     Attributes:
-        trusted: PEM; the CAs of the other side. Empty trusts the certificate itself, which leaves usage and times.
-        trusted_before: The same for the certificate in use.
+        trusted: The other side's CAs, as PEM. If empty, the certificate itself is trusted, so only its key usage and
+            validity period are checked.
+        trusted_before: The CAs against which the current certificate is tested.
         name: The name that a client dials; empty if it dials an IP address.
     """
 
@@ -34,11 +35,13 @@ class Trial(NamedTuple):
 
 
 def plan_trials(*, serves: bool, dials: bool, names: Iterable[str], present: str, ever: str) -> Iterator[Trial]:
-    """Return the trials of a renewed certificate, the one with the clearest failure first (rules 1 and 2).
+    """Yield the test handshakes for a renewed certificate (rules 1 and 2).
+
+    The tests that produce the clearest error messages come first.
 
     Args:
-        present: The CAs in the file now, which a process trusts after a restart.
-        ever: All CAs that this process trusts.
+        present: The CAs currently in the CA file, which a process would trust after a restart.
+        ever: All CAs that this process trusts, including those from earlier versions of the file.
     """
     for is_server in [role for role, has_it in ((True, serves), (False, dials)) if has_it]:
         yield Trial(is_server)
@@ -51,7 +54,10 @@ def plan_trials(*, serves: bool, dials: bool, names: Iterable[str], present: str
 
 
 def why_worse(renewed: Pems, in_use: Pems, trials: Iterable[Trial]) -> str:
-    """Return why the renewed certificate is worse than the one in use, or an empty string (rule 3)."""
+    """Return an error message if the renewed certificate fails a test that the current certificate passes (rule 3).
+
+    Otherwise, return an empty string.
+    """
     for trial in trials:
         failure = _failure(renewed, trial, trial.trusted)
         if failure and not _failure(in_use, trial, trial.trusted_before):
@@ -62,7 +68,7 @@ def why_worse(renewed: Pems, in_use: Pems, trials: Iterable[Trial]) -> str:
 
 
 def _failure(pems: Pems, trial: Trial, trusted: str) -> str:
-    """Return why the other side of a handshake refuses this certificate, or an empty string."""
+    """Run a test handshake. Return why the peer rejected the certificate, or an empty string if it was accepted."""
     server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     client.check_hostname = bool(trial.name)

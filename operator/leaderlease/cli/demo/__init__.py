@@ -1,1 +1,1 @@
-"""``leaderlease demo``: an election, two kills and a transfer with real processes."""
+"""``leaderlease demo``: demonstrates an election, two crashes and a lease handover, using real processes."""

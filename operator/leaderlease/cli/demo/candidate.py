@@ -1,8 +1,9 @@
-"""One candidate of ``leaderlease demo``: a process that reports what happens to it, one JSON object a line.
+"""A candidate process for ``leaderlease demo`` that prints its events as JSON lines.
 
     python -m leaderlease.cli.demo.candidate NAME IDENTITY DURATION ENDPOINT...
 
-It campaigns once. It reads the commands ``report`` and ``release`` from standard input, and exits at end of input.
+The process acquires the lease only once. It reads the commands ``report`` and ``release`` from standard input, and
+exits at end of input.
 """
 
 import asyncio
@@ -14,18 +15,18 @@ import msgspec
 import leaderlease
 
 CONNECT_WAIT_S = 10.0
-"""How long it keeps trying when no node answers at first."""
+"""How long the candidate retries its first connection."""
 
 
 class Event(msgspec.Struct, omit_defaults=True):
-    """A report of a candidate.
+    """An event reported by a candidate process.
 
     Attributes:
         kind: ``asking``, ``elected``, ``report``, ``lost``, ``released``, or ``failed``.
-        at_s: CLOCK_MONOTONIC, which all processes of a machine share.
-        endpoint: The node that its session is connected to; empty while there is none.
-        remaining_s: The remaining validity of the lease.
-        text: The reason, for display.
+        at_s: The time of the event on CLOCK_MONOTONIC, which is shared by all processes on a machine.
+        endpoint: The node that the candidate is connected to, or empty if it is disconnected.
+        remaining_s: How many more seconds the lease is valid.
+        text: A human-readable reason for a ``lost`` or ``failed`` event.
     """
 
     kind: str
@@ -52,7 +53,7 @@ def _write_event(
 
 
 async def campaign(name: str, identity: str, duration: str, endpoints: list[str]) -> None:
-    """Ask for the lease, hold it until ``release`` arrives, and report what happens."""
+    """Acquire the lease and hold it until a ``release`` command arrives, printing each event to standard output."""
     commands = await _commands()
     async with leaderlease.connect(endpoints, name=identity, wait=CONNECT_WAIT_S) as client:
         _write_event("asking", endpoint=client.endpoint)

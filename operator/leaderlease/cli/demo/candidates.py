@@ -1,4 +1,4 @@
-"""Starts, monitors, commands and kills the candidate processes of ``leaderlease demo``."""
+"""Management of the candidate processes used by ``leaderlease demo``."""
 
 import asyncio
 import sys
@@ -13,18 +13,18 @@ from leaderlease.errors import LeaderLeaseError
 from leaderlease.local.quorum import die_with_parent
 
 END_TIMEOUT_S: Final = 2.0
-"""Time for a killed candidate to end."""
+"""How long to wait for a killed candidate to exit."""
 
 
 class DemoFailed(LeaderLeaseError):
-    """Something that the demo shows did not happen."""
+    """An expected step of the demo did not happen."""
 
 
 class Candidate:
-    """One process.
+    """A candidate process in the demo.
 
     Attributes:
-        first_endpoint: The node that its session starts with.
+        first_endpoint: The node that the candidate connects to first.
     """
 
     def __init__(self, identity: str, process: asyncio.subprocess.Process, first_endpoint: str) -> None:
@@ -37,13 +37,13 @@ class Candidate:
 
 
 class Cast:
-    """All candidates of one lease.
+    """The group of candidate processes that compete for the demo's lease.
 
     Args:
-        folder: Where they log.
-        lease: ``namespace/name``.
+        folder: The directory for the candidates' log files.
+        lease: The lease name, as ``namespace/name``.
         duration: The lease duration, in a form that the SDK accepts.
-        endpoints: The nodes' endpoints; candidate i starts with the i-th.
+        endpoints: The node addresses. Candidate i connects to endpoint i first.
     """
 
     def __init__(self, folder: Path, lease: str, duration: str, endpoints: Sequence[str]) -> None:
@@ -57,7 +57,7 @@ class Cast:
         self._tasks: list[asyncio.Task[None]] = []
 
     async def start(self, identity: str) -> Candidate:
-        """Start one more candidate."""
+        """Start a new candidate process with the given identity."""
         at = len(self.candidates) % len(self._endpoints)
         endpoints = self._endpoints[at:] + self._endpoints[:at]
         with (self._folder / f"{identity}.log").open("wb") as log:
@@ -75,10 +75,10 @@ class Cast:
         return candidate
 
     async def expect(self, kind: str, timeout_s: float, candidate: Candidate | None = None) -> tuple[Candidate, Event]:
-        """Return the first event of a kind that was not returned yet, of one candidate or of any; wait for it.
+        """Wait for and return the next unread event of this kind, from ``candidate`` if given.
 
         Raises:
-            DemoFailed: It does not come in time, or a candidate lost its lease, failed or ended.
+            DemoFailed: The wait timed out, or a candidate lost its lease, failed or exited.
         """
         who = candidate.identity if candidate is not None else "any candidate"
         for i, (sender, event) in enumerate(self._passed_over):
@@ -97,12 +97,12 @@ class Cast:
             raise DemoFailed(f"timed out after {timeout_s:g} s waiting for {who} to report {kind!r}") from None
 
     async def ask(self, candidate: Candidate, command: str, answer: str, timeout_s: float) -> Event:
-        """Give a command and wait for the answer. Raises as :meth:`expect`."""
+        """Send a command to a candidate and wait for its response. Raises the same errors as :meth:`expect`."""
         self.tell(candidate, command)
         return (await self.expect(answer, timeout_s, candidate))[1]
 
     def tell(self, candidate: Candidate, command: str) -> None:
-        """Give a command."""
+        """Send a command to a candidate."""
         assert candidate.process.stdin is not None
         candidate.process.stdin.write(command.encode() + b"\n")
 
@@ -113,7 +113,7 @@ class Cast:
             candidate.process.kill()
 
     async def close(self) -> None:
-        """Kill all remaining candidates, and wait until they have ended."""
+        """Kill all remaining candidates and wait for them to exit."""
         for candidate in self.candidates.values():
             self.kill(candidate)
         if self.candidates:

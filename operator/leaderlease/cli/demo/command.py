@@ -1,7 +1,8 @@
-"""``leaderlease demo``: an election, two kills and a handover with real processes, each of them checked.
+"""``leaderlease demo``: runs and verifies an election, two crashes and a handover, using real processes.
 
-Rule 1: the demo shows only what happened: times come from the processes, the table from a watch.
-Rule 2: however it ends, no process and no file is left.
+Rule 1: the demo shows only observed results. The timings are reported by the processes, and the final table is built
+        from a watch on the lease.
+Rule 2: the demo leaves no process or file behind, regardless of how it exits.
 """
 
 import asyncio
@@ -27,10 +28,10 @@ LEASE: Final = "shop/billing"
 IDENTITIES: Final = ("alice", "bob", "charlie")
 NODES: Final = 3
 STEP_TIMEOUT_S: Final = 10.0
-"""Timeout of each step. Steps normally take far less."""
+"""The timeout for each demo step. Steps normally finish much sooner."""
 POLL_S: Final = 0.05
 PACE_S: Final = 0.6
-"""Pause after a step, so that a viewer can follow; none when piped."""
+"""The delay after each step, which gives the viewer time to read. It is skipped when output is piped."""
 HINTS: Final = (
     ("leaderlease dev", "a quorum to play with; it prints commands to paste"),
     ("leaderlease bench", "how fast all this is on your machine"),
@@ -72,7 +73,7 @@ async def _play(narrator: Narrator, duration_s: float) -> None:
 
 
 class Story:
-    """The steps, in order. Each raises :class:`DemoFailed` if what it shows did not happen."""
+    """The steps of the demo, in order. Each raises :class:`DemoFailed` if the expected event does not happen."""
 
     def __init__(self, narrator: Narrator, quorum: LocalQuorum, cast: Cast, duration_s: float) -> None:
         self._say = narrator
@@ -87,7 +88,7 @@ class Story:
         self._step = 0
 
     async def tell(self) -> None:
-        """Play all steps."""
+        """Run all steps of the demo."""
         self._say.title(
             "LeaderLease demo",
             f"{NODES} nodes and {len(IDENTITIES)} candidates, each in its own process",
@@ -95,7 +96,8 @@ class Story:
         )
         with self._stage("A quorum starts"):
             await self._start_quorum()
-        # The last node first: the candidates begin with the others, so the first elections are seen from elsewhere.
+        # Try the last node first. The first candidates connect to the other nodes, so the watch observes their
+        # elections from a different node.
         async with Client(self._quorum.endpoints[::-1], name="demo", wait=STEP_TIMEOUT_S) as self._client:
             watching = asyncio.create_task(self._watch())
             try:
@@ -235,14 +237,14 @@ class Story:
         self._told.append((term, leader.identity))
 
     async def _check_token(self, old_term: int) -> None:
-        """Ask a majority about the current and the previous token."""
+        """Verify with a majority that the current fencing token is accepted and the previous one is rejected."""
         _check(bool(await self._client.verify(LEASE, self._term)), f"token {self._term} is not current")
         if old_term:
             _check(not await self._client.verify(LEASE, old_term), f"token {old_term} is still accepted")
             self._say.done(f"a majority says: token {self._term} is current, token {old_term} is [b]refused[/b]")
 
     async def _wait_until_queued(self, candidates: list[Candidate]) -> None:
-        """Wait until these candidates have asked, so that they wait in a queue when the leader is killed."""
+        """Wait until these candidates have requested the lease, so that they are queued when the leader is killed."""
         async with _limit("a candidate did not request the lease"):
             for candidate in candidates:
                 await candidate.has_asked.wait()
@@ -257,7 +259,11 @@ class Story:
                 await asyncio.wait({until}, timeout=POLL_S)
 
     async def _keep_leading(self, dead: LocalNode) -> tuple[LocalNode, float]:
-        """Watch the leader for twice the lease's duration; return the node that serves it now, and the seconds."""
+        """Check that the leader keeps its lease for two lease durations after its node is killed.
+
+        Returns:
+            The node that the leader reconnected to, and the elapsed time in seconds.
+        """
         leader = self._leader
         began_s = time.monotonic()
         with self._say.bar() as bar:

@@ -1,8 +1,8 @@
-"""Runs one call from an application thread in the client's event loop.
+"""Runs a coroutine in the client's event loop on behalf of an application thread.
 
-An exception, for example from a signal handler, can interrupt the calling thread anywhere. The loop therefore never
-waits for a lock that the caller takes: an interrupted caller could keep it, and all renewals would stop.
-``concurrent.futures`` has such a lock.
+An exception, such as one raised by a signal handler, can interrupt the calling thread at any point and leave a lock
+held. If the event loop waited for that lock, all lease renewals would stop. This module therefore avoids
+``concurrent.futures`` futures, whose lock is acquired by both threads.
 """
 
 import asyncio
@@ -14,12 +14,14 @@ from typing import Any, Final, Generic, TypeVar
 
 T = TypeVar("T")
 SIGNAL_CHECK_S: Final = 0.2
-"""How often the caller wakes up. Python runs signal handlers in the main thread, and does not wake it if the kernel has
-delivered the signal to another thread."""
+"""How often a blocked caller wakes up to let signal handlers run.
+
+Python runs handlers only in the main thread, which is not woken if the kernel delivers the signal to another thread.
+"""
 
 
 class Call(Generic[T]):
-    """A coroutine that starts in a loop immediately. Another thread can wait for its result."""
+    """Schedules a coroutine on an event loop and lets another thread wait for the result."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) -> None:
         self._loop = loop

@@ -1,8 +1,9 @@
-"""The SDK for programs without an event loop: the same names and types, run by a thread with a loop of its own.
+"""The blocking client, which wraps the async client and runs its event loop in a background thread.
 
-Leases are renewed by that thread, whatever the program's own threads do. Nothing can interrupt the body of a ``with
-client.lead(...)`` block: it calls ``lease.check()`` before each action, waits on ``lease.ending``, or passes
-``on_lost``. Ctrl-C interrupts a call at once and cancels its request.
+The background thread renews leases independently of the application's threads. The client cannot interrupt the body of
+a ``with client.lead(...)`` block. To detect a lost lease, the application must call ``lease.check()`` before each
+action, wait on ``lease.ending``, or pass an ``on_lost`` callback. Ctrl-C interrupts a blocking call immediately and
+cancels its request.
 """
 
 import asyncio
@@ -33,7 +34,7 @@ from leaderlease.wire.spec import MODE, PREFERENCE
 
 T = TypeVar("T")
 STOP_TIMEOUT_S: Final = 5.0
-"""How long ``close`` waits for the thread. The thread is a daemon, so it never keeps the process alive."""
+"""How long ``close`` waits for the background thread to exit. As a daemon, that thread never blocks process exit."""
 
 
 class ClientOptions(TypedDict, total=False):
@@ -51,7 +52,7 @@ class ClientOptions(TypedDict, total=False):
 
 
 class Client:
-    """The same as :class:`leaderlease.Client`, with blocking calls; see :func:`connect`. Any thread may call it."""
+    """A thread-safe, blocking version of :class:`leaderlease.Client`. See :func:`connect`."""
 
     def __init__(self, endpoints: str | Sequence[str] | None = None, **options: Unpack[ClientOptions]) -> None:
         self._inner = sdk.Client(endpoints, **options)
@@ -82,7 +83,10 @@ class Client:
         self.close()
 
     def close(self) -> None:
-        """Disconnect. Leases that were not released are lost here, and expire; permanent locks stay held."""
+        """Disconnect from the quorum.
+
+        Unreleased leases are reported as lost and left to expire. Permanent locks remain held.
+        """
         if self._loop is None or elsewhere(self._process):
             return
         try:
@@ -106,18 +110,19 @@ class Client:
         timeout: float | None = None,
         on_lost: Callable[[], None] | None = None,
     ) -> Lead:
-        """Return a ``with`` block that waits until elected, runs its body, and releases.
+        """Return a context manager that waits for the lease on entry and releases it on exit.
 
-        The body is not interrupted. If the lease was lost meanwhile, leaving the block raises ``LeaseLost``.
+        The body of the ``with`` block is never interrupted. If the lease is lost while the body runs, ``LeaseLost`` is
+        raised on exit.
 
         Args:
-            name: ``namespace/name``.
-            identity: Name of the holder, for display.
-            duration: As for ``leaderlease.Client.acquire``.
-            timeout: Seconds to wait for the election; None: no limit.
+            name: The lease name, as ``namespace/name``.
+            identity: The holder's display name.
+            duration: The lease duration. See ``leaderlease.Client.acquire``.
+            timeout: How many seconds to wait for the lease. If None, wait indefinitely.
             on_lost: Called in a separate thread as soon as the lease is lost.
 
-        Raises: As ``leaderlease.Client.lead``.
+        Raises: The same errors as ``leaderlease.Client.lead``.
         """
 
         def acquire(ticket: Ticket) -> Lease:
@@ -139,7 +144,7 @@ class Client:
         ready: bool = True,
         on_lost: Callable[[], None] | None = None,
     ) -> Lease:
-        """The same as ``leaderlease.Client.acquire``."""
+        """Block until the lease is granted. See ``leaderlease.Client.acquire``."""
         ticket = Ticket()
         try:
             ask = partial(
@@ -162,7 +167,7 @@ class Client:
         nonce: str | None = None,
         on_lost: Callable[[], None] | None = None,
     ) -> Lease | Denied:
-        """The same as ``leaderlease.Client.try_acquire``."""
+        """Try to acquire the lease without waiting in the queue. See ``leaderlease.Client.try_acquire``."""
         ticket = Ticket()
         try:
             ask = partial(self._inner.try_acquire, name, identity, duration=duration, timeout=timeout, nonce=nonce)
@@ -174,7 +179,10 @@ class Client:
     def release(
         self, lease: Lease | str, *, nonce: str = "", successor: str = "", timeout: float | None = None
     ) -> bool:
-        """The same as ``leaderlease.Client.release``. An interrupted call still releases a lease of this client."""
+        """Release a lease. See ``leaderlease.Client.release``.
+
+        A lease held by this client is released even if the call is interrupted.
+        """
         try:
             inner = lease._inner if isinstance(lease, Lease) else lease
             work = self._inner.release(inner, nonce=nonce, successor=successor, timeout=timeout)
@@ -187,7 +195,7 @@ class Client:
             raise
 
     def let_expire(self, lease: Lease) -> None:
-        """The same as ``leaderlease.Client.let_expire``."""
+        """Stop renewing a lease without releasing it. See ``leaderlease.Client.let_expire``."""
 
         async def work() -> None:
             inner: Any = getattr(lease, "_inner", lease)
@@ -205,7 +213,10 @@ class Client:
         duration: Duration = None,
         on_lost: Callable[[], None] | None = None,
     ) -> Lease:
-        """The same as ``leaderlease.Client.resume_for``. ``remaining`` is called in a separate thread."""
+        """Take over a lease from a process that has exited. See ``leaderlease.Client.resume_for``.
+
+        The ``remaining`` callback runs in a separate thread.
+        """
         ticket, worker = Ticket(), Worker("leaderlease remaining", linger_s=0.0)
         try:
             ask = partial(self._inner._resume, name, identity, nonce, remaining, duration=duration, worker=worker)
@@ -225,22 +236,22 @@ class Client:
         has_ended: bool = True,
         timeout: float = sdk.RELEASE_TIMEOUT_S,
     ) -> int:
-        """The same as ``leaderlease.Client.release_for``."""
+        """Release a lease on behalf of a process that has exited. See ``leaderlease.Client.release_for``."""
         work = self._inner.release_for(name, nonce, successor, has_ended=has_ended, timeout=timeout)
         return self._call(work, is_kept=True)
 
     # --- the rest --------------------------------------------------------------------------------------------
 
     def get(self, name: str) -> wire.LeaseInfo | None:
-        """The same as ``leaderlease.Client.get``."""
+        """Read a lease from a majority of nodes. See ``leaderlease.Client.get``."""
         return self._call(self._inner.get(name))
 
     def list(self, prefix: str = "") -> "list[wire.LeaseInfo]":
-        """The same as ``leaderlease.Client.list``."""
+        """List the leases whose names start with ``prefix``. See ``leaderlease.Client.list``."""
         return self._call(self._inner.list(prefix))
 
     def watch(self, name: str = "", since: int | None = 0) -> Iterator[wire.Transition]:
-        """The same as ``leaderlease.Client.watch``; each step blocks until there is a transition."""
+        """Yield lease transitions, blocking until each one arrives. See ``leaderlease.Client.watch``."""
         stream = self._inner.watch(name, since)
         try:
             while True:
@@ -254,20 +265,20 @@ class Client:
                 self._call(stream.aclose())
 
     def verify(self, name: str, term: int) -> Verification:
-        """The same as ``leaderlease.Client.verify``."""
+        """Check whether ``term`` is the lease's current fencing token. See ``leaderlease.Client.verify``."""
         return self._call(self._inner.verify(name, term))
 
     @property
     def quorum(self) -> Quorum:
-        """The same as ``leaderlease.Client.quorum``."""
+        """The API for listing and changing the quorum's members. See ``leaderlease.Client.quorum``."""
         return Quorum(self._inner.quorum, self._call)
 
     def status(self, *, unready: Sequence[str] | None = None) -> wire.NodeStatus:
-        """The same as ``leaderlease.Client.status``."""
+        """Return the status of the connected node and the quorum. See ``leaderlease.Client.status``."""
         return self._call(self._inner.status(unready=unready))
 
     def status_all(self, timeout: float | None = 2.0) -> dict[str, wire.NodeStatus | LeaderLeaseError]:
-        """The same as ``leaderlease.Client.status_all``."""
+        """Query the status of every endpoint. See ``leaderlease.Client.status_all``."""
         return self._call(self._inner.status_all(timeout))
 
     def declare(
@@ -287,7 +298,7 @@ class Client:
         no_failback: str | int | float = 0,
         after: int | None = None,
     ) -> int:
-        """The same as ``leaderlease.Client.declare``."""
+        """Create or replace a lease declaration. See ``leaderlease.Client.declare``."""
         work = self._inner.declare(
             name,
             duration=duration,
@@ -306,31 +317,31 @@ class Client:
         return self._call(work)
 
     def declared(self, prefix: str = "") -> dict[str, wire.Spec]:
-        """The same as ``leaderlease.Client.declared``."""
+        """Return the lease declarations, keyed by lease name. See ``leaderlease.Client.declared``."""
         return self._call(self._inner.declared(prefix))
 
     def carried(self, prefix: str = "") -> "builtins.list[str]":
-        """The same as ``leaderlease.Client.carried``."""
+        """List the leases whose declarations predate a disaster recovery. See ``leaderlease.Client.carried``."""
         return self._call(self._inner.carried(prefix))
 
     def declaration(self, name: str) -> Declaration:
-        """The same as ``leaderlease.Client.declaration``."""
+        """Read a lease's declaration from a majority of nodes. See ``leaderlease.Client.declaration``."""
         return self._call(self._inner.declaration(name))
 
     def set_keys(self, issuer: str, audience: str, jwks: bytes) -> int:
-        """The same as ``leaderlease.Client.set_keys``."""
+        """Store the public keys used to verify ServiceAccount tokens. See ``leaderlease.Client.set_keys``."""
         return self._call(self._inner.set_keys(issuer, audience, jwks))
 
     def withdraw(self, name: str, *, after: int | None = None) -> int:
-        """The same as ``leaderlease.Client.withdraw``."""
+        """Withdraw a lease's declaration. See ``leaderlease.Client.withdraw``."""
         return self._call(self._inner.withdraw(name, after=after))
 
     def step_down(self, name: str, successor: str = "", *, term: int | None = None) -> int:
-        """The same as ``leaderlease.Client.step_down``."""
+        """Ask the lease holder to step down. See ``leaderlease.Client.step_down``."""
         return self._call(self._inner.step_down(name, successor, term=term))
 
     def revoke(self, name: str, term: int) -> int:
-        """The same as ``leaderlease.Client.revoke``."""
+        """Revoke a permanent lock. See ``leaderlease.Client.revoke``."""
         return self._call(self._inner.revoke(name, term))
 
     # --- internals -------------------------------------------------------------------------------------------
@@ -359,7 +370,10 @@ class Client:
         return Call(self._check_caller(), work(self._inner)).cancel
 
     def _call(self, work: Coroutine[Any, Any, T], *, is_kept: bool = False) -> T:
-        """Run ``work`` in the client's thread and wait for it. An interrupt cancels it, unless ``is_kept``."""
+        """Run ``work`` in the client's background thread and return its result.
+
+        If the calling thread is interrupted, ``work`` is cancelled unless ``is_kept`` is true.
+        """
         try:
             loop = self._check_caller()
         except ConnectionFailed:
@@ -428,7 +442,7 @@ def connect(
     priority: int = 0,
     since: float = 0.0,
 ) -> Client:
-    """Return a client for a ``with`` block. The arguments are those of ``leaderlease.connect``."""
+    """Create a blocking client for use in a ``with`` statement. See ``leaderlease.connect`` for the arguments."""
     return Client(
         endpoints,
         tls=tls,

@@ -23,15 +23,16 @@ def elect(
     on_new_leader: Callable[[str, int], object] | None = None,
     duration: Duration = None,
 ) -> None:
-    """Take part in the election of a leader until the work is done; arguments are those of ``leaderlease.elect``.
+    """Run leader election, and call ``on_started`` each time this process becomes the leader.
 
-    While elected, ``on_started`` runs in this thread. Nothing interrupts it: it must return soon after ``lease.ending``
-    is set, and then this candidate campaigns again. If it returns before that, the lease is released and ``elect``
-    returns. ``on_new_leader`` is called in a separate thread.
+    ``on_started`` runs in the calling thread and is never interrupted. It must return promptly once ``lease.ending`` is
+    set, after which the process rejoins the election. If it returns before ``lease.ending`` is set, the lease is
+    released and ``elect`` returns. ``on_new_leader`` is called in a separate thread. See ``leaderlease.elect`` for the
+    arguments.
 
     Raises:
-        LeaderLeaseError: The election cannot continue. A lost lease raises nothing. Exceptions from ``on_started``
-            propagate.
+        LeaderLeaseError: The election cannot continue. Losing the lease is not an error. Exceptions from ``on_started``
+            propagate unchanged.
     """
     arguments.functions(on_started=on_started, on_stopped=on_stopped, on_new_leader=on_new_leader)
     with _observe_leaders(client, name, on_new_leader):

@@ -1,4 +1,4 @@
-"""The lease and the ``with client.lead(...)`` block of the blocking SDK."""
+"""The blocking SDK's ``Lease`` class and the context manager returned by ``client.lead``."""
 
 import os
 import threading
@@ -14,14 +14,14 @@ from leaderlease.errors import LeaseLost
 
 
 class Releases(Protocol):
-    """The client that a lease belongs to."""
+    """The client interface that ``Lease.release`` delegates to."""
 
     def release(self, lease: "Lease", *, successor: str = "") -> bool:
-        """As ``leaderlease.Client.release``."""
+        """Release a lease. See ``leaderlease.Client.release``."""
 
 
 class Lease:
-    """The same as :class:`leaderlease.Lease`; the events are ``threading.Event`` objects, and calls block."""
+    """A blocking version of :class:`leaderlease.Lease` whose events are ``threading.Event`` objects."""
 
     def __init__(
         self,
@@ -48,12 +48,12 @@ class Lease:
 
     @property
     def ending(self) -> threading.Event:
-        """Set when the work has to end: the lease is lost, or somebody asks this holder to step down."""
+        """Set when the application must stop working, because it lost the lease or was asked to step down."""
         return self._fork_safe_event(self._ending)
 
     @property
     def name(self) -> str:
-        """``namespace/name``."""
+        """The lease name, as ``namespace/name``."""
         return self._inner.name
 
     @property
@@ -78,22 +78,25 @@ class Lease:
 
     @property
     def lock_delay(self) -> float | None:
-        """The lock delay of this term in seconds; None if the node is too old to say."""
+        """Extra seconds that the next holder must wait if this lease expires.
+
+        None if the node is too old to report the value.
+        """
         return self._inner.lock_delay
 
     @property
     def give_up(self) -> float:
-        """How many seconds before the validity ends ``lost`` is set; 0 for a permanent lock."""
+        """The safety margin in seconds, or 0 for a permanent lock. ``lost`` is set when only this much time is left."""
         return self._inner.give_up
 
     @property
     def successor(self) -> str:
-        """The successor named in the request to step down; may be empty."""
+        """The successor named in the step-down request, or an empty string if there is none."""
         return self._inner.successor
 
     @property
     def reason(self) -> str:
-        """Why the lease was lost; may be empty."""
+        """Why the lease was lost, or an empty string if it has not been lost."""
         return self._inner.reason
 
     @property
@@ -102,15 +105,15 @@ class Lease:
         return self._inner.is_released
 
     def remaining(self) -> float:
-        """The same as ``leaderlease.Lease.remaining``, computed in the calling thread."""
+        """Return how many more seconds the lease is valid, without blocking. See ``leaderlease.Lease.remaining``."""
         return self._inner.remaining()
 
     def check(self, need: float = 0.0) -> None:
-        """The same as ``leaderlease.Lease.check``, computed in the calling thread."""
+        """Raise ``LeaseLost`` unless the lease is valid for at least ``need`` more seconds. Never blocks."""
         self._inner.check(need)
 
     def release(self, successor: str = "") -> bool:
-        """The same as ``leaderlease.Lease.release``."""
+        """Release the lease. See ``leaderlease.Lease.release``."""
         return self._client.release(self, successor=successor)
 
     def __enter__(self) -> Self:
@@ -144,10 +147,11 @@ _SET.set()
 
 
 class Lead(ContextDecorator):
-    """``with`` block, or decorator, whose body runs while the lease is held; see :meth:`Client.lead`.
+    """A context manager and decorator that holds a lease while the wrapped code runs. See :meth:`Client.lead`.
 
     Args:
-        acquire: Takes a ticket, and waits until the lease is granted.
+        acquire: A function that blocks until the lease is granted. It receives a ``Ticket``, through which the request
+            can be cancelled.
     """
 
     def __init__(self, acquire: Callable[[Ticket], Lease]) -> None:

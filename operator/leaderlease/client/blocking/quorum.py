@@ -1,4 +1,4 @@
-"""``client.quorum`` of the blocking SDK: lists and changes the members."""
+"""The blocking SDK's ``client.quorum`` API, which lists and changes the quorum's members."""
 
 from collections.abc import Coroutine, Sequence
 from typing import Any, Protocol, TypeVar
@@ -11,18 +11,18 @@ T = TypeVar("T")
 
 
 class Call(Protocol):
-    """Runs a coroutine in the thread of the client, and waits for its result."""
+    """A function that runs a coroutine in the client's background thread and waits for the result."""
 
     def __call__(self, work: Coroutine[Any, Any, T], /) -> T:
-        """Return the result."""
+        """Run ``work`` and return its result."""
 
 
 class Quorum:
-    """The same as ``leaderlease.client.quorum.Quorum``, with blocking calls.
+    """A blocking version of ``leaderlease.client.quorum.Quorum``.
 
     Args:
-        inner: Does the work, in the thread of the client.
-        call: Runs a coroutine in that thread, and waits for its result.
+        inner: The async implementation to delegate to.
+        call: A function that runs a coroutine in the client's background thread and returns the result.
     """
 
     def __init__(self, inner: quorum.Quorum, call: Call) -> None:
@@ -80,7 +80,7 @@ class Quorum:
         on_progress: OnProgress = lambda members: None,
         timeout: float | None = CHANGE_TIMEOUT_S,
     ) -> Members:
-        """Change the members, and return when the new configuration is in effect."""
+        """Change the quorum's membership, and block until the new configuration takes effect."""
         work = self._inner.change(add=add, remove=remove, dry_run=dry_run, on_progress=on_progress, timeout=timeout)
         return self._call(work)
 
@@ -92,10 +92,13 @@ class Quorum:
         timeout: float | None = CHANGE_TIMEOUT_S,
         above: int = 0,
     ) -> Members:
-        """Drop vacant leases from all nodes."""
+        """Delete the stored state of leases that have no holder from all nodes."""
         work = self._inner.compact(dry_run=dry_run, on_progress=on_progress, timeout=timeout, above=above)
         return self._call(work)
 
     def confirm_locks(self, era: int) -> None:
-        """Confirm that the holders of permanent locks from before the recovery to ``era`` have stopped."""
+        """Confirm that every process that held a permanent lock before a disaster recovery has stopped.
+
+        ``era`` is the era number that the recovery started.
+        """
         self._call(self._inner.confirm_locks(era))

@@ -1,7 +1,7 @@
-"""Tracks a lease request of a thread that an exception, for example from a signal handler, can interrupt anywhere.
+"""Cleanup for lease requests whose calling thread is interrupted, for example by a signal handler.
 
-The thread creates the ticket before it sends the request. Wherever it is interrupted, voiding the ticket releases a
-granted lease and cancels a pending request, so no lease is leaked.
+The thread creates a ``Ticket`` before sending its request, and calls ``Ticket.void`` if it is interrupted. That call
+cancels the request, or releases the lease if it was already granted, so no lease is leaked.
 """
 
 import asyncio
@@ -15,7 +15,7 @@ from leaderlease.client.origin import elsewhere
 
 
 class Ticket:
-    """A handle on one request, and on the lease granted to it."""
+    """A handle for cancelling a lease request, or for releasing the lease if it was already granted."""
 
     def __init__(self) -> None:
         self._process = os.getpid()
@@ -28,7 +28,10 @@ class Ticket:
     async def redeem(
         self, asked: Coroutine[Any, Any, Lease | Denied], release: Callable[[Lease], None]
     ) -> Lease | Denied:
-        """Run the request in the client's loop, unless the ticket is void. ``release`` undoes a grant."""
+        """Await the lease request ``asked``, or raise ``CancelledError`` if ``void`` was already called.
+
+        If ``void`` is called after the lease is granted, ``release`` is used to release the lease.
+        """
         self._loop, self._task, self._release = asyncio.get_running_loop(), asyncio.current_task(), release
         if self._is_void:
             asked.close()

@@ -1,1 +1,1 @@
-"""What a client may believe about its leases: one session, without sockets."""
+"""The sans-I/O client session, which tracks which leases the client holds and how long they remain valid."""

@@ -1,7 +1,7 @@
-"""When each lease must be checked. The cost of a change does not depend on the number of leases.
+"""Timers that schedule each lease's next deadline check. Updating a timer does not scan the other leases.
 
-Rule: an alarm may fire early, but never late. It fires when either clock reaches its time (see ``clock``). A lease that
-      is checked too early sets its next alarm, so a renewal needs no update here.
+Rule: an alarm may fire early, but never late. It fires as soon as either of the client's two clocks reaches the
+deadline (see ``clock``). After an early check the alarm is set again, so renewals do not need to update it.
 """
 
 import heapq
@@ -12,11 +12,14 @@ from leaderlease.client.core.clock import Instant
 
 T = TypeVar("T")
 STALE_MIN: Final = 64
-"""Number of replaced entries that are always tolerated. More are removed once they outnumber the live entries."""
+"""The number of stale heap entries that is always tolerated.
+
+Beyond this number, stale entries are purged once they outnumber the live entries.
+"""
 
 
 class Alarms(Generic[T]):
-    """One alarm for each of any number of objects."""
+    """A set of alarms, at most one per object."""
 
     def __init__(self) -> None:
         self._boot: list[tuple[float, int, T]] = []
@@ -25,7 +28,10 @@ class Alarms(Generic[T]):
         self._number = 0
 
     def set(self, who: T, now: Instant, after_ms: float) -> None:
-        """Set the alarm of ``who`` to fire in ``after_ms``, replacing any earlier one. Infinity cancels it."""
+        """Schedule an alarm for ``who`` in ``after_ms`` milliseconds, replacing any existing alarm.
+
+        If ``after_ms`` is infinite, the alarm is cancelled.
+        """
         if after_ms == math.inf:
             self._numbers.pop(who, None)
             return

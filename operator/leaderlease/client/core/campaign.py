@@ -1,16 +1,19 @@
-"""One lease of a client as a state machine: events go in, and actions come out.
+"""The client-side state machine for acquiring and holding one lease.
 
-Rule 1: the remaining validity is computed from the clocks on every query. A reported loss is final (H18).
-Rule 2: a nonce that has lost its lease never holds it again, whatever message arrives later (H18, H19).
-Rule 3: a lease ends in one of three ways. Released: the holder has finished its work. Dropped: nobody releases it, and
-        its timers run out. Cancelled: the client never held it, and whatever a node grants to its nonce is released
-        (H23).
-Rule 4: a nonce that is inherited from another process is dropped instead of cancelled: work may still run under it.
-Rule 5: work does not start under a grant whose renewal is overdue. The client first asks to continue that term, which
-        needs no disk. It uses the next grant while any time remains, so that slow networks work (S14).
-        A request to step down from that term is reported when the work may start.
+Rule 1: the time left on the lease is computed from the clocks on every query. A reported loss is final (H18).
+Rule 2: once a lease is lost, the client never holds it again under the same nonce, regardless of later messages (H18,
+        H19).
+Rule 3: a lease is given up in one of three ways (H23). It is *released* when the holder has finished its work. It is
+        *dropped* when the client stops renewing it and lets it expire. It is *cancelled* if the client never held it,
+        in which case any late grant is released.
+Rule 4: a lease inherited from another process is dropped instead of cancelled, because work started by that process may
+        still be running.
+Rule 5: if a grant is already overdue for renewal when it arrives, the application does not start working. The client
+        first asks the node to confirm the same term, which needs no disk write. To support slow networks, the second
+        grant is accepted as long as any time is left (S14). A step-down request received in the meantime is reported
+        after the confirmation.
 
-A step is a method of ``Campaign``: it changes the state, and returns what the session has to do for it.
+Each state transition is a ``Campaign`` method that returns the actions for the session to perform.
 """
 
 from enum import Enum
@@ -27,30 +30,33 @@ from leaderlease.wire.session import AcquireRequest, Granted
 
 GIVE_UP_SHARE: Final = 5
 GIVE_UP_MIN_MS: Final = 50
-"""The client gives up a lease when a fifth of its duration remains, or this minimum, so that the work can stop."""
+"""The minimum safety margin, which gives the application time to stop before its lease expires.
+
+The client gives up an unrenewed lease when only the margin is left. The margin is normally a fifth of the duration.
+"""
 GIVE_UP_MAX_SHARE: Final = 4
-"""That margin is at most a quarter of the validity.
+"""Limits the safety margin before expiry to a quarter of the lease's validity period.
 
 Otherwise leases below about 220 ms could not be renewed in time.
 """
 RETRY_FIRST_MS: Final = 20
 RETRY_MAX_MS: Final = 1_000
-"""Delay before a request with an unknown outcome is retried; doubles with each failure."""
+"""The bounds of the exponential backoff for retrying a request whose outcome is unknown."""
 LATE: Final = "no renewal was acknowledged in time"
 
 
 class Phase(Enum):
-    """The phase of a campaign."""
+    """The state of an attempt to acquire and hold a lease."""
 
     WANTED = "wanted"
     HELD = "held"
     ENDING = "ending"
-    """The lease is lost, but its work may still run. Lasts until the caller releases it or the validity ends."""
+    """The lease is lost, but the application may still be working. This phase lasts until release or expiry."""
     ENDED = "ended"
 
 
 class Do(Enum):
-    """The actions that a step can return."""
+    """The actions that a ``Campaign`` can ask its session to perform."""
 
     ASK = "ask for the lease, or to keep it"
     CANCEL = "leave the queue permanently: this nonce is never used again"
@@ -63,14 +69,18 @@ class Do(Enum):
 
 
 class Belief(msgspec.Struct, frozen=True, gc=False):
-    """The message and clock reading from which validity counts. Immutable, so any thread may read it."""
+    """The period during which the client may assume that it holds a lease.
+
+    The period starts at ``basis``, a clock reading taken before message ``seq`` was sent. Instances are immutable, so
+    any thread may read them.
+    """
 
     seq: int
     basis: Instant
     validity_ms: float
 
     def remaining_ms(self, now: Instant) -> float:
-        """Return the remaining validity in milliseconds; 0 or less once it has ended."""
+        """Return how many more milliseconds the lease is valid. The result is zero or negative after expiry."""
         return self.validity_ms - elapsed_ms(self.basis, now)
 
 
@@ -88,22 +98,24 @@ def _give_up_ms(duration_ms: int | None, rho_ppm: int, renew_deadline_ms: int) -
 
 
 class Campaign:
-    """One attempt to acquire and hold a lease. It has one nonce, and holds at most one term.
+    """One attempt to acquire and hold a lease. Each attempt uses a single nonce and covers at most one term.
 
     Attributes:
-        duration_ms: The requested duration, then the granted one. 0 requests the declared one; None is permanent.
-        request: Number of the pending AcquireRequest on this connection, or 0.
-        unused_term: The term of a grant that waits for its confirmation (rule 5), or 0.
-        early_step_down: Term and successor of a request to step down that arrived before that confirmation.
-        may_be_granted: A node may have granted the lease, or may still do so, without this client's knowledge.
-        is_inherited: Another process held the lease under this nonce.
-        is_released: The holder has released the lease.
-        is_unready: The candidate asks to rank after those that are ready.
-        lock_delay_ms: The lock delay of the granted term; None if the node has not said.
-        renew_deadline_ms: As declared at the time of the grant, like ``retry_period_ms``; 0 if not set.
-        retry: Start and length of the delay before the next request; None if no retry is scheduled.
-        obstacle: Why a node has said that the campaign waits for an administrator; otherwise empty.
-        owner: For data of the caller that drives the core.
+        duration_ms: The requested duration, replaced by the actual duration once the lease is granted. If 0, the
+            declared duration is requested. None means a permanent lock.
+        request: The ID of the pending AcquireRequest on this connection, or 0.
+        unused_term: The term of a grant that arrived late and must be confirmed before use (rule 5), or 0.
+        early_step_down: The term and successor from a step-down request received before the grant was confirmed.
+        may_be_granted: Whether a node may have granted the lease, or may yet grant it, without the client knowing.
+        is_inherited: Whether another process previously held the lease under this nonce.
+        is_released: Whether the holder has released the lease.
+        is_unready: Whether this candidate should be ranked behind all ready candidates.
+        lock_delay_ms: The lock delay for the granted term, or None if the node did not report it.
+        renew_deadline_ms: The renew deadline declared at the time of the grant, or 0 if unset.
+        retry_period_ms: The renewal interval declared at the time of the grant, or 0 if unset.
+        retry: The start time and length of the current retry delay, or None if no retry is scheduled.
+        obstacle: Why the request is blocked until an administrator acts, or empty if it is not blocked.
+        owner: Arbitrary data attached by the caller.
     """
 
     __slots__ = (
@@ -156,7 +168,7 @@ class Campaign:
     # --- queries ---------------------------------------------------------------------------------------------
 
     def message(self, seq: int, priority: int, since_ms: int) -> AcquireRequest:
-        """Return the message that acquires or resumes the lease, with the number ``request``."""
+        """Build the request that acquires or resumes the lease, using ``self.request`` as the request ID."""
         is_held = self.phase is Phase.HELD
         return AcquireRequest(
             request=self.request,
@@ -173,20 +185,20 @@ class Campaign:
 
     @property
     def pace(self) -> Pace:
-        """The keepalive period and timeout that this campaign needs."""
+        """The keepalive interval and timeout required for this lease."""
         duration_ms = DURATION_DEFAULT_MS if self.duration_ms == 0 else self.duration_ms
         return pace_of(duration_ms, self.renew_deadline_ms, self.retry_period_ms)
 
     @property
     def give_up_ms(self) -> float:
-        """The remaining validity at which the client gives up the lease, in milliseconds.
+        """The safety margin in milliseconds. The client gives up the lease when only this much time is left.
 
-        A declared renew deadline can make that happen sooner, but never later.
+        A declared renew deadline can increase the margin, but never reduce it.
         """
         return _give_up_ms(self.duration_ms, self.rho_ppm, self.renew_deadline_ms)
 
     def remaining_ms(self, now: Instant) -> float:
-        """Return the remaining validity in milliseconds: 0 if not held, infinity for a permanent lock.
+        """Return how many more milliseconds the lease is valid (0 if not held, infinity for a permanent lock).
 
         Source: protocol, section 4 and R6.
         """
@@ -206,14 +218,17 @@ class Campaign:
         return max(0.0, due)
 
     def believe(self, seq: int, basis: Instant) -> None:
-        """Count validity from ``basis``, the reading before message ``seq``, unless a later one is known already."""
+        """Restart the lease's validity period at ``basis``, the clock reading taken before message ``seq`` was sent.
+
+        Do nothing if the lease was already confirmed for this message or a later message.
+        """
         if self.belief is None or seq > self.belief.seq:
             self.belief = Belief(seq, basis, _validity_ms(self.duration_ms, self.rho_ppm))
 
     # --- steps: messages from nodes --------------------------------------------------------------------------
 
     def granted(self, grant: Granted, basis: Instant | None, now: Instant) -> tuple[Do, ...]:
-        """Handle a grant. ``basis`` is the clock reading from before the message that it names, if known."""
+        """Handle a lease grant. ``basis`` is a clock reading from before message ``grant.seq`` was sent, if known."""
         if self.phase is Phase.ENDING:
             if self.belief is None:
                 # Rule 4: the other process counted from an earlier time, so its work ends before this validity.
@@ -251,7 +266,7 @@ class Campaign:
         return (Do.WON,)
 
     def asked_to_step_down(self, successor: str) -> tuple[Do, ...]:
-        """Handle a node's request that the holder step down. ``successor`` may name the next one."""
+        """Handle a request to step down. ``successor`` optionally names the next holder."""
         if self.phase is not Phase.HELD:
             self.early_step_down = (self.unused_term, successor)
             return ()
@@ -259,7 +274,7 @@ class Campaign:
         return (Do.STEP_DOWN,)
 
     def renewed(self, seq: int, basis: Instant, now: Instant) -> tuple[Do, ...]:
-        """Handle a renewal that a majority acknowledged after message ``seq``."""
+        """Extend the lease after a majority has acknowledged the renewal sent in message ``seq``."""
         if self.phase is not Phase.HELD:
             return ()
         if self.remaining_ms(now) <= 0:
@@ -269,11 +284,11 @@ class Campaign:
         return ()
 
     def taken(self, reason: str) -> tuple[Do, ...]:
-        """Handle a node's message that the lease is lost. A client that only asks for the lease loses nothing."""
+        """Handle a node's message that the lease is lost. It has no effect unless the lease is held."""
         return self._lose(reason) if self.phase is Phase.HELD else ()
 
     def refused(self, reason: str, code: str, now: Instant) -> tuple[Do, ...]:
-        """Handle a refusal. ``code`` is the node's error code, or empty if another client holds the lease."""
+        """Handle a rejected acquire request. ``code`` is the error code, or empty if another client holds the lease."""
         is_held = self.phase is Phase.HELD
         self.may_be_granted = self.may_be_granted or code == "unknown"
         # If an unused term has ended, the lease may be free for a new one.
@@ -286,7 +301,7 @@ class Campaign:
     # --- steps: calls from the application, and timers -------------------------------------------------------
 
     def cancelled(self) -> tuple[Do, ...]:
-        """Cancel a request that is still waiting, or drop an inherited lease that the caller will not use."""
+        """Cancel a pending acquire request. A lease inherited from another process is left to expire instead."""
         if self.is_inherited and self.phase in (Phase.WANTED, Phase.HELD):
             self.phase = Phase.ENDING
             self.retry = None
@@ -294,7 +309,7 @@ class Campaign:
         return (Do.CANCEL, *self._end()) if self.phase is Phase.WANTED else ()
 
     def released(self) -> tuple[Do, ...]:
-        """Handle a release by the caller, whose work under the lease has ended."""
+        """Handle the application releasing the lease after it has finished its work."""
         if self.phase is Phase.HELD:
             self.phase = Phase.ENDED
             self.is_released = True
@@ -311,7 +326,7 @@ class Campaign:
         self.unused_term = 0
 
     def woken(self, now: Instant) -> tuple[Do, ...]:
-        """Handle the deadline or retry that is due."""
+        """Handle a timer firing, by checking the lease's deadline and starting any retry that is due."""
         belief = self.belief
         if self.phase is Phase.HELD and self._is_too_late(now):
             return self._lose(LATE)
@@ -332,7 +347,7 @@ class Campaign:
         return self.belief is None or self.belief.remaining_ms(now) <= self.give_up_ms
 
     def _is_overdue(self, now: Instant) -> bool:
-        """Return whether a lease with a duration should have been renewed by now."""
+        """Return whether the lease is overdue for renewal. A permanent lock is never overdue."""
         is_timed = self.duration_ms is not None
         return is_timed and self.belief is not None and elapsed_ms(self.belief.basis, now) > self.pace.period_ms
 
@@ -353,7 +368,7 @@ class Campaign:
         return (Do.OVER,)
 
     def _end(self) -> tuple[Do, ...]:
-        """Cancel a request that was never granted here. If a node has granted it, the lease is released."""
+        """Stop trying to acquire the lease, and release it if a node may have granted it without the client knowing."""
         self.phase = Phase.ENDED
         self.retry = None
         return (Do.RELEASE,) if self.may_be_granted and not self.is_inherited else ()
@@ -365,5 +380,5 @@ class Campaign:
 
 
 def pause_ms(failures: int, most_ms: int) -> float:
-    """Return the pause before something is tried again: none after the first failure, then doubling."""
+    """Return the retry delay: zero after the first failure, then exponential backoff."""
     return doubled(failures, first=RETRY_FIRST_MS, longest=most_ms) if failures else 0.0

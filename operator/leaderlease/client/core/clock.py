@@ -1,8 +1,9 @@
-"""The holder's clocks: readings before each send, and the time since (protocol, section 4).
+"""The clocks that a lease holder uses to measure the time since it sent a message (protocol, section 4).
 
-Rule 1: elapsed time is the larger of the CLOCK_BOOTTIME and CLOCK_MONOTONIC_RAW intervals. It never comes from
-        ``loop.time()``, which stops during a suspend, or from the wall clock alone (H31, H32).
-Rule 2: validity counts from a reading taken *before* the send; sharing an older reading only shortens it (R6).
+Rule 1: elapsed time is the larger of the CLOCK_BOOTTIME and CLOCK_MONOTONIC_RAW intervals. It is never measured with
+        ``loop.time()``, which stops while the system is suspended, or with the wall clock alone (H31, H32).
+Rule 2: a lease's validity period starts at a clock reading taken *before* the request was sent. Reusing an older
+        reading is safe, because that can only shorten the period (R6).
 """
 
 import time
@@ -14,13 +15,13 @@ from typing import Final, NamedTuple
 from leaderlease.paxos.lease import RHO_PPM_DEFAULT, RHO_PPM_WITHOUT_RAW_CLOCK
 
 READINGS_MAX: Final = 4_096
-"""Number of readings kept. If a grant refers to an older one, the client repeats its request."""
+"""The maximum number of stored send times. If a grant needs a discarded one, the client repeats its request."""
 READING_STEP_MS: Final = 1.0
-"""Messages sent within this time share the first one's reading."""
+"""Messages sent within this interval share one clock reading, taken before the first of them."""
 
 
 class Instant(NamedTuple):
-    """Both clocks, in milliseconds, read together."""
+    """A point in time, in milliseconds, as read from both the boot-time clock and the raw monotonic clock."""
 
     boot_ms: float
     raw_ms: float
@@ -37,12 +38,12 @@ def elapsed_ms(since: Instant, now: Instant) -> float:
 
 
 def system_clock() -> tuple[Clock, int]:
-    """Return a clock that keeps running during a suspend, and the bound on its rate error in parts per million.
+    """Return a clock that keeps running during system suspend, and its maximum drift in parts per million.
 
-    Linux has CLOCK_BOOTTIME, which counts suspended time, and CLOCK_MONOTONIC_RAW, which is never slewed. On macOS,
-    CLOCK_MONOTONIC_RAW counts suspended time and ``time.monotonic`` does not. On Windows, ``time.monotonic`` does. If
-    no clock is known to count it, the wall clock serves as the second clock: it can shorten the validity, but never
-    extend it.
+    Linux has CLOCK_BOOTTIME, which includes suspended time, and CLOCK_MONOTONIC_RAW, which is never slewed. Suspended
+    time is included by CLOCK_MONOTONIC_RAW on macOS (but not by ``time.monotonic``), and by ``time.monotonic`` on
+    Windows. On platforms with no such clock, the wall clock is used alongside the monotonic clock. A wall clock jump
+    can then shorten a lease, but never extend it.
     """
     boot = getattr(time, "CLOCK_BOOTTIME", None)
     raw = getattr(time, "CLOCK_MONOTONIC_RAW", None)
@@ -70,14 +71,14 @@ def system_clock() -> tuple[Clock, int]:
 
 
 class Readings:
-    """The clock readings taken before each numbered message of one connection."""
+    """The clock readings taken before messages were sent on one connection, indexed by sequence number."""
 
     def __init__(self) -> None:
         self._seqs: list[int] = []
         self._instants: list[Instant] = []
 
     def note(self, seq: int, now: Instant) -> None:
-        """Remember ``now`` as a reading from before message ``seq`` was sent; ``seq`` only grows."""
+        """Record ``now`` as the time just before message ``seq`` is sent. ``seq`` must increase with each call."""
         if self._instants and elapsed_ms(self._instants[-1], now) < READING_STEP_MS:
             return
         if len(self._seqs) >= READINGS_MAX:
@@ -86,6 +87,6 @@ class Readings:
         self._instants.append(now)
 
     def get(self, seq: int) -> Instant | None:
-        """Return a reading from before message ``seq`` was sent; None if this connection has no such reading."""
+        """Return a clock reading taken before message ``seq`` was sent, or None if no such reading is stored."""
         at = bisect_right(self._seqs, seq)
         return self._instants[at - 1] if at else None

@@ -1,4 +1,4 @@
-"""Events that a session core reports to its driver."""
+"""Events that ``SessionCore`` reports to the I/O layer."""
 
 from dataclasses import dataclass
 
@@ -11,35 +11,35 @@ from leaderlease.wire.session.members import Endpoints
 
 @dataclass(frozen=True, slots=True)
 class Ready:
-    """A node has sent its hello, so requests can be sent."""
+    """The handshake with a node has completed, so requests can be sent."""
 
     hello: Hello
 
 
 @dataclass(frozen=True, slots=True)
 class Announced:
-    """The node has said where the members serve clients."""
+    """The node has announced the members' client endpoints."""
 
     endpoints: Endpoints
 
 
 @dataclass(frozen=True, slots=True)
 class Ended:
-    """The connection must be closed, or is closed."""
+    """The connection has closed, or the I/O layer must now close it."""
 
     reason: str
 
 
 @dataclass(frozen=True, slots=True)
 class Won:
-    """The campaign holds its lease."""
+    """The client has acquired the lease."""
 
     campaign: Campaign
 
 
 @dataclass(frozen=True, slots=True)
 class Rejected:
-    """The campaign has ended: another client holds the lease, or the request failed."""
+    """The lease was not acquired, because another client holds it or the request failed."""
 
     campaign: Campaign
     denied: Denied | None
@@ -48,7 +48,7 @@ class Rejected:
 
 @dataclass(frozen=True, slots=True)
 class Blocked:
-    """The campaign waits until an administrator acts; ``text`` says how."""
+    """The lease cannot be granted until an administrator acts. ``text`` explains what to do."""
 
     campaign: Campaign
     text: str
@@ -56,7 +56,7 @@ class Blocked:
 
 @dataclass(frozen=True, slots=True)
 class Lapsed:
-    """The campaign has lost its lease."""
+    """The client has lost the lease."""
 
     campaign: Campaign
     reason: str
@@ -72,7 +72,7 @@ class StepDown:
 
 @dataclass(frozen=True, slots=True)
 class Replied:
-    """A request was answered; ``message`` is of the kind that it asks for."""
+    """A response to ``request`` has arrived. The type of ``message`` depends on the request."""
 
     request: Request
     message: object
@@ -88,7 +88,7 @@ class Failure:
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """A watch has something new in its buffer, or has ended with an error."""
+    """A watch has buffered new transitions, or has failed with an error."""
 
     watch: Watch
     error: LeaderLeaseError | None = None

@@ -1,6 +1,6 @@
-"""The part of a session core that sends requests and watches, and matches their answers.
+"""The part of ``SessionCore`` that sends requests, starts watches, and matches responses to requests.
 
-Rule: a release by the holder is repeated until a majority has answered, also over later connections (S9).
+Rule: a holder's release request is retried, across reconnects if necessary, until a majority has responded (S9).
 """
 
 from typing import Any, Final
@@ -19,13 +19,13 @@ from leaderlease.wire import session as wire
 REQUESTS_MAX: Final = 65_536
 """Maximum number of pending requests in one session."""
 RELEASE_PAUSE_MAX_MS: Final = 8_000
-"""Longest pause before a release that no majority has answered is repeated."""
+"""The maximum delay between retries of a release that has not been confirmed by a majority."""
 PASSING: Final = frozenset({"quorum", "unknown"})
-"""Codes of errors after which the same request may succeed."""
+"""The codes for transient errors, after which a retry may succeed."""
 
 
 class Exchange:
-    """What a session has to send and to report, and its open requests."""
+    """A session's outgoing messages, unreported events and pending requests."""
 
     def __init__(self) -> None:
         self.outgoing: list[Any] = []
@@ -33,7 +33,7 @@ class Exchange:
         self.is_open = False
         self.is_ready = False
         self.hello: wire.Hello | None = None
-        """The hello of the connected node, with its level; valid while ``is_ready``."""
+        """The connected node's hello message, including its protocol level. Valid only while ``is_ready``."""
         self._request = 0
         self._requests: dict[int, Request] = {}
         self._releases: dict[str, Request] = {}
@@ -42,9 +42,9 @@ class Exchange:
         self._alarms: Alarms[Campaign | Request] = Alarms()
 
     def ask(self, message: Any, *, is_repeatable: bool) -> Request:
-        """Send a request, now or as soon as there is a connection; ``message.request`` is filled in.
+        """Assign a request ID to ``message`` and send it as soon as a connection is available.
 
-        A release by the holder is repeated until a majority has answered.
+        A holder's release request is retried until a majority has responded.
 
         Raises:
             ConnectionFailed: ``REQUESTS_MAX`` requests are already pending.
@@ -62,13 +62,13 @@ class Exchange:
         return request
 
     def drop(self, request: Request) -> None:
-        """Stop waiting for an answer; a release continues."""
+        """Stop waiting for the response to a request. A holder's release request is still retried in the background."""
         request.is_awaited = False
         if not request.is_kept:
             self._requests.pop(request.id, None)
 
     def watch(self, prefix: str, is_exact: bool, since: int) -> Watch:
-        """Subscribe to transitions, over all connections of this session."""
+        """Subscribe to transitions. The subscription survives reconnects."""
         watch = Watch(self._next_request(), prefix, is_exact, since)
         self._watches[watch.id] = watch
         if self.is_ready:
@@ -76,7 +76,7 @@ class Exchange:
         return watch
 
     def unwatch(self, watch: Watch) -> None:
-        """End a subscription."""
+        """Cancel a watch."""
         if self._watches.pop(watch.id, None) is not None and self.is_ready:
             self.outgoing.append(wire.UnwatchRequest(watch.id))
 
@@ -112,7 +112,7 @@ class Exchange:
             self._releases.pop(request.message.nonce, None)
 
     def _release_at_node(self, name: str, nonce: str) -> None:
-        """Release any lease granted to a nonce that is no longer in use. Retry until a majority has answered."""
+        """Release any lease granted to a nonce that is no longer in use, retrying until a majority responds."""
         if nonce not in self._releases and len(self._requests) < REQUESTS_MAX:
             self.ask(wire.ReleaseRequest(0, name, nonce), is_repeatable=True).is_awaited = False
 

@@ -1,4 +1,4 @@
-"""Checks a node's hello before a session uses the node, and before it sends what an older node would misread."""
+"""Checks a node's hello message to determine whether the node is compatible and which requests it supports."""
 
 from typing import Final
 
@@ -11,15 +11,15 @@ from leaderlease.wire.session.members import MembersRequest
 REFUSES: Final = "the node refuses this client"
 NO_HELLO: Final = "the node did not start with a hello message"
 SENT_AWAY: Final = "the node asked its clients to use another node"
-"""Why a session gives up a connection, whether it is the current one or a spare."""
+"""Reasons for closing a connection, used for both the active connection and standby connections."""
 
 
 def why_unusable(hello: Hello, known: Hello | None) -> str:
-    """Return why the session cannot use this node, or an empty string if it can.
+    """Return the reason that the session cannot use a node, or an empty string if the node is usable.
 
     Args:
-        hello: The node's hello.
-        known: An earlier hello from the session's cluster; None accepts any cluster.
+        hello: The node's hello message.
+        known: An earlier hello message that identifies the session's cluster. If None, any cluster is accepted.
     """
     if hello.version_min > PROTOCOL_MAX or hello.version_max < PROTOCOL_MIN:
         return (
@@ -37,9 +37,10 @@ def why_unusable(hello: Hello, known: Hello | None) -> str:
 
 
 def remembered(hello: Hello, known: Hello | None) -> Hello | None:
-    """Return the hello with which later ones are compared, after the session has accepted this one (F5).
+    """Merge an accepted hello message into ``known``, and return the result for validating later nodes (F5).
 
-    A node of 0.1.0, or one without ``--cluster``, may not know the era or the origin that another has stated.
+    Merging preserves the era (recovery count) and the original cluster UUID. A node that runs 0.1.0, or was started
+    without ``--cluster``, may not report these values.
     """
     if not hello.cluster:
         return known
@@ -50,7 +51,7 @@ def remembered(hello: Hello, known: Hello | None) -> Hello | None:
 
 
 def _has_same_leases(one: Hello, other: Hello) -> bool:
-    """Return whether two clusters are eras of one origin."""
+    """Return whether two hello messages come from the same cluster, possibly before and after a disaster recovery."""
     return (
         _origin(one) == _origin(other)
         or cluster_of(_origin(one), other.era) == other.cluster
@@ -63,12 +64,12 @@ def _origin(hello: Hello) -> str:
 
 
 def frees_at_every_release(hello: Hello | None) -> bool:
-    """Return whether this is a node of 0.1.0, which sends no ``origin`` and drops ``ReleaseRequest.is_holder``."""
+    """Return whether the node runs 0.1.0, which sends no ``origin`` and ignores ``ReleaseRequest.is_holder``."""
     return hello is not None and hello.level == 0 and not hello.origin
 
 
 def unsendable(message: object, hello: Hello | None) -> str:
-    """Return why a node would misread this request; empty if the request can be sent to it."""
+    """Return an error message if the node is too old to handle this request correctly, or else an empty string."""
     if isinstance(message, ReleaseRequest) and not message.is_holder and frees_at_every_release(hello):
         return (
             f"{message.name}: the connected node runs 0.1.0, which would free the lease while its holder may still "

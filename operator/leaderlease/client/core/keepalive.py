@@ -1,4 +1,4 @@
-"""The numbered messages of one session: their clock readings, and which keepalives still wait for an answer."""
+"""Schedules a session's keepalives, records when messages were sent, and tracks keepalives awaiting a response."""
 
 from collections import Counter, deque
 from functools import lru_cache, reduce
@@ -13,18 +13,24 @@ IDLE_PERIOD_MS: Final = 10_000
 """Longest keepalive period. Keepalives let an idle session detect that its node has failed."""
 RENEWALS_PER_DURATION: Final = 3
 RENEWALS_PER_DEADLINE: Final = 3
-"""Keepalives within a declared deadline: one may be lost, and another answered late."""
+"""The number of keepalives sent per renew deadline, which allows for one lost message and one late response."""
 ANSWER_MIN_MS: Final = 100
 ANSWER_MAX_MS: Final = 5_000
-"""Bounds of the keepalive timeout, which is a third of the duration. After it, the client leaves the node."""
+"""The bounds of the keepalive timeout, which is normally a third of the lease duration.
+
+When a keepalive times out, the client switches to another node.
+"""
 DROPPED_MAX: Final = 4_096
-"""Maximum number of dropped leases in one keepalive. If there are more, another keepalive follows immediately."""
+"""The maximum number of leases that one keepalive can ask the node to stop renewing.
+
+Any others are listed in another keepalive, which is sent immediately.
+"""
 PACES_KEPT: Final = 64
-"""Size of the pace cache. The leases of one process have few distinct durations."""
+"""The cache size for computed keepalive timings. A process typically uses only a few distinct lease durations."""
 
 
 class Pace(NamedTuple):
-    """How often a session renews, and how long it waits for each answer before it goes to another node."""
+    """A session's keepalive interval, and how long the session waits for a response before switching nodes."""
 
     period_ms: float
     answer_ms: float
@@ -35,13 +41,14 @@ IDLE: Final = Pace(IDLE_PERIOD_MS, ANSWER_MAX_MS)
 
 @lru_cache(maxsize=PACES_KEPT)
 def pace_of(duration_ms: int | None, renew_deadline_ms: int = 0, retry_period_ms: int = 0) -> Pace:
-    """Return the pace that one lease needs.
+    """Return the keepalive interval and timeout required for a lease.
 
     Args:
-        duration_ms: None for a permanent lock.
-        renew_deadline_ms: As declared; 0 if not set. It limits the wait for a hung node to two thirds of the time
-            between a renewal and this deadline.
-        retry_period_ms: As declared; 0 if not set. The period never exceeds a third of the duration or of the deadline.
+        duration_ms: The lease duration, or None for a permanent lock.
+        renew_deadline_ms: The declared renew deadline, or 0 if unset. If set, the timeout is limited to two thirds of
+            the time between sending a renewal and reaching the deadline.
+        retry_period_ms: The declared renewal interval, or 0 if unset. The actual interval never exceeds a third of the
+            duration or a third of the renew deadline.
     """
     if duration_ms is None:
         return IDLE
@@ -63,7 +70,7 @@ def _faster_pace(one: Pace, other: Pace) -> Pace:
 
 
 class Paces:
-    """The paces of many leases; the cost of a change does not grow with their number."""
+    """Tracks each lease's keepalive period and timeout. The cost of an update does not grow with the lease count."""
 
     def __init__(self) -> None:
         self._paces: dict[object, Pace] = {}
@@ -71,7 +78,7 @@ class Paces:
         self._quickest: Pace | None = IDLE
 
     def set(self, who: object, pace: Pace | None) -> None:
-        """Record the pace that ``who`` needs; None needs no keepalives."""
+        """Record the keepalive interval and timeout required by ``who``, or remove its entry if ``pace`` is None."""
         before = self._paces.get(who)
         if pace == before:
             return
@@ -96,7 +103,10 @@ class Paces:
 
 
 class KeepAlives:
-    """Numbers messages across all connections. Tracks readings and unanswered keepalives of the current one."""
+    """Assigns message sequence numbers, and tracks send times and keepalives that are awaiting a response.
+
+    Sequence numbers continue across reconnects. All other state belongs to the current connection.
+    """
 
     def __init__(self) -> None:
         self._seq = 0
@@ -106,7 +116,7 @@ class KeepAlives:
         self._dropped: dict[str, None] = {}
 
     def reset(self) -> None:
-        """Discard the state of the connection. Answers on the next connection cannot refer to its messages."""
+        """Clear the per-connection state. Responses on a new connection cannot refer to messages sent earlier."""
         self._readings = Readings()
         self._sent = None
         self._unanswered.clear()
@@ -114,31 +124,31 @@ class KeepAlives:
 
     @property
     def last(self) -> int:
-        """The number of the last message."""
+        """The sequence number of the most recent message."""
         return self._seq
 
     def drop(self, nonce: str) -> None:
-        """Schedule an immediate keepalive that tells the node to stop renewing this nonce."""
+        """Schedule an immediate keepalive that asks the node to stop renewing the lease held under ``nonce``."""
         self._dropped[nonce] = None
         self._sent = None
 
     def renew_from(self, basis: Instant) -> None:
-        """Make the next keepalive due one period after ``basis`` at the latest."""
+        """Ensure that the next keepalive is sent no later than one interval after the time ``basis``."""
         if self._sent is not None:
             self._sent = min(self._sent, basis)
 
     def number(self, now: Instant) -> int:
-        """Return the next message's number; ``now`` was read before its send."""
+        """Return the next message's sequence number. ``now`` must be read before the message is sent."""
         self._seq += 1
         self._readings.note(self._seq, now)
         return self._seq
 
     def basis(self, seq: int) -> Instant | None:
-        """Return a reading from before message ``seq`` was sent (R6); None when there is none to count from."""
+        """Return a clock reading taken before message ``seq`` was sent, or None if none is stored (R6)."""
         return self._readings.get(seq) if seq <= self._seq else None
 
     def message(self, now: Instant, wants_list: bool = False) -> KeepAlive:
-        """Return the next keepalive; ``wants_list`` asks which leases it renews."""
+        """Build the next keepalive. If ``wants_list`` is true, ask the node to list the leases that it renewed."""
         seq = self.number(now)
         dropped = tuple(islice(self._dropped, DROPPED_MAX))
         for nonce in dropped:
@@ -148,7 +158,7 @@ class KeepAlives:
         return KeepAlive(seq, dropped, wants_list)
 
     def answered(self, seq: int) -> None:
-        """Record an answer to keepalive ``seq``; earlier ones count as answered too."""
+        """Mark keepalive ``seq`` and all earlier keepalives as acknowledged."""
         while self._unanswered and self._unanswered[0][0] <= seq:
             self._unanswered.popleft()
 

@@ -1,4 +1,4 @@
-"""Requests and watches of one session, and how they survive a lost connection."""
+"""The state of a session's requests and watches, which is preserved across reconnects."""
 
 from collections.abc import Iterator
 from typing import Any, Final
@@ -18,7 +18,7 @@ from leaderlease.wire.session import (
 WATCH_BUFFER_MAX: Final = 4_096
 """Maximum number of unread transitions in a watch. On overflow, a ``resync`` replaces them."""
 WATCH_NAMES_MAX: Final = 65_536
-"""Leases of one watch whose last transition is remembered, so that a replay is recognised."""
+"""Maximum number of leases for which a watch remembers the last transition, in order to detect replays."""
 
 
 def _errors(root: type[LeaderLeaseError]) -> Iterator[type[LeaderLeaseError]]:
@@ -28,7 +28,7 @@ def _errors(root: type[LeaderLeaseError]) -> Iterator[type[LeaderLeaseError]]:
 
 
 def error_of(failed: Failed) -> LeaderLeaseError:
-    """Return the error that a node's ``Failed`` stands for; an unknown code gives ``LeaderLeaseError``."""
+    """Convert a node's ``Failed`` message to an exception, using ``LeaderLeaseError`` for unknown error codes."""
     for kind in _errors(LeaderLeaseError):
         if kind.__dict__.get("code") == failed.code:
             return kind(failed.text)
@@ -36,17 +36,17 @@ def error_of(failed: Failed) -> LeaderLeaseError:
 
 
 class Request:
-    """A request that one message answers.
+    """A request that receives a single response.
 
-    A declaration without ``after`` first reads the current generation, and then names it in every attempt. A late retry
-    therefore cannot overwrite a newer declaration.
+    For a ``DeclareRequest`` without ``after``, the client first reads the declaration's current generation and sends it
+    as a precondition with every attempt. This prevents a delayed retry from overwriting a newer declaration.
 
     Attributes:
-        is_repeatable: It is sent again after a lost connection, because asking twice does no harm.
-        is_kept: It is sent again until a majority has answered, even if the caller no longer waits.
-        is_awaited: The caller waits for the answer.
-        failures: How often no majority answered.
-        owner: For data of the caller that drives the core.
+        is_repeatable: Whether the request is idempotent, and is therefore resent after a reconnect.
+        is_kept: Whether to retry until a majority responds, even if the caller has stopped waiting.
+        is_awaited: Whether the caller is waiting for the response.
+        failures: The number of attempts that failed to get a response from a majority.
+        owner: Arbitrary data attached by the caller.
     """
 
     __slots__ = ("failures", "is_awaited", "is_kept", "is_repeatable", "is_sent", "message", "next", "owner")
@@ -66,12 +66,15 @@ class Request:
 
     @property
     def id(self) -> int:
-        """The number that its answer carries."""
+        """The request ID, which the node echoes in its response."""
         number: int = self.message.request
         return number
 
     def has_next(self, answer: Any) -> bool:
-        """Handle the answer to the generation lookup. Return whether the declaration must now be sent."""
+        """Advance from reading a declaration's generation to writing the declaration, if this request does both.
+
+        Return True if ``message`` now holds the write request, which the caller must send.
+        """
         if self.next is None or not isinstance(answer, DeclaredSpecs):
             return False
         # Nodes of earlier versions neither report nor compare generations.
@@ -83,10 +86,10 @@ class Request:
 
 
 class Watch:
-    """A stream of transitions that survives a lost connection and reports every gap.
+    """A stream of lease transitions that survives reconnects and reports when transitions may have been missed.
 
-    Rule: a transition of an older term, and one that was already delivered, is dropped. Where the term jumps by more
-    than one after the subscription was renewed, the transition comes as ``resync``.
+    Rule: duplicate transitions and transitions from older terms are discarded. If the term has increased by more than
+    one after a reconnect, the transition is delivered as a ``resync`` event.
     """
 
     __slots__ = ("_kinds", "_terms", "buffer", "error", "id", "is_exact", "is_resumed", "owner", "prefix", "since")
@@ -104,12 +107,12 @@ class Watch:
         self._kinds: dict[str, set[str]] = {}
 
     def message(self) -> WatchRequest:
-        """Return the message that subscribes, from the last known term on."""
+        """Return the subscription request, starting from the last known term."""
         since = self._terms.get(self.prefix, self.since) if self.is_exact else self.since
         return WatchRequest(self.id, self.prefix, self.is_exact, since)
 
     def take(self, transition: Transition) -> bool:
-        """Buffer a transition, unless it is known; return whether there is something new."""
+        """Buffer a transition unless it is stale or a duplicate. Return whether it was buffered."""
         name = transition.name
         term = transition.term
         known = self._terms.get(name)

@@ -1,7 +1,9 @@
-"""Renews the held leases that a node does not renew by keepalives, because the client has only just come to it (S11).
+"""Renews held leases through a newly connected node until regular keepalives take over (S11).
 
-Rule 1: an answer extends the leases of its own request, from before that was sent, except those that it names (R6).
-Rule 2: the node keeps nothing. So any number of nodes may be asked, and the request is repeated once a period.
+Rule 1: the client extends every lease named in a resume request, except the leases that the response lists as failed.
+        The new validity period starts just before the request was sent (R6).
+Rule 2: nodes store no state for resume requests. The client may therefore send them to any number of nodes, and must
+        repeat them every keepalive interval.
 """
 
 import math
@@ -13,13 +15,13 @@ from leaderlease.client.core.clock import Instant, elapsed_ms
 from leaderlease.wire.session import RESUMED_MAX, Resumed, ResumeRequest
 
 REQUEST_BYTES_MAX: Final = 1_000_000
-"""A request must fit into one frame. That is room for over 10,000 leases with names of 50 characters."""
+"""The size limit that keeps a request within one frame. It allows over 10,000 leases with 50-character names."""
 LEASE_BYTES: Final = 46
-"""The most that a lease takes in a request, besides its name."""
+"""The maximum size of one lease in a request, excluding its name."""
 
 
 class Asked(NamedTuple):
-    """One request: its message number, the clock reading from before its send, and its leases."""
+    """A sent request: its sequence number, the clock reading taken before it was sent, and its leases."""
 
     seq: int
     basis: Instant
@@ -27,11 +29,11 @@ class Asked(NamedTuple):
 
 
 class Resumes:
-    """The requests of one connection.
+    """Tracks one connection's resume requests, which renew leases that keepalives do not cover yet.
 
     Attributes:
-        renewed: How many leases the node has renewed since they were last sent; None before the first answer.
-        failed: How many of them it has not renewed.
+        renewed: The number of leases renewed since the latest requests were sent, or None before the first response.
+        failed: The number of leases that the node failed to renew in the same period.
     """
 
     def __init__(self) -> None:
@@ -50,26 +52,26 @@ class Resumes:
 
     @property
     def is_repeating(self) -> bool:
-        """Whether the last period had leases to resume."""
+        """Whether resume requests are currently being resent every keepalive interval."""
         return self._sent is not None
 
     @property
     def has_renewed_all(self) -> bool:
-        """Whether the node has renewed leases since they were last sent, and has failed for none."""
+        """Whether at least one lease was renewed, and none failed, since the latest resume requests were sent."""
         return bool(self.renewed) and not self.failed
 
     def is_fresh(self, now: Instant) -> bool:
-        """Return whether the requests were sent at this very reading."""
+        """Return whether the latest requests were sent exactly at ``now``."""
         return self._sent == now
 
     def due_ms(self, period_ms: float, now: Instant) -> float:
-        """Return the milliseconds until the requests must be repeated, or infinity if there were none."""
+        """Return the milliseconds until the resume requests must be resent, or infinity if there are none."""
         return math.inf if self._sent is None else period_ms - elapsed_ms(self._sent, now)
 
     def requests(
         self, campaigns: Sequence[Campaign], seq: int, now: Instant, next_request: Callable[[], int]
     ) -> list[ResumeRequest]:
-        """Return what renews these leases: one request, unless they do not fit into it."""
+        """Build the requests that renew the given leases, using several only if one would exceed the size limit."""
         self._sent = now if campaigns else None
         self.renewed = None
         self.failed = 0
@@ -81,7 +83,11 @@ class Resumes:
         return requests
 
     def answered(self, answer: Resumed) -> tuple[Asked, list[Campaign]]:
-        """Return a request with the leases that its answer extends (rule 1), and the leases that it does not."""
+        """Match a response to its resume request, and split the leases into renewed and failed (rule 1).
+
+        Returns:
+            A copy of the request that lists only the renewed leases, and the leases that were not renewed.
+        """
         asked = self._asked.pop(answer.request)
         names = frozenset(answer.failed)
         renewed = [campaign for campaign in asked.campaigns if campaign.name not in names]
@@ -91,11 +97,11 @@ class Resumes:
         return asked._replace(campaigns=renewed), failed
 
     def refusal(self, request: int) -> Resumed:
-        """Return the answer that stands for a refused request: it renews nothing."""
+        """Return a synthetic response for a rejected request, with every lease marked as failed."""
         return Resumed(request, True, tuple(campaign.name for campaign in self._asked[request].campaigns))
 
     def stop(self) -> None:
-        """Repeat nothing, and forget the result. Late answers still count."""
+        """Stop resending resume requests and reset the counters. Late responses are still applied."""
         self._sent = self.renewed = None
         self.failed = 0
 

@@ -1,17 +1,23 @@
-"""One client session without I/O: messages and clock readings in, messages and events out (protocol, section 5).
+"""A sans-I/O client session (protocol, section 5).
 
-Rule 1: validity counts from before this client sent the message that an answer names (R6, H16, H17).
-Rule 2: a lease that was given up stays given up; what arrives later for its nonce is dropped (H18).
-Rule 3: a new connection requests each nonce again, with ``is_waiting``. A different term means a loss (H18, H35).
-        Until the node has granted them, one request renews all held leases (``resumes``), so there is no hurry.
-Rule 4: a release first ends the validity, and is repeated until a majority has answered. A lost lease is never
-        released: its nonce is named in the next keepalive, and its timers run out (H23).
-Rule 5: a keepalive extends only the leases that its answer confirms (``tenures``). Nodes of earlier versions report
-        only an ordinal, and keep renewing a lost lease until it is released.
-Rule 6: a cancelled nonce is never used again. If a node may already have granted it, it is also released.
+The session consumes messages and clock readings, and produces outgoing messages and events.
 
-``campaign`` makes the decisions about each lease, and this module carries them out. ``links`` chooses the
-connection. The caller of a method then takes ``outgoing`` and ``events``, and calls ``tick`` after ``due_ms``.
+Rule 1: a lease's validity period starts just before the client sent the message that the node acknowledged (R6, H16,
+        H17).
+Rule 2: giving up a lease is final. Later messages for its nonce are ignored (H18).
+Rule 3: after reconnecting, the client requests each lease again with the same nonce and ``is_waiting`` set. If a
+        different term is granted, the lease is lost (H18, H35). These requests are not urgent, because a single resume
+        request renews all held leases in the meantime (see ``resumes``).
+Rule 4: the client marks a lease invalid before releasing it, and retries the release until a majority responds. A lost
+        lease is never released. Instead, the next keepalive asks the node to stop renewing it, and it expires (H23).
+Rule 5: a keepalive extends only the leases confirmed by its response (see ``tenures``). Older nodes report only a
+        change counter (the ordinal), and keep renewing a lost lease until it is released.
+Rule 6: the nonce of a cancelled request is never reused. If a node may already have granted the lease, the client also
+        sends a release.
+
+The ``campaign`` module decides what to do for each lease, and this module performs those actions. The ``links`` module
+chooses the connection. After each method call, the caller must drain ``outgoing`` and ``events``, and schedule ``tick``
+to run after ``due_ms``.
 """
 
 from collections import deque
@@ -48,29 +54,34 @@ from leaderlease.wire.reasons import NO_MAJORITY, NOT_DECLARED
 from leaderlease.wire.session.members import Endpoints
 
 LEASES_MAX: Final = 65_536
-"""Maximum number of campaigns in one session."""
+"""The maximum number of leases that one session can hold or wait for."""
 CANCELLED_MAX: Final = 4_096
 """Number of recently cancelled nonces that the session remembers."""
 HELLO_TIMEOUT_MS: Final = 1_000
 """The client closes the connection if the node sends no hello within this time."""
 HOLDER_HELLO_TIMEOUT_MS: Final = 5_000
-"""A holder waits longer: it tries other nodes meanwhile, and a busy node would only have to start over."""
+"""The handshake timeout for a client that holds a lease.
+
+It is longer than usual because a holder tries other nodes in parallel, and reconnecting to a busy node would only
+restart the handshake.
+"""
 MOVING_MAX: Final = 128
-"""Held leases that a new node is asked for at a time. Each costs it a round of its own."""
+"""The maximum number of held leases requested concurrently after a reconnect. Each needs its own quorum round trip."""
 REDECLARE_WAIT_MS: Final = 900_000
-"""For so long after the session has followed into a new era, candidates wait for declarations that were lost."""
+"""How long candidates wait for lost lease declarations to be restored after a disaster recovery."""
 
 
 class SessionCore(Exchange):
-    """State of one session over all its current connections, one after the other.
+    """The state of a client session, which persists across reconnects.
 
     Args:
-        name: Shown in the node's log.
-        token: Bearer token, or empty.
-        rho_ppm: Bound on the rate error of the clock whose readings are passed in.
-        software: Name and version of the client.
-        priority: Shown with each campaign, for leases that prefer the highest.
-        since_ms: Wall-clock start time of this candidate, for leases that prefer the newest; 0 if unknown.
+        name: The client name shown in the node's log.
+        token: A bearer token, or an empty string.
+        rho_ppm: The maximum drift of the caller's clock, in parts per million.
+        software: The name and version of the client software.
+        priority: The candidate's priority, used by leases that prefer the highest priority.
+        since_ms: The candidate's wall-clock start time, or 0 if unknown. Used by leases that prefer the newest
+            candidate.
     """
 
     def __init__(
@@ -88,19 +99,19 @@ class SessionCore(Exchange):
         self._priority = priority
         self._since_ms = since_ms
         self.is_greeted = False
-        """The node of the current or last connection has said hello."""
+        """Whether a hello message was received on the current or most recent connection."""
         self.reason = ""
-        """Why the last connection has ended."""
+        """Why the last connection was closed."""
         self.trust = Trust()
         self._hello = wire.own_hello("client", name=name, token=token, software=software)
         self._known: wire.Hello | None = None
-        """The last hello from this session's cluster. A later era of the cluster has a different uuid."""
+        """The latest hello message from this session's cluster. The cluster UUID changes after a disaster recovery."""
         self._opened: Instant | None = None
         self._era_changed: Instant | None = None
         self._keepalives = KeepAlives()
         self._campaigns: dict[str, Campaign] = {}
         self._held: dict[str, Campaign] = {}
-        """The campaigns that hold a lease with a duration."""
+        """The currently held leases by nonce, excluding permanent locks."""
         self._asks: dict[int, Campaign] = {}
         self._paces = Paces()
         self._cancelled: dict[str, None] = {}
@@ -108,15 +119,15 @@ class SessionCore(Exchange):
         self._tenures = Tenures()
         self._resumes = Resumes()
         self._to_move: deque[Campaign] = deque()
-        """Held leases that this node was not asked for yet."""
+        """Held leases that have not yet been requested from this node."""
         self._moving: set[int] = set()
-        """The open requests for such leases."""
+        """The pending requests that move held leases to this node."""
         self._is_vouching = False
-        """The node reports by a mark which leases it renews."""
+        """Whether the node's keepalive responses include a checksum of the leases that it renews."""
         self._counted = self._listing = 0
-        """The latest keepalive whose answer was counted, and the one that asked for the list."""
+        """The sequence numbers of the last keepalive applied and the last keepalive that requested the lease list."""
         self._cancels: deque[tuple[int, str, str]] = deque()
-        """(last message before it, lease, nonce) of each cancel that the node may not have read yet."""
+        """Cancellations that the node may not have read yet, as (preceding sequence number, lease name, nonce)."""
 
     # --- the connection --------------------------------------------------------------------------------------
 
@@ -125,17 +136,18 @@ class SessionCore(Exchange):
         self._hello = msgspec.structs.replace(self._hello, token=token)
 
     def own_hello(self, *, sends_token: bool) -> wire.Hello:
-        """Return the first message of a connection."""
+        """Return the hello message that the client sends at the start of a connection."""
         return self._hello if sends_token else msgspec.structs.replace(self._hello, token="")
 
     def why_unusable(self, hello: wire.Hello) -> str:
-        """Return why the session cannot use the node of this hello, or an empty string."""
+        """Return why the node that sent ``hello`` is unusable, or an empty string if it is usable."""
         return why_unusable(hello, self._known)
 
     def open(self, now: Instant, *, sends_token: bool = True) -> None:
-        """Record a new connection and say hello on it.
+        """Start using a new connection, and queue the client's hello message.
 
-        Pending releases follow immediately, so that a slow node can still read them after this process has exited.
+        Pending release requests are sent without waiting for the node's hello, so that a slow node can still read them
+        after this process has exited.
         """
         self._begin(Resumes(), now)
         self.outgoing.append(self.own_hello(sends_token=sends_token))
@@ -143,7 +155,7 @@ class SessionCore(Exchange):
             self._send(request)
 
     def adopt(self, hello: wire.Hello, resumes: Resumes, now: Instant) -> None:
-        """Continue on a connection whose node has said hello already, and may have renewed the leases."""
+        """Switch to a connection that has completed its handshake and may already have been used to renew leases."""
         self._begin(resumes, now)
         if resumes.renewed:
             self.trust.confirmed()
@@ -163,7 +175,7 @@ class SessionCore(Exchange):
         self.outgoing = []
 
     def close(self, reason: str, now: Instant) -> None:
-        """Record that the connection is lost; requests that must not be repeated fail with ``OutcomeUnknown``."""
+        """Handle a lost connection. In-flight requests that are unsafe to retry fail with ``OutcomeUnknown``."""
         if not self.is_open:
             return
         self.is_open = self.is_ready = False
@@ -187,7 +199,7 @@ class SessionCore(Exchange):
         self.events.append(Ended(reason))
 
     def receive(self, message: Any, now: Instant) -> None:
-        """Handle one message of the node."""
+        """Handle one message from the node."""
         if not self.is_open:
             return
         match message:
@@ -239,11 +251,14 @@ class SessionCore(Exchange):
             self._move_more(now)
 
     def receive_endpoints(self, message: Endpoints) -> None:
-        """Report where the members serve clients."""
+        """Emit an ``Announced`` event with the members' client endpoints."""
         self.events.append(Announced(message))
 
     def tick(self, now: Instant) -> None:
-        """Do the work that is due: give up leases, renew, retry requests, and leave a node if nothing is held."""
+        """Process the timers that are due, giving up expiring leases, sending renewals and retrying requests.
+
+        A session that holds no lease also disconnects here if its node is unresponsive or has asked it to leave.
+        """
         for who in self._alarms.take(now):
             if isinstance(who, Request):
                 self._send(who)
@@ -280,50 +295,50 @@ class SessionCore(Exchange):
 
     @property
     def pace(self) -> Pace:
-        """The fastest keepalive pace that any lease of the session needs."""
+        """The shortest keepalive interval and timeout required by any of the session's leases."""
         return self._paces.quickest
 
     # --- moving to another node ------------------------------------------------------------------------------
 
     @property
     def is_holder(self) -> bool:
-        """Whether the session holds a lease that ends without renewals."""
+        """Whether the session holds a lease that expires unless it is renewed."""
         return bool(self._held)
 
     @property
     def hello_timeout_ms(self) -> int:
-        """How long a node may take to say hello."""
+        """How long to wait for a node's hello message, in milliseconds."""
         return HOLDER_HELLO_TIMEOUT_MS if self.is_holder else HELLO_TIMEOUT_MS
 
     def doubt_ms(self, now: Instant) -> float:
-        """Return the milliseconds until a holder should ask other nodes, too."""
+        """Return the milliseconds until a holder should also try renewing through other nodes."""
         if not self.is_ready or self.has_gaps:
             return 0.0
         return self.trust.doubt_ms(self._waited_ms(now), self.pace, now)
 
     @property
     def has_gaps(self) -> bool:
-        """Whether the connected node has failed to renew some of the leases, which another node may be able to."""
+        """Whether the connected node failed to renew some leases. Another node may still be able to renew them."""
         return self.trust.has_gaps or self._resumes.failed > 0
 
     def is_late(self, now: Instant) -> bool:
-        """Return whether a keepalive has been unanswered for so long that the connected node is in doubt."""
+        """Return whether the connected node's response to a keepalive is overdue."""
         since = self._keepalives.waiting_since
         return since is not None and self.trust.late_ms(elapsed_ms(since, now), self.pace, now) <= 0
 
     def patience_ms(self, now: Instant) -> Iterator[float]:
-        """Yield the milliseconds until ``is_late`` is true and until there is a ``complaint``, if no answer comes."""
+        """Yield two delays in milliseconds: until a pending response is considered late, and until it times out."""
         if (since := self._keepalives.waiting_since) is not None:
             yield self.trust.late_ms(elapsed_ms(since, now), self.pace, now)
         if (waited_ms := self._waited_ms(now)) is not None:
             yield self.pace.answer_ms - waited_ms
 
     def reason_to_leave(self, now: Instant) -> str:
-        """Return why the client should leave the connected node, or an empty string."""
+        """Return why the client should switch to another node, or an empty string if it should stay."""
         return self.trust.reason_to_leave(self._waited_ms(now), self.pace) if self.is_ready else ""
 
     def spare_ms(self, now: Instant) -> float:
-        """Return about how long the shortest held lease lasts without another renewal."""
+        """Estimate the milliseconds until the shortest held lease is lost if it is not renewed."""
         return self.trust.spare_ms(self.pace, now)
 
     def resume_all(self, resumes: Resumes, now: Instant) -> list[wire.ResumeRequest]:
@@ -331,7 +346,7 @@ class SessionCore(Exchange):
         return resumes.requests(list(self._held.values()), self._keepalives.number(now), now, self._next_request)
 
     def count(self, resumes: Resumes, message: wire.Resumed, now: Instant) -> list[Campaign]:
-        """Extend the leases that an answer on any connection has renewed, and return the others."""
+        """Apply a resume response from any connection, extending the renewed leases and returning the failed ones."""
         asked, failed = resumes.answered(message)
         for campaign in asked.campaigns:
             self._extend(campaign, asked.seq, asked.basis, now)
@@ -340,7 +355,7 @@ class SessionCore(Exchange):
         return failed
 
     def _leave_node(self, reason: str, now: Instant) -> None:
-        """Leave the node. A holder first needs another one."""
+        """Handle a node's request to disconnect. A holder stays connected until it has found another node."""
         self.trust.sent_away = reason or "it gave no reason"
         if not self.is_holder:
             self.close(self.reason_to_leave(now), now)
@@ -351,7 +366,7 @@ class SessionCore(Exchange):
         return None if since is None else elapsed_ms(since, now)
 
     def _resume(self, now: Instant) -> None:
-        """Renew the held leases that the keepalives of this connection do not."""
+        """Renew the held leases that this connection's keepalives do not cover."""
         others = [campaign for nonce, campaign in self._held.items() if nonce not in self._tenures]
         seq = self._keepalives.number(now) if others else 0
         self.outgoing += self._resumes.requests(others, seq, now, self._next_request)
@@ -366,12 +381,12 @@ class SessionCore(Exchange):
         if self._resumes.renewed:
             self.trust.confirmed()
         for campaign in failed:
-            # It needs a new ballot, and cannot wait for its turn.
+            # This lease needs a new ballot, so request it now, ahead of the other leases to move.
             if self._is_unasked(campaign):
                 self._send_acquire(campaign, now)
 
     def _move_more(self, now: Instant) -> None:
-        """Ask for the next held leases, so that the keepalives renew them (rule 3)."""
+        """Request the next batch of held leases from this node, so that keepalives renew them (rule 3)."""
         while self._to_move and len(self._moving) < MOVING_MAX:
             if self._is_unasked(campaign := self._to_move.popleft()):
                 self._send_acquire(campaign, now)
@@ -393,10 +408,10 @@ class SessionCore(Exchange):
         *,
         is_ready: bool = True,
     ) -> Campaign:
-        """Ask for a lease, now or as soon as there is a connection.
+        """Start acquiring a lease. The request is sent as soon as a connection is available.
 
         Raises:
-            ConfigError: The nonce is in use already or was cancelled, or the session has ``LEASES_MAX`` leases.
+            ConfigError: The nonce is already in use or was cancelled, or the session already has ``LEASES_MAX`` leases.
         """
         nonce = holder.nonce
         if nonce in self._campaigns or nonce in self._releases:
@@ -414,7 +429,10 @@ class SessionCore(Exchange):
         return campaign
 
     def abandon(self, campaign: Campaign, now: Instant) -> None:
-        """Stop requesting a lease; if it is still granted, it is released at once, unless its nonce is inherited."""
+        """Stop trying to acquire a lease.
+
+        If the lease is granted anyway, it is released immediately, unless it was inherited from another process.
+        """
         if steps := campaign.cancelled():
             self._cancelled[campaign.holder.nonce] = None
             if len(self._cancelled) > CANCELLED_MAX:
@@ -422,9 +440,12 @@ class SessionCore(Exchange):
             self._carry_out(campaign, steps, now)
 
     def release(self, campaign: Campaign, successor: str, now: Instant) -> Request | None:
-        """End the validity, then release the lease, even across reconnects. The work must have ended (H23).
+        """Mark the lease invalid locally, then send a release request that is retried across reconnects.
 
-        Returns: The request, answered with ``Done`` or an error; None when there was nothing to release.
+        The application must already have stopped all work protected by the lease (H23).
+
+        Returns: The release request, which completes with ``Done`` or an error, or None if there was nothing to
+        release.
 
         Raises:
             ConnectionFailed: ``REQUESTS_MAX`` requests are already pending.
@@ -437,7 +458,7 @@ class SessionCore(Exchange):
         return self.ask(message, is_repeatable=True)
 
     def let_expire(self, campaign: Campaign, now: Instant) -> None:
-        """Give up a lease with a duration, and never release it."""
+        """Stop renewing a lease and let it expire instead of releasing it. Not applicable to permanent locks."""
         is_at_node = campaign.request != 0 or campaign.holder.nonce in self._tenures
         self._carry_out(campaign, campaign.give_up("its holder lets it expire"), now)
         if is_at_node and not self._is_vouching:
@@ -445,14 +466,14 @@ class SessionCore(Exchange):
             self.close("a new connection ends the renewals of a lease that is left to expire", now)
 
     def owns_nonce(self, nonce: str, now: Instant) -> bool:
-        """Return whether this session holds a lease under ``nonce``, or lost it and its validity still runs."""
+        """Return whether this session holds a lease under ``nonce``, or has lost one that has not expired yet."""
         campaign = self._campaigns.get(nonce)
         if campaign is None or campaign.phase is Phase.WANTED:
             return False
         return campaign.phase is Phase.HELD or campaign.due_ms(now) > 0
 
     def give_up(self, reason: str, now: Instant) -> None:
-        """Give up every lease that has a duration, because renewals have stopped. Permanent locks stay held."""
+        """Mark all held leases as lost because renewals have stopped. Permanent locks remain held."""
         for campaign in list(self._campaigns.values()):
             self._carry_out(campaign, campaign.give_up(reason), now)
 
@@ -500,7 +521,10 @@ class SessionCore(Exchange):
         return self._era_changed is not None and elapsed_ms(self._era_changed, now) < REDECLARE_WAIT_MS
 
     def _block(self, campaign: Campaign, obstacle: str) -> None:
-        """Report once that a campaign waits for an administrator; an empty text ends that."""
+        """Record why a lease request needs an administrator's action, and emit ``Blocked`` if the reason is new.
+
+        An empty ``obstacle`` means that the request is no longer blocked.
+        """
         if campaign.obstacle != obstacle:
             campaign.obstacle = obstacle
             if obstacle:
@@ -531,11 +555,11 @@ class SessionCore(Exchange):
                 self.trust.renewed(basis)
             self.trust.confirmed()
         elif failed or (message.mark and not message.ordinal):
-            # The second form stands for more failures than an answer lists.
+            # A mark without an ordinal means that more leases failed than a response can list.
             self.trust.is_confirmed = False
 
     def _confirmed_nonces(self, message: wire.KeptAlive, now: Instant) -> list[str]:
-        """Return the nonces that an answer confirms as renewed (rule 5)."""
+        """Return the nonces of the leases that a keepalive response confirms as renewed (rule 5)."""
         tenures = self._tenures
         if message.mark is None:
             tenures.forget_changes()

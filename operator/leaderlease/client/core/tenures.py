@@ -1,9 +1,11 @@
-"""The leases that the connected node says it renews for this session. The client extends only these.
+"""The client's record of which leases the connected node is renewing. Keepalives extend only these leases.
 
-Rule 1: only messages from the node change this copy. Even a release by this client does not.
-Rule 2: a keepalive extends only the leases that its answer confirms. The answer's mark must equal the copy's mark at
-        the same ordinal. Otherwise the client extends nothing, and asks the node for the list.
-Rule 3: if the node renews a lease unknown to this client, the client disconnects, since it could never release it.
+Rule 1: the record changes only in response to messages from the node, even when the client itself releases a lease.
+Rule 2: each keepalive response contains a change counter (``ordinal``) and a checksum of the renewed leases (``mark``).
+        The checksum must match the client's record as of that change. Otherwise, the client extends no leases and
+        requests the full list from the node.
+Rule 3: if the node renews a lease that is unknown to the client, the client disconnects, because it could never release
+        that lease.
 """
 
 from collections import deque
@@ -16,25 +18,29 @@ MARK_BYTES: Final = 8
 
 
 class Tenures:
-    """The client's copy of the leases that the node renews on one connection."""
+    """The client's record of which leases the node is renewing on one connection."""
 
     def __init__(self) -> None:
         self._ordinals: dict[str, int] = {}
         self._mark = 0
         self._changes: deque[tuple[int, int]] = deque()
-        """(ordinal, mark) of each change that no answer to a keepalive has included yet."""
+        """The (change number, lease checksum) pairs for changes not yet reflected in a keepalive response."""
 
     def __contains__(self, nonce: str) -> bool:
         return nonce in self._ordinals
 
     def granted(self, nonce: str, ordinal: int) -> None:
-        """Record that the node renews this nonce as of change ``ordinal``. A repeat only updates the ordinal."""
+        """Record that the node started renewing the lease held under ``nonce``.
+
+        ``ordinal`` is the node's sequence number for this change. If the lease is already recorded, only its ordinal is
+        updated.
+        """
         if nonce not in self._ordinals:
             self._change(nonce, ordinal)
         self._ordinals[nonce] = ordinal
 
     def lost(self, nonce: str, ordinal: int) -> None:
-        """Record that the node no longer renews this nonce."""
+        """Record that the node has stopped renewing the lease held under ``nonce``."""
         if self._ordinals.pop(nonce, None) is not None:
             self._change(nonce, ordinal)
 
@@ -44,11 +50,14 @@ class Tenures:
         self._changes.append((ordinal, mark))
 
     def up_to(self, ordinal: int) -> list[str]:
-        """Return the nonces that were part of a round with this ordinal."""
+        """Return the nonces of the leases that the node started renewing at or before change number ``ordinal``."""
         return [nonce for nonce, number in self._ordinals.items() if number <= ordinal]
 
     def agrees(self, ordinal: int, mark: int) -> bool:
-        """Return whether a round renewed exactly the leases in this copy (rule 2). Discard earlier changes."""
+        """Return whether the node's checksum of renewed leases, ``mark``, matches the client's record (rule 2).
+
+        The comparison is made as of change number ``ordinal``. The change history up to that point is discarded.
+        """
         while self._changes and self._changes[0][0] <= ordinal:
             self._changes.popleft()
         for _, change in self._changes:
@@ -56,9 +65,10 @@ class Tenures:
         return mark == self._mark
 
     def correct(self, ordinal: int, listed: bytes) -> Collection[str] | None:
-        """Correct the copy from the list of leases that a round renewed.
+        """Reconcile the client's record with the node's list of renewed leases.
 
-        Returns: The nonces missing from the round; None if the round renewed an unknown lease (rule 3).
+        Returns: The nonces of the leases that the node did not renew, or None if the node renewed a lease that is
+        unknown to the client (rule 3).
         """
         marks = {int.from_bytes(listed[at : at + MARK_BYTES]) for at in range(0, len(listed), MARK_BYTES)}
         known = {lease_mark(nonce): nonce for nonce in self._ordinals}
@@ -71,9 +81,9 @@ class Tenures:
         return missing
 
     def forget(self, nonce: str) -> None:
-        """Remove a nonce. Nodes of earlier versions never report that they have stopped renewing it."""
+        """Stop tracking a lease. Needed for older nodes, which do not report when they stop renewing a lease."""
         self._ordinals.pop(nonce, None)
 
     def forget_changes(self) -> None:
-        """Discard the recorded changes. Nodes of earlier versions send no marks to compare them with."""
+        """Discard the change history. It is not needed for older nodes, which send no lease checksums."""
         self._changes.clear()

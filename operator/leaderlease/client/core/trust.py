@@ -1,10 +1,10 @@
-"""Whether a holder can still rely on the node that it is connected to (S11). Pure.
+"""Pure logic that decides whether a lease holder can still rely on the node that it is connected to (S11).
 
-Rule 1: a node is in doubt until it has renewed something, after it has failed for any lease, and while its answer is
-        late. The client then asks other nodes, too.
-Rule 2: an answer is late when half of its timeout has passed. A message that was itself sent late gets less time.
-Rule 3: the client leaves a node that has sent it away, or has let the whole timeout pass. A renewal withdraws that,
-        unless the node is shutting down or was removed.
+Rule 1: a node is suspect if it has not renewed a lease yet, has failed to renew a lease, or is late in responding.
+        While the node is suspect, the client also tries other nodes.
+Rule 2: a response is late once half of its timeout has elapsed, or sooner if the request itself was sent late.
+Rule 3: the client switches nodes when a response times out or the node asks it to disconnect. A successful renewal
+        cancels the switch, unless the node is shutting down or was removed from the quorum.
 """
 
 import math
@@ -16,18 +16,18 @@ from leaderlease.client.core.keepalive import Pace
 from leaderlease.wire.reasons import DISK_STALLED, NO_MAJORITY
 
 LATE_MIN_MS: Final = 50
-"""No answer is late before this time."""
+"""Minimum wait before a response counts as late."""
 SPARE_TIMEOUTS: Final = 4 / 3
-"""The time from a punctual keepalive to the loss of a lease is at least this many timeouts."""
+"""The minimum time from an on-time keepalive to the loss of a lease, as a multiple of the keepalive timeout."""
 
 
 class Trust:
-    """What the present node has shown, and how fresh the session's leases are.
+    """Tracks the connected node's reliability and the time when the session's leases were last renewed.
 
     Attributes:
-        is_confirmed: The last answer of this node about held leases has renewed some.
-        has_gaps: Its last answer to a keepalive has named leases that it could not renew.
-        sent_away: The reason with which the node has sent the client away; otherwise empty.
+        is_confirmed: Whether the node's latest renewal response confirmed at least one lease.
+        has_gaps: Whether the node's latest keepalive response listed leases that could not be renewed.
+        sent_away: The node's reason for asking the client to disconnect, or empty if it has not asked.
     """
 
     def __init__(self) -> None:
@@ -36,31 +36,31 @@ class Trust:
         self._basis = Instant(0.0, 0.0)
 
     def begin(self) -> None:
-        """Start with another node."""
+        """Reset the state for a new node."""
         self.is_confirmed = False
         self.has_gaps = False
         self.sent_away = ""
 
     def won(self, basis: Instant, *, is_first: bool) -> None:
-        """Record a new lease whose validity counts from ``basis``."""
+        """Record a newly acquired lease whose validity period starts at the time ``basis``."""
         self._basis = basis if is_first else min(self._basis, basis)
 
     def renewed(self, basis: Instant) -> None:
-        """Record that some node has renewed the leases as of ``basis``."""
+        """Record that the session's leases were renewed, through any node, at the time ``basis``."""
         self._basis = max(self._basis, basis)
 
     def confirmed(self) -> None:
-        """Record that the present node has reached a majority for this holder (rule 3)."""
+        """Record that the connected node successfully granted or renewed a lease for this client (rule 3)."""
         self.is_confirmed = True
         if self.sent_away in (NO_MAJORITY, DISK_STALLED):
             self.sent_away = ""
 
     def spare_ms(self, pace: Pace, now: Instant) -> float:
-        """Return about how long the shortest lease lasts without another renewal."""
+        """Estimate the milliseconds until the shortest lease is lost if it is not renewed."""
         return pace.period_ms + pace.answer_ms * SPARE_TIMEOUTS - elapsed_ms(self._basis, now)
 
     def doubt_ms(self, waited_ms: float | None, pace: Pace, now: Instant) -> float:
-        """Return the milliseconds until the node is in doubt (rules 1 and 2).
+        """Return the milliseconds until the client should start trying other nodes as well (rules 1 and 2).
 
         Args:
             waited_ms: The age of the oldest unanswered renewal; None if there is none.
@@ -70,12 +70,12 @@ class Trust:
         return math.inf if waited_ms is None else self.late_ms(waited_ms, pace, now)
 
     def late_ms(self, waited_ms: float, pace: Pace, now: Instant) -> float:
-        """Return the milliseconds until the answer to a renewal of this age is late (rule 2)."""
+        """Return the milliseconds until the response to a renewal sent ``waited_ms`` ago counts as late (rule 2)."""
         overdue_ms = max(waited_ms, elapsed_ms(self._basis, now) - pace.period_ms)
         return max(0.0, pace.answer_ms / 2 - overdue_ms, LATE_MIN_MS - waited_ms)
 
     def reason_to_leave(self, waited_ms: float | None, pace: Pace) -> str:
-        """Return why the client should leave the node (rule 3), or an empty string."""
+        """Return why the client should switch to another node, or an empty string if it should stay (rule 3)."""
         if self.sent_away:
             return f"{SENT_AWAY}: {self.sent_away}"
         if waited_ms is not None and waited_ms >= pace.answer_ms:

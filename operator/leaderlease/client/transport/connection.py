@@ -1,4 +1,4 @@
-"""One attempt of a session to connect to a node, and then the connection: TCP, TLS and frames."""
+"""A session's connection to one node, including the connection attempt: TCP, TLS and framing."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
@@ -14,37 +14,37 @@ if TYPE_CHECKING:
     import ssl
 
 WRITE_BUFFER_MAX: Final = 8 << 20
-"""Maximum number of bytes that the node has not read. Beyond it, the client closes the connection."""
+"""The maximum size of the write buffer. If the node stops reading and the buffer fills, the client disconnects."""
 
 Refresh = Callable[[float], Awaitable[None]]
 
 
 class Owner(Protocol):
-    """Who hears what happens to a connection."""
+    """The callbacks through which a ``Connection`` reports its events."""
 
     def reached(self, connection: "Connection") -> None:
-        """TCP is connected."""
+        """Handle the TCP connection being established, before any TLS handshake."""
 
     def opened(self, connection: "Connection") -> None:
-        """The connection can carry messages."""
+        """Handle the connection becoming ready to send and receive messages."""
 
     def received(self, connection: "Connection", messages: Sequence[Any]) -> None:
-        """Messages have arrived."""
+        """Handle messages received from the node."""
 
     def ended(self, connection: "Connection", reason: str) -> None:
-        """The attempt has failed, or the connection has ended. Called exactly once."""
+        """Handle a failed connection attempt or a closed connection. Called exactly once per connection."""
 
 
 class Connection(asyncio.Protocol):
-    """Dials as soon as it is made.
+    """A connection to a node. Creating an instance starts the connection attempt.
 
     Args:
-        limit_s: The timeout of TCP. The owner drops a connection whose handshake takes too long.
-        tls: Returns the present TLS settings, or None.
-        refresh: Gets fresh certificates and a fresh token.
+        limit_s: The TCP connect timeout. ``owner`` is responsible for the handshake timeout.
+        tls: A function that returns the current TLS context, or None for plain TCP.
+        refresh: A coroutine function that reloads the certificates and the token.
 
     Attributes:
-        ended: Done when neither a task nor a socket is left.
+        ended: A future that completes when the connection attempt has finished and the socket is closed.
     """
 
     def __init__(
@@ -70,19 +70,19 @@ class Connection(asyncio.Protocol):
         self._dialing.add_done_callback(self._end_if_over)
 
     def write(self, frames: bytes) -> None:
-        """Send bytes, unless the connection has ended."""
+        """Send encoded frames to the node. Do nothing if the connection is closed."""
         if self._transport is not None and not self._transport.is_closing():
             self._transport.write(frames)
             if self._transport.get_write_buffer_size() > WRITE_BUFFER_MAX:
                 self.drop("the node stopped reading")
 
     def close(self) -> None:
-        """End the connection after what was written."""
+        """Close the connection after flushing pending writes."""
         if self._transport is not None:
             self._transport.close()
 
     def drop(self, reason: str) -> None:
-        """End the attempt or the connection now."""
+        """Abort the connection or connection attempt immediately."""
         self._reason = self._reason or reason
         self._is_dropped = True
         if self._transport is not None:
@@ -93,7 +93,7 @@ class Connection(asyncio.Protocol):
     # --- asyncio.Protocol ------------------------------------------------------------------------------------
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Let the owner say hello."""
+        """Notify the owner, so that it can start the handshake."""
         # A cast: uvloop's transports do not inherit from asyncio's.
         self._transport = cast(asyncio.Transport, transport)
         if self._is_dropped:
@@ -112,7 +112,7 @@ class Connection(asyncio.Protocol):
         self._owner.received(self, messages)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Record why the connection has ended."""
+        """Record why the connection closed, and notify the owner."""
         reason = reason_of(exc) if exc is not None else CLOSED
         if reason == CLOSED and not self._has_heard:
             hint = "may require a client certificate, or not accept this one" if self.has_tls else "may require TLS"

@@ -1,10 +1,12 @@
 """The certificates and the token that a client presents on each connection.
 
-Rule 1: files and token functions are read in threads, because they can hang. The client keeps the last good values.
-Rule 2: each attempt to connect asks for fresh values, and waits only briefly for them. They are also read every
-        ``REFRESH_S``, so that the last ones are recent.
-Rule 3: when a token function begins to fail, that attempt fails: its file may be missing for a moment. Further attempts
-        use the last good token. So does an attempt for which it returns an empty one.
+Rule 1: reading files and calling the token function can hang, so both happen in threads. The client caches the last
+        valid credentials.
+Rule 2: each connection attempt starts a reload, but waits only briefly for the result. Credentials are also reloaded
+        every ``REFRESH_S`` seconds to keep the cache fresh.
+Rule 3: the first failure of the token function fails the connection attempt, because the token file may be only briefly
+        missing. Later attempts use the cached token. The cached token is also used if the function returns an empty
+        token.
 """
 
 import asyncio
@@ -29,17 +31,17 @@ if TYPE_CHECKING:
 
 TLS_FILES: Final = 3
 PATIENCE_SHARE: Final = 8
-"""An attempt waits for fresh values for this share of its connect timeout."""
+"""The connect timeout is divided by this value to get the time allowed for reloading credentials."""
 REFRESH_S: Final = 30.0
-"""The kubelet renews a token at least two minutes before it expires."""
+"""Interval between credential reloads. The kubelet renews a token at least two minutes before it expires."""
 
 
 class TokenFunction:
-    """A token function of the application. Calling this object returns the token for one connection.
+    """A caching wrapper around the application's token function. Call it to get the token for a connection.
 
     Attributes:
-        errand: Calls the function.
-        returned: The number of its latest call that has returned; 0 before the first.
+        errand: The background job that calls the token function.
+        returned: The sequence number of the latest completed call to the token function, or 0 if none has completed.
     """
 
     def __init__(self, function: Callable[[], str | None]) -> None:
@@ -54,11 +56,11 @@ class TokenFunction:
 
     @property
     def is_caller(self) -> bool:
-        """Whether the current thread runs the function."""
+        """Whether the current thread is the one that runs the application's token function."""
         return hasattr(self._thread, "is_reading")
 
     def __call__(self) -> str | None:
-        """Return the token, or raise what the function has raised (rule 3)."""
+        """Return the cached token, or re-raise the exception from the application's token function (rule 3)."""
         latest = self._latest
         if not isinstance(latest, Exception):
             return self._good or latest
@@ -88,14 +90,15 @@ class TokenFunction:
 
 
 class Credentials:
-    """The ``tls`` and ``token`` arguments of one client. ``ssl`` is imported on first use.
+    """A client's TLS settings and bearer token. The ``ssl`` module is imported only when needed.
 
     Attributes:
-        tls: The context of every connection.
-        token: The token, or a function that returns it at once.
+        tls: The TLS context used for all connections.
+        token: The token, or a non-blocking function that returns the token.
 
     Raises:
-        ConfigError: ``tls`` is not a context, True or three paths, a file cannot be used, or the token is invalid.
+        ConfigError: ``tls`` is not an ``SSLContext``, True or three paths. Also raised if a TLS file is unusable or the
+            token is invalid.
     """
 
     def __init__(self, tls: object, token: str | Callable[[], str | None] | None = None) -> None:
@@ -110,7 +113,11 @@ class Credentials:
             self.token = arguments.token(token)
 
     async def refresh(self, limit_s: float) -> None:
-        """Get fresh values for an attempt with this connect timeout (rule 2). The first token may take ``STUCK_S``."""
+        """Reload the credentials before a connection attempt (rule 2).
+
+        Wait for only a fraction of the connect timeout ``limit_s``, or for up to ``STUCK_S`` if the token function has
+        never returned.
+        """
         is_first = isinstance(self.token, TokenFunction) and not self.token.returned
         for errand in self._errands:
             errand.start()
@@ -118,12 +125,12 @@ class Credentials:
             await errand.wait(STUCK_S if is_first else limit_s / PATIENCE_SHARE)
 
     def open(self) -> None:
-        """Read the values regularly until ``close``."""
+        """Reload the credentials periodically until ``close`` is called."""
         if self._errands:
             self._timer = asyncio.get_running_loop().call_later(REFRESH_S, self._read_again)
 
     def close(self) -> None:
-        """Stop reading."""
+        """Stop the periodic reloads."""
         if self._timer is not None:
             self._timer.cancel()
 
@@ -134,7 +141,7 @@ class Credentials:
 
 
 def _interpret(tls: object) -> "tuple[ssl.SSLContext | None, ClientTls | None]":
-    """Return the context, and the files from which it is renewed."""
+    """Return the TLS context, and the files from which it is reloaded, if any."""
     ssl_module = sys.modules.get("ssl")
     if tls is None or (ssl_module is not None and isinstance(tls, ssl_module.SSLContext)):
         return tls, None

@@ -1,11 +1,14 @@
-"""Which route a session dials next, and when. Pure.
+"""Pure logic that decides which node address (route) a session connects to next, and when.
 
-Rule 1: routes are tried in order, and attempts overlap: each has a head start, which ends early if it fails. After a
-        rolling restart, DNS caches can hold the old addresses of all nodes, and one timeout each would outlast a lease.
-Rule 2: a holder starts an attempt on every route before its leases end, so their order cannot cost a lease.
-Rule 3: a route that has failed waits for the next turn. A turn begins after a random pause that doubles. A holder's
-        pause fits into the time that it has left, and does not wait for attempts that hang.
-Rule 4: a client's only endpoint may be a load balancer, so a holder dials it several times.
+Rule 1: routes are tried in order, with overlapping attempts. Each attempt starts after a short delay, or as soon as the
+        previous attempt fails. After a rolling restart, DNS caches can hold stale addresses for all nodes, and waiting
+        for each attempt to time out would take longer than a lease lasts.
+Rule 2: a lease holder tries every route before its leases expire, so the order of routes cannot cause a lost lease.
+Rule 3: a failed route is not retried until the next pass over all routes. Passes are separated by exponential backoff
+        with jitter. A lease holder limits the backoff to the time left on its leases, and does not wait for hung
+        attempts.
+Rule 4: if only one endpoint is configured, it may be a load balancer, so a lease holder opens several connections to
+        it.
 """
 
 import math
@@ -18,21 +21,21 @@ from leaderlease.client.transport.routes import Route, Routes
 
 BACKOFF_FIRST_MS: Final = 50
 BACKOFF_MAX_MS: Final = 2_000
-"""Bounds of the random pause between two turns."""
+"""Bounds of the random backoff between two passes over all routes."""
 HEAD_START_MIN_MS: Final = 10
 HEAD_START_MAX_MS: Final = 500
-"""Bounds of a holder's head start."""
+"""The minimum and maximum delay by which a lease holder staggers its concurrent connection attempts."""
 SAME_ENDPOINT_MAX: Final = 3
-"""Attempts at the same time on the only endpoint of a holder."""
+"""Maximum number of concurrent connection attempts by a holder that has only one endpoint."""
 
 
 class Dialing:
-    """The turns of one session.
+    """Schedules a session's connection attempts, making repeated passes over all node addresses (routes).
 
     Args:
-        first: The route with which the order begins.
-        chance: Returns a random number in [0, 1).
-        on_all_failed: Called at the end of a turn in which every route has failed.
+        first: The route to try first.
+        chance: A function that returns a random number in [0, 1).
+        on_all_failed: Called after a pass in which every route failed.
     """
 
     def __init__(
@@ -48,7 +51,7 @@ class Dialing:
         self._is_pausing = False
 
     def begin(self, first: Route) -> None:
-        """Forget all failures, because the connection on this route has worked for a while."""
+        """Reset the backoff and the recorded failures once the connection to ``first`` has proved stable."""
         self._first = first
         self._turn = 0
         self._wait = None
@@ -56,32 +59,33 @@ class Dialing:
         self._failed.clear()
 
     def found(self) -> None:
-        """Forget which routes have failed, because a node has renewed. The next search may need any of them."""
+        """Clear the recorded failures after a successful renewal, so that the next failover can try every address."""
         self._failed.clear()
 
     def failed(self, route: Route) -> None:
-        """Record a failure, which ends the head start."""
+        """Record a failed connection attempt, so that the next address can be tried without delay."""
         self._failed.add(route)
         if not self._is_pausing:
             self._wait = None
 
     def give_head_start(self, within_ms: float, now: Instant) -> None:
-        """Let a holder's connection that exists already go first, as if it were an attempt."""
+        """Delay the next connection attempt, so the existing connection gets as long to respond as a new one would."""
         self._wait = (now, _holders(within_ms / len(self._routes.in_order(self._first))))
 
     def due_ms(self, now: Instant) -> float:
-        """Return the milliseconds until ``next`` may have a route."""
+        """Return the milliseconds until the next connection attempt may start."""
         return 0.0 if self._wait is None else self._wait[1] - elapsed_ms(self._wait[0], now)
 
     def next(
         self, busy: Sequence[Route], current: Route | None, within_ms: float, now: Instant, *, is_holder: bool
     ) -> Route | None:
-        """Return the route to dial now, if any.
+        """Return the route to connect to now, or None if no connection attempt is due.
 
         Args:
-            busy: The routes of all attempts and new connections.
-            current: The route of the current connection. It is dialed again last: only that connection may be broken.
-            within_ms: The time in which all attempts should start.
+            busy: The routes that have an attempt in progress or a newly opened connection.
+            current: The current connection's route. It is tried last rather than skipped, because the node may be
+                healthy even if that connection is broken.
+            within_ms: The time within which every route should be tried.
         """
         if self.due_ms(now) > 0:
             return None

@@ -14,12 +14,12 @@ ENDPOINTS_VARIABLE: Final = "LEADERLEASE_ENDPOINTS"
 ENDPOINTS_DEFAULT: Final = "127.0.0.1:7400"
 ENDPOINTS_MAX: Final = 64
 LIST_CHARS_MAX: Final = 1 << 20
-"""Maximum length of a written list, including its white space."""
+"""Maximum length of an endpoint list given as a string, including white space."""
 FORM: Final = f"host:port, for example {ENDPOINTS_DEFAULT}"
 
 
 class Endpoint(NamedTuple):
-    """Host name or address, and port."""
+    """A node's host name or IP address, and its port."""
 
     host: str
     port: int
@@ -29,10 +29,10 @@ class Endpoint(NamedTuple):
 
 
 def parse_endpoint(text: object, field: str = "endpoint") -> Endpoint:
-    """Read ``host``, ``host:port``, ``[v6]`` or ``[v6]:port``; default port: 7400.
+    """Parse ``host``, ``host:port``, ``[v6]`` or ``[v6]:port``. The port defaults to 7400.
 
     Raises:
-        ConfigError: The text has none of these forms.
+        ConfigError: ``text`` is not in one of these forms.
     """
     if not isinstance(text, str) or len(text) > LIST_CHARS_MAX or not is_encodable(text):
         refuse_secret(field, text, f"a string with {FORM}")
@@ -40,10 +40,12 @@ def parse_endpoint(text: object, field: str = "endpoint") -> Endpoint:
 
 
 def parse_endpoints(endpoints: str | Sequence[str] | None) -> tuple[Endpoint, ...]:
-    """Parse endpoints from a sequence or a string. None uses ``LEADERLEASE_ENDPOINTS``, or else 127.0.0.1:7400.
+    """Parse a list of endpoints from a sequence or a string.
+
+    If ``endpoints`` is None, ``LEADERLEASE_ENDPOINTS`` is used, falling back to 127.0.0.1:7400.
 
     Raises:
-        ConfigError: A value is not an endpoint, there is none, or there are more than ``ENDPOINTS_MAX``.
+        ConfigError: An endpoint is invalid, or the list is empty or has more than ``ENDPOINTS_MAX`` entries.
     """
     if endpoints is None:
         endpoints = os.environ.get(ENDPOINTS_VARIABLE, "").strip() or ENDPOINTS_DEFAULT
@@ -71,7 +73,7 @@ def _split(text: str) -> list[str]:
     if len(text) > LIST_CHARS_MAX:
         refuse_secret("endpoints", text, f"a string of at most {LIST_CHARS_MAX} characters")
     if "@" in text or "?" in text:
-        # Before the split, because a password can contain separators.
+        # Check this before splitting, because a password can contain separators.
         hosts.refuse_address("endpoints", text, f"{FORM}, without credentials or a query")
     for phrase in split_phrases(text):
         words = phrase.split()

@@ -1,15 +1,16 @@
-"""The connections of one session without I/O: which it opens, which one it uses, and when it moves (S11).
+"""Decides which connections a session opens, which connection it uses, and when it switches (S11). Performs no I/O.
 
-Rule 1: one connection is current. It carries the queues, requests and watches of the core.
-Rule 2: while a holder has doubts about the current node (``trust``), it keeps listening there, and dials other nodes.
-        Each of these spares is asked to renew all leases (``resumes``). Whichever answer comes first extends them.
-Rule 3: a holder leaves the current node only for a spare that has reached a majority. Nodes below level 4 cannot say
-        so; they get the holder when the current node has had a moment to answer, too.
-Rule 4: a session without a lease to lose has one connection at a time, and uses the first node that says hello.
-Rule 5: a holder with a ``Reserve`` keeps one idle spare at another member, and asks that one first.
+Rule 1: one connection is the current connection. The session's candidates, requests and watches all use it.
+Rule 2: while a lease holder suspects that the current node has failed (see ``trust``), it stays connected and also
+        opens spare connections to other nodes. It sends renewals for all its leases on each spare connection (see
+        ``resumes``). The first response extends the leases.
+Rule 3: a holder switches only to a node that has reached a majority. Nodes below protocol level 4 cannot report whether
+        they have, so the holder gives the current node a short time to respond before switching to such a node.
+Rule 4: a session that holds no expiring lease keeps a single connection, to the first node that sends a hello.
+Rule 5: a holder with a ``Reserve`` keeps one idle connection to another member, and tries that connection first.
 
-The driver reports what happens to each ``Link``. After that, and after every call of the core, it calls ``settle``,
-takes ``actions`` and ``writes``, and calls ``tick`` after ``due_ms``.
+The I/O layer reports the events on each ``Link``. After each event, and after every call to the session core, it must
+call ``settle``, process ``actions`` and ``writes``, and schedule a call to ``tick`` after ``due_ms``.
 """
 
 import math
@@ -36,30 +37,33 @@ CONNECT_MIN_MS: Final = 100
 STABLE_MS: Final = 2_000
 """A connection that lasts this long resets the failure count."""
 SPARE_KEPT_MS: Final = 5_000
-"""How long spares outlast the last doubt, so that a slow node does not cause new handshakes with every keepalive."""
+"""How long spare connections stay open after the node recovers, so a slow node does not cause repeated handshakes."""
 GRACE_SHARE: Final = 8
-"""After the hello of a spare below level 4, a silent current node gets this share of its timeout to answer."""
+"""Divisor applied to the response timeout to get the current node's grace period.
+
+The grace period starts when a node below protocol level 4 sends its hello on a spare connection.
+"""
 
 
 class Stage(IntEnum):
-    """How far a connection has come."""
+    """The lifecycle stages of a connection."""
 
     DIALED = 0
     REACHED = 1
-    """TCP is connected, and TLS is under way."""
+    """The TCP connection is established, and the TLS handshake is in progress."""
     OPEN = 2
     GREETED = 3
     ENDED = 4
 
 
 class Link:
-    """One attempt, and then its connection.
+    """A connection attempt and the resulting connection.
 
     Attributes:
-        since: When it entered its stage.
-        is_probed: An idle spare was sent a message at ``since``, and has not answered yet.
-        outgoing: What a spare has to send. The current connection sends the core's messages, too.
-        owner: For data of the driver.
+        since: When the connection entered its current stage.
+        is_probed: Whether a keepalive probe, sent on this idle connection at ``since``, is still unanswered.
+        outgoing: Messages waiting to be sent. The current connection also sends the session core's messages.
+        owner: Arbitrary data that the I/O layer attaches to this connection.
     """
 
     def __init__(self, route: Route, now: Instant) -> None:
@@ -74,13 +78,16 @@ class Link:
 
     @property
     def can_resume(self) -> bool:
-        """Whether its node has said hello, and knows ``ResumeRequest``."""
+        """Whether the node has sent its hello and supports ``ResumeRequest``."""
         return self.hello is not None and self.hello.level >= wire.RESUME_LEVEL
 
 
 @dataclass(frozen=True, slots=True)
 class Dial:
-    """Connect. ``limit_ms`` is the timeout of TCP; later stages time out here."""
+    """An instruction to open a connection.
+
+    ``limit_ms`` is the TCP connect timeout. Timeouts for the later stages are enforced by this module.
+    """
 
     link: Link
     limit_ms: float
@@ -88,7 +95,10 @@ class Dial:
 
 @dataclass(frozen=True, slots=True)
 class HangUp:
-    """End an attempt or a connection, if it has not ended yet. ``reason`` is empty if it is merely not needed."""
+    """An instruction to close a connection or cancel a connection attempt.
+
+    ``reason`` describes the failure. It is empty if the connection is simply no longer needed.
+    """
 
     link: Link
     reason: str
@@ -96,19 +106,19 @@ class HangUp:
 
 @dataclass(frozen=True, slots=True)
 class Unreachable:
-    """Every route has failed once more."""
+    """A notification that the latest round of connection attempts failed for every endpoint."""
 
 
 Action = Dial | HangUp | Unreachable
 
 
 class Links:
-    """Keeps one core connected.
+    """Manages a session's connections so that the session stays connected to a node.
 
     Args:
-        first: The route that is dialed first.
+        first: The route to try first.
         chance: Returns a random number in [0, 1).
-        reserve: Plans the idle spare; None keeps none.
+        reserve: Schedules an idle backup connection. If None, no backup connection is opened.
     """
 
     def __init__(
@@ -118,7 +128,7 @@ class Links:
         self.core = core
         self.current: Link | None = None
         self.spares: list[Link] = []
-        """All other connections and attempts."""
+        """All connections and connection attempts other than ``current``."""
         self.actions: list[Action] = []
         self._dialing = Dialing(routes, first, chance, lambda: self.actions.append(Unreachable()))
         self._is_searching = False
@@ -127,13 +137,13 @@ class Links:
     # --- what the driver reports -----------------------------------------------------------------------------
 
     def reached(self, link: Link, now: Instant) -> None:
-        """Record that TCP is connected."""
+        """Record that the TCP connection has been established."""
         if link.stage is Stage.DIALED:
             link.stage = Stage.REACHED
             link.since = now
 
     def opened(self, link: Link, now: Instant, *, sends_token: bool = True) -> None:
-        """Say hello on a connection that can carry messages."""
+        """Send the hello on a newly established connection."""
         if link.stage >= Stage.OPEN:
             return
         link.stage = Stage.OPEN
@@ -145,28 +155,28 @@ class Links:
             link.outgoing.append(self.core.own_hello(sends_token=sends_token))
 
     def receive(self, link: Link, message: Any, now: Instant) -> None:
-        """Handle one message of a node."""
+        """Handle one message from a node."""
         if link is self.current:
             self.core.receive(message, now)
         elif link.stage is not Stage.ENDED and (reason := self._handle_spare_message(link, message, now)):
             self._hang_up(link, reason)
 
     def lost(self, link: Link, reason: str, now: Instant) -> None:
-        """Record that an attempt has failed, or a connection has ended."""
+        """Record that a connection attempt has failed or an open connection has closed."""
         if link is self.current:
             self.core.close(reason, now)
         elif link.stage is not Stage.ENDED:
             self._hang_up(link, reason)
 
     def tick(self, now: Instant) -> None:
-        """Do the work that is due in the core, and give up the spares that do not answer."""
+        """Process the session core's expired timers, and close spare connections that have timed out."""
         self.core.tick(now)
         for link in list(self.spares):
             if self._patience_ms(link, now) <= 0:
                 self._hang_up(link, f"no {_AWAITED[link.stage]} within {self.core.hello_timeout_ms} ms")
 
     def stop(self, reason: str, now: Instant) -> None:
-        """End all connections. The next ``settle`` dials again."""
+        """Close all connections. The next call to ``settle`` reconnects."""
         self.core.close(reason, now)
         for link in [*self.spares, *filter(None, [self.current])]:
             self._hang_up(link, "")
@@ -176,7 +186,7 @@ class Links:
     # --- what the driver takes -------------------------------------------------------------------------------
 
     def settle(self, now: Instant) -> None:
-        """Move, dial or hang up, as the state of the core requires."""
+        """Open, close or switch connections according to the session's current state."""
         if self.current is not None and not self.core.is_open:
             self._leave(self.current, self.core.reason, now)
         if self.spares and (better := self._choose_replacement(now)) is not None:
@@ -192,7 +202,7 @@ class Links:
             self._keep_one(now)
 
     def writes(self) -> list[tuple[Link, list[Any]]]:
-        """Take the messages that wait to be sent, with their connections."""
+        """Remove and return the queued outgoing messages, grouped by connection."""
         if self.current is not None:
             self.current.outgoing += self.core.outgoing
             self.core.outgoing = []
@@ -203,13 +213,13 @@ class Links:
 
     @property
     def has_writes(self) -> bool:
-        """Whether ``writes`` has anything."""
+        """Whether any messages are waiting to be sent."""
         if self.current is not None and (self.core.outgoing or self.current.outgoing):
             return True
         return any(link.outgoing for link in self.spares)
 
     def due_ms(self, now: Instant) -> float:
-        """Return the milliseconds until ``tick`` and ``settle`` must be called, or infinity."""
+        """Return the milliseconds until ``tick`` and ``settle`` must be called, or infinity if nothing is scheduled."""
         due = self.core.due_ms(now)
         if self._is_searching and self._wants_more():
             due = min(due, self._dialing.due_ms(now))
@@ -224,7 +234,7 @@ class Links:
     # --- spares ----------------------------------------------------------------------------------------------
 
     def _handle_spare_message(self, link: Link, message: Any, now: Instant) -> str:
-        """Handle a message on a spare. Return why the spare is of no use, or an empty string."""
+        """Handle a message on a spare connection. Return why the connection is unusable, or an empty string."""
         link.is_probed = False
         match message:
             case wire.Hello() if link.hello is None:
@@ -254,7 +264,7 @@ class Links:
         return self.core.hello_timeout_ms - elapsed_ms(since, now)
 
     def _ask_others(self, now: Instant) -> None:
-        """Let every spare renew the leases, and dial further nodes until one has renewed all (rule 2)."""
+        """Send renewals on every spare connection, and try more nodes until a node has renewed all leases (rule 2)."""
         self._doubted = now
         period_ms = self.core.pace.period_ms
         for link in self.spares:
@@ -263,7 +273,10 @@ class Links:
         self._search(self.core.spare_ms(now), now)
 
     def _close_idle_spares(self, now: Instant) -> None:
-        """Close the spares when the last doubt is a while ago, except the one in reserve (rule 5)."""
+        """Close the spare connections once the current node has been healthy for ``SPARE_KEPT_MS``.
+
+        One idle backup connection stays open, if the session is configured to keep one (rule 5).
+        """
         self._dialing.found()
         self._is_searching = False
         kept = self._keep_reserve(self._reserve, now) if self._reserve is not None else None
@@ -273,7 +286,10 @@ class Links:
                 self._hang_up(link, "")
 
     def _keep_reserve(self, reserve: Reserve, now: Instant) -> Link | None:
-        """Return the spare that is in reserve, or is about to be. Dial one if that is due."""
+        """Maintain the idle backup connection, opening or probing it when due.
+
+        Return the connection, which may still be connecting, or None if there is no usable backup connection.
+        """
         assert self.current is not None
         assert self.core.hello is not None
         member = self.core.hello.member
@@ -286,7 +302,7 @@ class Links:
         if link.stage is Stage.GREETED and elapsed_ms(link.since, now) >= IDLE_PERIOD_MS:
             if link.is_probed:
                 return None
-            # A node closes a connection that is silent for long.
+            # Send a probe, because nodes close idle connections.
             link.outgoing.append(wire.ResumeRequest(0, ()))
             link.since = now
             link.is_probed = True
@@ -294,7 +310,7 @@ class Links:
         return link
 
     def _keep_one(self, now: Instant) -> None:
-        """Dial until one node is reached, and hang up on the others (rule 4)."""
+        """Try to connect until a node is reached, then cancel the other connection attempts (rule 4)."""
         kept = self.current or next((link for link in self.spares if link.stage is not Stage.DIALED), None)
         if kept is None:
             self._search(self._connect_ms(), now)
@@ -339,20 +355,21 @@ class Links:
     # --- moving ----------------------------------------------------------------------------------------------
 
     def _choose_replacement(self, now: Instant) -> Link | None:
-        """Return the spare that replaces the current connection now (rule 3)."""
+        """Return the spare connection to switch to, or None if the session should not switch now (rule 3)."""
         core = self.core
         greeted = [link for link in self.spares if link.stage is Stage.GREETED]
         best = max(greeted, key=lambda link: (link.resumes.renewed or 0, link.resumes.failed), default=None)
         if best is None or not core.is_ready:
             return best
         if best.resumes.failed and core.is_late(now):
-            # These leases need new ballots, which only the current node starts. So waiting for a silent one costs them.
+            # These leases need new ballots, which only the current node starts. Waiting for an unresponsive node would
+            # lose them.
             return best
         if best.resumes.renewed:
             return best if core.reason_to_leave(now) or not core.trust.is_confirmed else None
         if not core.reason_to_leave(now):
             return None
-        # None has renewed anything. Only the current node starts the ballots that may be needed.
+        # No spare has renewed any lease. New ballots may be needed, and only the current node starts them.
         grace_ms = 0 if core.trust.sent_away else core.pace.answer_ms / GRACE_SHARE
         for link in greeted:
             if link.resumes.renewed == 0 if link.can_resume else elapsed_ms(link.since, now) >= grace_ms:
@@ -360,7 +377,7 @@ class Links:
         return None
 
     def _next_choice_ms(self, now: Instant) -> float:
-        """Return the milliseconds until time alone can make a spare better, or a spare must renew again."""
+        """Return the milliseconds until the next renewal on a spare connection, or the next failover timeout."""
         pace = self.core.pace
         times = list(self.core.patience_ms(now))
         for link in self.spares:
@@ -373,7 +390,7 @@ class Links:
     def _move_to(self, link: Link, now: Instant) -> None:
         assert link.hello is not None
         if text := self.core.why_unusable(link.hello):
-            # The session has followed into a later era since this hello.
+            # The session has moved to a later era since this hello arrived.
             self._hang_up(link, text)
             return
         if self.current is not None:

@@ -1,9 +1,11 @@
-"""When a holder opens the idle connection that it keeps in reserve, and to which node. Pure.
+"""Decides when, and to which node, a lease holder opens an idle backup connection. Performs no I/O.
 
-A TLS handshake costs milliseconds on both sides. When a node fails, hundreds of them at once would outlast a lease.
+A TLS handshake takes milliseconds on both sides. Without backup connections, a node failure would cause hundreds of
+simultaneous handshakes, and leases could expire before the handshakes complete.
 
-Rule 1: it is opened after a random pause, which doubles with each attempt, and only while the current node works.
-Rule 2: the sessions of one process take turns, so that their handshakes delay no renewal.
+Rule 1: the backup connection is opened only while the current node is healthy, after a random delay that doubles with
+        each attempt.
+Rule 2: sessions in the same process stagger their attempts, so that the handshakes do not delay renewals.
 """
 
 import math
@@ -16,26 +18,29 @@ from leaderlease.client.transport.routes import Route, Routes
 
 PAUSE_FIRST_MS: Final = 3_000
 PAUSE_MAX_MS: Final = 60_000
-"""Bounds of the pause before an attempt. It takes from a third of this to all of it."""
+"""Bounds of the backoff before a connection attempt. Jitter shortens the delay by up to two thirds."""
 TURN_MS: Final = 50
-"""Time between two attempts of one process."""
+"""Minimum interval between attempts to open reserve connections within one process."""
 
 
 class DialSchedule:
-    """The times at which the sessions of one process may dial (rule 2)."""
+    """Staggers the connection attempts of all sessions in a process by assigning time slots (rule 2)."""
 
     def __init__(self) -> None:
         self._free_ms = -math.inf
 
     def take(self, now: Instant) -> float:
-        """Return the milliseconds until the caller's turn. Threads that race here only share a turn."""
+        """Reserve the next time slot for a connection attempt, and return the milliseconds until the slot starts.
+
+        Concurrent threads may receive the same slot, which is harmless.
+        """
         at_ms = max(self._free_ms, now.boot_ms)
         self._free_ms = at_ms + TURN_MS
         return at_ms - now.boot_ms
 
 
 class Reserve:
-    """The attempts of one session.
+    """Schedules a session's attempts to open an idle backup connection.
 
     Args:
         chance: Returns a random number in [0, 1).
@@ -50,11 +55,11 @@ class Reserve:
         self._has_turn = False
 
     def found(self) -> None:
-        """Record that a connection is in reserve, and has lasted."""
+        """Reset the backoff after the backup connection has proved stable."""
         self._attempts = 0
 
     def cancel(self) -> None:
-        """Forget the planned attempt."""
+        """Cancel the scheduled connection attempt."""
         self._wait = None
         self._has_turn = False
 
@@ -63,7 +68,11 @@ class Reserve:
         return math.inf if self._wait is None else self._wait[1] - elapsed_ms(self._wait[0], now)
 
     def next(self, current: Route, now: Instant) -> Route | None:
-        """Plan an attempt, and return its route when it is due. Each attempt takes the next route."""
+        """Return the route to connect to if an attempt is due, or None otherwise.
+
+        If no attempt is scheduled, this call schedules one. Successive attempts cycle through all routes except
+        ``current``.
+        """
         if self._wait is None:
             pause_ms = doubled(self._attempts, first=PAUSE_FIRST_MS, longest=PAUSE_MAX_MS)
             self._wait = (now, pause_ms * (1 + 2 * self._chance()) / 3)

@@ -1,8 +1,10 @@
-"""Where a session connects: its own endpoints first, then those of the members, which nodes tell it (F11). Pure.
+"""Tracks the endpoints that a session can connect to (F11). Performs no I/O.
 
-Rule 1: a learned endpoint gets at least the TLS checks of the client's own. If all of those are names, the certificate
-        of a learned IP address is compared, too.
-Rule 2: a learned endpoint gets the token only over TLS.
+Configured endpoints are tried first, followed by endpoints learned from the nodes.
+
+Rule 1: TLS verification is at least as strict for learned endpoints as for configured endpoints. If all configured
+        endpoints are host names, the name in the certificate is verified even for a learned IP address.
+Rule 2: the authentication token is sent to a learned endpoint only over TLS.
 """
 
 import contextlib
@@ -17,14 +19,15 @@ from leaderlease.paxos.membership import MEMBERS_MAX
 from leaderlease.wire.session.members import Endpoints, MemberEndpoint
 
 LEARNED_MAX: Final = MEMBERS_MAX
-"""Members whose endpoints a session keeps."""
+"""Maximum number of members whose endpoints a session remembers."""
 
 
 class Route(NamedTuple):
-    """One way to a node.
+    """A node endpoint, together with the name to verify in the node's certificate.
 
     Attributes:
-        certified: The name or IP address that the certificate must show. Empty treats the host like an own endpoint's.
+        certified: The host name or IP address that the certificate must contain. If empty, the certificate is verified
+            in the same way as for a configured endpoint.
     """
 
     endpoint: Endpoint
@@ -35,16 +38,16 @@ class Route(NamedTuple):
         return str(self.endpoint)
 
     def may_get_token(self, *, has_tls: bool) -> bool:
-        """Return whether the hello may carry the token (rule 2)."""
+        """Return whether the authentication token may be sent to this endpoint (rule 2)."""
         return has_tls or not self.is_learned
 
 
 class Routes:
-    """The routes of one session.
+    """The configured and discovered endpoints that a session can connect to.
 
     Args:
-        own: The endpoints that the application gave.
-        has_tls: The session uses TLS.
+        own: The endpoints configured by the application.
+        has_tls: Whether the session uses TLS.
     """
 
     def __init__(self, own: Sequence[Endpoint], *, has_tls: bool) -> None:
@@ -55,11 +58,14 @@ class Routes:
 
     @property
     def members(self) -> tuple[MemberEndpoint, ...]:
-        """The members that were announced last."""
+        """The member list most recently received from a node."""
         return tuple(self._members.values())
 
     def learn(self, message: Endpoints) -> None:
-        """Forget former members. A member for which the node knows no address keeps its last one."""
+        """Replace the known members with the members in ``message``.
+
+        A member that is listed without an address keeps its previous address.
+        """
         self._members = {
             one.member: one if one.address else self._members.get(one.member, one)
             for one in message.members[:LEARNED_MAX]
@@ -72,7 +78,7 @@ class Routes:
         self.learned = tuple(route for route in dict.fromkeys(routes) if route.endpoint not in own)
 
     def in_order(self, current: Route) -> list[Route]:
-        """Return the own routes and then the learned ones, each in a circle that begins at the current route."""
+        """Return the configured routes, then the learned ones. Each list is rotated to start at the current route."""
         return [*_starting_with(current, self.own), *_starting_with(current, self.learned)]
 
     def _routes_to(self, member: MemberEndpoint) -> list[Route]:

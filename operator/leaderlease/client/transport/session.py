@@ -1,7 +1,8 @@
-"""The asyncio side of a session: sockets, TLS and timers. ``links`` and ``core`` make all decisions.
+"""The asyncio I/O layer of a session, which handles sockets, TLS and timers. The logic is in ``links`` and ``core``.
 
-The session tries endpoints in list order, so the nearest node should come first; ``spread`` starts at a random one. It
-stays with a node as long as that works. The endpoints of the members, which it learns from the nodes, come last.
+The session tries endpoints in list order, so the nearest node should come first. With ``spread``, it starts at a random
+endpoint. It stays connected to a node for as long as the node is healthy. Member endpoints learned from the nodes are
+tried last.
 """
 
 import asyncio
@@ -29,21 +30,24 @@ if TYPE_CHECKING:
     import ssl
 
 CLOSE_TIMEOUT_S: Final = 1.0
-"""How long closing waits for the connection to end."""
+"""How long ``Session.close`` waits for connections to close."""
 CLOSED_HERE: Final = "the client was closed"
 TICK_MAX_MS: Final = 250.0
-"""Longest sleep. The loop's timers stop during a suspend, so a loss can be reported this long after the resume."""
+"""Maximum interval between timer ticks.
+
+Event loop timers stop while the machine is suspended, so a lost lease may be reported up to this long after it resumes.
+"""
 UNREACHABLE_S = 3.0
-"""A client that reaches no node for this long logs a warning."""
+"""How long a client may be unable to reach any node before it logs a warning."""
 PAUSE_MIN_MS: Final = 100.0
-"""A timer that fires later than this indicates that the loop was paused."""
+"""How late a timer must fire for the event loop to be considered paused."""
 
 logger = logging.getLogger("leaderlease.session")
 _turns: Final = DialSchedule()
 
 
 class Pause(NamedTuple):
-    """A time in which this process did nothing: its event loop was blocked, or it did not run at all."""
+    """A period during which the event loop was blocked or the process was not running."""
 
     ended: Instant
     length_ms: float
@@ -59,19 +63,21 @@ class Pause(NamedTuple):
 
 
 class Session:
-    """Keeps one core connected to one of the endpoints.
+    """Performs the network I/O for a ``SessionCore``, and keeps it connected to one of the endpoints.
 
     Args:
-        on_event: Called with every event of the core about a lease or a watch.
-        tls: Called for each connection, so that renewed files are used.
-        token: Called for each connection, so that a renewed token is used. ``OSError`` fails the attempt.
-        refresh: Awaited before each attempt, with its timeout, so that ``tls`` and ``token`` need not wait.
-        learns: Also connect to the members that the nodes announce.
+        on_event: Called with every lease or watch event.
+        tls: Returns the TLS context. Called for each connection, so that rotated certificates are picked up.
+        token: Returns the token. Called for each connection, so that a rotated token is picked up. If it raises
+            ``OSError``, the connection attempt fails.
+        refresh: Awaited before each connection attempt, so that ``tls`` and ``token`` can return without blocking. It
+            receives the attempt's timeout.
+        learns: Whether to also use the member endpoints that the nodes announce.
 
     Attributes:
-        pause: The last detected pause of this process.
-        routes: Where it connects.
-        on_learned: Called when a node has announced the members.
+        pause: The most recently detected process pause.
+        routes: The endpoints that the session can connect to.
+        on_learned: Called when a node has sent the member list.
     """
 
     def __init__(
@@ -111,10 +117,10 @@ class Session:
         self._reasons: dict[Route, str] = {}
         self._names = Names()
         self.log_level = logging.INFO
-        """The level at which the session logs where it connects, and why it disconnects."""
+        """The log level for connect and disconnect messages."""
         self._is_up = False
         self._left_at: float | None = None
-        """When the last working connection ended; None while connected, and after the warning was logged."""
+        """When the last working connection closed. None while connected, or once the outage has been logged."""
         self._first: asyncio.Future[bool] | None = None
         self._is_closed = True
         self._is_pumping = False
@@ -129,10 +135,10 @@ class Session:
         """Connect to the first endpoint that accepts this client, and reconnect whenever the connection is lost.
 
         Args:
-            wait_s: Seconds to keep trying when no endpoint answers at first.
+            wait_s: How many seconds to keep retrying if no endpoint responds initially.
 
         Raises:
-            ConnectionFailed: No endpoint answered. No task is left.
+            ConnectionFailed: No endpoint responded. No background tasks are left running.
         """
         loop = asyncio.get_running_loop()
         self._is_closed = False
@@ -150,7 +156,7 @@ class Session:
             raise
 
     async def close(self) -> None:
-        """End the connection; requests that wait fail with ``ConnectionFailed``. May be called again."""
+        """Close all connections, and fail pending requests with ``ConnectionFailed``. This method is idempotent."""
         self._is_closed = True
         if self._timer is not None:
             self._timer.cancel()
@@ -192,7 +198,7 @@ class Session:
         return ConnectionFailed(f"could not connect to {names}: {why}; is a node running there?", reasons)
 
     def pause_behind(self, campaign: Campaign) -> Pause | None:
-        """Return the pause of this process that caused the loss of this lease; None if no pause did."""
+        """Return the process pause that caused the lease to be lost, or None if no pause explains the loss."""
         pause = self.pause
         belief = campaign.belief
         if pause is None or belief is None or campaign.duration_ms is None:
@@ -202,7 +208,7 @@ class Session:
         return pause if is_recent and is_long else None
 
     def pump(self) -> None:
-        """Carry out what the core has decided. Call this after every call of the core."""
+        """Process pending connection actions and session events. Must be called after every call to ``core``."""
         if self._is_pumping:
             return
         self._is_pumping = True
@@ -233,12 +239,12 @@ class Session:
     # --- what the connections report -------------------------------------------------------------------------
 
     def reached(self, connection: Connection) -> None:
-        """Record that TCP is connected."""
+        """Record that the TCP connection has been established."""
         self._links.reached(connection.link, self._now())
         self.pump()
 
     def opened(self, connection: Connection) -> None:
-        """Record that a connection can carry messages."""
+        """Reload the token and send the hello message on a newly established connection."""
         if self._token is not None and (problem := self._renew_token(self._token)):
             connection.drop(f"the token cannot be read: {problem}")
             return
@@ -247,14 +253,14 @@ class Session:
         self.pump()
 
     def received(self, connection: Connection, messages: Sequence[Any]) -> None:
-        """Hand messages on, with the clock's current reading."""
+        """Pass received messages to ``links``, with the current clock reading."""
         now = self._now()
         for message in messages:
             self._links.receive(connection.link, message, now)
         self.pump()
 
     def ended(self, connection: Connection, reason: str) -> None:
-        """Record that an attempt has failed, or a connection has ended."""
+        """Record that a connection attempt has failed or an open connection has closed."""
         self._connections.discard(connection)
         self._links.lost(connection.link, reason, self._now())
         self.pump()
@@ -262,7 +268,7 @@ class Session:
     # --- internals -------------------------------------------------------------------------------------------
 
     def _renew_token(self, read: Callable[[], str | None]) -> str:
-        """Give the core the current token. Return why that failed, or an empty string."""
+        """Reload the session's token by calling ``read``. Return an error message, or an empty string on success."""
         try:
             token = read()
         except Exception as error:  # noqa: BLE001  (whatever a function of the caller raises ends this attempt)
@@ -341,7 +347,10 @@ class Session:
             link.owner.write(frames)
 
     def _encode_alone(self, message: Any) -> bytes:
-        """Encode one message as a frame. If it cannot be encoded, fail only its request, as if a node refused it."""
+        """Encode a single message as a frame.
+
+        If encoding fails, fail the corresponding request as if a node had rejected it, and return empty bytes.
+        """
         try:
             return CLIENT.encode([message])
         except LocalProtocolError as error:
@@ -350,14 +359,17 @@ class Session:
             return b""
 
     def _arm(self, now: Instant) -> None:
-        """Schedule the next tick, even if nothing is due: only a clock reading can detect a suspend."""
+        """Schedule the next timer tick.
+
+        The timer runs even when no work is due, because a system suspend can only be detected by reading the clock.
+        """
         loop = asyncio.get_running_loop()
         delay_ms = min(self._left_ms(now), TICK_MAX_MS)
         loop_s = loop.time()
         self._planned = (now, loop_s, delay_ms)
         if self._timer is not None:
             if self._timer_s <= loop_s + delay_ms / 1000:
-                # A tick that comes early only plans the next one.
+                # Keep the earlier timer: an early tick only schedules the next one.
                 return
             self._timer.cancel()
         self._timer_s = loop_s + delay_ms / 1000
@@ -373,12 +385,12 @@ class Session:
         self.pump()
 
     def _left_ms(self, now: Instant) -> float:
-        """Return the milliseconds until ``links`` has something to do."""
+        """Return the milliseconds until ``Links.tick`` is next due."""
         since, due_ms = self._due
         return due_ms - elapsed_ms(since, now)
 
     def _now(self) -> Instant:
-        """Read the clock, and record if the loop did not run when it should have."""
+        """Read the clock, and record a pause if the event loop ran late."""
         now = self.clock()
         if self._planned is not None:
             since, loop_s, delay_ms = self._planned
@@ -389,7 +401,10 @@ class Session:
         return now
 
     def _log_long_disconnection(self, now_s: float) -> None:
-        """Log once why the client has been disconnected for a long time. Otherwise the user would see only a wait."""
+        """Log a single warning with the connection errors once an outage has lasted ``UNREACHABLE_S``.
+
+        Without the warning, the client would appear to hang.
+        """
         if self._left_at is not None and now_s - self._left_at >= UNREACHABLE_S:
             self._left_at = None
             logger.warning("%s (the client keeps trying)", self.unreachable())

@@ -1,4 +1,7 @@
-"""Asks one node for its standing. Unlike a session, this also works while the node waits or has stopped voting."""
+"""Queries a node's lifecycle state.
+
+Unlike a client session, this query also works if the node is waiting to join a quorum or has stopped voting.
+"""
 
 import asyncio
 import contextlib
@@ -30,18 +33,19 @@ async def ask_standing(
     ip: str = "",
     hosts: Mapping[str, str] | None = None,
 ) -> Standing:
-    """Return what the node at this client address says about itself.
+    """Return the lifecycle state reported by the node at ``endpoint``.
 
-    A node of an earlier release says little: the result has ``is_inferred``, and no configuration.
+    If the node runs an older release, the result has ``is_inferred`` set and contains no configuration.
 
     Args:
-        tls, token: As for ``connect``.
-        permit: Lets a waiting node found an era. The node ignores it unless this client is an administrator.
-        ip: Connect to this address without asking DNS. The certificate must still have the name of the endpoint.
-        hosts: Tells the node the IP addresses of the others, by their names. Only for an administrator, too.
+        tls, token: Same as for ``connect``.
+        permit: Authorizes a waiting node to start a new era. Ignored unless this client is an administrator.
+        ip: The IP address to connect to, bypassing DNS. The certificate must still match the endpoint's host name.
+        hosts: The other nodes' IP addresses, keyed by name. Ignored unless this client is an administrator.
 
     Raises:
-        ConnectionFailed: The node does not answer in time, or refuses this client. That proves nothing about its disk.
+        ConnectionFailed: The request timed out, or the node rejected this client. This does not imply that the node has
+            lost its data.
     """
     text = arguments.token(token() if callable(token) else token)
     inquiry = Inquiry(permit=permit, hosts=tuple((hosts or {}).items()))

@@ -1,1 +1,1 @@
-"""The injection of sidecars: the admission webhook, what it adds to a pod, and warnings about pods that lack it."""
+"""Sidecar injection, including the admission webhook, the pod patches, and warnings about pods without a sidecar."""

@@ -1,12 +1,15 @@
-"""Decides which pod is evicted because it has missed its sidecar. Pure.
+"""Selects pods to evict because they were created without a sidecar. Performs no I/O.
 
-Rule 1: only a pod is evicted that its controller recreates without losing work, from a template with the label.
-Rule 2: a pod whose sidecar was removed after the injection stays, because its replacement would lose it, too.
-Rule 3: a workload loses one pod at a time. The next eviction waits until the replacement exists and has its sidecar.
-        A ready pod also waits until that replacement is ready, but not forever: some pods are ready only as leader.
-Rule 4: a replacement without a sidecar is a failure. After each one the pause grows, and the last one ends the
-        evictions of this workload.
-Rule 5: an eviction that is not possible now is tried again, with growing pauses.
+Rule 1: a pod is evicted only if its controller can recreate it without losing work, and the pod template has the
+        injection label.
+Rule 2: a pod whose sidecar was removed after injection is not evicted, because its replacement would lose the sidecar
+        too.
+Rule 3: each workload has one pod evicted at a time. The next eviction waits until the replacement exists and has a
+        sidecar. A ready pod is evicted only after the previous replacement is also ready. This wait has a timeout,
+        because some pods become ready only as leader.
+Rule 4: a replacement without a sidecar counts as a failure. The delay increases after each failure, and evictions for
+        the workload stop when the failure limit is reached.
+Rule 5: a blocked eviction is retried with backoff.
 """
 
 from collections.abc import Sequence
@@ -23,28 +26,31 @@ from leaderlease.parsing.workloads import value_at
 RECREATING: Final = frozenset(
     (("apps/v1", "ReplicaSet"), ("apps/v1", "StatefulSet"), ("apps/v1", "DaemonSet"), ("v1", "ReplicationController"))
 )
-"""Controllers whose pods may be evicted. A Job would lose its work, and count the eviction as a failure."""
+"""Controller kinds whose pods may be evicted.
+
+Jobs are excluded, because an eviction would discard the pod's work and count as a Job failure.
+"""
 READY_WAIT_S: Final = 60.0
-"""How long a ready pod waits for the previous replacement to become ready."""
+"""How long to wait for the previous replacement pod to become ready before evicting another ready pod."""
 FAILURE_PAUSES_S: Final = (10.0, 120.0)
-"""Pauses after the first and the second failure. No eviction follows the third."""
+"""Delays after the first and second replacement pod without a sidecar. Evictions stop after the third."""
 RETRY_FIRST_S: Final = 1.0
 RETRY_GROWTH: Final = 1.5
 RETRY_MAX_S: Final = 300.0
-"""Bounds of the pause after an eviction that was not possible."""
+"""Bounds of the backoff after a blocked eviction."""
 FORGET_S: Final = 3_600.0
-"""How long a replacement is expected in a workload that has no other pod to evict."""
+"""How long to wait for a replacement pod in a workload that has no other pod to evict."""
 
 
 class Progress(msgspec.Struct, frozen=True, kw_only=True):
-    """The evictions of one workload. Times are those of a monotonic clock.
+    """The eviction state of one workload. Times are in seconds on the monotonic clock.
 
     Attributes:
-        before: Uids of its pods at the last eviction; None if no replacement is expected.
-        evicted_s: The time of that eviction.
-        failures: Consecutive replacements without a sidecar.
-        retry_s: The last pause of rule 5; 0 after an eviction.
-        due_s: No pod is evicted before this time.
+        before: The UIDs of the workload's pods at the last eviction, or None if no replacement is pending.
+        evicted_s: The time of the last eviction.
+        failures: The number of consecutive replacement pods that had no sidecar.
+        retry_s: The current retry delay for a blocked eviction (rule 5). Reset to 0 by a successful eviction.
+        due_s: The earliest time for the next eviction.
     """
 
     before: frozenset[str] | None = None
@@ -55,17 +61,17 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_given_up(self) -> bool:
-        """Whether evictions have failed too often (rule 4)."""
+        """Whether evictions have stopped because too many replacement pods had no sidecar (rule 4)."""
         return self.failures > len(FAILURE_PAUSES_S)
 
 
 def is_missed(pod: Pod) -> bool:
-    """Return whether a pod wants a sidecar, has none, and is not ending anyway."""
+    """Return whether a pod requests a sidecar but has none, and is neither terminating nor finished."""
     return pod.sidecar == "wanted" and not pod.is_terminating and not pod.is_over
 
 
 def workload_of(body: Json) -> str:
-    """Return the uid of the controller that would replace this pod; empty if the pod must stay (rules 1 and 2)."""
+    """Return the UID of the pod's controller, or an empty string if the pod must not be evicted (rules 1 and 2)."""
     metadata = body["metadata"]
     owner: Json = next((one for one in metadata.get("ownerReferences") or () if one.get("controller")), {})
     if (owner.get("apiVersion"), owner.get("kind")) not in RECREATING or _is_labelled_later(metadata):
@@ -74,13 +80,16 @@ def workload_of(body: Json) -> str:
 
 
 def was_injected(body: Json) -> bool:
-    """Return whether the webhook has changed this pod (rule 2). The annotation alone may be a copy."""
+    """Return whether the webhook has injected a sidecar into this pod (rule 2).
+
+    The sidecar's state volume is also checked, because the annotation could have been copied from another pod.
+    """
     is_marked = (body["metadata"].get("annotations") or {}).get(ANNOTATION_STATUS) == INJECTED
     return is_marked and any(one.get("name") == VOLUME_STATE for one in body["spec"].get("volumes") or ())
 
 
 def _is_labelled_later(metadata: Json) -> bool:
-    """Return whether the label was set by somebody who did not create the pod, as ``kubectl label`` does."""
+    """Return whether the injection label was added after the pod was created, for example by ``kubectl label``."""
     return any(
         value_at(fields, ("f:metadata", "f:labels", f"f:{LABEL_INJECT}")) is not None and "f:spec" not in fields
         for fields in (entry.get("fieldsV1") or {} for entry in metadata.get("managedFields") or ())
@@ -88,10 +97,12 @@ def _is_labelled_later(metadata: Json) -> bool:
 
 
 def next_eviction(pods: Sequence[Pod], progress: Progress, now_s: float) -> tuple[Pod | None, Progress | None]:
-    """Return the pod to evict now, if any, and the new progress; None if there is nothing to remember.
+    """Return the pod to evict now, if any, and the workload's updated eviction state.
+
+    The state is None if the workload no longer needs to be tracked.
 
     Args:
-        pods: The pods of one workload, with and without sidecars.
+        pods: All of the workload's pods, with or without a sidecar.
     """
     # The lowest ordinal comes first: a StatefulSet may recreate a pod only when all pods before it are ready.
     missed = sorted(filter(is_missed, pods), key=lambda pod: (len(pod.name), pod.name))
@@ -112,11 +123,11 @@ def next_eviction(pods: Sequence[Pod], progress: Progress, now_s: float) -> tupl
 
 
 def evicted(pods: Sequence[Pod], progress: Progress, now_s: float) -> Progress:
-    """Return the progress after one of these pods was evicted."""
+    """Return the workload's updated eviction state after one of ``pods`` has been evicted."""
     return Progress(before=frozenset(pod.uid for pod in pods), evicted_s=now_s, failures=progress.failures)
 
 
 def postponed(progress: Progress, now_s: float) -> Progress:
-    """Return the progress after an eviction that was not possible (rule 5)."""
+    """Return the updated eviction state, with a longer retry delay, after an eviction was blocked (rule 5)."""
     retry_s = grown(progress.retry_s, first=RETRY_FIRST_S, longest=RETRY_MAX_S, factor=RETRY_GROWTH)
     return replace(progress, retry_s=retry_s, due_s=now_s + retry_s)

@@ -1,7 +1,7 @@
-"""Evicts pods that have missed their sidecar, so that their replacements get one.
+"""Evicts pods that were created without a sidecar, so that the webhook can inject their replacements.
 
-``eviction_plan`` chooses the pod, and ``rehearsal`` proves that the eviction would help. Only the active replica
-evicts, and it respects disruption budgets.
+The ``eviction_plan`` module selects the pod, and the ``rehearsal`` module uses a dry run to verify that the replacement
+would be injected. Only the active operator replica evicts pods, and it respects PodDisruptionBudgets.
 """
 
 import asyncio
@@ -35,9 +35,12 @@ PERIOD_S: Final = 1.0
 """How often the cached pods are checked."""
 READ_RETRY_S: Final = 5.0
 WORKLOADS_MAX: Final = 8
-"""Workloads that are handled concurrently."""
+"""Maximum number of workloads processed concurrently."""
 QUIET_RETRY_S: Final = 3.0
-"""An obstacle gets an Event when the pause between attempts has grown to this. A starting webhook causes none."""
+"""Minimum retry delay at which a blocked eviction is reported in an Event.
+
+This avoids spurious Events while the webhook is starting.
+"""
 BUDGET: Final = "a PodDisruptionBudget does not allow it now"
 GIVEN_UP: Final = "the replacements of earlier pods got no sidecar either: check whether another webhook removes it"
 
@@ -45,20 +48,20 @@ logger = logging.getLogger("leaderlease.operator.evictions")
 
 
 class Origin(NamedTuple):
-    """The facts about a pod that the cache does not keep."""
+    """A pod's controller UID and injection history, which the pod cache does not store."""
 
     workload: str
     was_injected: bool
 
 
 class Evictions:
-    """Checks the cached pods, and evicts those that have missed their sidecar.
+    """Periodically evicts pods that were created without a sidecar.
 
     Args:
-        api: The API server.
-        cache: Has the pods and the LeaderLeases.
-        apply: Carries out actions.
-        is_active: Whether this replica evicts now.
+        api: The API server client.
+        cache: The cache of pods and LeaderLeases.
+        apply: Executes actions.
+        is_active: Returns whether this operator replica is currently allowed to evict pods.
         own_namespace: The operator's namespace.
     """
 
@@ -78,15 +81,15 @@ class Evictions:
         self._own_namespace = own_namespace
         self._slots = asyncio.Semaphore(WORKLOADS_MAX)
         self._origins: dict[str, Origin] = {}
-        """By uid, for cached pods only."""
+        """The ``Origin`` of each pod that has been fetched from the API server, keyed by pod UID."""
         self._progress: dict[str, Progress] = {}
         self._leases: dict[str, tuple[str, frozenset[str]]] = {}
-        """Namespace and leases of each workload in ``_progress``. Pods with other leases need not be read."""
+        """The namespace and lease names of each workload in ``_progress``, used to avoid fetching unrelated pods."""
         self._reported: dict[str, str] = {}
-        """The last obstacle that got an Event, for each workload in ``_progress``."""
+        """The most recently reported reason for skipping an eviction, for each workload in ``_progress``."""
 
     async def run(self) -> None:
-        """Run until cancelled."""
+        """Periodically find and evict pods that are missing their sidecar, until cancelled."""
         while True:
             await asyncio.sleep(max(PERIOD_S, self._api.pause_s))
             if not self._is_active():
@@ -100,7 +103,7 @@ class Evictions:
             await asyncio.gather(*(self._advance(uid, workloads[uid]) for uid in {*workloads, *self._progress}))
 
     def _is_candidate(self, pod: Pod) -> bool:
-        """Return whether a sidecar would let this pod compete for an existing lease."""
+        """Return whether the pod is missing its sidecar, is eligible for injection, and requests an existing lease."""
         if not is_missed(pod) or pod.namespace in (*NAMESPACES_NEVER, self._own_namespace):
             return False
         return any(self._cache.lease((pod.namespace, name)) is not None for name in pod.injected)
@@ -126,7 +129,7 @@ class Evictions:
         return self._origins.get(pod.uid)
 
     async def _advance(self, workload: str, pods: list[Pod]) -> None:
-        """Take the next step for one workload."""
+        """Update a workload's eviction state, and evict its next pod if an eviction is due."""
         pod, progress = next_eviction(pods, self._progress.get(workload, Progress()), time.monotonic())
         if progress is None:
             self._progress.pop(workload, None)
@@ -152,7 +155,7 @@ class Evictions:
             await self._report(workload, pod, obstacle)
 
     async def _evict(self, pod: Pod) -> str:
-        """Evict a pod if that helps; return why it stays, or empty."""
+        """Evict a pod if its replacement would get a sidecar. Return why it was not evicted, or an empty string."""
         try:
             if obstacle := await rehearse(self._api, pod, self._own_namespace):
                 return obstacle

@@ -1,4 +1,4 @@
-"""Pods that Istio has changed before they get our sidecar. Its webhook is usually called first, and only once."""
+"""Handles pods that Istio has already modified. Istio's webhook usually runs before ours, and only once."""
 
 from typing import Any, Final
 
@@ -10,16 +10,16 @@ from leaderlease.parsing.workloads import value_at
 
 PROXY: Final = "istio-proxy"
 REWRITTEN: Final = "/app-health/"
-"""How the path of a probe begins that Istio has pointed at its proxy."""
+"""The path prefix of probes that Istio has redirected to its proxy."""
 VARIABLE_PROBES: Final = "ISTIO_KUBE_APP_PROBERS"
-"""Of the proxy: a JSON object of rewritten path -> original probe."""
+"""The proxy's environment variable that maps rewritten paths to the original probes, as JSON."""
 ANNOTATION_EXCLUDED: Final = "traffic.sidecar.istio.io/excludeInboundPorts"
 REDIRECTORS: Final = ("istio-init", "istio-validation")
-"""Init containers that get the excluded inbound ports as their argument ``-d``."""
+"""Names of the Istio init containers that take the excluded inbound ports in their ``-d`` argument."""
 
 
 def original_probe(spec: Json, probe: Any) -> Any:
-    """Return a probe as it was before Istio rewrote it; None if that is unknown."""
+    """Return a probe as it was before Istio rewrote it, or None if the original cannot be determined."""
     path = value_at(probe, ("httpGet", "path"))
     proxy = next((one for one in containers_of(spec) if one.get("name") == PROXY), None)
     if proxy is None or not isinstance(path, str) or not path.startswith(REWRITTEN):
@@ -32,10 +32,10 @@ def original_probe(spec: Json, probe: Any) -> Any:
 
 
 def exclude_inbound(annotations: Json, spec: Json, port: int) -> None:
-    """Change a pod's annotations and containers so that connections to a port bypass the proxy.
+    """Modify a pod's annotations and containers so that inbound connections to ``port`` bypass the Istio proxy.
 
-    A pod without the proxy gets no new annotation, which would replace the exclusions of the whole mesh. If Istio
-    injects it later, Istio rewrites the probes of our sidecar.
+    The annotation is not added to a pod without the proxy, because it would override the mesh-wide exclusions. If Istio
+    injects such a pod later, Istio rewrites the LeaderLease sidecar's probes itself.
     """
     if ANNOTATION_EXCLUDED in annotations or any(one.get("name") == PROXY for one in containers_of(spec)):
         annotations[ANNOTATION_EXCLUDED] = _with_port(annotations.get(ANNOTATION_EXCLUDED, ""), port)

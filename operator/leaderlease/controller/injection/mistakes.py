@@ -1,7 +1,7 @@
-"""Warnings about settings that are valid, but probably not what the pod's owner meant. Pure.
+"""Generates warnings about pod settings that are valid but probably unintended. Performs no I/O.
 
-Rule 1: none of them refuses the pod or changes its sidecar: a pod can use ports that it does not declare.
-Rule 2: only an annotation moves the sidecar's ports, because applications have them in their code.
+Rule 1: these checks never reject a pod or change its sidecar, because a pod can use ports that it does not declare.
+Rule 2: the sidecar's ports change only when an annotation overrides them, because applications hard-code these ports.
 """
 
 from collections.abc import Collection, Iterator
@@ -19,7 +19,7 @@ from leaderlease.parsing.workloads import value_at
 
 
 def about_own_ports(spec: Json, asked: Collection[str], port: int, pod_port: int) -> Iterator[str]:
-    """Yield a warning for each default port of the sidecar that the application may need (rule 2)."""
+    """Yield a warning for each default sidecar port that may conflict with an application port (rule 2)."""
     probed = [probe for container in containers_of(spec) for probe in probes(spec, container)]
     # The kubelet cannot reach the local API, which listens on 127.0.0.1.
     if "port" not in asked and any(probe.port == port for probe in probed):
@@ -57,7 +57,7 @@ def about_watched_port(spec: Json, key: str, port: int | None, ours: Collection[
 
 
 def about_default_container(pod: Json) -> Iterator[str]:
-    """Yield a warning if the annotation that chooses the application names no container."""
+    """Yield a warning if the default-container annotation names a container that does not exist."""
     name = value_at(pod, ("metadata", "annotations", ANNOTATION_DEFAULT_CONTAINER))
     if name and name != SIDECAR and all(one.get("name") != name for one in containers_of(pod.get("spec") or {})):
         yield (

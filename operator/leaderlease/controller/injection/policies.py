@@ -1,4 +1,4 @@
-"""Reads the LimitRanges and ResourceQuotas of a namespace for the webhook."""
+"""Reads a namespace's LimitRanges and ResourceQuotas for the webhook."""
 
 import asyncio
 import logging
@@ -11,13 +11,16 @@ from leaderlease.controller.kube.resource import Kind
 LIMIT_RANGE: Final = Kind(name="LimitRange", group="", version="v1", plural="limitranges")
 RESOURCE_QUOTA: Final = Kind(name="ResourceQuota", group="", version="v1", plural="resourcequotas")
 TIMEOUT_S: Final = 0.5
-"""Half of the shortest time that the API server can be told to wait for a webhook."""
+"""Timeout for reading LimitRanges and ResourceQuotas. This is half of the shortest possible webhook timeout."""
 
 logger = logging.getLogger("leaderlease.operator.webhook")
 
 
 async def read_policies(api: Api, namespace: str) -> Policies:
-    """Return the policies of a namespace; none if they cannot be read in time, so that the pod still gets a sidecar."""
+    """Return a namespace's LimitRanges and ResourceQuotas.
+
+    If they cannot be read in time, return an empty result so that sidecar injection can still proceed.
+    """
     if api.pause_s:
         return Policies()
     try:

@@ -1,6 +1,6 @@
-"""What the probes of a pod say about the ports of its application.
+"""Infers an application's ports from its pod's probes.
 
-``leaderlease inject`` does not validate probes, so a malformed one counts as none.
+``leaderlease inject`` does not validate probes, so malformed ones are ignored.
 """
 
 from collections.abc import Collection, Iterator
@@ -15,20 +15,20 @@ from leaderlease.parsing.workloads import value_at
 
 LEASE_PATHS: Final = ("/leader", "/v1/leases", "/v1/events")
 OTHER_PATHS: Final = ("/", "/livez", "/readyz", "/metrics")
-"""The paths of the sidecar that an application may have, too."""
+"""Sidecar paths that an application may also serve."""
 LOG_SHIPPERS: Final = frozenset(
     ("fluent-bit", "fluentbit", "fluentd", "filebeat", "promtail", "vector", "alloy", "otel-collector", "log-shipper")
 )
-"""Usual names of their containers. One that comes first in a pod would otherwise pass for the application."""
+"""Common names of log shipper containers, which would be mistaken for the application if listed first in a pod."""
 
 
 class Probe(msgspec.Struct, frozen=True):
-    """A probe of a port of the pod.
+    """A container probe that connects to one of the pod's ports.
 
     Attributes:
         action: ``httpGet``, ``tcpSocket`` or ``grpc``.
-        is_tls: It is an ``httpGet`` with the scheme HTTPS.
-        path: The path of an ``httpGet``, without its query.
+        is_tls: Whether this is an ``httpGet`` probe that uses HTTPS.
+        path: The path of an ``httpGet`` probe, without the query string.
     """
 
     port: int
@@ -38,18 +38,18 @@ class Probe(msgspec.Struct, frozen=True):
 
     @property
     def asks_for_lease(self) -> bool:
-        """Whether it has a path that only a sidecar is likely to serve."""
+        """Whether the probe requests a path that only a sidecar is likely to serve."""
         return self.suits_sidecar and self.path.startswith(LEASE_PATHS)
 
     @property
     def suits_sidecar(self) -> bool:
-        """Whether it can succeed at a sidecar's read-only API."""
+        """Whether the probe can succeed against a sidecar's read-only API."""
         is_served = self.path in OTHER_PATHS or self.path.startswith(LEASE_PATHS)
         return self.action == "tcpSocket" or (self.action == "httpGet" and not self.is_tls and is_served)
 
 
 def probes(spec: Json, container: Json) -> Iterator[Probe]:
-    """Yield the probes of a container: readiness, liveness, startup. One with a ``host`` does not ask the pod."""
+    """Yield a container's readiness, liveness and startup probes, except those that target another ``host``."""
     named = {one["name"]: one.get("containerPort") for one in container.get("ports") or () if one.get("name")}
     for kind in ("readinessProbe", "livenessProbe", "startupProbe"):
         probe = original_probe(spec, container.get(kind))
@@ -63,7 +63,10 @@ def probes(spec: Json, container: Json) -> Iterator[Probe]:
 
 
 def default_app_port(pod: Json, ours: Collection[int]) -> int | None:
-    """Return the port of the application's first probe, except ``ours`` and the ports of other containers."""
+    """Infer the application's port from its probes, or return None if no probe is suitable.
+
+    The first probed port is used, ignoring the sidecar's ports (``ours``) and ports declared only by other containers.
+    """
     spec = pod.get("spec") or {}
     name = application_container(pod)
     # On the host network, the listener may belong to another pod.
@@ -75,5 +78,5 @@ def default_app_port(pod: Json, ours: Collection[int]) -> int | None:
 
 
 def declared_ports(container: Json) -> set[int]:
-    """Return the ports that a container lists."""
+    """Return the port numbers declared in a container spec."""
     return {one["containerPort"] for one in container.get("ports") or ()}

@@ -1,8 +1,8 @@
-"""Finds out whether the replacement of a pod would get its sidecar, without the right to create pods.
+"""Checks whether a pod's replacement would get a sidecar, without needing permission to create pods.
 
-The operator sends a dry run of the pod's eviction, with the pod's labels. The API server passes it to the webhook
-under the same selectors and over the same connection as a new pod. The webhook refuses it, and its message is the
-answer. If the webhook is not called, the dry run succeeds and changes nothing.
+The operator sends a dry-run eviction that carries the pod's labels. The API server forwards the request to the webhook
+using the same selectors and connection as for a new pod. The webhook denies the request, and reports the result of the
+check in its error message. If the webhook is not called, the dry run succeeds and has no effect.
 """
 
 from typing import Final
@@ -12,7 +12,10 @@ from leaderlease.controller.kube.resource import GROUP, POD, Json, Pod
 from leaderlease.parsing.workloads import value_at
 
 ANNOTATION_REHEARSAL: Final = f"{GROUP}/rehearsal"
-"""On such an eviction: the namespace of the operator that asks. The webhooks of other installations do not answer."""
+"""The annotation on a dry-run eviction that holds the requesting operator's namespace.
+
+Webhooks that belong to other installations ignore the request.
+"""
 WOULD_INJECT: Final = "leaderlease: the replacement of this pod would get a sidecar"
 WOULD_NOT: Final = "leaderlease: the replacement of this pod would get no sidecar: "
 OF_ANOTHER: Final = "it belongs to another installation"
@@ -23,22 +26,28 @@ NOT_CALLED: Final = (
 
 
 def is_rehearsal(asked: Json, own_namespace: str) -> bool:
-    """Return whether an admission request is a question of this installation's operator."""
+    """Return whether an admission request is a dry-run eviction sent by this installation's operator."""
     asker = value_at(asked, ("object", "metadata", "annotations", ANNOTATION_REHEARSAL))
     return asked.get("subResource") == EVICTION and bool(asked.get("dryRun")) and asker == own_namespace
 
 
 def answer(obstacle: str) -> Json:
-    """Return the webhook's response; ``obstacle`` is empty if it would inject the replacement."""
+    """Return the admission response to a dry-run eviction.
+
+    ``obstacle`` explains why the replacement pod would not get a sidecar. It is empty if injection would succeed.
+    """
     message = WOULD_NOT + obstacle if obstacle else WOULD_INJECT
     return {"allowed": False, "status": {"code": 412, "message": message}}
 
 
 async def rehearse(api: Api, pod: Pod, own_namespace: str) -> str:
-    """Return why the replacement of a pod would get no sidecar; empty if it would get one.
+    """Use a dry-run eviction to check whether the pod's replacement would get a sidecar.
+
+    Returns:
+        The reason why injection would not happen, or an empty string if injection would succeed.
 
     Raises:
-        ApiError: The API server did not answer, or refused for another reason.
+        ApiError: The API server did not respond, or rejected the request for an unrelated reason.
     """
     metadata = {
         "name": pod.name,

@@ -1,11 +1,14 @@
-"""Fits the sidecar's requests and limits to its pod and to the policies of the namespace. Pure.
+"""Adjusts the sidecar's resource requests and limits to satisfy pod and namespace constraints. Performs no I/O.
 
-Rule 1: resources that the API server accepts stay as they are. A higher request could exceed a quota or a host.
-Rule 2: other resources get the nearest accepted values, except the values of the pod's own annotations.
-Rule 3: if no values fit, the pod is refused. The API server would refuse it too, but not name the annotation.
-Rule 4: a warning says if the pod loses the class Guaranteed, or if the sidecar gets too little CPU to renew in time.
-Rule 5: a BestEffort pod becomes Burstable, because a sidecar without a request starves on a busy host. It stays
-        BestEffort only if a quota would otherwise refuse it.
+Rule 1: values that the API server would accept are left unchanged. Increasing a request could exceed a quota or the
+        host's capacity.
+Rule 2: any other value is replaced with the nearest acceptable value, unless a pod annotation sets it explicitly.
+Rule 3: if there are no acceptable values, the pod is rejected. The API server would also reject the pod, but its error
+        would not mention the annotation to change.
+Rule 4: a warning is issued if the pod loses its Guaranteed QoS class, or if the sidecar gets too little CPU to renew
+        leases in time.
+Rule 5: a BestEffort pod becomes Burstable, because a sidecar without a resource request can be starved on a busy host.
+        The pod stays BestEffort only if a quota would otherwise reject it.
 """
 
 import math
@@ -24,21 +27,21 @@ MIB: Final = 2**20
 NAMES: Final = ("cpu", "memory")
 _FIELDS: Final = tuple((kind, name) for kind in ("requests", "limits") for name in NAMES)
 AMOUNT_MAX: Final = 2**63 - 1
-"""Kubernetes caps quantities here."""
+"""The largest quantity that Kubernetes supports."""
 UNITS: Final = {"cpu": 1_000, "memory": 1}
-"""All amounts here are whole millicores or bytes."""
+"""Factors that convert quantities to integer millicores or bytes, the units used throughout this module."""
 LIMITS_USUAL: Final = {"cpu": 100, "memory": 64 * MIB}
-"""The limits that a sidecar gets where a policy demands one."""
+"""The sidecar's default limits when a policy requires a limit."""
 LIMITS_MIN: Final = {"cpu": 50, "memory": 48 * MIB}
-"""With less, a sidecar renews too late or is killed."""
+"""The lowest usable resource limits. Below these limits, the sidecar renews leases too late or is OOM-killed."""
 QUANTITY_CHARS_MAX: Final = 4_300
-"""Python refuses to convert a number with more digits."""
+"""Maximum length of a quantity. Python refuses to convert a number with more digits."""
 ALLOW_MORE: Final = "let the LimitRange allow it 100m of CPU and 64Mi of memory"
 LOST_CLASS: Final = "the sidecar makes this Guaranteed pod Burstable"
 
 _QUANTITY = re.compile(r"(\d+(?:\.\d+)?)(m|k|M|G|T|Ki|Mi|Gi|Ti)?\Z")
 _NUMBER = re.compile(r"\d{0,20}\.?\d{1,20}([eE][-+]?\d{1,2})?\Z")
-"""Further forms that Kubernetes accepts, such as ``.5`` and ``129e6``."""
+"""Matches additional number formats that Kubernetes accepts in quantities, such as ``.5`` and ``129e6``."""
 _FACTORS: Final = {
     "m": Fraction(1, 1000),
     "": Fraction(1),
@@ -54,20 +57,20 @@ _FACTORS: Final = {
 
 
 class Policies(msgspec.Struct, frozen=True):
-    """The LimitRanges and ResourceQuotas of a namespace, as the API server has them."""
+    """The LimitRanges and ResourceQuotas of a namespace, as returned by the API server."""
 
     limit_ranges: tuple[Json, ...] = ()
     quotas: tuple[Json, ...] = ()
 
 
 class _Bounds(msgspec.Struct, frozen=True, kw_only=True):
-    """What the API server accepts of one resource of the sidecar.
+    """The values that the API server accepts for the sidecar's CPU or memory.
 
     Attributes:
-        least: Of request and limit.
-        ratio: Of limit to request, in thousandths.
+        least: The minimum for both request and limit.
+        ratio: The maximum ratio of limit to request, in thousandths.
         default: The limit that a LimitRange gives to a container without one.
-        share: What ``spec.resources`` leaves for the request.
+        share: The part of ``spec.resources`` that remains for the sidecar's request.
     """
 
     least: int
@@ -79,11 +82,11 @@ class _Bounds(msgspec.Struct, frozen=True, kw_only=True):
     share: float
 
     def exceeds_ratio(self, request: int, limit: int) -> bool:
-        # In floating point, as the API server calculates it.
+        # Use floating point, to match the API server's calculation.
         return self.ratio is not None and (not request or not limit or limit / request * 1_000 > self.ratio)
 
     def usual_limit(self, name: str) -> int | None:
-        """Return the accepted limit that is nearest to the usual one; None if it is too low for a sidecar."""
+        """Return the allowed limit closest to ``LIMITS_USUAL[name]``, or None if it is too low to run the sidecar."""
         limit = int(min(max(LIMITS_USUAL[name], self.least), self.limit_most))
         return limit if limit >= LIMITS_MIN[name] else None
 
@@ -96,22 +99,22 @@ class _Bounds(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def quantity(text: str) -> Fraction | None:
-    """Return the number that a Kubernetes quantity such as ``64Mi`` stands for; None if it is invalid."""
+    """Parse a Kubernetes quantity such as ``64Mi``. Return None if the quantity is invalid."""
     found = _QUANTITY.match(text) if len(text) <= QUANTITY_CHARS_MAX else None
     return Fraction(found[1]) * _FACTORS[found[2] or ""] if found else None
 
 
 def fit(spec: Json, wanted: Json, fixed: Collection[str], policies: Policies) -> tuple[Json, list[str]]:
-    """Return the sidecar's resources, and warnings about them.
+    """Adjust the sidecar's requests and limits to the pod and its namespace, and return them with any warnings.
 
     Args:
-        spec: Of the pod without its sidecar.
-        wanted: The requests and limits that the annotations and the defaults give.
-        fixed: The pod's own annotations, without their prefix.
-        policies: Of the pod's namespace.
+        spec: The pod spec, without the sidecar.
+        wanted: The desired requests and limits, from the annotations and defaults.
+        fixed: The names of the pod's annotations, without the prefix. Values set by these annotations are not adjusted.
+        policies: The LimitRanges and ResourceQuotas in the pod's namespace.
 
     Raises:
-        ConfigError: No values fit (rule 3).
+        ConfigError: No values satisfy all constraints (rule 3).
     """
     demanded = _required_by_quotas(spec, policies.quotas, "NotBestEffort")
     is_best_effort = not any(_amount(one, kind, name) for one in _all_resources(spec) for kind, name in _FIELDS)
@@ -144,7 +147,7 @@ def fit(spec: Json, wanted: Json, fixed: Collection[str], policies: Policies) ->
 def _nearest(
     name: str, bounds: _Bounds, request: int, limit: int | None, fixed: Collection[str]
 ) -> tuple[int, int | None]:
-    """Return the request and the limit that the bounds accept (rules 2 and 3)."""
+    """Return the values closest to ``request`` and ``limit`` that satisfy ``bounds`` (rules 2 and 3)."""
     keys = [f"resources-{kind}-{name}" for kind in ("requests", "limits")]
     is_request_free, is_limit_free = (key not in fixed for key in keys)
     lowest = min(LIMITS_MIN[name], LIMITS_MIN[name] if limit is None else limit)
@@ -209,7 +212,10 @@ def _bounds(spec: Json, name: str, policies: Policies, *, is_demanded: bool) -> 
 
 
 def _required_by_quotas(spec: Json, quotas: tuple[Json, ...], quality: str) -> set[str]:
-    """Return what quotas demand of each container of a pod, if it is ``BestEffort`` or ``NotBestEffort``."""
+    """Return the requests and limits that ResourceQuotas require every container to specify.
+
+    ``quality`` is the quota scope to assume for the pod, either ``BestEffort`` or ``NotBestEffort``.
+    """
     if _has_own_resources(spec):
         return set()
     scopes = {quality: "", "NotTerminating" if spec.get("activeDeadlineSeconds") is None else "Terminating": ""}
@@ -225,7 +231,10 @@ def _required_by_quotas(spec: Json, quotas: tuple[Json, ...], quality: str) -> s
 
 
 def _warn_if_burstable(spec: Json, ours: Json, usual: Mapping[str, int | None]) -> Iterator[str]:
-    """Yield a warning if a Guaranteed pod becomes Burstable (rule 4). ``usual`` has the limits to recommend."""
+    """Yield a warning if the sidecar changes the pod's QoS class from Guaranteed to Burstable (rule 4).
+
+    ``usual`` contains the limits to recommend in the warning.
+    """
     if _has_own_resources(spec):
         # Without requests of its own, a pod gets the sum of its containers' requests, or else its limits.
         own = spec["resources"]
@@ -257,7 +266,7 @@ def _all_resources(spec: Json) -> list[Any]:
 
 
 def _total(spec: Json, kind: str, name: str) -> int:
-    """Return the requests or limits of a pod's containers at their peak, as Kubernetes adds them."""
+    """Return the pod's effective request or limit for a resource, computed from its containers as Kubernetes does."""
 
     def amount(container: Json) -> int:
         resources = container.get("resources")
@@ -271,13 +280,17 @@ def _total(spec: Json, kind: str, name: str) -> int:
 
 
 def _request(resources: Any, name: str) -> int | None:
-    """Return a request, which defaults to the limit."""
+    """Return the request for the resource ``name``, falling back to its limit if no request is set."""
     found = _amount(resources, "requests", name)
     return _amount(resources, "limits", name) if found is None else found
 
 
 def _amount(owner: Any, field: str, name: str, unit: int = 0) -> int | None:
-    """Return millicores or bytes, or multiples of 1/``unit``; None if the quantity is missing or of a rare form."""
+    """Parse the quantity ``owner[field][name]`` into millicores or bytes.
+
+    If ``unit`` is given, multiply the quantity by ``unit`` instead. Return None if the quantity is missing or has an
+    unsupported format.
+    """
     value = value_at(owner, (field, name))
     text = str(value) if isinstance(value, str | int | float) else ""
     found = Fraction(text) if _NUMBER.match(text) else quantity(text)

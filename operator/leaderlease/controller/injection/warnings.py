@@ -1,11 +1,11 @@
-"""Warnings about the injection of pods: a pure plan, and a memory of the Events that were posted.
+"""Plans warning Events about sidecar injection, and tracks which Events have been posted.
 
-Rule 1: a pod that wants a sidecar and has none was created while the webhook did not answer, or is one of those that
-        are never injected: this is reported, because the pod can never lead.
-Rule 2: a pod that names a LeaderLease which does not exist runs, and never leads: the operator warns as well.
-Rule 3: a pod gets each of these Events once, and not before ``GRACE_S``: it may well be created just before its
+Rule 1: a pod that requests a sidecar but has none is reported, because it can never become the leader. Either the
+        webhook was unavailable when the pod was created, or the pod is excluded from injection.
+Rule 2: a pod that refers to a nonexistent LeaderLease is also reported, because it runs but never becomes the leader.
+Rule 3: each Event is posted once per pod. It is delayed by ``GRACE_S``, because a pod may be created just before its
         LeaderLease.
-Rule 4: the warnings that injection left in the pod's annotation become an Event.
+Rule 4: warnings that the webhook stored in the pod's annotation are posted as an Event.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Sequence
@@ -20,20 +20,20 @@ from leaderlease.controller.kube.resource import LABEL_INJECT, POD, Pod
 
 GRACE_S: Final = 5.0
 TOLD_MAX: Final = 4_096
-"""Events that are remembered, so that they are not posted again."""
+"""Maximum number of posted Events remembered to avoid duplicates."""
 NAME_CHARS_MAX: Final = 200
-"""Characters of a pod's name in the name of an Event, which can have 253."""
+"""Maximum length of the pod name within an Event name, which is limited to 253 characters."""
 
 
 def plan_pod(pod: Pod, existing: Collection[str], *, is_injecting: bool, own_namespace: str, now: str) -> list[Post]:
-    """Return the Events about one pod; none when all is well.
+    """Return the warning Events to post for a pod, or an empty list if the pod has no injection problems.
 
     Args:
         pod: A pod that has not finished and is not terminating.
-        existing: Names of the LeaderLeases of its namespace.
-        is_injecting: This operator serves the webhook. Otherwise a missing sidecar is not reported.
-        own_namespace: The operator's namespace, in which nothing is injected.
-        now: A timestamp with milliseconds.
+        existing: The names of the LeaderLeases in the pod's namespace.
+        is_injecting: Whether this operator serves the webhook. If False, a missing sidecar is not reported.
+        own_namespace: The operator's namespace, which is excluded from injection.
+        now: The current timestamp, with millisecond precision.
     """
     found = []
     if is_injecting and pod.sidecar in ("wanted", "host network", "windows"):
@@ -73,12 +73,13 @@ def plan_pod(pod: Pod, existing: Collection[str], *, is_injecting: bool, own_nam
 
 
 class InjectionWarnings:
-    """Checks pods, and posts warning Events about them.
+    """Checks pods for sidecar injection problems, and posts warning Events.
 
     Args:
-        cache: Has the pods and the LeaderLeases.
-        apply: Carries out actions.
-        is_injecting: As for :func:`plan_pod`, and so is ``own_namespace``.
+        cache: The cache of pods and LeaderLeases.
+        apply: Executes actions.
+        is_injecting: See :func:`plan_pod`.
+        own_namespace: See :func:`plan_pod`.
     """
 
     def __init__(
@@ -96,10 +97,10 @@ class InjectionWarnings:
         self._told: set[str] = set()
 
     async def check(self, namespace: str, name: str, now: str) -> None:
-        """Check one pod, and post warnings that are new.
+        """Check a pod for injection problems, and post any warning Events that have not been posted yet.
 
         Raises:
-            LeaderLeaseError: The API server refused the Event, or another replica writes.
+            LeaderLeaseError: The API server rejected the Event, or another operator replica is active.
         """
         pod = self._cache.pod(namespace, name)
         if pod is None or pod.is_over or pod.is_terminating:
@@ -117,7 +118,7 @@ class InjectionWarnings:
 
 
 def pod_event(pod: Pod, reason: str, action: str, note: str, key: str, now: str) -> Post:
-    """Return a warning Event about a pod; ``key`` makes its name unique for that pod."""
+    """Return an action that posts a warning Event about a pod. ``key`` is the suffix of the Event's name."""
     metadata = {"name": pod.name, "namespace": pod.namespace, "uid": pod.uid}
     body = event(
         body={"kind": POD.name, "metadata": metadata},

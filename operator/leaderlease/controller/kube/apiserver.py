@@ -1,8 +1,8 @@
-"""The API server: server-side apply, patches, lists, over the transport and credentials of ``kubernetes.aio``.
+"""A Kubernetes API client that uses the transport and credentials from ``kubernetes.aio``.
 
-Rule 1: every answer that is not 2xx is an ``ApiError`` with its code; a server that does not answer has code 0.
-Rule 2: nothing is retried here. The caller does that, and respects ``retry_after_s``.
-Rule 3: a pause that the server asks for applies to this whole process: ``pause_s`` says how long it lasts.
+Rule 1: every non-2xx response raises ``ApiError`` with the HTTP status code. If there is no response, the code is 0.
+Rule 2: this module does not retry requests. Callers retry, and must respect ``retry_after_s``.
+Rule 3: a Retry-After delay from the server applies to the whole process. ``pause_s`` gives the remaining delay.
 """
 
 import asyncio
@@ -33,7 +33,7 @@ from leaderlease.wire.errand import Errand
 TIMEOUT_S: Final = 15.0
 """How long one request may take."""
 PAGE_ITEMS: Final = 500
-"""Objects on one page of a list."""
+"""The page size for list requests."""
 PAGES_MAX: Final = 1_000
 APPLY: Final = "application/apply-patch+yaml"
 MERGE: Final = "application/merge-patch+json"
@@ -45,30 +45,30 @@ TOO_MANY: Final = 429
 BAD_GATEWAY: Final = 502
 EVICTION: Final = "eviction"
 RETRY_AFTER_MAX_S: Final = 60.0
-"""Upper limit for Retry-After. A longer pause would look as if the operator had stopped."""
+"""Upper limit for Retry-After delays. A longer delay would make the operator appear to hang."""
 POD_TOKEN_EVERY_S: Final = 5.0
 POD_TOKEN_TIMEOUT_S: Final = 1.0
-"""How often the pod's token is checked, and how long one request waits for that."""
+"""The interval between checks of the pod's token file, and how long a request waits for a check to finish."""
 TOKEN_EVERY_S: Final = 60.0
-"""How often the token of a kubeconfig is loaded again if it has no expiry time."""
+"""How often a kubeconfig token is reloaded if it has no expiry time."""
 _ENDING: Final = "NamespaceTerminating"
 _MALFORMED: Final = (ValueError, TypeError, KeyError, AttributeError, RecursionError)
-"""The exceptions that the loader raises if fields of a kubeconfig have unexpected types."""
+"""The exceptions that the kubeconfig loader raises for fields with unexpected types."""
 
 OnRequest = Callable[[str, str, int], None]
-"""Called with verb, kind and code after each request; code 0 when there was no answer."""
+"""A callback that receives the verb, kind and status code of each request. The code is 0 if there was no response."""
 
 _HOME_KUBECONFIG: Final = str(Path.home() / ".kube" / "config")
 _decode = msgspec.json.Decoder().decode
 
 
 class ApiError(LeaderLeaseError):
-    """The API server refused, or did not answer.
+    """The API server rejected a request or did not respond.
 
     Attributes:
-        status: HTTP code; 0 when there was no answer.
-        retry_after_s: The server's Retry-After value; 0 if it sent none.
-        is_ending: The namespace is terminating, so no retry can create anything in it.
+        status: The HTTP status code, or 0 if there was no response.
+        retry_after_s: The value of the Retry-After header, or 0 if the header is absent.
+        is_ending: Whether the namespace is terminating, in which case retrying a create request cannot succeed.
     """
 
     exit_code = 69
@@ -82,10 +82,13 @@ class ApiError(LeaderLeaseError):
 
 
 async def load_configuration(kubeconfig: str = "", context: str = "") -> client.Configuration:
-    """Find the API server and the credentials: a kubeconfig that is named, else the pod's own, else ``~/.kube/config``.
+    """Load the API server address and credentials.
+
+    Use ``kubeconfig`` if given. Otherwise use the in-cluster configuration inside a pod, and ``~/.kube/config``
+    elsewhere.
 
     Raises:
-        ConfigError: No configuration exists, or it cannot be read.
+        ConfigError: The configuration is missing or unreadable.
     """
     found = client.Configuration()
     loader: Any = None
@@ -116,7 +119,7 @@ async def load_configuration(kubeconfig: str = "", context: str = "") -> client.
 
 
 def _choose_proxy(configuration: client.Configuration) -> None:
-    """Choose one proxy for requests and watches: that of the kubeconfig, else that of the environment."""
+    """Set the proxy for both requests and watches. The kubeconfig takes precedence over environment variables."""
     configuration.proxy = configuration.proxy or proxy_for(configuration.host, os.environ)
     # Otherwise aiohttp reads the environment too, by rules of its own.
     configuration.client_session_kwargs = {"trust_env": False}
@@ -136,7 +139,7 @@ def _check_exists(path: str) -> None:
 
 
 def _problem(error: Exception) -> str:
-    """Return what is wrong with a kubeconfig; a Python error of the loader would not help its owner."""
+    """Translate an exception from the kubeconfig loader into a user-friendly message."""
     if isinstance(error, UnicodeDecodeError):
         return "it is not valid UTF-8: save it as UTF-8, which kubectl needs, too"
     if isinstance(error, TypeError | KeyError | AttributeError | RecursionError):
@@ -149,21 +152,21 @@ def _problem(error: Exception) -> str:
 
 
 def connection_problem(error: Exception) -> str:
-    """Return why a request got no answer, without the credentials of the server or the proxy."""
+    """Describe a connection error, with any server or proxy credentials removed."""
     if isinstance(error, aiohttp.InvalidURL):
         return f"{without_credentials(str(error.url))!r} is not a valid URL"
     return conceal(str(error)) or type(error).__name__
 
 
 class _PodRenewal:
-    """Calls the library's hook, which reads the pod's token file, outside of the loop that renews the lease."""
+    """Reloads the pod's ServiceAccount token outside the event loop, so that file I/O cannot delay lease renewals."""
 
     def __init__(self, hook: Callable[[], object]) -> None:
         self._errand = Errand("read the pod's token", hook)
         self._next_s = 0.0
 
     async def __call__(self, configuration: client.Configuration) -> None:
-        """Put the current token into the configuration; called before each request."""
+        """Refresh the token in ``configuration`` if a refresh is due. Called before each request."""
         if time.monotonic() >= self._next_s:
             self._next_s = time.monotonic() + POD_TOKEN_EVERY_S
             with contextlib.suppress(config.ConfigException, OSError):  # the previous token stays in use
@@ -171,14 +174,14 @@ class _PodRenewal:
 
 
 class _Renewal:
-    """Loads the kubeconfig's token again: that of an exec plugin expires, and a token file is replaced."""
+    """Reloads the kubeconfig's token, because exec plugin tokens expire and token files are replaced."""
 
     def __init__(self, loader: Any) -> None:
         self._loader = loader
         self._next_s = time.monotonic() + TOKEN_EVERY_S
 
     async def __call__(self, configuration: client.Configuration) -> None:
-        """Put the current token into the configuration; called before each request."""
+        """Refresh the token in ``configuration`` if a refresh is due. Called before each request."""
         # If the token has an expiry time, the loader does nothing until it expires.
         if hasattr(self._loader, "exec_plugin_expiry") or time.monotonic() >= self._next_s:
             self._next_s = time.monotonic() + TOKEN_EVERY_S
@@ -189,21 +192,21 @@ class _Renewal:
 
 
 def tls_context(configuration: client.Configuration) -> ssl.SSLContext:
-    """Return the TLS context of all connections to the API server.
+    """Return the TLS context for connections to the API server.
 
     Raises:
-        OSError: A file cannot be read, or holds no certificate.
+        OSError: A certificate or key file is unreadable or invalid.
     """
     context: ssl.SSLContext = RESTClientObject(configuration).ssl_context
     return context
 
 
 class Api:
-    """One connection pool to the API server.
+    """A Kubernetes API client with its own connection pool.
 
     Args:
-        configuration: From :func:`load_configuration`.
-        on_request: Called with every request, for the metrics.
+        configuration: The result of :func:`load_configuration`.
+        on_request: Called after every request to record metrics.
     """
 
     def __init__(
@@ -213,20 +216,20 @@ class Api:
         self._client.user_agent = f"leaderlease-operator/{__version__}"
         self._on_request = on_request
         self.is_reachable = True
-        """The latest request was answered."""
+        """Whether the API server responded to the most recent request."""
         self._pause_until_s = 0.0
 
     @property
     def pause_s(self) -> float:
-        """The rest of the pause that the API server requested (rule 3); 0 if there is none."""
+        """The seconds remaining in the API server's Retry-After delay (rule 3), or 0 if no delay is in effect."""
         return max(0.0, self._pause_until_s - time.monotonic())
 
     async def close(self) -> None:
-        """End all connections."""
+        """Close all connections."""
         await self._client.close()  # type: ignore[no-untyped-call]
 
     async def get(self, kind: Kind, namespace: str, name: str) -> Json | None:
-        """Return an object; None if there is none."""
+        """Fetch an object from the API server, or return None if it does not exist."""
         try:
             found: Json = await self.request(method="GET", verb="get", kind=kind, path=kind.path(namespace, name))
         except ApiError as error:
@@ -236,11 +239,11 @@ class Api:
         return found
 
     async def list(self, kind: Kind, namespace: str = "", selector: str = "") -> "tuple[list[Json], int]":
-        """Return all objects of a kind, page by page, and the resourceVersion of the list.
+        """Fetch all objects of a kind using pagination, and return them with the list's resourceVersion.
 
         Args:
-            namespace: Empty for all.
-            selector: Label selector.
+            namespace: The namespace to list. If empty, all namespaces are listed.
+            selector: A label selector.
         """
         items: list[Json] = []
         token = ""
@@ -258,7 +261,10 @@ class Api:
         return items, version
 
     async def apply(self, kind: Kind, body: Json, sub: str = "") -> Json:
-        """Write an object or its status with server-side apply. Fields that we own but omit are removed."""
+        """Write an object or its status with server-side apply.
+
+        Fields that the operator owns but omits from ``body`` are removed.
+        """
         metadata = body["metadata"]
         path = kind.path(metadata.get("namespace", ""), metadata["name"], sub)
         query = [("fieldManager", MANAGER), ("force", "true")]
@@ -268,7 +274,7 @@ class Api:
         return found
 
     async def merge(self, kind: Kind, namespace: str, name: str, body: Json, manager: str = MANAGER) -> Json:
-        """Merge a patch into an object that exists."""
+        """Apply a JSON merge patch to an existing object."""
         path = kind.path(namespace, name)
         query = [("fieldManager", manager)]
         found: Json = await self.request(
@@ -277,7 +283,7 @@ class Api:
         return found
 
     async def scale(self, kind: Kind, namespace: str, name: str, replicas: int) -> None:
-        """Set the replicas of an object through its scale subresource."""
+        """Set an object's replica count through its scale subresource."""
         path = kind.path(namespace, name, "scale")
         query = [("fieldManager", MANAGER)]
         await self.request(
@@ -298,7 +304,7 @@ class Api:
         return found
 
     async def delete(self, kind: Kind, namespace: str, name: str, uid: str) -> None:
-        """Delete the object with this uid. A new object with its name is left alone."""
+        """Delete an object if its UID matches ``uid``. Do nothing if it is already gone or has been recreated."""
         try:
             await self.request(
                 method="DELETE",
@@ -312,7 +318,7 @@ class Api:
                 raise
 
     async def evict(self, namespace: str, name: str, uid: str) -> None:
-        """Delete the pod with this uid as soon as its disruption budget allows; a refusal for now is not an error."""
+        """Evict the pod with this uid if its disruption budget allows. A temporary rejection is not an error."""
         metadata = {"name": name, "namespace": namespace}
         body = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": metadata}
         body["deleteOptions"] = {"preconditions": {"uid": uid}}
@@ -325,7 +331,7 @@ class Api:
                 raise
 
     async def raw(self, path: str) -> bytes:
-        """Return the body of any path of the API server."""
+        """Send a GET request for ``path`` to the API server, and return the raw response body."""
         found: bytes = await self._send(
             method="GET", path=path, body=None, query=(), content="application/json", accept="*/*"
         )
@@ -342,10 +348,10 @@ class Api:
         query: Sequence[tuple[str, str]] = (),
         content: str = "application/json",
     ) -> Any:
-        """Send one request and return the decoded answer.
+        """Send a request and return the decoded JSON response.
 
         Raises:
-            ApiError: Not 2xx, or no answer.
+            ApiError: The response has a non-2xx status code, or the server did not respond.
         """
         code = 0
         try:
@@ -383,11 +389,11 @@ class Api:
                 answer = await self._client.call_api(*prepared)
                 raw: bytes = await answer.read()  # type: ignore[no-untyped-call]
         except (TimeoutError, aiohttp.ClientError, OSError) as error:
-            # Without the cause: a traceback would show its text, with the credentials of a URL.
+            # Suppress the cause, because a traceback would print its message, including any credentials in the URL.
             raise ApiError(0, f"{method} {path}: no answer: {connection_problem(error)}") from None
         if not 200 <= answer.status < 300:
             text = f"{method} {path}: {answer.status}: {message_of(raw)}"
-            # A disruption budget or a tenant's webhook speaks only for one object.
+            # A Retry-After from a disruption budget or a tenant's webhook applies only to one object.
             is_local = path.endswith(f"/{EVICTION}") or message_of(raw).startswith("admission webhook")
             retry_after_s = 0.0 if is_local else _retry_after(answer)
             self._pause_until_s = max(self._pause_until_s, time.monotonic() + retry_after_s)
@@ -396,12 +402,12 @@ class Api:
 
 
 def items_of(kind: Kind, page: Json) -> list[Json]:
-    """Return the objects of a list, with the fields that the list has only once."""
+    """Return the items of a list response, with ``apiVersion`` and ``kind`` added to each."""
     return [{"apiVersion": kind.api_version, "kind": kind.name, **item} for item in page["items"]]
 
 
 def message_of(raw: bytes) -> str:
-    """Return the reason in the body of a refusal."""
+    """Return the message in the body of an error response."""
     try:
         return str(_decode(raw)["message"])
     except (msgspec.DecodeError, KeyError, TypeError):

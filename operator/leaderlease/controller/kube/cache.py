@@ -1,13 +1,13 @@
-"""A copy of the API server's objects, filled by lists, watches and the answers to our own writes.
+"""A local cache of Kubernetes objects, populated from lists, watches and responses to the operator's writes.
 
-Rule 1: an older version of an object never replaces a newer one, whatever its source. Nor does it restore a deleted
-        object, as could happen if the answer to our own write arrives after the watch has reported the deletion.
-Rule 2: a list removes only objects that are not newer than the list.
-Rule 3: an object that waits for the name of a Service is checked when it may have become free.
-Rule 4: changes to a pod or to a LeaderLease's spec are urgent, because they decide who may lead. A candidate must not
-        wait until all other changes are reported.
-Rule 5: a pod is an orphan if it has a role label that no LeaderLease maintains. A watch reports a pod that no longer
-        matches its selector as deleted, so every deleted pod may be one.
+Rule 1: an older version of an object never replaces a newer version or restores a deleted object. Otherwise, a write
+        response that arrives after the watch has reported a deletion would restore the object.
+Rule 2: an object that is missing from a list result is removed, unless the object is newer than the list.
+Rule 3: a LeaderLease whose Service name is taken is reconciled whenever the name may have become available.
+Rule 4: changes to a pod or to a LeaderLease's spec are processed first, because they determine which pods may lead.
+        Candidates must not have to wait until all other changes have been reported.
+Rule 5: a pod is an orphan if it has a role label that no LeaderLease manages. Any pod reported as deleted may be an
+        orphan, because a watch also reports a deletion when a pod stops matching its selector.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -33,17 +33,20 @@ from leaderlease.controller.kube.resource import (
 
 WATCHED: Final = (LEADER_LEASE, LEADER_QUORUM, POD, *CHILDREN)
 DELETED_MAX: Final = 4_096
-"""Number of recent deletions remembered. If a late answer restores an older one, the next list corrects that."""
+"""The number of recent deletions to remember.
+
+If a late response restores an object whose deletion is no longer remembered, the next relist removes the object.
+"""
 
 Key = tuple[str, str]
-"""(namespace, name)."""
+"""An object's namespace and name."""
 
 
 class Entry(msgspec.Struct):
-    """One object.
+    """A cached Kubernetes object.
 
     Attributes:
-        spec: The parsed spec of a LeaderLease; None if it is invalid.
+        spec: For a LeaderLease, the parsed spec, or None if the spec is invalid.
     """
 
     body: Json
@@ -53,16 +56,17 @@ class Entry(msgspec.Struct):
 
 
 class Cache:
-    """Objects by kind.
+    """An in-memory cache of the watched Kubernetes objects, indexed by kind.
 
     Args:
-        on_lease: Called with the key of a LeaderLease that may need a reconcile, and whether that is urgent.
+        on_lease: Called when a LeaderLease may need reconciling, with its key and an urgency flag.
         on_quorum: Called with the name of a LeaderQuorum that has changed or been deleted.
 
     Attributes:
-        unready: Uids of the pods that come last as candidates.
+        unready: The UIDs of unready pods, which have the lowest priority in elections.
         on_unready: Called when ``unready`` changes.
-        on_orphan: Called with namespace and name of a pod that may be an orphan (rule 5).
+        on_orphan: Called with the namespace and name of a pod whose role label may no longer be managed by any
+            LeaderLease (rule 5).
     """
 
     def __init__(self, on_lease: Callable[[Key, bool], None], on_quorum: Callable[[str], None]) -> None:
@@ -78,17 +82,17 @@ class Cache:
         self._children: dict[Key, set[tuple[Kind, str]]] = {}
         self._names: dict[str, set[str]] = {}
         self._deleted: dict[tuple[str, str, str], int] = {}
-        """Kind, namespace and name -> the version of a deletion."""
+        """The resourceVersion of each recent deletion, keyed by kind, namespace and name."""
 
     # --- reading ---------------------------------------------------------------------------------------------
 
     def get(self, kind: Kind, namespace: str, name: str) -> Json | None:
-        """Return an object; None if we know of none."""
+        """Return a cached object, or None if it is not in the cache."""
         entry = self._objects[kind.name].get((namespace, name))
         return entry.body if entry is not None else None
 
     def lease(self, key: Key) -> Entry | None:
-        """Return a LeaderLease."""
+        """Return the cache entry for a LeaderLease, or None if it is not in the cache."""
         return self._objects[LEADER_LEASE.name].get(key)
 
     def keys(self, kind: Kind) -> list[Key]:
@@ -96,29 +100,32 @@ class Cache:
         return list(self._objects[kind.name])
 
     def pods(self, namespace: str) -> list[Pod]:
-        """Return the pods of a namespace that we know."""
+        """Return the cached pods in a namespace."""
         return list(self._pods.get(namespace, {}).values())
 
     def all_pods(self) -> list[Pod]:
-        """Return all pods that we know."""
+        """Return all cached pods."""
         return [pod for pods in self._pods.values() for pod in pods.values()]
 
     def pod(self, namespace: str, name: str) -> Pod | None:
-        """Return a pod by its name."""
+        """Return a cached pod, or None if it is not in the cache."""
         return self._pods.get(namespace, {}).get(name)
 
     def uids(self, namespace: str) -> list[str]:
-        """Return the uids of the LeaderLeases and pods of a namespace."""
+        """Return the UIDs of all cached LeaderLeases and pods in a namespace."""
         leases = (self._objects[LEADER_LEASE.name][namespace, name] for name in self._names.get(namespace, ()))
         return [*(entry.body["metadata"]["uid"] for entry in leases), *(pod.uid for pod in self.pods(namespace))]
 
     def children(self, key: Key) -> list[tuple[Kind, Json]]:
-        """Return all objects that carry the label of this LeaderLease."""
+        """Return all cached objects that are labeled as belonging to the given LeaderLease."""
         found = ((kind, self.get(kind, key[0], name)) for kind, name in self._children.get(key, ()))
         return [(kind, body) for kind, body in found if body is not None]
 
     def owner_of(self, pod: Pod) -> str:
-        """Return the LeaderLease that writes this pod's role: only one, so that two never fight over the label."""
+        """Return the name of the LeaderLease that manages the pod's role label, or an empty string if there is none.
+
+        If several LeaderLeases match, the first by name is chosen, so that they do not overwrite each other's label.
+        """
         existing = self._names.get(pod.namespace, set())
         if pod.injected:
             return min(pod.injected & existing, default="")
@@ -129,7 +136,7 @@ class Cache:
         return bool(pod.role) and not self.owner_of(pod)
 
     def claimant(self, namespace: str, service: str) -> str:
-        """Return the LeaderLease that gets an unused Service name: the oldest one that requests it."""
+        """Return the name of the oldest LeaderLease that requests this Service name, and so has first claim to it."""
         wanting = [
             (self._creation_time((namespace, name)), name) for name in self._leases_wanting_service(namespace, service)
         ]
@@ -153,7 +160,7 @@ class Cache:
     # --- writing ---------------------------------------------------------------------------------------------
 
     def put(self, kind: Kind, body: Json) -> None:
-        """Store an object as the API server has it."""
+        """Store an object received from the API server."""
         metadata = body["metadata"]
         key = (metadata.get("namespace", ""), metadata["name"])
         version = int(metadata["resourceVersion"])
@@ -162,7 +169,7 @@ class Cache:
         if kind is POD:
             self._put_pod(pod_of(body))
             return
-        metadata.pop("managedFields", None)  # half of the memory, and nobody reads it
+        metadata.pop("managedFields", None)  # unused, and half of the object's memory
         before = self._objects[kind.name].get(key)
         if before is not None and before.version >= version:
             return
@@ -179,7 +186,11 @@ class Cache:
         self._announce(kind, key, body, is_urgent=before is None or _generation(before) != _generation(entry))
 
     def put_answer(self, body: Json) -> None:
-        """Store a pod from the answer to a request, unless it may have left the watch: nothing would remove it."""
+        """Update a cached pod from an API response.
+
+        Pods that might not match the watch selector are skipped, because no watch event would remove them from the
+        cache.
+        """
         pod = pod_of(body)
         known = self.pod(pod.namespace, pod.name)
         if known is None:
@@ -189,7 +200,7 @@ class Cache:
             self.put(POD, body)
 
     def remove(self, kind: Kind, namespace: str, name: str, version: int) -> None:
-        """Forget an object that was deleted, unless a newer one with the same name is known."""
+        """Remove a deleted object from the cache, unless the cached object is newer than ``version``."""
         self._remember_deletion((kind.name, namespace, name), version)
         if kind is POD:
             pod = self.pod(namespace, name)
@@ -215,7 +226,7 @@ class Cache:
             self._on_lease((namespace, waiting), True)
 
     def replace(self, kind: Kind, bodies: Iterable[Json], version: int, namespace: str = "") -> None:
-        """Store a whole list of a kind, or of a kind in one namespace."""
+        """Replace the cached objects of a kind with a complete list result, optionally for a single namespace."""
         seen = set()
         for body in bodies:
             metadata = body["metadata"]
@@ -298,7 +309,7 @@ def _generation(entry: Entry) -> int:
 
 
 def _is_relabelled(before: Pod, after: Pod) -> bool:
-    """Return whether labels other than the role have changed."""
+    """Return whether any pod label other than the role label has changed."""
     return {**before.labels, LABEL_ROLE: ""} != {**after.labels, LABEL_ROLE: ""}
 
 

@@ -1,4 +1,4 @@
-"""Kubernetes status conditions: a status, a machine-readable reason, and a message."""
+"""Helpers for building, merging and comparing Kubernetes status conditions."""
 
 from collections.abc import Iterable, Sequence
 from typing import Final
@@ -18,7 +18,7 @@ RECONCILING: Final = "Reconciling"
 STALLED: Final = "Stalled"
 LEADER_NOT_READY: Final = "LeaderNotReady"
 WRITE_FAILED: Final = "WriteFailed"
-"""This condition and the previous three are present only while they are true."""
+"""``Reconciling``, ``Stalled``, ``LeaderNotReady`` and ``WriteFailed`` appear in a status only while they are true."""
 OWN_TYPES: Final = frozenset(
     (
         READY,
@@ -43,7 +43,7 @@ OWN_TYPES: Final = frozenset(
         "LocksWaiting",
     )
 )
-"""The conditions that the operator writes, of LeaderLeases and LeaderQuorums. Others may add further ones."""
+"""The condition types that the operator writes on LeaderLeases and LeaderQuorums. Other controllers may add more."""
 
 
 class Condition(msgspec.Struct, frozen=True):
@@ -56,13 +56,13 @@ class Condition(msgspec.Struct, frozen=True):
 
 
 def merge(old: Sequence[Json], wanted: Iterable[Condition], generation: int, now: str) -> list[Json]:
-    """Return conditions for a status; ``lastTransitionTime`` moves only where the status changes.
+    """Build a status's condition list, updating ``lastTransitionTime`` only for conditions whose status changed.
 
     Args:
-        old: Conditions of the present status. Types that are not wanted disappear.
+        old: The current conditions. Types that are not in ``wanted`` are dropped.
         wanted: The new conditions, in display order.
-        generation: The generation of the spec that they are based on.
-        now: A timestamp.
+        generation: The value for ``observedGeneration``.
+        now: The current timestamp.
     """
     known = {condition["type"]: condition for condition in old}
     merged = []
@@ -84,13 +84,13 @@ def merge(old: Sequence[Json], wanted: Iterable[Condition], generation: int, now
 
 
 def find(status: Json, kind: str) -> Json:
-    """Return one condition of a status; empty if it has none."""
+    """Return the condition of type ``kind`` from ``status``, or an empty dict if it is absent."""
     found: Json = next((c for c in status.get("conditions") or () if c["type"] == kind), {})
     return found
 
 
 def is_same_status(status: Json, old: Json, ignored: str = "") -> bool:
-    """Return whether two statuses are equal, except for one field and for the conditions of others."""
+    """Return whether two statuses are equal, apart from the ``ignored`` field and other controllers' conditions."""
 
     def ours(one: Json) -> Json:
         conditions = {c["type"]: c for c in one.get("conditions") or () if c["type"] in OWN_TYPES}
@@ -100,7 +100,7 @@ def is_same_status(status: Json, old: Json, ignored: str = "") -> bool:
 
 
 def status_patch(status: Json, old: Json) -> Json:
-    """Return the merge patch that turns an old status into a new one, and keeps the conditions of others."""
+    """Return the merge patch from an old status to a new one, preserving other controllers' conditions."""
     others = [one for one in old.get("conditions") or () if one["type"] not in OWN_TYPES]
     return _replacement_patch({**status, "conditions": [*status["conditions"], *others]}, old)
 

@@ -1,4 +1,4 @@
-"""Builds Kubernetes Events. Pure."""
+"""Builds Kubernetes Event objects. Performs no I/O."""
 
 from typing import Final
 
@@ -11,13 +11,14 @@ NOTE_CHARS_MAX: Final = 1024
 def event(
     body: Json, reason: str, action: str, note: str, key: str, now: str, pod: Pod | None = None, kind: str = "Normal"
 ) -> Json:
-    """Return an Event (events.k8s.io/v1) about one of our objects. For objects without a namespace, it is in
-    ``default``.
+    """Build an Event (events.k8s.io/v1) about the object ``body``.
+
+    Events about cluster-scoped objects are placed in the ``default`` namespace.
 
     Args:
-        key: Names the change; with the object's name and uid it makes the Event's name.
-        now: A timestamp with milliseconds.
-        pod: The Event's related pod.
+        key: Identifies the reported change. It is combined with the object's name and UID to form the Event's name.
+        now: The current timestamp, with millisecond precision.
+        pod: The pod to reference in the Event's ``related`` field.
     """
     metadata = body["metadata"]
     namespace = metadata.get("namespace", "default")

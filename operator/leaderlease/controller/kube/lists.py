@@ -1,12 +1,13 @@
-"""Lists the watched objects into the cache: at the start, from time to time, and after an outage of the API server.
+"""Populates the cache by listing the watched objects at startup, periodically, and after an API server outage.
 
-Rule 1: nothing is planned in a namespace before every kind was listed there, because missing objects would look
-        deleted.
-Rule 2: each watched namespace is listed alone, with its own backoff, and delays no other.
-Rule 3: a watched namespace is unreadable if its list fails while LeaderQuorums can be listed. Nothing is planned there
-        until it was listed again. An outage of the API server makes no namespace unreadable.
-Rule 4: an open watch outlives its permission. So each watched namespace is checked between its lists.
-Rule 5: an object that cannot be stored is skipped, and the others are stored.
+Rule 1: a namespace is not reconciled until every kind has been listed in it. Otherwise, objects missing from the cache
+        would appear to be deleted.
+Rule 2: each watched namespace is listed independently, with its own backoff, so that it cannot delay other namespaces.
+Rule 3: a watched namespace is considered unreadable if listing it fails while listing LeaderQuorums succeeds. It is not
+        reconciled until it has been listed successfully. An API server outage does not mark namespaces as unreadable.
+Rule 4: access to each watched namespace is checked between relists, because an open watch continues after its
+        permission is revoked.
+Rule 5: an object that cannot be cached is skipped without affecting other objects.
 """
 
 import asyncio
@@ -24,26 +25,29 @@ from leaderlease.controller.kube.settings import Settings
 from leaderlease.controller.kube.watches import REFUSAL_CHARS_MAX, backoff_s, selector_of
 
 RETRY_S: Final = 1.0
-"""Pause after a list that failed in an outage, and between two probes of an API server that does not answer."""
+"""The delay between list retries, and between probes, during an API server outage."""
 FORBIDDEN_RETRY_MAX_S: Final = 5.0
 FAILED_RETRY_MAX_S: Final = 30.0
-"""The longest pause after a list that was forbidden, and after one that failed, which may be costly."""
+"""Maximum backoff for list requests after a 403 error and after other errors, which may be expensive to retry."""
 FIRST_LISTS_S: Final = 5.0
-"""How long the start waits for a watched namespace whose list neither succeeds nor fails."""
+"""How long startup waits for a watched namespace whose list request hangs."""
 CHECK_S: Final = 10.0
 CHECKS_PER_S_MAX: Final = 2
-"""How often a watched namespace is checked (rule 4), and the limit for all of them together."""
+"""Interval between access checks of a watched namespace (rule 4), and the rate limit across all namespaces."""
 FAILURES_REPORTED: Final = 3
-"""Consecutive failures after which a namespace is reported. An API server that starts refuses requests for a moment."""
+"""The number of consecutive list failures before a namespace is reported as unreadable.
+
+A few failures are tolerated, because an API server briefly rejects requests during startup.
+"""
 NAMES_MAX: Final = 6
-"""Namespaces that the condition names."""
+"""Maximum number of namespaces named in the ``NamespacesUnreadable`` condition."""
 UNREADABLE: Final = "NamespacesUnreadable"
 
 logger = logging.getLogger("leaderlease.operator.lists")
 
 
 def unreadable_condition(refusals: Mapping[str, str]) -> Condition | None:
-    """Return the condition for unreadable namespaces, each given with its error; None if there are none."""
+    """Build the ``NamespacesUnreadable`` condition from a map of namespaces to errors. Return None for an empty map."""
     if not refusals:
         return None
     names = sorted(refusals)
@@ -57,37 +61,37 @@ def unreadable_condition(refusals: Mapping[str, str]) -> Condition | None:
 
 
 class _Scope:
-    """Kinds that are listed together, in one namespace or in all."""
+    """A group of resource kinds that are listed together, either in one namespace or cluster-wide."""
 
     def __init__(self, kinds: Sequence[Kind], namespace: str = "") -> None:
         self.kinds = kinds
         self.namespace = namespace
         self.is_listed = False
-        """The cache has all its objects (rules 1 and 3)."""
+        """Whether the cache has all objects of this scope (rules 1 and 3)."""
         self.failures = 0
-        """Consecutive failures while the API server worked."""
+        """The number of consecutive list failures, excluding failures during API server outages."""
         self.tried = asyncio.Event()
         self.readable = asyncio.Event()
         self.readable.set()
         self.wanted = asyncio.Event()
-        """Set to list it again now."""
+        """Set to trigger an immediate relist."""
 
 
 class Lists:
-    """Keeps the cache complete, and knows where it is not.
+    """Relists the watched objects to keep the cache complete, and tracks namespaces that cannot be listed.
 
     Args:
-        api: The API server.
-        cache: Gets the objects.
+        api: The API server client.
+        cache: The cache to populate.
         settings: The operator's settings.
-        on_listed: Called with a namespace whose objects must all be reconciled; empty for all namespaces.
-        on_quorums: Called when the LeaderQuorums were listed.
-        on_problem: Called when the answer of ``problem`` changes.
-        on_gap: Called when the API server answers again after an outage.
-        is_active: Whether this replica writes.
+        on_listed: Called with a namespace whose objects must all be reconciled. An empty string means all namespaces.
+        on_quorums: Called after the LeaderQuorums have been listed.
+        on_problem: Called when the return value of ``problem`` changes.
+        on_gap: Called when the API server recovers from an outage.
+        is_active: Returns whether this is the active operator replica.
 
     Attributes:
-        synced: Set when the LeaderQuorums were listed, and the namespaces have had their first attempt.
+        synced: Set once the LeaderQuorums have been listed and a first list has been attempted in every namespace.
     """
 
     def __init__(
@@ -115,20 +119,23 @@ class Lists:
         kinds = [kind for kind in WATCHED if kind.is_namespaced]
         self._namespaces = {name: _Scope(kinds, name) for name in settings.watch_namespaces or ("",)}
         self._refusals: dict[str, str] = {}
-        """The reported namespaces, each with its error."""
+        """The error message for each namespace that is reported as unreadable."""
         self._is_away = False
 
     def work(self) -> list[Coroutine[Any, Any, None]]:
-        """Return the tasks, which run until they are cancelled."""
+        """Return the coroutines that relist objects and probe the API server. They run until cancelled."""
         return [self._probe(), *map(self._keep_listing, (self._quorums, *self._namespaces.values()))]
 
     def is_listed(self, namespace: str) -> bool:
-        """Return whether plans may be made in a namespace; empty for objects without one."""
+        """Return whether a namespace is fully cached and can be reconciled. An empty name means cluster scope."""
         scope = self._namespaces.get(namespace) or self._namespaces.get("") if namespace else self._quorums
         return self.synced.is_set() and scope is not None and scope.is_listed
 
     def why_unserved(self, namespace: str) -> str:
-        """Return why LeaderLeases of a namespace are not served; empty if they are, or soon will be."""
+        """Return why the operator cannot manage LeaderLeases in a namespace.
+
+        Return an empty string if the namespace is being managed, or is expected to be managed soon.
+        """
         if "" not in self._namespaces and namespace not in self._namespaces:
             return f"the operator does not watch namespace {namespace}: add it to operator.watchNamespaces"
         if namespace in self._refusals:
@@ -136,25 +143,28 @@ class Lists:
         return ""
 
     def problem(self) -> Condition | None:
-        """Return the condition of the operator's LeaderQuorum while a watched namespace is unreadable."""
+        """Return the ``NamespacesUnreadable`` condition for the operator's LeaderQuorum, or None if not applicable."""
         return unreadable_condition(self._refusals)
 
     async def until_readable(self, namespace: str) -> None:
-        """Wait while a namespace is unreadable."""
+        """Wait until the operator can read the namespace."""
         await self._namespaces.get(namespace, self._quorums).readable.wait()
 
     def list_all(self) -> None:
-        """List everything again soon."""
+        """Trigger a relist of all watched objects."""
         for scope in (self._quorums, *self._namespaces.values()):
             scope.wanted.set()
 
     def doubt(self, namespace: str) -> None:
-        """List a watched namespace again soon, because one of its watches has failed."""
+        """Trigger a relist of a namespace after one of its watches has failed."""
         if namespace:
             self._namespaces[namespace].wanted.set()
 
     def store(self, kind: Kind, bodies: list[Json], version: int, namespace: str) -> None:
-        """Replace the objects of a kind in a namespace, or in all (rule 5)."""
+        """Replace the cached objects of a kind with a list result, skipping objects that cannot be cached (rule 5).
+
+        If ``namespace`` is empty, the result covers all namespaces.
+        """
         try:
             self._cache.replace(kind, bodies, version, namespace)
         except Exception:  # noqa: BLE001  _put logs it
@@ -211,7 +221,10 @@ class Lists:
         self._on_listed("")
 
     async def _find_unwatched(self, namespace: str) -> None:
-        """Queue the pods that have a role label but are not watched: they may have left while no operator ran."""
+        """Queue pods that have a role label but do not match the watch selector.
+
+        Their labels may have changed while no operator was running.
+        """
         await self.synced.wait()
         if not self._settings.pod_selector or not self._is_active():
             return
@@ -221,7 +234,7 @@ class Lists:
                 self._cache.on_orphan(*key)
 
     async def _wait(self, scope: _Scope) -> None:
-        """Return when the next list is due, and check a watched namespace meanwhile (rule 4)."""
+        """Wait until the next relist is due, periodically checking that the namespace is still readable (rule 4)."""
         due_s = time.monotonic() + self._settings.resync_s
         check_s = max(CHECK_S, len(self._namespaces) / CHECKS_PER_S_MAX)
         while (rest_s := due_s - time.monotonic()) > 0:
@@ -233,9 +246,9 @@ class Lists:
                 await self._check(LEADER_LEASE, scope)
 
     async def _note_failure(self, scope: _Scope, error: ApiError) -> float:
-        """Record that a request for a scope has failed (rule 3); return the pause before the next attempt."""
+        """Record a failed list request (rule 3), and return the retry delay in seconds."""
         if error.status in (NOT_FOUND, TOO_MANY) or scope is self._quorums or not await self._is_api_working():
-            # One line for an outage, not one for each namespace.
+            # Log one warning per outage instead of one per namespace.
             logger.log(logging.DEBUG if scope.namespace else logging.WARNING, "the objects cannot be listed: %s", error)
             return RETRY_S
         scope.failures += 1
@@ -256,14 +269,17 @@ class Lists:
             self._on_problem()
 
     async def _probe(self) -> None:
-        """Ask an API server that did not answer whether it is back."""
+        """Poll an unreachable API server until it responds again."""
         while True:
             await asyncio.sleep(RETRY_S)
             if self._is_away or not self._api.is_reachable:
                 await self._is_api_working()
 
     async def _is_api_working(self) -> bool:
-        """Ask for one LeaderQuorum. Other requests prove no outage: a tenant's slow webhook can make them time out."""
+        """Return whether the API server responds to a minimal LeaderQuorum list request.
+
+        Failures of other requests do not prove an outage, because a tenant's slow webhook can make them time out.
+        """
         try:
             await self._check(LEADER_QUORUM, self._quorums)
         except ApiError as error:

@@ -1,6 +1,6 @@
-"""Chooses the proxy for the API server from the environment, by the rules of kubectl.
+"""Selects the proxy for API server connections from environment variables, following the same rules as kubectl.
 
-Source: ``httpproxy`` of golang.org/x/net, which client-go uses.
+Source: the ``httpproxy`` package in golang.org/x/net, which client-go uses.
 """
 
 import contextlib
@@ -13,9 +13,10 @@ PORTS: Final = {"http": 80, "https": 443}
 
 
 def proxy_for(server: str, environment: Mapping[str, str]) -> str | None:
-    """Return the URL of the proxy for a server's URL; None for a direct connection.
+    """Return the proxy URL to use for ``server``, or None to connect directly.
 
-    ``HTTPS_PROXY`` is for https, and ``HTTP_PROXY`` for http. Upper case wins over lower case. Loopback is direct.
+    ``HTTPS_PROXY`` applies to https URLs, and ``HTTP_PROXY`` to http URLs. Uppercase variables take precedence over
+    lowercase variables. Loopback addresses are never proxied.
     """
     try:
         url = urlsplit(server)
@@ -44,7 +45,7 @@ def _address(text: str) -> IPv4Address | IPv6Address | None:
 
 
 def _matches(entry: str, host: str, port: int) -> bool:
-    """Return whether an entry of ``NO_PROXY`` names a server. Names are not resolved."""
+    """Return whether a ``NO_PROXY`` entry matches the given host and port. Host names are not resolved."""
     if entry == "*":
         return True
     address = _address(host)

@@ -1,10 +1,10 @@
-"""The work queue.
+"""The operator's work queue.
 
-It deduplicates keys, serves urgent ones first, and retries failures with backoff. Only one worker at a time processes a
-key.
+The queue deduplicates keys, processes urgent keys first, and retries failures with backoff. Each key is processed by
+only one worker at a time.
 
-Rule 1: tenants take turns, so a tenant with many keys does not delay one with few.
-Rule 2: the urgent keys of other tenants come first for a bounded time only.
+Rule 1: tenants are served in round-robin order, so that a tenant with many keys does not delay a tenant with few.
+Rule 2: other tenants' urgent keys can delay a tenant's keys only for a limited time.
 """
 
 import asyncio
@@ -17,22 +17,22 @@ from leaderlease.backoff import doubled, jittered
 
 BACKOFF_FIRST_S: Final = 0.2
 BACKOFF_MAX_S: Final = 30.0
-"""Bounds of the pause after a failure of a key; doubles with each consecutive failure; jittered."""
+"""Bounds of a failed key's backoff, which doubles with each consecutive failure and has jitter."""
 GIVE_WAY_MAX_S: Final = 2.0
-"""The bound of rule 2."""
+"""How long other tenants' urgent keys may take precedence over a tenant's keys (rule 2)."""
 
 Key = TypeVar("Key", bound=Hashable)
 QueueKey = tuple[str, str, str]
-"""The operator's keys: (``lease``, ``quorum``, ``nodes``, ``pod`` or ``role``, namespace, name)."""
+"""A work queue key, as (kind, namespace, name). The kind is ``lease``, ``quorum``, ``nodes``, ``pod`` or ``role``."""
 
 
 class _Tenant(Generic[Key]):
-    """The keys of one tenant that wait or are being processed.
+    """One tenant's pending and in-progress queue keys.
 
     Attributes:
-        since_s: Since when it has had such keys.
-        dirty: The keys to process, in the order in which they were added.
-        urgent: The urgent ones among them, in the order in which they became urgent.
+        since_s: When the tenant last went from idle to having work.
+        dirty: The pending keys, in insertion order.
+        urgent: The pending keys that are urgent, in the order in which they became urgent.
     """
 
     def __init__(self) -> None:
@@ -43,46 +43,46 @@ class _Tenant(Generic[Key]):
 
     @property
     def has_waited(self) -> bool:
-        """It no longer gives way to other tenants (rule 2)."""
+        """Whether this tenant has waited so long that it no longer yields to other tenants (rule 2)."""
         return time.monotonic() >= self.since_s + GIVE_WAY_MAX_S
 
     def first(self, *, is_urgent: bool) -> Key | None:
-        """Return the next key for a worker; None if there is none."""
+        """Return the first pending key that no worker is processing, or None if there is no such key."""
         return next((key for key in (self.urgent if is_urgent else self.dirty) if key not in self.busy), None)
 
 
 class Queue(Generic[Key]):
-    """A set of dirty keys. Those of one tenant are handed out in their order, the urgent ones before all.
+    """A deduplicating work queue. Each tenant's keys are processed in FIFO order, with urgent keys first.
 
     Args:
-        tenant_of: Returns the tenant of a key.
+        tenant_of: Returns the tenant that a key belongs to.
     """
 
     def __init__(self, tenant_of: Callable[[Key], str] = lambda key: "") -> None:
         self._tenant_of = tenant_of
         self._tenants: dict[str, _Tenant[Key]] = {}
-        """In the order of their turns."""
+        """The tenants, in round-robin order."""
         self._failures: dict[Key, int] = {}
         self._delayed: dict[Key, asyncio.TimerHandle] = {}
         self._routine: set[Key] = set()
-        """Keys delayed for a routine check instead of a failure. They do not count towards the queue length."""
+        """Keys scheduled for a periodic check rather than a retry. They do not count towards the queue length."""
         self._wake = asyncio.Event()
 
     def __len__(self) -> int:
         return sum(len(tenant.dirty) for tenant in self._tenants.values()) + len(self._delayed) - len(self._routine)
 
     def must_give_way(self, key: Key) -> bool:
-        """Return whether the worker of a key should leave what is not urgent, because an urgent key waits."""
+        """Return whether the worker for this key should defer non-urgent work, because an urgent key is waiting."""
         own = self._tenants.get(self._tenant_of(key))
         tenants = [own] if own is not None and own.has_waited else self._tenants.values()
         return any(tenant.first(is_urgent=True) is not None for tenant in tenants)
 
     def add(self, key: Key, *, is_urgent: bool = False) -> None:
-        """Add a key, to be processed now; this ends a pause of its backoff.
+        """Add a key for immediate processing, cancelling any backoff delay.
 
         Args:
-            key: The key.
-            is_urgent: It comes before the keys that are not urgent.
+            key: The key to add.
+            is_urgent: Whether to process the key before non-urgent keys.
         """
         handle = self._delayed.pop(key, None)
         self._routine.discard(key)
@@ -96,12 +96,12 @@ class Queue(Generic[Key]):
         self._wake.set()
 
     def add_later(self, key: Key, delay_s: float, *, is_routine: bool = False) -> None:
-        """Add a key after a delay, unless it is already queued, or scheduled for an earlier time.
+        """Add a key after a delay, unless it is already queued or is scheduled for an earlier time.
 
         Args:
-            key: The key.
-            delay_s: The pause.
-            is_routine: This is a periodic check, not a retry after a failure.
+            key: The key to add.
+            delay_s: The delay in seconds.
+            is_routine: Whether this is a periodic check rather than a retry after a failure.
         """
         loop = asyncio.get_running_loop()
         scheduled = self._delayed.get(key)
@@ -122,10 +122,10 @@ class Queue(Generic[Key]):
         self.add(key)
 
     async def work(self, look: Callable[[Key], Awaitable[float | None]]) -> None:
-        """Process keys until cancelled. Several workers may run this concurrently.
+        """Process queued keys until cancelled. Several workers may run this method concurrently.
 
         Args:
-            look: Processes a key. Returns None on success, otherwise the shortest pause in seconds before the next try.
+            look: Processes a key. Returns None on success, or the minimum retry delay in seconds.
         """
         while True:
             while (key := self._next()) is None:
@@ -164,7 +164,7 @@ class Queue(Generic[Key]):
         return jittered(limit_s, chance=random.random())
 
     def stop(self) -> None:
-        """Forget all keys that wait."""
+        """Discard all queued and delayed keys."""
         for handle in self._delayed.values():
             handle.cancel()
         self._delayed.clear()

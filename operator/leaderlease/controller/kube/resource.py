@@ -1,4 +1,4 @@
-"""Our resources as the API server hands them out, and the names that we use in Kubernetes."""
+"""Data models for the LeaderLease custom resources, and the Kubernetes names, labels and annotations they use."""
 
 import hashlib
 import re
@@ -17,35 +17,38 @@ GROUP: Final = "leaderlease.dev"
 VERSION: Final = "v1alpha1"
 API_VERSION: Final = f"{GROUP}/{VERSION}"
 MANAGER: Final = "leaderlease-operator"
-"""Field manager of every write, and reporting controller of every Event."""
+"""The field manager name for the operator's writes, also used as the reporting controller in Events."""
 SOURCE: Final = "kubernetes"
-"""Marks the declarations that the operator manages and may withdraw."""
+"""The ``source`` value that identifies lease declarations that the operator manages and may withdraw."""
 
 LABEL_LEASE: Final = f"{GROUP}/lease"
-"""On every object that belongs to a LeaderLease: its name."""
+"""Label on every object that belongs to a LeaderLease. Its value is the LeaderLease's name."""
 LABEL_ROLE: Final = f"{GROUP}/role"
 UNKNOWN_ROLE: Final = "unknown"
-"""Value of that label while the quorum does not answer."""
+"""The value of the role label while the quorum is unavailable."""
 LABEL_INJECT: Final = f"{GROUP}/inject"
-"""On a pod: the lease that its sidecar campaigns for; several are separated by dots. ``false`` disables injection."""
+"""The pod label that lists the sidecar's leases, separated by dots. The value ``false`` disables injection."""
 ANNOTATION_LEASES: Final = f"{GROUP}/lease"
-"""On a pod: further leases of its sidecar, separated by commas, because a label value is limited to 63 characters."""
+"""The pod annotation for a comma-separated list of leases that do not fit in the 63-character injection label."""
 ANNOTATION_STATUS: Final = f"{GROUP}/status"
 INJECTED: Final = "injected"
 ANNOTATION_CA: Final = f"{GROUP}/ca"
-"""Annotation of a pod: PEM of the CAs that its sidecar trusts. The downward API makes a file of it."""
+"""The pod annotation that holds the sidecar's PEM-encoded CA bundle, which is mounted through the downward API."""
 ANNOTATION_WARNING: Final = f"{GROUP}/warning"
-"""On a pod: the warnings of its injection. Nobody sees the webhook's answer if a controller creates the pod."""
+"""The pod annotation that stores injection warnings.
+
+It is needed because users do not see the webhook's response when a controller creates the pod.
+"""
 ANNOTATION_HOST_NETWORK: Final = f"{GROUP}/host-network"
 ANNOTATION_KEEP: Final = f"{GROUP}/keep-while-unready"
-"""On a pod: with ``true``, it keeps its lease while it is not ready, even if another candidate is ready."""
+"""If this pod annotation is ``true``, an unready pod keeps its lease even when another candidate is ready."""
 SIDECAR: Final = "leaderlease"
 """Name of the sidecar's container."""
 ANNOTATION_DEFAULT_CONTAINER: Final = "kubectl.kubernetes.io/default-container"
 MESH_PROXIES: Final = frozenset(
     ("istio-proxy", "linkerd-proxy", "kuma-sidecar", "consul-dataplane", "envoy-sidecar", "daprd", "queue-proxy")
 )
-"""Containers that service meshes and similar tools add to a pod, some of them before the application."""
+"""Names of proxy containers added by service meshes and similar tools. Some are listed before the application."""
 LABEL_MANAGED: Final = "app.kubernetes.io/managed-by"
 MANAGED_BY: Final = "leaderlease"
 ANNOTATION_HINT: Final = f"{GROUP}/hint"
@@ -54,9 +57,12 @@ HINT: Final = (
     "leader."
 )
 LONG_RETRY_DEADLINE_MS: Final = 2_000
-"""The default renewDeadline if two thirds of leaseDuration are too short for retryPeriod. The schema has it, too."""
+"""The default renewDeadline when two thirds of leaseDuration would be too short for the configured retryPeriod.
+
+The CRD schema contains the same value.
+"""
 PROBE_PERIOD_S: Final = 10
-"""The default of Kubernetes."""
+"""The Kubernetes default for a probe's periodSeconds."""
 
 Json = dict[str, Any]
 _DRAIN: Final = re.compile(r"""(?:^|\s)--drain[=\s]+["']?([^\s"']*)""")
@@ -64,7 +70,7 @@ _CERTIFICATE: Final = re.compile(r"-----BEGIN CERTIFICATE-----(.*?)-----END CERT
 
 
 class Kind(msgspec.Struct, frozen=True):
-    """A kind of object at the API server.
+    """A Kubernetes resource type.
 
     Attributes:
         plural: The resource name in API paths.
@@ -82,7 +88,7 @@ class Kind(msgspec.Struct, frozen=True):
         return f"{self.group}/{self.version}" if self.group else self.version
 
     def path(self, namespace: str = "", name: str = "", sub: str = "") -> str:
-        """Return the path of one object, of a namespace's collection, or of all."""
+        """Return the API path of one object, of a namespace's collection, or of the cluster-wide collection."""
         path = f"/apis/{self.group}/{self.version}" if self.group else f"/api/{self.version}"
         if namespace and self.is_namespaced:
             path += f"/namespaces/{namespace}"
@@ -100,25 +106,25 @@ ENDPOINT_SLICE: Final = Kind("EndpointSlice", group="discovery.k8s.io", version=
 LEASE: Final = Kind("Lease", group="coordination.k8s.io", version="v1", plural="leases")
 EVENT: Final = Kind("Event", group="events.k8s.io", version="v1", plural="events")
 CHILDREN: Final = (LEASE, SERVICE, ENDPOINT_SLICE)
-"""Kinds that belong to a LeaderLease; watched by ``LABEL_LEASE``."""
+"""The kinds of objects that a LeaderLease owns. They are watched with a ``LABEL_LEASE`` label selector."""
 
 
 class Pod(msgspec.Struct, frozen=True):
-    """The parts of a pod that the operator needs.
+    """The pod fields that the operator needs.
 
     Attributes:
-        is_over: It has ended permanently: succeeded or failed.
-        injected: The leases that its sidecar campaigns for, as its label and annotation say.
-        sidecar: From :func:`sidecar_state`.
-        warning: The warnings of its injection.
-        ca_digest: Digest of the CAs that it trusts; empty without TLS.
-        ips: All its addresses, ``ip`` first.
-        keeps: It keeps its lease while it is not ready.
-        account: Its ServiceAccount.
-        drains: Its sidecar has ``--drain``.
-        has_exited: The application's container has exited, and does not run again yet.
-        restarts: How often the application's container was restarted.
-        probe_period_s: How long its probes may take to notice that it has started.
+        is_over: Whether the pod is in the Succeeded or Failed phase.
+        injected: The leases listed in the pod's injection label and lease annotation.
+        sidecar: The injection state, as returned by :func:`sidecar_state`.
+        warning: The warnings that were recorded during injection.
+        ca_digest: A digest of the CA certificates that the pod trusts. Empty if TLS is disabled.
+        ips: All of the pod's IP addresses, starting with ``ip``.
+        keeps: Whether the pod keeps its lease while it is not ready.
+        account: The pod's ServiceAccount name.
+        drains: Whether the sidecar runs with ``--drain``.
+        has_exited: Whether the application container has exited and has not restarted yet.
+        restarts: The application container's restart count.
+        probe_period_s: How long the pod's probes may take to detect that it has started.
     """
 
     namespace: str
@@ -144,22 +150,22 @@ class Pod(msgspec.Struct, frozen=True):
     probe_period_s: int = 0
 
     def address(self, family: str) -> str:
-        """Return its address of a family, ``IPv4`` or ``IPv6``; empty if it has none."""
+        """Return the pod's address for ``family`` (``IPv4`` or ``IPv6``), or an empty string if it has none."""
         return next((ip for ip in self.ips or (self.ip,) if ip and (":" in ip) == (family == "IPv6")), "")
 
     @property
     def is_last(self) -> bool:
-        """Whether the pod comes last among the candidates because it is not ready."""
+        """Whether the pod has the lowest priority in elections because it is unready or terminating."""
         return not (self.keeps or self.is_over) and (self.is_terminating or not self.is_ready)
 
     @property
     def role(self) -> str:
-        """Its role label; empty without one."""
+        """The value of the pod's role label, or an empty string if the label is not set."""
         return self.labels.get(LABEL_ROLE, "")
 
 
 def lease_names(metadata: Mapping[str, Any]) -> tuple[str, ...]:
-    """Return the leases that a pod names, unchecked: those of the label, then those of the annotation."""
+    """Return the lease names from a pod's injection label and lease annotation, in order and without validation."""
     label = (metadata.get("labels") or {}).get(LABEL_INJECT, "")
     more = (metadata.get("annotations") or {}).get(ANNOTATION_LEASES, "")
     found = [*(label.split(".") if label != "false" else ()), *split_list(more)]
@@ -167,20 +173,24 @@ def lease_names(metadata: Mapping[str, Any]) -> tuple[str, ...]:
 
 
 def _is_annotation_true(metadata: Mapping[str, Any], annotation: str) -> bool:
-    """Return whether an annotation is true. The webhook refuses values that are neither true nor false."""
+    """Return whether a boolean annotation is set to true. Invalid values, which the webhook rejects, count as false."""
     return SWITCHES.get((metadata.get("annotations") or {}).get(annotation, "").strip().lower(), False)
 
 
 def containers_of(spec: Mapping[str, Any]) -> list[Json]:
-    """Return the init containers and the containers of a pod."""
+    """Return a pod's init containers, followed by its regular containers."""
     return [*(spec.get("initContainers") or ()), *(spec.get("containers") or ())]
 
 
 def sidecar_state(pod: Mapping[str, Any]) -> str:
-    """Return the state of a pod's sidecar: ``injected``, or ``own`` if the pod brought a container of that name.
+    """Return a pod's sidecar injection state.
 
-    A pod without a sidecar is ``off``, ``host network``, ``windows`` or ``wanted``. The annotation alone proves
-    nothing: it may be copied, and another webhook may have dropped the container.
+    For a pod with a sidecar container, the state is ``injected``, or ``own`` if the pod defined the container itself.
+    For any other pod, the state is ``off`` (not requested), ``host network`` or ``windows`` (excluded), or ``wanted``
+    (requested but missing).
+
+    The status annotation alone does not prove injection, because it may have been copied, or another webhook may have
+    removed the container.
     """
     metadata, spec = pod.get("metadata") or {}, pod.get("spec") or {}
     annotations = metadata.get("annotations") or {}
@@ -197,9 +207,10 @@ def sidecar_state(pod: Mapping[str, Any]) -> str:
 
 
 def application_container(pod: Json) -> str:
-    """Return the name of the application's container; empty if the pod has only proxies and our sidecar.
+    """Return the name of the pod's application container.
 
-    It is the container that ``kubectl.kubernetes.io/default-container`` names, or else the first that is not a proxy.
+    This is the container named by the ``kubectl.kubernetes.io/default-container`` annotation, or else the first
+    container that is not a proxy. Return an empty string if the pod contains only proxies and the LeaderLease sidecar.
     """
     names: list[str] = [one.get("name") or "" for one in (pod.get("spec") or {}).get("containers") or ()]
     default = ((pod.get("metadata") or {}).get("annotations") or {}).get(ANNOTATION_DEFAULT_CONTAINER)
@@ -209,7 +220,7 @@ def application_container(pod: Json) -> str:
 
 
 def pod_of(body: Mapping[str, Any]) -> Pod:
-    """Extract the fields of a pod that the operator needs."""
+    """Convert a pod manifest to a ``Pod``, keeping only the fields that the operator needs."""
     metadata, status = body["metadata"], body.get("status") or {}
     conditions = status.get("conditions") or ()
     spec, name = body.get("spec") or {}, application_container(dict(body))
@@ -241,7 +252,10 @@ def pod_of(body: Mapping[str, Any]) -> Pod:
 
 
 def _is_draining_sidecar(container: Json) -> bool:
-    """Return whether a container is a sidecar with ``--drain``. People who write it may use any name, or a shell."""
+    """Return whether a container runs the LeaderLease sidecar with ``--drain``.
+
+    A manually added sidecar may have any container name, and may be started through a shell.
+    """
     line = " ".join((*(container.get("command") or ()), *(container.get("args") or ())))
     if container.get("name") != SIDECAR and "sidecar" not in line.split():
         return False
@@ -252,31 +266,31 @@ def _is_draining_sidecar(container: Json) -> bool:
 
 
 def _has_exited(status: Json) -> bool:
-    """Return whether a container is down after an exit. It may wait for its restart."""
+    """Return whether a container has exited and has not been restarted yet."""
     state = status.get("state") or {}
     return "terminated" in state or ("waiting" in state and "terminated" in (status.get("lastState") or {}))
 
 
 def _probe_period_s(container: Json) -> int:
-    """Return the time for a startup probe, and then a readiness probe, to pass if they have just failed."""
+    """Return the longest time that a healthy container may take to pass its startup and readiness probes."""
     probes = [container[kind] for kind in ("startupProbe", "readinessProbe") if container.get(kind)]
     return sum(probe.get("periodSeconds", PROBE_PERIOD_S) * probe.get("successThreshold", 1) for probe in probes)
 
 
 def is_admitted(declared: Spec, pod: Pod) -> bool:
-    """Return whether a declaration admits a pod as a candidate."""
+    """Return whether a lease declaration allows the pod to be a candidate."""
     is_selected = declared.pods is None or pod.uid in declared.pods
     return is_selected and (not declared.service_accounts or pod.account in declared.service_accounts)
 
 
 def certificates_digest(pem: str) -> str:
-    """Return a digest that is equal for texts with the same certificates; empty for a text without any."""
+    """Return an order-independent digest of the certificates in ``pem``, or an empty string if there are none."""
     blocks = sorted({"".join(block.split()) for block in _CERTIFICATE.findall(pem)})
     return hashlib.sha256("\n".join(blocks).encode()).hexdigest()[:16] if blocks else ""
 
 
 class Port(msgspec.Struct, frozen=True, rename="camel"):
-    """A port of ``leaderService``."""
+    """A port in a LeaderLease's ``spec.leaderService``."""
 
     name: str
     port: int
@@ -285,14 +299,14 @@ class Port(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class LeaderService(msgspec.Struct, frozen=True):
-    """``spec.leaderService``."""
+    """A LeaderLease's ``spec.leaderService``, which defines a Service that routes traffic to the leader."""
 
     name: str
     ports: tuple[Port, ...]
 
 
 class Requirement(msgspec.Struct, frozen=True):
-    """One of ``matchExpressions``."""
+    """An entry of a label selector's ``matchExpressions``."""
 
     key: str
     operator: str
@@ -306,7 +320,7 @@ class Selector(msgspec.Struct, frozen=True, rename="camel"):
     match_expressions: tuple[Requirement, ...] = ()
 
     def matches(self, labels: Mapping[str, str]) -> bool:
-        """Return whether an object with these labels is selected; an empty selector selects all."""
+        """Return whether ``labels`` match this selector. An empty selector matches everything."""
         return all(labels.get(key) == value for key, value in self.match_labels.items()) and all(
             _meets_requirement(requirement, labels) for requirement in self.match_expressions
         )
@@ -326,21 +340,24 @@ def _meets_requirement(requirement: Requirement, labels: Mapping[str, str]) -> b
 
 
 class Candidates(msgspec.Struct, frozen=True, rename="camel"):
-    """``spec.candidates``."""
+    """A LeaderLease's ``spec.candidates``, which restricts the pods that may acquire the lease."""
 
     pod_selector: Selector | None = None
     service_account_names: tuple[str, ...] = ()
 
 
 class Preference(msgspec.Struct, frozen=True, rename="camel"):
-    """``spec.preference``."""
+    """A LeaderLease's ``spec.preference``, which determines the preferred candidate in an election."""
 
     policy: str = PREFERENCE.default
     no_failback: str = ""
 
 
 class LeaseSpec(msgspec.Struct, frozen=True, rename="camel"):
-    """``spec`` of a LeaderLease, with the schema's defaults. Other unset times are derived from the duration."""
+    """A LeaderLease's ``spec``, with the defaults from the CRD schema.
+
+    If ``renew_deadline`` or ``retry_period`` is empty, its value is derived from the lease duration.
+    """
 
     quorum: str = "default"
     lease_duration: str = "3s"
@@ -355,7 +372,7 @@ class LeaseSpec(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class QuorumSpec(msgspec.Struct, frozen=True, rename="camel"):
-    """``spec`` of a LeaderQuorum."""
+    """A LeaderQuorum's ``spec``."""
 
     endpoints: tuple[str, ...] = ()
     replicas: int = 3
@@ -363,28 +380,28 @@ class QuorumSpec(msgspec.Struct, frozen=True, rename="camel"):
 
 
 def lease_spec(body: Mapping[str, Any]) -> LeaseSpec:
-    """Read the spec of a LeaderLease that the API server has accepted.
+    """Parse the spec of a LeaderLease received from the API server.
 
     Raises:
-        msgspec.ValidationError: The API server has another schema.
+        msgspec.ValidationError: The installed CRD schema does not match the schema that the operator expects.
     """
     return msgspec.convert(body.get("spec") or {}, LeaseSpec)
 
 
 def quorum_spec(body: Mapping[str, Any]) -> QuorumSpec:
-    """Read the spec of a LeaderQuorum; raises as :func:`lease_spec`."""
+    """Parse a LeaderQuorum's spec. Raises the same errors as :func:`lease_spec`."""
     return msgspec.convert(body.get("spec") or {}, QuorumSpec)
 
 
 def declaration(spec: LeaseSpec, pods: Sequence[Pod]) -> Spec:
-    """Return the declaration for the quorum.
+    """Convert a LeaderLease spec to the declaration that is stored in the quorum.
 
     Args:
-        spec: The spec of the LeaderLease.
-        pods: All known pods of the namespace; those that match the selector are admitted.
+        spec: The LeaderLease spec.
+        pods: All known pods in the namespace. Pods that match the selector are allowed to be candidates.
 
     Raises:
-        ConfigError: A duration that the API server should have refused.
+        ConfigError: The spec contains an invalid duration, which the API server should have rejected.
     """
     selector = spec.candidates.pod_selector
     admitted = None
@@ -416,7 +433,10 @@ def declaration(spec: LeaseSpec, pods: Sequence[Pod]) -> Spec:
 
 
 def _default_deadline_ms(duration_ms: int, retry_ms: int) -> int:
-    """Return the renewDeadline for a given retryPeriod. Nodes require more than 1.2 times that period."""
+    """Return the default renewDeadline for a lease that sets retryPeriod explicitly.
+
+    Nodes require renewDeadline to be greater than 1.2 times retryPeriod.
+    """
     rounded_down, rounded_up = duration_ms * 2 // 3, (duration_ms * 2 + 2) // 3
     for deadline_ms in (rounded_down, rounded_up, LONG_RETRY_DEADLINE_MS):
         if can_retry(period_ms=retry_ms, deadline_ms=deadline_ms) and deadline_ms < duration_ms:

@@ -1,4 +1,4 @@
-"""The settings of the operator."""
+"""The operator's configuration."""
 
 from pathlib import Path
 
@@ -8,25 +8,28 @@ from leaderlease.controller.kube.resource import Json
 
 
 class Settings(msgspec.Struct, frozen=True, kw_only=True):
-    """The settings of the operator.
+    """The operator's configuration.
 
     Attributes:
-        quorums: Quorum name -> endpoints; wins over LeaderQuorums of the same name.
+        quorums: Endpoints keyed by quorum name. An entry overrides a LeaderQuorum with the same name.
         namespace: The operator's namespace.
-        lease_quorum: The quorum that decides which replica writes.
-        identity: Name of this replica.
-        watch_namespaces: Empty for all.
-        pod_selector: Label selector of the pods to be watched; empty for all.
-        listen_http: host:port; empty serves no HTTP.
-        resync_s: How often everything is listed and reconciled again.
-        audience: Audience of the tokens that nodes accept; empty hands over no keys.
-        kubeconfig: Path; empty takes the pod's own configuration, else ``~/.kube/config``.
-        tls: Paths of certificate, key and CA towards the nodes; None for plain TCP.
-        own_quorum: A LeaderQuorum that is applied where it is missing or different; None applies none.
-        nodes: StatefulSet of the nodes of ``lease_quorum``, in the operator's namespace; empty for none.
-        compact_threshold: Vacant leases at which the quorum of ``nodes`` is compacted; 0 never compacts.
-        is_injecting: The webhook is served, so a labelled pod without a sidecar was missed.
-        evict_missed: Evict such pods.
+        lease_quorum: The quorum that elects the active operator replica.
+        identity: The name of this replica.
+        watch_namespaces: The namespaces to watch. If empty, all namespaces are watched.
+        pod_selector: A label selector for the pods to watch. If empty, all pods are watched.
+        listen_http: The HTTP listen address, as host:port. If empty, the HTTP server is disabled.
+        resync_s: How often all objects are relisted and reconciled.
+        audience: The token audience that nodes accept. If empty, no token verification keys are sent to the nodes.
+        kubeconfig: The kubeconfig path. If empty, the in-cluster configuration is used, or ``~/.kube/config`` outside a
+            pod.
+        tls: The certificate, key and CA file paths for connections to the nodes. If None, TLS is disabled.
+        own_quorum: An optional LeaderQuorum manifest, which is applied whenever the object is missing or differs.
+        nodes: The name of the StatefulSet, in the operator's namespace, that runs the ``lease_quorum`` nodes. May be
+            empty.
+        compact_threshold: The number of vacant leases that triggers compaction of the quorum run by ``nodes``. If 0,
+            compaction is disabled.
+        is_injecting: Whether the webhook is enabled, so that every labeled pod is expected to have a sidecar.
+        evict_missed: Whether to evict labeled pods that were created without a sidecar.
     """
 
     quorums: dict[str, tuple[str, ...]]

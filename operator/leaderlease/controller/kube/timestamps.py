@@ -1,11 +1,11 @@
-"""Timestamps in the format of Kubernetes."""
+"""Formats Kubernetes timestamps."""
 
 import time
 from datetime import UTC, datetime
 
 
 def timestamp(at_ms: int) -> str:
-    """Write a wall clock reading as Kubernetes does: ``2026-01-01T00:00:00.123Z``."""
+    """Format a Unix time in milliseconds as a Kubernetes timestamp, such as ``2026-01-01T00:00:00.123Z``."""
     when = datetime.fromtimestamp(at_ms / 1000, UTC)
     return when.strftime("%Y-%m-%dT%H:%M:%S.") + f"{at_ms % 1000:03d}Z"
 

@@ -1,16 +1,17 @@
-"""The HTTP session of kopf's watches, which keeps a failed watch from ending the process.
+"""An HTTP session for kopf's watches that prevents a failed watch from terminating the process.
 
-kopf exits when a watch fails. That would end all replicas at once, and the webhook with them.
+By default, kopf exits when a watch fails. This would stop all operator replicas at once, including the webhook.
 
-Rule 1: a refused request looks to kopf like a broken answer, which it requests again. An error that ends a watch looks
-        like 410, after which it lists and watches again.
-Rule 2: each watch has its own backoff, and logs only the first of consecutive failures. Lasting refusals become
-        a condition.
-Rule 3: kopf does not report what was deleted between two watches. So each of its lists replaces a part of the cache.
-Rule 4: kopf looks up the kinds once. So it is not shown an answer that lacks ours.
-Rule 5: once the kinds were found, an outage of the API server leaves the operator ready. Otherwise the webhook would
-        have no endpoints when the API server returns.
-Rule 6: the watches of a namespace that cannot be listed send no requests until it can.
+Rule 1: a rejected request is presented to kopf as a broken response, which kopf retries. An error in a watch stream is
+        presented as 410 Gone, which makes kopf relist and restart the watch.
+Rule 2: each watch has its own backoff, and logs only the first failure in a series. Persistent rejections are reported
+        as a status condition.
+Rule 3: each list that kopf fetches replaces the corresponding part of the cache, because kopf does not report objects
+        deleted between watches.
+Rule 4: discovery responses that lack the LeaderLease CRDs are hidden from kopf, because kopf runs discovery only once.
+Rule 5: once discovery has succeeded, the operator stays ready during an API server outage. Otherwise, the webhook would
+        have no endpoints when the API server recovers.
+Rule 6: watch requests for a namespace are suspended while the namespace cannot be listed.
 """
 
 import asyncio
@@ -47,43 +48,43 @@ from leaderlease.controller.kube.resource import (
 KINDS: Final = {kind.plural: kind for kind in WATCHED}
 OUR_PLURALS: Final = frozenset((LEADER_LEASE.plural, LEADER_QUORUM.plural))
 REQUEST_TIMEOUT_S: Final = 30
-"""How long kopf waits for a list. This includes our pauses."""
+"""Timeout for kopf's list requests, including any backoff delay added by this module."""
 BACKOFF_FIRST_S: Final = 0.25
 BACKOFF_MAX_S: Final = 15.0
-"""Bounds of the pause after a failure of a watch; it doubles with each consecutive failure."""
+"""Bounds of the retry delay after a watch fails. The delay doubles with each consecutive failure."""
 HOLD_S: Final = 5.0
-"""How long one request waits for a namespace that cannot be listed (rule 6)."""
+"""How long a request waits for an unreadable namespace to become readable (rule 6)."""
 STEADY_S: Final = 60.0
-"""A watch that has not failed for this long starts its backoff again."""
+"""A watch's backoff is reset after this long without a failure."""
 SHORT_S: Final = 1.0
-"""A watch that ends sooner has failed, even without an error."""
+"""A watch that closes within this time counts as failed, even without an error."""
 REFUSALS_REPORTED: Final = 5
-"""Consecutive failures after which a refused watch is reported; they take about 4 s."""
+"""The number of consecutive failures, spanning about 4 s, after which a rejected watch is reported."""
 REFUSAL_CHARS_MAX: Final = 400
-"""Limit of a quoted refusal; the condition's message must fit into an Event."""
+"""Maximum length of an API error quoted in a condition. The condition's message must fit into an Event."""
 EVENT_BYTES_MAX: Final = 16 << 20
 _GONE: Final = b'{"type": "ERROR", "object": {"code": 410}}\n'
 
 logger = logging.getLogger("leaderlease.operator.watches")
 
 Watch = tuple[Kind, str]
-"""(kind, namespace); the namespace is empty for all."""
+"""The kind and namespace that identify a watch. An empty namespace means all namespaces."""
 
 
 def selector_of(kind: Kind, pod_selector: str) -> str:
-    """Return the label selector with which a kind is listed and watched; empty for all objects."""
+    """Return the label selector for listing and watching ``kind``. An empty string selects all objects."""
     return LABEL_LEASE if kind in CHILDREN else pod_selector if kind is POD else ""
 
 
 def backoff_s(failures: int, longest_s: float = BACKOFF_MAX_S) -> float:
-    """Return the pause after a number of consecutive failures, at least 1."""
+    """Return the backoff after ``failures`` consecutive failures, which must be at least 1."""
     return doubled(failures - 1, first=BACKOFF_FIRST_S, longest=longest_s)
 
 
 async def session(configuration: client.Configuration, *outer: aiohttp.ClientMiddlewareType) -> kopf.AiohttpSession:
-    """Return the session for watches. They use the same connection settings and token as our own requests.
+    """Create the HTTP session for kopf's watches, using the operator's connection settings and token.
 
-    kopf logs the URL and the error of each failed request, so neither may hold credentials.
+    Credentials are removed from URLs and errors, because kopf logs both for each failed request.
     """
     url = urlsplit(configuration.host)
     user, _, address = url.netloc.rpartition("@")
@@ -110,7 +111,7 @@ async def session(configuration: client.Configuration, *outer: aiohttp.ClientMid
 
 
 class _Failures(msgspec.Struct):
-    """Consecutive failures of one watch."""
+    """Tracks a watch's consecutive failures."""
 
     count: int = 0
     last_s: float = 0.0
@@ -118,14 +119,14 @@ class _Failures(msgspec.Struct):
 
 
 class Watches:
-    """Supervises kopf's requests.
+    """Intercepts kopf's API requests, so that watch failures are retried and reported.
 
     Args:
-        on_list: Gets kind, objects, resourceVersion and namespace of each list (rule 3).
-        on_gap: Called when a watch has listed again, because it may have missed events.
-        on_error: Called with the namespace of a watch at the first of consecutive errors.
-        on_problem: Called when the answer of ``problem`` changes.
-        until_readable: Waits while a namespace cannot be listed (rule 6).
+        on_list: Called with the kind, objects, resourceVersion and namespace of each list response (rule 3).
+        on_gap: Called after a relist, which means that a watch may have missed events.
+        on_error: Called with a watch's namespace on the first error in a series.
+        on_problem: Called when the return value of ``problem`` changes.
+        until_readable: Waits until the given namespace can be listed (rule 6).
     """
 
     def __init__(
@@ -144,19 +145,19 @@ class Watches:
         self._until_readable = until_readable
         self._are_kinds_found = False
         self._unknown: set[Watch] = set()
-        """Watches whose kind the API server does not know."""
+        """Watches for resource kinds that the API server does not recognize."""
         self._listed: set[Watch] = set()
         self._refusals: dict[Watch, str] = {}
-        """The reported watches, each with its error."""
+        """The error message for each watch that is reported as failing."""
         self._failures: dict[Watch, _Failures] = {}
 
     def check(self) -> str:
-        """Return ``ok``, or the kinds that the watches wait for (rule 5)."""
+        """Return ``ok``, or a readiness message that names the custom resources that are not available yet (rule 5)."""
         unknown = OUR_PLURALS & {kind.plural for kind, _ in self._unknown} if self._are_kinds_found else OUR_PLURALS
         return f"waiting for {', '.join(sorted(unknown))}" if unknown else "ok"
 
     def problem(self) -> Condition | None:
-        """Return the condition of the operator's LeaderQuorum while watches are refused (rule 2)."""
+        """Return the LeaderQuorum's ``WatchesRefused`` condition, or None if no watch is being rejected (rule 2)."""
         if not self._refusals:
             return None
         watch = min(self._refusals, key=_name)
@@ -168,7 +169,7 @@ class Watches:
     async def supervise(
         self, request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType
     ) -> aiohttp.ClientResponse:
-        """Send a request of kopf, and return an answer that kopf survives. This is a middleware of aiohttp."""
+        """Forward a kopf request as aiohttp middleware, converting errors fatal to kopf into retryable errors."""
         *_, parent, namespace, plural = ("", "", *request.url.parts)
         if plural not in KINDS:
             return await self._discover(request, send)
@@ -193,7 +194,7 @@ class Watches:
     async def _discover(
         self, request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType
     ) -> aiohttp.ClientResponse:
-        """Send a request for the groups or kinds of the API server (rule 4)."""
+        """Send an API discovery request, and raise a retryable error if the LeaderLease CRDs are missing (rule 4)."""
         answer = await send(request)
         is_groups, is_kinds = (request.url.path.endswith(path) for path in ("/apis", f"/apis/{API_VERSION}"))
         if answer.status == HTTPStatus.TOO_MANY_REQUESTS or not (is_groups or is_kinds):
@@ -232,7 +233,7 @@ class Watches:
         self._listed.add(watch)
 
     async def _events(self, watch: Watch, content: aiohttp.StreamReader) -> AsyncIterator[bytes]:
-        """Yield the lines of a watch up to its first error (rule 1)."""
+        """Yield the lines of a watch stream. On the first error, yield a 410 Gone event and stop (rule 1)."""
         began_s = time.monotonic()
         with contextlib.suppress(aiohttp.ClientPayloadError, aiohttp.ClientConnectionError):
             while line := await content.readline(max_line_length=EVENT_BYTES_MAX):
@@ -258,7 +259,10 @@ class Watches:
             self._on_problem()
 
     def _count(self, watch: Watch, why: str) -> int:
-        """Count a failure, and return the number of consecutive ones (rule 2). Without a reason, log nothing."""
+        """Record a watch failure, and return the number of consecutive failures (rule 2).
+
+        If ``why`` is empty, the failure is not logged.
+        """
         failures = self._failures.get(watch)
         now_s = time.monotonic()
         if failures is None or now_s - failures.last_s >= STEADY_S:
@@ -278,7 +282,7 @@ def _name(watch: Watch) -> str:
 
 
 def _error_of(line: bytes) -> Json | None:
-    """Return the error that a line of a watch reports or is; None for an event."""
+    """Return the error for an error event or malformed line in a watch stream, or None for a normal event."""
     try:
         event = msgspec.json.decode(line)
         found: Json = event if event.get("kind") == "Status" else event["object"]
@@ -288,7 +292,10 @@ def _error_of(line: bytes) -> Json | None:
 
 
 class _Body:
-    """The body of a watch. A test fails if kopf begins to read it in another way."""
+    """Wraps a watch response body so that kopf reads the filtered event stream.
+
+    This relies on kopf calling ``iter_chunked``. A test fails if kopf changes how it reads the body.
+    """
 
     def __init__(self, content: aiohttp.StreamReader, lines: AsyncIterator[bytes]) -> None:
         self._content = content

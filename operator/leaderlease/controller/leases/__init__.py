@@ -1,1 +1,1 @@
-"""Observes one LeaderLease, and plans its writes."""
+"""Observes the state of a LeaderLease, and plans the writes needed to reconcile it."""

@@ -1,4 +1,4 @@
-"""The condition and the Events that quote failed writes. Pure."""
+"""Builds the status condition and Events that report failed writes. Performs no I/O."""
 
 import zlib
 from collections.abc import Iterable
@@ -12,19 +12,20 @@ from leaderlease.controller.kube.resource import ENDPOINT_SLICE, EVENT, POD, SER
 
 QUOTES_MAX: Final = 20
 QUOTE_CHARS_MAX: Final = 1_000
-"""Bounds of the message, which may have 32,768 characters."""
+"""Limits that keep the condition's message within its maximum of 32,768 characters."""
 
 
 def stops_traffic(failure: Failure) -> bool:
-    """Return whether requests may miss the leader because of this failure."""
+    """Return whether this failure may keep traffic from reaching the leader."""
     verb, kind = failure.target.verb, failure.target.kind
     return (verb, kind) == (READ, POD.name) or (kind in (SERVICE.name, ENDPOINT_SLICE.name) and verb != Delete.__name__)
 
 
 def failed_condition(failures: Iterable[Failure]) -> Condition | None:
-    """Return the condition; None without failures. Its reason is that of the first one, traffic first.
+    """Return the ``WriteFailed`` condition, or None if there are no failures.
 
-    Of the Events of one namespace, only the oldest is quoted: a new Event must not change the status.
+    Failures that affect traffic are listed first, and the first failure determines the condition's reason. For failed
+    Event writes, only the oldest failure in each namespace is included, so that new Events do not cause status changes.
     """
     failures = list(failures)
     events = {one.target.namespace: one for one in reversed(failures) if one.target.kind == EVENT.name}
@@ -40,14 +41,14 @@ def failed_condition(failures: Iterable[Failure]) -> Condition | None:
 
 
 def failed_event(body: Json, note: str, key: str, now: str) -> Post:
-    """Return a warning about one of our objects."""
-    # With the version of the object in its name, a second try has the same name.
+    """Return an action that posts a ``WriteFailed`` warning Event about the object ``body``."""
+    # Derive the Event's name from the object's version, so that a retry uses the same name.
     key = f"{body['metadata'].get('resourceVersion', '0')}.{key}"
     return Post(event(body, reason=WRITE_FAILED, action="Write", note=note, key=key, now=now, kind="Warning"))
 
 
 def refused_status_event(body: Json, failure: Failure, now: str) -> Post:
-    """Return the Event about a status that cannot be written, and so cannot say that itself."""
+    """Return an action that reports a failed status update as an Event, since the status itself cannot be written."""
     key = f"{zlib.crc32(failure.reason.encode()):08x}.status"
     return failed_event(body, f"the status is out of date: {failure.message}", key=key, now=now)
 

@@ -1,19 +1,24 @@
-"""Asks a holder to step down because of its pod. The quorum sees only sidecars, not pods or applications.
+"""Asks a lease holder to step down when its pod is unready, terminating or no longer eligible.
 
-Rule 1: the successor is a pod that is ready, admitted and campaigns. If there is none, an unready holder stays, because
-        some applications are ready only as leader.
-Rule 2: a pod that led a short while ago cannot be the successor: its readiness may still be that of a leader.
-Rule 3: the holder is asked, and steps down cleanly. This happens only while an operator is active. It is asked at once
-        if its pod is being deleted, or its application has exited.
-Rule 4: if nodes do not know which pods are ready, readiness does not move a lease with a preference: the nodes would
-        transfer it back at once.
-Rule 5: a terminating holder whose sidecar drains is never asked: it leads until its application has ended.
-Rule 6: pods that start together become ready up to a probe's period apart. So a holder that starts gets that long from
-        the moment when another pod is ready, unless one was already ready at the grant.
-Rule 7: a holder that the lease no longer admits is asked at once, even without a successor. If it is elected again, it
-        stays: nodes do not apply these rules to an administrator, so asking would never end.
-Rule 8: a request names the term, so it reaches no later holder. If the nodes refuse it because the successor does not
-        answer, that pod is not a valid successor for ``SILENT_S``.
+The operator makes this decision because the quorum sees only sidecars, not pods or applications.
+
+Rule 1: the successor must be a ready, eligible pod that competes for the lease. If there is no successor, an unready
+        holder keeps the lease, because some applications become ready only as leader.
+Rule 2: a recent leader cannot be the successor, because its Ready status may be left over from its time as leader.
+Rule 3: the holder is asked to step down gracefully, which requires an active operator. The request is sent immediately
+        if the holder's pod is being deleted or its application has exited.
+Rule 4: if the nodes do not track pod readiness, a lease with a preference policy is not transferred because of
+        readiness. The nodes would immediately transfer it back.
+Rule 5: a terminating holder whose sidecar runs with ``--drain`` is never asked to step down. It leads until its
+        application exits.
+Rule 6: pods that start together may become ready up to one probe period apart. A holder that is still starting
+        therefore gets one probe period after another pod becomes ready, unless another pod was already ready when the
+        lease was granted.
+Rule 7: a holder that is no longer eligible is asked to step down immediately, even without a successor. If the same pod
+        is reelected, it keeps the lease. Nodes exempt administrators from the eligibility rules, so the requests would
+        otherwise repeat forever.
+Rule 8: each request includes the term, so that it cannot affect a later holder. If the nodes reject the request because
+        the successor is unresponsive, that pod is excluded as a successor for ``SILENT_S``.
 """
 
 import datetime
@@ -30,40 +35,43 @@ from leaderlease.controller.leases.observed import Observed
 from leaderlease.errors import LeaseRefused, NotHolder
 
 STARTING_S: Final = 0.5
-"""How long a new holder may stay unready if another pod was ready at the grant."""
+"""How long a new holder may stay unready if another pod was already ready when the lease was granted."""
 START_SPREAD_S: Final = 3.0
-"""How far apart the containers of pods that were created together may start (rule 6)."""
+"""The allowance for differences in container start time between pods that were created together (rule 6)."""
 START_TOGETHER_MAX_S: Final = 30.0
-"""The longest wait of rule 6, however rare the probes are."""
+"""The longest wait for a starting holder to become ready, regardless of its probe period (rule 6)."""
 HUNG_S: Final = 5.0
-"""How long a holder that was ready before may be unready: a probe has failed several times by then."""
+"""How long a previously ready holder may stay unready before it is asked to step down.
+
+By then, its readiness probe has failed several times.
+"""
 FORMER_S: Final = 30.0
 """How long a pod counts as a recent leader (rule 2)."""
 ASK_AGAIN_S: Final = 30.0
 SILENT_S: Final = 10.0
-"""How long a pod whose sidecar did not answer is not named again (rule 8)."""
+"""How long a pod is excluded as a successor after its sidecar fails to respond (rule 8)."""
 LABEL_TEMPLATE: Final = "pod-template-hash"
 """The label that identifies the ReplicaSet of a Deployment's pod."""
 HOLDERS_MAX: Final = 4_096
 """Maximum number of leases whose holder is remembered."""
 DISMISSED_MAX: Final = 64
-"""Maximum number of pods per lease that are remembered for rule 7."""
+"""Maximum number of step-down requests to ineligible pods that are remembered per lease (rule 7)."""
 
 logger = logging.getLogger("leaderlease.operator.handover")
 
 
 class Known(msgspec.Struct, frozen=True):
-    """What the operator remembers of the latest holder of a lease. Times are monotonic seconds.
+    """The operator's state for a lease's most recent holder. Times are in seconds on the monotonic clock.
 
     Attributes:
         nonce: The holder's nonce.
-        restarts: The restarts of its application when it was last ready, or else at the grant.
-        was_ready: It was ready in this term.
-        was_alone: It has been starting while no other pod was ready (rule 6).
-        since_s: When its wait began; None while it does not wait.
-        asked_s: When it was asked to step down; None if it was not.
-        dismissed: Uid and nonce of the holders that were asked because they are not admitted (rule 7).
-        silent: The pods that did not answer as successor, each with the time until which it is skipped.
+        restarts: The application's restart count when the pod was last ready, or else when the lease was granted.
+        was_ready: Whether the holder has been ready during this term.
+        was_alone: Whether the holder was starting while no other pod was ready (rule 6).
+        since_s: When the unready holder's grace period started, or None if no grace period is running.
+        asked_s: When the holder was asked to step down, or None if it has not been asked.
+        dismissed: The pod UID and nonce of each holder that was asked to step down for being ineligible (rule 7).
+        silent: The names of unresponsive successors, each with the time until which it is excluded.
     """
 
     nonce: str = ""
@@ -77,14 +85,14 @@ class Known(msgspec.Struct, frozen=True):
 
 
 class Decision(msgspec.Struct, frozen=True):
-    """What to do about a holder.
+    """The decision on whether to ask a lease holder to step down.
 
     Attributes:
-        known: The input of the next decision.
-        pause_s: The time until the next decision; None if only a change needs one.
-        reason: Why the holder is asked to step down now; empty if it is not.
-        successor: The pod that is named; empty for any.
-        term: The term of the holder that is asked.
+        known: The state to pass to the next call to ``decide``.
+        pause_s: The delay until the next check, or None if no check is needed until something changes.
+        reason: Why the holder should step down now. If empty, no request is sent.
+        successor: The successor pod's name. If empty, any candidate may take over.
+        term: The term that the step-down request applies to.
     """
 
     known: Known
@@ -95,14 +103,14 @@ class Decision(msgspec.Struct, frozen=True):
 
 
 def successor(holder: Pod, pods: Iterable[Pod], lease: str, history: Iterable[Json], now_s: float) -> Pod | None:
-    """Return the pod that a lease should go to; None if there is none (rules 1 and 2). Pure.
+    """Return the pod that should take over the lease, or None if no pod is suitable (rules 1 and 2).
 
     Args:
-        holder: The holder's pod.
-        pods: The pods that the lease admits.
-        lease: The lease's name, without the namespace.
-        history: ``status.history`` of the LeaderLease.
-        now_s: Unix seconds.
+        holder: The current holder's pod.
+        pods: The pods that are eligible to hold the lease.
+        lease: The lease name, without the namespace.
+        history: The LeaderLease's ``status.history``.
+        now_s: The current Unix time in seconds.
     """
     former = {
         entry.get("holder")
@@ -120,14 +128,14 @@ def successor(holder: Pod, pods: Iterable[Pod], lease: str, history: Iterable[Js
 
 
 def decide(seen: Observed, pods: Iterable[Pod], known: Known, *, now_s: float, unix_s: float) -> Decision:
-    """Decide whether the holder of a lease is asked to step down. Pure.
+    """Decide whether to ask a lease's holder to step down. This function has no side effects.
 
     Args:
-        seen: The lease.
-        pods: The pods in its namespace.
-        known: From the previous decision about this lease.
-        now_s: Monotonic seconds.
-        unix_s: Unix seconds.
+        seen: The observed state of the LeaderLease.
+        pods: The pods in the lease's namespace.
+        known: The state returned by the previous decision for this lease.
+        now_s: The current monotonic time in seconds.
+        unix_s: The current Unix time in seconds.
     """
     silent = {name: until_s for name, until_s in known.silent if until_s > now_s}
     pods = (pod for pod in pods if pod.name not in silent)
@@ -168,7 +176,7 @@ def _decide(seen: Observed, pods: Iterable[Pod], known: Known, now_s: float, uni
 
 
 def _decide_unready_holder(pod: Pod, better: str, known: Known, now_s: float) -> Decision:
-    """Decide about a holder that is not ready, or terminating. ``better`` names the successor, if there is one."""
+    """Decide whether an unready or terminating holder must step down. ``better`` names the successor, if any."""
     if not better and not known.was_ready:
         return Decision(replace(known, was_alone=True, since_s=None), FORMER_S)
     since_s = now_s if known.since_s is None else known.since_s
@@ -196,11 +204,11 @@ def _request_step_down(known: Known, reason: str, better: str, now_s: float) -> 
 
 
 class Handover:
-    """Remembers holders, and carries out the decisions about them.
+    """Tracks lease holders, and asks them to step down when necessary.
 
     Args:
-        pods: Returns the pods of a namespace.
-        ask: Asks the holder of a lease to step down: quorum, lease, decision.
+        pods: Returns the pods in a namespace.
+        ask: Sends a step-down request, given the quorum name, the lease name and the ``Decision``.
     """
 
     def __init__(
@@ -211,10 +219,13 @@ class Handover:
         self._known: dict[str, Known] = {}
 
     async def check(self, seen: Observed) -> float | None:
-        """Check the holder of a lease. Return the seconds until the next check, or None if none is needed.
+        """Ask the lease's holder to step down if the state of its pod requires it.
+
+        Returns:
+            The seconds until the next check, or None if no further check is needed.
 
         Raises:
-            LeaderLeaseError: The request to step down failed. The next check repeats it.
+            LeaderLeaseError: The step-down request failed. The next check retries it.
         """
         pods, known = self._pods(seen.body["metadata"]["namespace"]), self._known.get(seen.name, Known())
         decision = decide(seen, pods, known, now_s=time.monotonic(), unix_s=time.time())

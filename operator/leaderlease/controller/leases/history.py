@@ -1,8 +1,8 @@
-"""The part of a status about terms (holder, term, transitions, history), and the Events about them.
+"""Builds the term-related status fields (holder, term, transitions, history) and their Events.
 
-Rule 1: existing entries of the history win over repeated reports, so nothing is rewritten.
-Rule 2: the history identifies a grant by a digest of its nonce. Another grant of a known term comes from a recreated
-        quorum, and the history of the previous one is dropped.
+Rule 1: values already recorded in the history are not overwritten when the same term is reported again.
+Rule 2: the history identifies each grant by a digest of the holder's nonce. A different grant for a known term means
+        that the quorum has been recreated, so the old quorum's history is discarded.
 """
 
 import hashlib
@@ -16,21 +16,21 @@ from leaderlease.controller.link.quorum_view import TERMS_MAX, LeaseHistory, Ter
 from leaderlease.paxos.membership import ERA_BITS
 
 GRANT_CHARS: Final = 16
-"""Hex digits kept of a grant's digest: 64 of 256 bits, too few to recover the 128-bit nonce."""
+"""Length of a grant's nonce digest in hex digits. These 64 of 256 bits are too few to recover the 128-bit nonce."""
 GRANT_NAME_CHARS: Final = 8
-"""How many of these digits are in the name of an Event."""
+"""Hex digits of the grant's digest used in an Event's name."""
 INFERRED_MAX: Final = 1_000_000
-"""The most unobserved grants that one update of a status counts."""
+"""Maximum number of missed grants that one status update may infer from a gap in term numbers."""
 INT32_MAX: Final = 2**31 - 1
 
 
 def holder_of(history: LeaseHistory, pod: Pod | None, old: Json) -> Json | None:
-    """Return ``status.holder``; None while nobody holds the lease.
+    """Return the value for ``status.holder``, or None if the lease is vacant.
 
     Args:
-        history: The terms that the quorum reports.
-        pod: The holder's pod, if it is known.
-        old: The present ``status.holder``, or empty. It supplies the node name of a deleted pod.
+        history: The terms reported by the quorum.
+        pod: The holder's pod, if known.
+        old: The current ``status.holder``, or an empty dict. Used to preserve the node name after the pod is deleted.
     """
     holder = history.holder
     if holder is None:
@@ -46,14 +46,19 @@ def holder_of(history: LeaseHistory, pod: Pod | None, old: Json) -> Json | None:
 
 
 def latest_term(history: LeaseHistory, status: Json) -> int:
-    """Return ``status.term``. A compaction, a new era and a recreated quorum forget the term; the status keeps it."""
+    """Return the value for ``status.term``.
+
+    The existing value is preserved if the quorum has no term for the lease. This happens after a compaction, after
+    recovery into a new era, or when the quorum is recreated.
+    """
     return history.term or int(status.get("term", 0))
 
 
 def transitions(history: LeaseHistory, status: Json, floor: int) -> int:
-    """Count the grants since the object was created. Unobserved grants are inferred from the term.
+    """Return the number of times the lease has been granted since the LeaderLease was created.
 
-    Terms jump to the start of a new era, and to the ``floor`` of a compaction. The terms in between do not count.
+    Grants that the operator missed are inferred from gaps in the term numbers. Terms are not counted if they were
+    skipped by a jump to the start of a new era, or to ``floor``, the minimum term set by a compaction.
     """
     before, counted = status.get("term"), int(status.get("transitions", 0))
     if before is None:
@@ -72,12 +77,15 @@ def transitions(history: LeaseHistory, status: Json, floor: int) -> int:
 
 
 def mirrored_transitions(history: LeaseHistory, status: Json, floor: int) -> int:
-    """Return ``leaseTransitions`` of the mirror Lease. Earlier versions may have stored a count that does not fit."""
+    """Return ``leaseTransitions`` for the mirrored Kubernetes Lease, capped to the int32 range.
+
+    The cap is needed because older operator versions may have stored a larger count in the status.
+    """
     return min(transitions(history, status, floor), INT32_MAX)
 
 
 def grant_of(term: Term) -> str:
-    """Return the identity of this grant: a digest of the holder's nonce; empty if that is unknown."""
+    """Return the digest of the holder's nonce that identifies a grant, or an empty string if the holder is unknown."""
     if term.holder is None:
         return ""
     return hashlib.sha256(f"leaderlease grant {term.holder.nonce}".encode()).hexdigest()[:GRANT_CHARS]
@@ -90,11 +98,11 @@ def is_recreated(history: LeaseHistory, old: list[Json]) -> bool:
 
 
 def merged(history: LeaseHistory, old: list[Json]) -> list[Json]:
-    """Return ``status.history`` (rules 1 and 2).
+    """Merge the terms reported by the quorum into ``status.history``, and return the result (rules 1 and 2).
 
     Args:
-        history: The terms that the quorum reports.
-        old: The present history, newest first.
+        history: The terms reported by the quorum.
+        old: The current ``status.history``, newest first.
     """
     entries = {entry["term"]: dict(entry) for entry in (old if not is_recreated(history, old) else ())}
     told = {term.term for term in history.terms}
@@ -129,15 +137,16 @@ def _build_entry(term: Term, old: Json) -> Json:
 
 
 def events(body: Json, history: list[Json], pods: dict[str, Pod], now: str) -> Iterator[Json]:
-    """Yield one Event for every change between the present status and the next history, oldest first.
+    """Yield an Event for each leadership change in ``history`` that is not yet in the status, oldest first.
 
-    A name is made of lease, term, grant and reason, so the same change never gets a second Event. For an object without
-    a status, only the current holder is reported. After a quorum was recreated, everything is.
+    Event names are derived from the lease, term, grant and reason, which prevents duplicate Events. If the object has
+    no status yet, only the current holder is reported. If the quorum has been recreated, the entire history is
+    reported.
     """
     status = body.get("status") or {}
     seen_term, old = status.get("term"), status.get("history") or []
     if seen_term is not None and old:
-        seen_term = min(seen_term, max(entry["term"] for entry in old))  # somebody may have raised it
+        seen_term = min(seen_term, max(entry["term"] for entry in old))  # another writer may have raised it
     grants = {entry["term"]: entry.get("grant") for entry in history}
     if any(entry.get("grant") and grants.get(entry["term"], entry["grant"]) != entry["grant"] for entry in old):
         seen_term, old = 0, []

@@ -1,9 +1,11 @@
-"""Gathers the input of a plan.
+"""Collects the state needed to reconcile a LeaderLease.
 
-Rule 1: an object belongs to the LeaderLease whose uid its owner reference names, while that LeaderLease exists.
-Rule 2: if several want the same free name, the oldest gets it, so that two reconciliations do not compete.
-Rule 3: an object with our labels for this lease and no other controller is adopted: a backup drops or changes owners.
-Rule 4: a read that fails is reported like a failed write, and the rest is observed without it.
+Rule 1: an object belongs to the LeaderLease whose UID is in its owner reference, as long as that LeaderLease exists.
+Rule 2: if several LeaderLeases request the same unused name, the oldest gets it, so that their reconciliations do not
+        conflict.
+Rule 3: an object is adopted if it has the operator's labels for this lease and no other controller. This is needed
+        because restoring a backup can drop or change owner references.
+Rule 4: a failed read is reported like a failed write, and the remaining objects are still read.
 """
 
 import time
@@ -38,9 +40,9 @@ from leaderlease.controller.link.quorum_view import EMPTY
 from leaderlease.paxos.lease import Holder
 
 FETCHED_MAX: Final = 4_096
-"""Maximum number of fetched holder pods that are cached."""
+"""Maximum size of the cache of leader pods that are fetched individually because they are not watched."""
 FETCHED_S: Final = 10.0
-"""How long a fetched holder pod is cached."""
+"""How long an unwatched leader pod is cached after it is fetched."""
 
 
 class Observer:
@@ -55,13 +57,13 @@ class Observer:
         self._cache = cache
         self._link = link
         self._fetched: dict[str, tuple[Pod, float]] = {}
-        """The pods of holders that are not watched, by nonce, each with the time until which it is used."""
+        """Leader pods that are not covered by a watch, with their cache expiry times, keyed by the holder's nonce."""
 
     async def observe(self, key: Key, entry: Entry, spec: LeaseSpec, declare_error: str) -> Observed:
-        """Return the input of a plan about a LeaderLease.
+        """Collect the current state of a LeaderLease, its quorum and its related objects.
 
         Raises:
-            ConfigError: A duration that the schema should have refused.
+            ConfigError: The spec contains an invalid duration, which the CRD schema should have rejected.
         """
         namespace, name = key
         link = self._link(spec.quorum)
@@ -97,7 +99,7 @@ class Observer:
     async def _read_children(
         self, key: Key, entry: Entry, spec: LeaseSpec, failures: list[Failure]
     ) -> tuple[dict[tuple[Kind, str], Child], tuple[tuple[Kind, Json], ...]]:
-        """Return the present state of the wanted objects, and our objects that are no longer wanted."""
+        """Return the current state of a LeaderLease's desired child objects, and the obsolete children to delete."""
         namespace, name = key
         uid = entry.body["metadata"]["uid"]
         service = spec.leader_service
@@ -107,7 +109,7 @@ class Observer:
         strays = []
         for kind, child in wanted:
             try:
-                # The watch reports only objects with our label, and others may have the name.
+                # The watch reports only objects with our label, but an unlabelled object may have this name.
                 found = self._cache.get(kind, namespace, child) or await self._api.get(kind, namespace, child)
                 is_ours = found is not None and (_owner_of(found)[1] == uid or _is_adoptable(found, name))
                 first = await self._find_owner(namespace, found) if found is not None else ""
@@ -134,18 +136,18 @@ class Observer:
         return wanted, tuple(strays)
 
     async def _find_owner(self, namespace: str, child: Json) -> str:
-        """Return the name of the LeaderLease that an object belongs to; empty if there is none (rule 1)."""
+        """Return the name of the existing LeaderLease that owns ``child``, or an empty string (rule 1)."""
         name, uid = _owner_of(child)
         if not uid:
             return ""
         found = self._cache.get(LEADER_LEASE, namespace, name)
         if found is None or found["metadata"]["uid"] != uid:
-            # Before anything is deleted the API server is asked: the watch may not have reported the owner yet.
+            # Check with the API server before deleting anything: the watch may not have reported the owner yet.
             found = await self._api.get(LEADER_LEASE, namespace, name)
         return name if found is not None and found["metadata"]["uid"] == uid else ""
 
     async def _find_holder_pod(self, namespace: str, holder: Holder | None, failures: list[Failure]) -> Pod | None:
-        """Find the holder's pod: by its uid, or by its name if the holder reported no uid."""
+        """Find the holder's pod by UID, or by name if the holder did not report a pod UID."""
         if holder is None:
             return None
         pod = self._cache.pod(namespace, holder.name)
@@ -193,13 +195,13 @@ def _labels(body: Json) -> Json:
 
 
 def _owner_of(body: Json) -> tuple[str, str]:
-    """Return name and uid of the LeaderLease that owns an object; empty without one."""
+    """Return the name and UID of the LeaderLease that owns an object, or two empty strings if none does."""
     owners = body["metadata"].get("ownerReferences") or ()
     return next(((owner["name"], owner["uid"]) for owner in owners if owner["kind"] == LEADER_LEASE.name), ("", ""))
 
 
 def _is_adoptable(body: Json, lease: str) -> bool:
-    """Return whether an object has our labels for a lease, and no controller of another kind or name (rule 3)."""
+    """Return whether an object has the operator's labels for ``lease`` and no unrelated controller (rule 3)."""
     controllers = [owner for owner in body["metadata"].get("ownerReferences") or () if owner.get("controller")]
     is_labelled = (_labels(body).get(LABEL_LEASE), _labels(body).get(LABEL_MANAGED)) == (lease, MANAGED_BY)
     return is_labelled and all((owner["kind"], owner["name"]) == (LEADER_LEASE.name, lease) for owner in controllers)

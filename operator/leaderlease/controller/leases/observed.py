@@ -1,4 +1,4 @@
-"""What the operator has observed of one LeaderLease: the input of its plans."""
+"""The observed state of a LeaderLease, which the operator uses to plan its writes."""
 
 import msgspec
 
@@ -11,11 +11,11 @@ from leaderlease.wire.session import Spec
 
 
 class Foreign(msgspec.Struct, frozen=True):
-    """Stands for an object that has the wanted name but does not belong to this LeaderLease.
+    """A placeholder for an object that has the desired name but does not belong to this LeaderLease.
 
     Attributes:
-        owner: The LeaderLease that owns the object, or requested its name first; empty if there is none.
-        is_unread: The object could not be read, so it may or may not exist.
+        owner: The name of the LeaderLease that owns the object or requested the name first, if any.
+        is_unread: Whether reading the object failed, in which case it may not exist at all.
     """
 
     owner: str = ""
@@ -23,30 +23,30 @@ class Foreign(msgspec.Struct, frozen=True):
 
 
 Child = Json | Foreign | None
-"""An object that belongs to a LeaderLease; None if there is none."""
+"""A LeaderLease's child object, ``Foreign`` if its name is taken, or None if the object does not exist."""
 
 
 class Observed(msgspec.Struct, frozen=True, kw_only=True):
-    """The input of a plan.
+    """A snapshot of all the state needed to reconcile one LeaderLease.
 
     Attributes:
-        body: The LeaderLease.
-        spec: Its spec.
-        wanted: What should be declared to the quorum.
-        declared: What is declared; None if nothing is.
-        is_declared_known: The declarations of the quorum were read. Until then, ``declared`` has no meaning.
-        declare_error: Why the last declaration failed.
-        history: What the quorum decided.
-        is_history_known: Its leases were read. Until then, ``history`` has no meaning.
-        quorum: The state of the quorum; None if it does not exist.
-        pods: The pods whose role label this lease sets.
-        holder_pod: The pod of the holder, if it is known.
-        lease: The mirror Lease.
-        service: The Service of ``leaderService``.
-        endpoints: The EndpointSlice of ``leaderService``.
-        strays: Our objects of this lease that are no longer wanted.
-        failures: The writes that have not succeeded.
-        now: A timestamp with milliseconds.
+        body: The LeaderLease object.
+        spec: The parsed spec.
+        wanted: The desired lease declaration.
+        declared: The declaration stored in the quorum, or None if the lease is not declared.
+        is_declared_known: Whether the quorum's declarations have been read. If False, ignore ``declared``.
+        declare_error: The error from the last attempt to declare the lease.
+        history: The lease's recent terms, as reported by the quorum.
+        is_history_known: Whether the quorum's leases have been read. If False, ignore ``history``.
+        quorum: The quorum's state, or None if the quorum does not exist.
+        pods: The pods whose role label this LeaderLease manages.
+        holder_pod: The holder's pod, if known.
+        lease: The Kubernetes Lease that mirrors this LeaderLease.
+        service: The Service for ``leaderService``.
+        endpoints: The EndpointSlice for ``leaderService``.
+        strays: Child objects that are no longer needed.
+        failures: The failed writes.
+        now: The current timestamp, with millisecond precision.
     """
 
     body: Json
@@ -69,41 +69,41 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def name(self) -> str:
-        """``namespace/name``, as the quorum knows it."""
+        """The lease's name in the quorum, in the form ``namespace/name``."""
         metadata = self.body["metadata"]
         return f"{metadata['namespace']}/{metadata['name']}"
 
     @property
     def is_undeclared(self) -> bool:
-        """The quorum's declaration is known, and differs from the wanted one."""
+        """Whether the quorum's declaration is known and differs from the desired one."""
         return self.is_declared_known and self.quorum is not None and self.declared != self.wanted
 
     @property
     def must_declare(self) -> bool:
-        """The declaration differs, and the last attempt to write it did not fail."""
+        """Whether the quorum's lease declaration needs updating and the previous update did not fail."""
         return self.is_undeclared and not self.declare_error
 
     @property
     def is_quorum_available(self) -> bool:
-        """A majority answers, and its decisions are known."""
+        """Whether a majority is reachable and the lease histories have been read."""
         return self.quorum is not None and self.quorum.is_available and self.is_history_known
 
     @property
     def floor(self) -> int:
-        """Every new term is above this one: a compaction and a new era raise it."""
+        """The exclusive lower bound for new terms. It increases when the quorum is compacted or enters a new era."""
         return max(self.quorum.floor, self.quorum.era << ERA_BITS) if self.quorum is not None else 0
 
     @property
     def terms(self) -> list[Json]:
-        """The next ``status.history``. An existing entry wins over repeated reports."""
+        """The updated ``status.history``. Values that are already recorded are preserved."""
         return merged(self.history, (self.body.get("status") or {}).get("history") or [])
 
     @property
     def latest(self) -> Json:
-        """The entry of the present term in ``terms``; empty if there is none."""
+        """The history entry for the current term, or an empty dict if there is no such entry."""
         return next((entry for entry in self.terms if entry["term"] == self.history.term), {})
 
 
 def slice_name(service: LeaderService) -> str:
-    """Return the name of the one EndpointSlice of a leader Service."""
+    """Return the name of a leader Service's EndpointSlice."""
     return f"{service.name}-leader"

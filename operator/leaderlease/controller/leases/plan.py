@@ -1,12 +1,14 @@
-"""Plans the writes for one LeaderLease. Pure: all input is in ``Observed``.
+"""Plans the writes for a LeaderLease from an ``Observed`` snapshot. Performs no I/O.
 
-Rule 1: an object whose fields of ours are up to date is not written, so an idle cluster sees no writes.
-Rule 2: traffic first: the EndpointSlice comes before everything that only reports the change.
-Rule 3: while the quorum does not answer, nothing that moves traffic is changed: the last leader may still lead.
-Rule 4: only our own objects are written, even if another object has the name that we want. Those of another LeaderLease
-        are not ours.
-Rule 5: an apply removes only what no other field manager shares, and after a restore every field is shared. So what
-        must go is named: as null, or in a patch.
+Rule 1: an object is not written if the fields that the operator manages are up to date, so an idle cluster causes no
+        writes.
+Rule 2: the EndpointSlice routes traffic, so it is written before objects that only report the change.
+Rule 3: traffic routing is not changed while the quorum is unavailable, because the last known leader may still hold the
+        lease.
+Rule 4: only objects that belong to this LeaderLease are written. Any other object with the desired name is left alone,
+        even if it belongs to another LeaderLease.
+Rule 5: obsolete fields are removed explicitly, with a null value or a patch. Server-side apply does not remove fields
+        that another field manager also owns, which is true of every field after a restore from backup.
 """
 
 from collections.abc import Iterator
@@ -39,14 +41,18 @@ from leaderlease.controller.leases.observed import Child, Foreign, Observed, sli
 from leaderlease.wire.session import Spec
 
 ANNOTATION_PORTS: Final = f"{GROUP}/ports"
-"""On a Service: the names of our ports. Others may add ports, and a backup does not keep who wrote which."""
+"""The Service annotation that lists the names of the ports that the operator manages.
+
+It is needed because other writers may add ports, and backups do not preserve field ownership.
+"""
 
 
 def plan_writes(seen: Observed) -> list[Action]:
-    """Return the writes for a LeaderLease other than its status, in order; none if everything is up to date.
+    """Return the ordered writes needed to reconcile a LeaderLease, excluding its status.
 
-    A declaration is the only action of its plan, unless it has failed: the next plan sees whether it was accepted. So
-    is a new Service: the API server chooses its address family, and the EndpointSlice needs the same one.
+    The list is empty if everything is up to date. A declaration update is returned on its own, unless it has failed
+    before, so that the next plan can see whether it was accepted. A new Service is also created before the other
+    objects, because the EndpointSlice must match the address family that the API server assigns.
     """
     actions: list[Action] = [Declare(seen.spec.quorum, seen.name, seen.wanted)] if seen.is_undeclared else []
     if seen.must_declare:
@@ -68,19 +74,19 @@ def plan_writes(seen: Observed) -> list[Action]:
 
 
 def is_traffic(action: Action) -> bool:
-    """Return whether requests or candidates wait for this action. All others only report a change."""
+    """Return whether an action affects traffic routing or elections, rather than only reporting a change."""
     return isinstance(action, Declare | Withdraw | Delete) or (
         isinstance(action, Apply | Merge) and action.kind in (SERVICE, ENDPOINT_SLICE)
     )
 
 
 def plan_gone(quorum: str, name: str, declared: Spec | None, pods: tuple[Pod, ...]) -> list[Action]:
-    """Return the actions for a LeaderLease that was deleted or never existed.
+    """Return the cleanup actions for a LeaderLease that was deleted or never existed.
 
-    Kubernetes deletes its children by their owner references. Declarations made with the command line are kept.
+    Child objects are left to Kubernetes garbage collection. Declarations created from the command line are preserved.
 
     Args:
-        pods: The pods with a role label of this lease.
+        pods: The pods that have a role label for this lease.
     """
     actions: list[Action] = []
     if declared is not None and declared.source == SOURCE:
@@ -100,7 +106,7 @@ def _plan_routing(seen: Observed) -> Iterator[Action]:
         yield from _plan_write(SERVICE, seen.service, _build_service(seen, service))
     elif not (seen.service.is_unread and isinstance(seen.endpoints, dict)):
         return
-    # If the holder's pod cannot be read, the slice may well name it already.
+    # If the holder's pod cannot be read, leave the slice alone: it may already point to that pod.
     is_pod_unread = any((one.target.verb, one.target.kind) == (READ, POD.name) for one in seen.failures)
     if isinstance(seen.endpoints, Foreign) or (is_pod_unread and seen.holder_pod is None):
         return
@@ -115,7 +121,7 @@ def _plan_routing(seen: Observed) -> Iterator[Action]:
 
 
 def _plan_write(kind: Kind, found: Json | None, wanted: Json) -> Iterator[Action]:
-    """Yield the write that gives an object of ours the wanted fields, if it lacks any (rules 1 and 5)."""
+    """Yield the write that creates or updates a child object, unless it already matches ``wanted`` (rules 1 and 5)."""
     if found is not None and (patch := _build_removal_patch(found, wanted)):
         metadata = found["metadata"]
         patch["metadata"]["resourceVersion"] = metadata["resourceVersion"]
@@ -125,7 +131,10 @@ def _plan_write(kind: Kind, found: Json | None, wanted: Json) -> Iterator[Action
 
 
 def _build_removal_patch(found: Json, wanted: Json) -> Json:
-    """Return a patch that replaces an earlier LeaderLease as the owner, or our earlier ports; empty without either."""
+    """Return a merge patch that replaces a stale owner reference or removes obsolete Service ports.
+
+    Return an empty dict if no patch is needed.
+    """
     owners, (owner,) = found["metadata"].get("ownerReferences") or (), wanted["metadata"]["ownerReferences"]
     others = [one for one in owners if one["kind"] != LEADER_LEASE.name]
     if any(one["uid"] != owner["uid"] for one in owners if one not in others):
@@ -181,7 +190,7 @@ def _build_service(seen: Observed, service: LeaderService) -> Json:
 
 
 def _address_family(service: Child, endpoints: Child) -> str:
-    """Return the address family that an EndpointSlice must have: that of its Service, if there is one."""
+    """Return the address family for an EndpointSlice, which must match the Service's family if the Service exists."""
     if isinstance(service, dict):
         return str(((service.get("spec") or {}).get("ipFamilies") or ("IPv4",))[0])
     return str(endpoints["addressType"]) if isinstance(endpoints, dict) else "IPv4"
@@ -219,7 +228,7 @@ def _build_endpoint_slice(seen: Observed, service: LeaderService) -> Json:
 
 
 def _plan_role_labels(seen: Observed) -> list[Label]:
-    """Return the role label changes. The old leader comes first, so that two pods are not labelled leader."""
+    """Return the pod role label updates. The old leader is updated first, so two pods are not both labeled leader."""
     changes = []
     for pod in seen.pods:
         if pod.is_over:

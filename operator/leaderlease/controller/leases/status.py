@@ -1,9 +1,10 @@
-"""Plans the status of one LeaderLease, and the Events about it. Pure.
+"""Plans a LeaderLease's status update and the related Events. Performs no I/O.
 
-Rule 1: the status names a holder only while the quorum does. The history keeps the last one.
-Rule 2: a change in the number of healthy nodes alone does not cause a write: otherwise each lost node would rewrite
-        every lease.
-Rule 3: every failed write is quoted. Only one that keeps requests from the leader makes the LeaderLease not ready.
+Rule 1: the status shows a holder only while the quorum reports that holder. The last holder remains in the history.
+Rule 2: a change in the number of healthy nodes does not by itself cause a write. Otherwise, each node failure would
+        update every LeaderLease.
+Rule 3: every failed write is reported in the status. A failure makes the LeaderLease unready only if it prevents
+        traffic from reaching the leader.
 """
 
 from leaderlease.controller.actions import Action, PatchStatus, Post
@@ -32,7 +33,10 @@ from leaderlease.parsing.times import format_duration
 
 
 def plan_status(seen: Observed) -> list[Action]:
-    """Return the Events, and then the status, which says that they were reported; nothing if it is up to date."""
+    """Return the actions that post new Events and then update the status, or an empty list if the status is current.
+
+    The status is written last because it records which changes have already been reported.
+    """
     status, old = _build_status(seen), seen.body.get("status") or {}
     if is_same_status(status, old, ignored="quorum"):
         return []
@@ -157,7 +161,10 @@ def _elected_condition(seen: Observed) -> Condition:
 
 
 def _explain_refusal(seen: Observed) -> str:
-    """Return why the nodes refuse all candidate pods; empty if they admit one, or if there are none."""
+    """Return a message that explains why none of the candidate pods is eligible for the lease.
+
+    Return an empty string if at least one candidate is eligible, or if there are no candidates.
+    """
     asking = [pod for pod in seen.pods if seen.body["metadata"]["name"] in pod.injected and not pod.is_over]
     if any(is_admitted(seen.wanted, pod) for pod in asking):
         return ""
@@ -170,7 +177,7 @@ def _explain_refusal(seen: Observed) -> str:
 
 
 def _stalled_condition(seen: Observed) -> Condition | None:
-    """Return the condition for a problem that needs manual intervention; None if there is none."""
+    """Return the ``Stalled`` condition if a problem needs manual intervention, or None otherwise."""
     if seen.quorum is None:
         found = _quorum_condition(seen)
         return Condition(STALLED, TRUE, found.reason, found.message)

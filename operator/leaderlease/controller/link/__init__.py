@@ -1,1 +1,1 @@
-"""The operator's sessions with quorums, and the election of its own leader."""
+"""The operator's connections to quorums, and leader election among the operator's replicas."""

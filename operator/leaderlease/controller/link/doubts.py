@@ -1,11 +1,12 @@
-"""Decides what the answer of a majority changes in the history of a lease, and whether to ask again. Pure.
+"""Updates a lease's history from a majority read, and decides whether to read again. Performs no I/O.
 
-Rule 1: one node's timer does not end a term. Its ``expired`` supplies the reason and the time once the term is over.
-Rule 2: a node reports the end of a term only once. If the majority still names the holder, it is asked again until the
-        term is over or must have been renewed.
-Rule 3: a term that has ended returns only if it must have been renewed. Nodes that restart begin their timers again,
-        also those of terms that had expired.
-Rule 4: a lease that no majority knows was dropped by a compaction or a recovery, so its term is over.
+Rule 1: an ``expired`` report from a single node does not end a term. The report only supplies the reason and end time
+        once the term is confirmed to be over.
+Rule 2: a node reports the end of a term only once. If the majority still reports a holder, the read is therefore
+        repeated until the term is over, or has lasted so long that it must have been renewed.
+Rule 3: a term recorded as ended is reopened only if it must have been renewed. A restarted node resets its expiry
+        timers even for expired terms, which makes those terms appear to be held.
+Rule 4: a lease that is unknown to the majority has been removed by a compaction or a recovery, so its term is over.
 """
 
 from typing import Final
@@ -18,17 +19,18 @@ from leaderlease.wire.session import LeaseInfo, Transition
 
 AGAIN_MIN_S: Final = 0.05
 AGAIN_MAX_S: Final = 2.0
-"""Bounds of the pause before a majority is asked again."""
+"""Bounds of the delay before a majority read is repeated."""
 RENEWED_AFTER: Final = 2
-"""A term that is held for this many times its duration must have been renewed, even if nodes restarted one by one."""
+"""A lease still held after this many lease durations must have been renewed, even during a rolling node restart."""
 
 
 class Doubt(msgspec.Struct, frozen=True):
-    """An open question about a lease.
+    """A suspected change to a lease that has yet to be confirmed by a majority read.
 
     Attributes:
-        end: The transition by which one node has reported that nobody holds it; None if there was none.
-        renewed_s: If the term is still held at this time, it was renewed; None until a majority has named its holder.
+        end: The transition in which a single node reported the lease as vacant, if any.
+        renewed_s: The time after which a lease that is still held must have been renewed. None until a majority has
+            reported a holder.
     """
 
     end: Transition | None = None
@@ -36,7 +38,7 @@ class Doubt(msgspec.Struct, frozen=True):
 
 
 def with_expiry(history: LeaseHistory, doubt: Doubt) -> LeaseHistory:
-    """Return the history of a lease whose latest term is known to be over (rule 1)."""
+    """Apply a node's expiry report to a history whose latest term is known to be over (rule 1)."""
     is_expired = doubt.end is not None and doubt.end.kind == "expired" and doubt.end.term == history.term
     return apply_transition(history, doubt.end) if doubt.end is not None and is_expired else history
 
@@ -44,13 +46,16 @@ def with_expiry(history: LeaseHistory, doubt: Doubt) -> LeaseHistory:
 def resolve(
     history: LeaseHistory, doubt: Doubt, info: LeaseInfo | None, now_s: float
 ) -> tuple[LeaseHistory, Doubt | None]:
-    """Return the new history, and the doubt that remains; None if there is none.
+    """Update a lease's history with the result of a majority read.
 
     Args:
-        history: What is known so far.
-        doubt: Why the majority was asked.
-        info: Its answer; None if it does not know the lease.
-        now_s: The time of a monotonic clock.
+        history: The lease's known history.
+        doubt: The suspected change that prompted the read.
+        info: The result of the read, or None if the majority has no record of the lease.
+        now_s: The current monotonic time.
+
+    Returns:
+        The new history, and either an updated ``Doubt`` if another read is needed or None.
     """
     if info is None:
         return end_term(with_expiry(history, doubt)), None
@@ -73,7 +78,7 @@ def resolve(
 
 
 def again_in_s(info: LeaseInfo | None, attempts: int) -> float:
-    """Return the pause before the next read: until the term would expire, or a growing one without a clear answer."""
+    """Return the delay before reading a lease again, based on its remaining time if held, or on backoff otherwise."""
     if info is not None and info.state == "held":
         return min(AGAIN_MAX_S, max(AGAIN_MIN_S, (info.remaining_ms or 0) / 1000))
     return doubled(attempts, first=AGAIN_MIN_S, longest=AGAIN_MAX_S)

@@ -1,4 +1,4 @@
-"""The names and endpoints of a StatefulSet's pods. Pure."""
+"""Computes the names and endpoints of a StatefulSet's pods."""
 
 from collections.abc import Iterable, Sequence
 
@@ -7,12 +7,15 @@ from leaderlease.paxos.membership import MEMBERS_MAX
 
 
 def pod_names(stateful_set: str, count: int) -> list[str]:
-    """Return the names of the first pods of a StatefulSet."""
+    """Return the names of a StatefulSet's first ``count`` pods."""
     return [f"{stateful_set}-{ordinal}" for ordinal in range(count)]
 
 
 def member_endpoints(endpoints: Sequence[str], stateful_set: str, view: QuorumView) -> tuple[str, ...]:
-    """Replace the endpoints of a StatefulSet's pods by those of the members; others, such as a Service, stay."""
+    """Replace the per-pod entries in ``endpoints`` with one endpoint for each current quorum member.
+
+    Other entries, such as a Service address, are preserved.
+    """
     names = pod_names(stateful_set, MEMBERS_MAX)
     of_pods = [one for one in endpoints if one.partition(".")[0] in names]
     members = [one.name for one in view.members if one.name in names]
@@ -23,7 +26,7 @@ def member_endpoints(endpoints: Sequence[str], stateful_set: str, view: QuorumVi
 
 
 def pod_endpoints(endpoints: Sequence[str], stateful_set: str, pods: Iterable[str]) -> tuple[str, ...]:
-    """Return the endpoints of these pods; all endpoints if none of them is named after a pod."""
+    """Return an endpoint for each of ``pods``, or ``endpoints`` unchanged if it contains no per-pod DNS names."""
     names = pod_names(stateful_set, MEMBERS_MAX)
     suffix = next((one.partition(".")[2] for one in endpoints if one.partition(".")[0] in names), None)
     return tuple(endpoints) if suffix is None else tuple(f"{name}.{suffix}" for name in pods)

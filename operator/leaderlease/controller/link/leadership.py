@@ -1,11 +1,13 @@
-"""Elects the replica that writes: the holder of the operator's own lease in its own quorum.
+"""Elects the active operator replica, using a lease in the operator's own quorum.
 
-Rule 1: a replica writes while its lease is valid, computed at each write.
-Rule 2: without a majority nobody can hold the lease, but one replica must report that. ``reporter`` chooses it.
-Rule 3: a valid lease proves that a majority works. While the holder's view of the quorum says otherwise, that view is
-        outdated or comes from an isolated node, and the holder reports nothing.
-Rule 4: in a new era, a running candidate waits for a lost declaration instead of being refused. Nobody else declares
-        the operator's lease, so every standby checks for it.
+Rule 1: a replica may write while its lease is valid. Validity is checked before each write.
+Rule 2: when the quorum has no majority, no replica can hold the lease. The ``reporter`` module then chooses one replica
+        to report the outage.
+Rule 3: a valid lease proves that a majority is available. If the holder's view shows the quorum as unavailable, the
+        view is stale or comes from an isolated node, so the holder does not update any status.
+Rule 4: every standby checks that the operator's lease is still declared, because no other component declares it. If the
+        declaration is lost during recovery into a new era, existing candidates keep waiting instead of receiving an
+        error.
 """
 
 import asyncio
@@ -22,12 +24,12 @@ from leaderlease.errors import LeaderLeaseError, LeaseRefused
 from leaderlease.wire.session import Spec
 
 LEASE_DURATION_MS: Final = 2_000
-"""Duration of the operator's own lease: another replica takes over this long after a crash."""
+"""The duration of the operator's own lease. Another replica takes over this long after the active replica crashes."""
 SOURCE: Final = "operator"
 RETRY_S: Final = 0.5
-"""Pause before asking again after a refusal."""
+"""The delay between attempts to acquire the operator's lease."""
 PERIOD_S: Final = 0.1
-"""How often a replica checks whether it may begin to write."""
+"""How often an operator replica checks whether it is allowed to write status."""
 DECLARED_EVERY_S: Final = 1.0
 """How often a standby checks that its lease is declared (rule 4)."""
 RELEASE_TIMEOUT_S: Final = 2.0
@@ -36,14 +38,15 @@ logger = logging.getLogger("leaderlease.operator.leadership")
 
 
 class Leadership:
-    """The operator's own lease.
+    """Competes for the lease that determines which operator replica is active.
 
     Args:
-        link: Returns the quorum that grants the lease, or None if there is none yet.
-        name: ``namespace/name``.
-        identity: The identity of this replica.
-        on_change: Called in the loop when this replica starts or stops leading, and when it may begin to write.
-        reporter: Chooses the replica that reports an outage.
+        link: Returns the connection to the quorum that grants the lease, or None if there is no connection yet.
+        name: The lease name, as ``namespace/name``.
+        identity: This replica's identity.
+        on_change: Called on the event loop when this replica gains or loses leadership, or becomes able to write
+            status.
+        reporter: Chooses the replica that reports a quorum outage.
     """
 
     def __init__(
@@ -64,12 +67,12 @@ class Leadership:
 
     @property
     def is_held(self) -> bool:
-        """Whether this replica's lease is valid now, by its own clocks."""
+        """Whether this replica currently holds a valid lease, according to its local clocks."""
         return self._lease is not None and self._lease.remaining() > 0
 
     @property
     def term(self) -> int:
-        """The term that this replica leads under; 0 while it does not."""
+        """This replica's leadership term, or 0 if it is not the leader."""
         return self._lease.term if self._lease is not None else 0
 
     @property
@@ -80,21 +83,21 @@ class Leadership:
         return "standby, reports that the quorum is unavailable" if self.can_write_status() else "standby"
 
     def can_write_status(self) -> bool:
-        """Return whether this replica may write status: it is active, or no replica can be (rule 2)."""
+        """Return whether this replica may write status, as the leader or as the chosen outage reporter (rule 2)."""
         link = self._link()
         if self.is_held:
             return link is not None and link.settled_view.is_available and link.is_history_known
         return bool(self._is_blind()) and self._reporter.is_chosen
 
     def _is_blind(self) -> bool | None:
-        """Return whether this replica reaches no majority; None until it has tried."""
+        """Return whether this replica is unable to reach a majority, or None if it has not tried to connect yet."""
         link = self._link()
         if link is None or link.view == QuorumView():
             return None
         return not (self.is_held or link.view.is_available)
 
     async def run(self) -> None:
-        """Campaign until cancelled, then release the lease."""
+        """Compete for the operator's lease until cancelled, then release the lease if it is held."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._reporter.run(self._is_blind))
             group.create_task(self._announce_write_access())

@@ -1,11 +1,13 @@
-"""Keeps the histories of a quorum's leases equal to what a majority of its nodes says.
+"""Keeps the operator's lease histories consistent with a majority of the quorum's nodes.
 
-Rule 1: grants, releases and revocations come by one watch stream, and count at once.
-Rule 2: everything else is the opinion of one node. Where it differs from the history, a majority is asked until it
-        gives a clear answer (``doubts``). A decision that arrives meanwhile cancels the read.
-Rule 3: a watch can miss changes without saying so. So the node's list is compared with the histories from time to time.
-Rule 4: at the start and after an outage, the histories count as known only when a majority has confirmed each lease
-        that is declared or held.
+Rule 1: grants, releases and revocations arrive on a single watch stream, and are applied immediately.
+Rule 2: all other reports reflect only one node's view. If such a report differs from the history, the lease is read
+        from a majority until the result is conclusive (see ``doubts``). A grant, release or revocation that arrives in
+        the meantime cancels the read.
+Rule 3: a watch can silently miss changes, so the connected node's lease list is periodically compared with the
+        histories.
+Rule 4: at startup and after an outage, the histories are not trusted until a majority has confirmed every declared or
+        held lease.
 """
 
 import asyncio
@@ -27,23 +29,23 @@ DECISIONS: Final = frozenset(("acquired", "transferred", "released", "revoked"))
 READS_MAX: Final = 16
 """Maximum number of concurrent lease reads."""
 CONFIRM_ATTEMPTS: Final = 3
-"""Reads of one lease before the confirmation of all fails: one slow answer must not restart it."""
+"""Read attempts per lease in ``confirm``. Retrying keeps one slow response from forcing a reread of all leases."""
 COMPARE_MIN_S: Final = 3.0
 COMPARE_MAX_S: Final = 60.0
 COMPARE_LEASES_PER_S: Final = 1_000
-"""The pause between two comparisons grows with the number of leases, within these bounds."""
+"""The interval between lease list comparisons is the lease count divided by this rate, within the bounds above."""
 RETRY_S: Final = 1.0
-"""Pause before watching again."""
+"""The delay before restarting a lease watch that has stopped."""
 
 logger = logging.getLogger("leaderlease.operator.quorum")
 
 
 class LeaseHistories:
-    """The histories of one quorum.
+    """Tracks the recent terms of every lease in a quorum.
 
     Args:
-        quorum: Its name, for the log.
-        is_declared: Whether a lease is declared.
+        quorum: The quorum's name, for log messages.
+        is_declared: Returns whether a lease is declared.
         on_lease: Called with the name of a lease whose history has changed.
     """
 
@@ -54,20 +56,20 @@ class LeaseHistories:
         self._histories: dict[str, LeaseHistory] = {}
         self._doubts: dict[str, Doubt] = {}
         self._reads: dict[str, asyncio.Task[None]] = {}
-        """One task for each doubt."""
+        """The read task for each lease in ``_doubts``."""
         self._reading = asyncio.Semaphore(READS_MAX)
 
     @property
     def compare_every_s(self) -> float:
-        """The pause between two calls of :meth:`compare`."""
+        """The interval between calls to :meth:`compare`, in seconds."""
         return min(COMPARE_MAX_S, max(COMPARE_MIN_S, len(self._histories) / COMPARE_LEASES_PER_S))
 
     def get(self, name: str) -> LeaseHistory:
-        """Return the known terms of a lease."""
+        """Return the recorded history of a lease."""
         return self._histories.get(name, EMPTY)
 
     def clear(self) -> None:
-        """Forget everything, because the quorum was recreated."""
+        """Discard all lease histories and cancel pending reads. Called when the quorum has been recreated."""
         self._histories.clear()
         for name in list(self._doubts):
             self._clear_doubt(name)
@@ -90,7 +92,7 @@ class LeaseHistories:
             await asyncio.gather(*reads, return_exceptions=True)
 
     def take(self, client: Client, transition: Transition) -> None:
-        """Handle one transition of the watch (rules 1 and 2)."""
+        """Apply a lease transition from the watch, or start a majority read if it needs confirming (rules 1 and 2)."""
         name, before = transition.name, self.get(transition.name)
         if transition.kind not in DECISIONS:
             if self._is_irrelevant(name, transition.holder):
@@ -106,10 +108,12 @@ class LeaseHistories:
             self._store(name, after)
 
     async def compare(self, client: Client) -> None:
-        """Compare the list of the connected node with the histories, and ask about each difference (rule 3).
+        """Compare the connected node's leases with the recorded histories, and verify differences by majority read.
+
+        This detects changes that the watch has missed (rule 3).
 
         Raises:
-            LeaderLeaseError: The node did not answer.
+            LeaderLeaseError: The node did not respond.
         """
         listed = {info.name: info for info in await client.list()}
         for name in {*listed, *self._histories} - self._doubts.keys():
@@ -120,10 +124,10 @@ class LeaseHistories:
                 self._start_doubt(client, name, None)
 
     async def confirm(self, client: Client, declared: list[str]) -> None:
-        """Read from a majority each lease that is declared or held (rule 4).
+        """Refresh the history of every declared or held lease with a majority read (rule 4).
 
         Raises:
-            LeaderLeaseError: The node or the majority did not answer.
+            LeaderLeaseError: The connected node, or a majority of nodes, did not respond.
         """
         listed = {info.name: info for info in await client.list()}
         names = iter({*listed, *self._histories, *declared})
@@ -144,16 +148,19 @@ class LeaseHistories:
         before = self.get(name)
         info = await _read_with_retries(client, name)
         if self.get(name) != before:
-            return  # A decision or a later read has overtaken this one.
+            return  # A decision or a later read has superseded this read.
         if info is not None and info.state == "in transition" and before == EMPTY:
-            self._store_listed(name, listed)  # One node's opinion is closer than "never held".
+            self._store_listed(name, listed)  # One node's view is more accurate than "never held".
         history, doubt = resolve(self.get(name), Doubt(self._doubts.get(name, Doubt()).end), info, time.monotonic())
         self._store(name, history)
         if doubt is not None:
             self._start_doubt(client, name, None)
 
     def _is_irrelevant(self, name: str, holder: Holder | None) -> bool:
-        """Return whether a lease needs no read: there may be very many that are vacant and have no LeaderLease."""
+        """Return whether a lease is vacant and undeclared.
+
+        Majority reads are skipped for such leases, because there may be many of them.
+        """
         return holder is None and self.get(name).holder is None and not self._is_declared(name)
 
     def _store_listed(self, name: str, info: LeaseInfo | None) -> None:
@@ -172,7 +179,7 @@ class LeaseHistories:
             self._reads.pop(name).cancel()
 
     def _start_doubt(self, client: Client, name: str, end: Transition | None) -> None:
-        """Begin to ask. A read that is under way is cancelled, because its answer may be older than this doubt."""
+        """Start a majority read of a lease. Cancel any read in progress, because its result may already be stale."""
         known = self._doubts.get(name, Doubt()).end
         is_known_better = known is not None and (end is None or (end.term == known.term and known.kind == "expired"))
         self._clear_doubt(name)
@@ -188,7 +195,7 @@ class LeaseHistories:
                     info = await _read_lease(client, name)
             except LeaderLeaseError as error:
                 logger.debug("quorum %s: %s could not be read: %s", self._quorum, name, error)
-                # The nodes may restart, which begins their timers again.
+                # The nodes may be restarting, which resets their timers.
                 self._doubts[name] = Doubt(self._doubts[name].end)
             else:
                 if self.get(name) == before:
@@ -213,7 +220,10 @@ async def _read_with_retries(client: Client, name: str) -> LeaseInfo | None:
 
 
 async def _read_lease(client: Client, name: str) -> LeaseInfo | None:
-    """Read one lease from a majority. A name that this version refuses cannot belong to a LeaderLease."""
+    """Read a lease from a majority of nodes.
+
+    Return None if this version considers the name invalid, since such a lease cannot belong to a LeaderLease.
+    """
     try:
         return await client.get(name)
     except ConfigError:

@@ -1,9 +1,11 @@
-"""The connection to a quorum: its decisions, declarations and state, over one session.
+"""Tracks a quorum's leases, declarations and health over a single client session.
 
-Rule 1: ``lease_histories`` follows the leases. After an outage and in a new era, everything is read again.
-Rule 2: the state of the nodes is read once a second, and reported when two answers in a row agree.
-Rule 3: a quorum without any known member was recreated, and its terms start at 1: the decisions of the previous one are
-        dropped. Member uuids show this, because the cluster's uuid belongs to the installation.
+Rule 1: the ``lease_histories`` module tracks the leases. All leases and declarations are reread after an outage, and
+        when the quorum enters a new era.
+Rule 2: node status is polled once per second. A change is reported when two consecutive polls agree.
+Rule 3: a quorum that contains none of the previously known members has been recreated. Its terms restart at 1, so the
+        old lease histories are discarded. Recreation is detected from the member UUIDs, because the cluster UUID is
+        fixed for the installation.
 """
 
 import asyncio
@@ -34,46 +36,46 @@ POLL_TIMEOUT_S: Final = 1.5
 MISSES_MAX: Final = 2
 """Consecutive failed polls after which a quorum counts as unreachable."""
 MEMBERS_EVERY: Final = 30
-"""Number of polls between two requests to every node for its version and membership."""
+"""Every node is queried for its version and membership once in this many status polls."""
 RETRY_S: Final = 1.0
-"""Pause before connecting or reading again."""
+"""The delay before retrying a failed connection or read."""
 REPORT_EVERY_S: Final = 5.0
-"""How often unready pods are reported to the nodes, even without a change: a node may have restarted."""
+"""How often the list of unready pods is resent even if it has not changed, in case a node has restarted."""
 REPORT_PAUSE_S: Final = 0.05
-"""Pause before a change is reported, so that several changes share one report."""
+"""The delay before reporting a pod readiness change, so that several changes can be batched."""
 
 logger = logging.getLogger("leaderlease.operator.quorum")
 
 
 class _QuorumRecreated(Exception):
-    """None of the known members is in the quorum (rule 3)."""
+    """Raised when the quorum contains none of its previously known members, so it must have been recreated (rule 3)."""
 
 
 def is_blank(answers: Iterable[NodeStatus | LeaderLeaseError]) -> bool:
-    """Return whether a node answers that it waits with a blank disk, though its cluster has run before."""
+    """Return whether any node reports that it is waiting with an empty disk in a previously initialized cluster."""
     failures = [one for one in answers if isinstance(one, ConnectionFailed)]
     return any(DISKS_LOST in reason for one in failures for reason in (str(one), *one.reasons.values()))
 
 
 class QuorumLink:
-    """One quorum.
+    """The operator's connection to a quorum, and its view of the quorum's state.
 
     Args:
-        name: Name of the LeaderQuorum.
-        endpoints: Client addresses of its nodes.
-        options: Further arguments of ``leaderlease.connect``.
-        on_lease: Called with a lease's name when something was decided about it.
-        on_view: Called with our name when the quorum's health has changed, and when all leases were read.
-        stateful_set: The StatefulSet of its nodes; empty if this operator does not manage them.
+        name: The LeaderQuorum's name.
+        endpoints: The nodes' client addresses.
+        options: Additional arguments for ``leaderlease.connect``.
+        on_lease: Called with a lease's name when the lease's history changes.
+        on_view: Called with ``name`` when the quorum's health changes, and after all leases have been read.
+        stateful_set: The name of the nodes' StatefulSet. Empty if this operator does not manage the nodes.
 
     Attributes:
-        view: Its present state.
+        view: The quorum's current state.
         settled_view: The last state on which two consecutive polls agreed.
-        declared: What is declared, by lease name; None until it was read.
-        is_history_known: All leases were read since the last outage.
-        reads: How often they were read.
-        members: Uuids of its members; empty until they are known.
-        unready: Returns the uids of the pods that are not ready; None while another replica reports them.
+        declared: The declarations, keyed by lease name, or None if they have not been read yet.
+        is_history_known: Whether all leases have been read since the last outage.
+        reads: The number of times that the full set of leases has been read.
+        members: The members' UUIDs. Empty until they are known.
+        unready: Returns the UIDs of unready pods, or None if another replica is responsible for reporting them.
     """
 
     def __init__(
@@ -100,48 +102,52 @@ class QuorumLink:
         self._on_view = on_view
         self._histories = LeaseHistories(name, lambda lease: lease in (self.declared or ()), on_lease)
         self._outdated = asyncio.Event()
-        """Set while everything must be read again."""
+        """Set when all leases and declarations need to be reread."""
         self._floor_of = ("", 0)
-        """The cluster and the epoch whose floor is in the view."""
+        """The cluster UUID and epoch for which the minimum term in ``view.floor`` was read."""
         self.members: frozenset[str] = frozenset()
         self._is_lost: bool | None = None
         self._task: asyncio.Task[None] | None = None
 
     def start(self) -> None:
-        """Connect in the background, and stay connected."""
+        """Start a background task that connects to the quorum and reconnects as needed."""
         self._task = asyncio.get_running_loop().create_task(self._run(), name=f"quorum {self.name}")
 
     async def stop(self) -> None:
-        """Disconnect."""
+        """Stop the background task and disconnect from the quorum."""
         if self._task is not None:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
 
     @property
     def member_endpoints(self) -> tuple[str, ...]:
-        """The endpoints for new clients; they follow a resize."""
+        """The endpoints for new clients, adjusted to the current members after a resize."""
         return member_endpoints(self.endpoints, self._stateful_set, self.view)
 
     @property
     def quorum(self) -> Quorum:
-        """Its members; raises ``LeaderLeaseError`` without a connection."""
+        """The quorum's membership API. Raises ``LeaderLeaseError`` if not connected."""
         return self._require_client().quorum
 
     def history(self, name: str) -> LeaseHistory:
-        """Return the known terms of a lease."""
+        """Return the recorded history of a lease."""
         return self._histories.get(name)
 
     def readiness_changed(self) -> None:
-        """Report soon to the nodes which pods are not ready."""
+        """Schedule a report of the unready pods to the nodes."""
         self._readiness_changed.set()
 
     async def standings(self, pods: Mapping[str, str], permit: Permit | None = None) -> dict[str, Standing]:
-        """Ask each of these pods about its disk, and return the answers by name. Silence proves nothing (F2).
+        """Query the disk state of each node, and return the responses keyed by pod name.
+
+        Nodes that do not respond are omitted. A missing response does not imply that the node has lost its data (F2).
 
         Args:
-            pods: The IP address of each pod. A DNS cache may have that of its predecessor for half a minute.
+            pods: Each pod's IP address, keyed by name. DNS is bypassed because it may return a replaced pod's address
+                for 30 s.
         """
-        # Any two new pods have the same trouble with each other, also while a majority works.
+        # Pass the addresses on, because stale DNS entries also keep new pods from reaching each other, even while a
+        # majority is available.
         hosts = {name: ip for name, ip in pods.items() if ip}
 
         async def ask(endpoint: str) -> Standing | None:
@@ -156,12 +162,16 @@ class QuorumLink:
 
         endpoints = pod_endpoints(self.endpoints, self._stateful_set, pods)
         answers = zip(endpoints, await asyncio.gather(*map(ask, endpoints)), strict=True)
-        # An address may have passed to another pod. A blank node of an earlier release does not say its name.
+        # An IP address may have been reassigned to another pod. A blank node of an earlier release does not report its
+        # name.
         named = {one.name or endpoint.partition(".")[0]: one for endpoint, one in answers if one is not None}
         return {name: one for name, one in named.items() if name in pods}
 
     def note_lost(self, is_lost: bool | None) -> None:
-        """Take in whether the record shows that too many disks are lost; None if there is no record."""
+        """Record whether the quorum has lost too many disks, according to the stored cluster record.
+
+        ``is_lost`` is None if there is no cluster record.
+        """
         is_changed, self._is_lost = is_lost != self._is_lost, is_lost
         if is_changed and not self.settled_view.is_available and self.view != QuorumView():
             self._update_view(self.view, is_settled=not self.view.is_available)
@@ -169,19 +179,20 @@ class QuorumLink:
     # --- declarations ----------------------------------------------------------------------------------------
 
     async def refresh_declared(self) -> None:
-        """Read the declarations again, because another replica may have changed them.
+        """Reload the lease declarations, which another operator replica may have changed.
 
         Raises:
-            LeaderLeaseError: No answer.
+            LeaderLeaseError: The quorum did not respond.
         """
         if self.client is not None:
             self.declared = await self.client.declared()
 
     async def declare(self, name: str, spec: Spec) -> None:
-        """Write a declaration.
+        """Write a lease declaration to the quorum.
 
         Raises:
-            LeaderLeaseError: It may not have been written, or another replica has declared something since we read.
+            LeaderLeaseError: The write was not confirmed, or another replica has changed the declaration since it was
+                last read.
         """
         client = self._require_client()
         after = await self._read_generation(client, name)
@@ -190,18 +201,22 @@ class QuorumLink:
             self.declared[name] = spec
 
     async def step_down(self, name: str, successor: str, term: int) -> None:
-        """Ask the holder of a term to step down for another; raises as :meth:`declare`."""
+        """Ask the holder of ``term`` to hand the lease to ``successor``. Raises the same errors as :meth:`declare`."""
         await self._require_client().step_down(name, successor, term=term or None)
 
     async def withdraw(self, name: str) -> None:
-        """Withdraw a declaration; raises as :meth:`declare`."""
+        """Remove a lease declaration from the quorum. Raises the same errors as :meth:`declare`."""
         client = self._require_client()
         await client.withdraw(name, after=await self._read_generation(client, name))
         if self.declared is not None:
             self.declared.pop(name, None)
 
     async def _read_generation(self, client: Client, name: str) -> int | None:
-        """Return the generation to replace. Raise ``LeaseRefused`` if the declaration has changed since the plan."""
+        """Return the declaration's current generation, for use in a compare-and-swap write.
+
+        Raises:
+            LeaseRefused: The stored declaration differs from the cached declaration that the write was based on.
+        """
         found = await client.declaration(name)
         if self.declared is not None and self.declared.get(name) != found.spec:
             self.declared.pop(name, None)
@@ -237,7 +252,7 @@ class QuorumLink:
             await asyncio.sleep(RETRY_S)
 
     async def _follow_quorum(self, client: Client) -> None:
-        """Follow a quorum until it turns out to be recreated. The next call reads everything again."""
+        """Track the quorum's health and leases, returning if the quorum is recreated. Each call reloads all state."""
         self._mark_outdated()
         try:
             async with asyncio.TaskGroup() as group:
@@ -250,7 +265,7 @@ class QuorumLink:
             logger.warning("quorum %s: recreated with new members: terms start at 1 again", self.name)
 
     async def _read_declared(self, client: Client) -> None:
-        """Wait for the declarations, which say which leases matter."""
+        """Read the declarations that determine which leases are tracked, retrying until the read succeeds."""
         while True:
             try:
                 self._record_members(await client.status())
@@ -262,7 +277,7 @@ class QuorumLink:
                 return
 
     async def _keep_current(self, client: Client) -> None:
-        """Read everything when it is outdated, and compare the leases from time to time in between."""
+        """Reload all leases and declarations when they are outdated. In between, poll for changes the watch missed."""
         while True:
             try:
                 await (self._read_all(client) if self._outdated.is_set() else self._histories.compare(client))
@@ -280,7 +295,7 @@ class QuorumLink:
         self._outdated.set()
 
     def _record_members(self, status: NodeStatus) -> None:
-        """Record the members (rule 3)."""
+        """Store the member UUIDs, and raise ``_QuorumRecreated`` if none of the previous members remains (rule 3)."""
         before = self.members
         self.members = frozenset({status.member, *(uid for _, uid, _, _ in status.peers)})
         if before and not before & self.members:
@@ -325,7 +340,7 @@ class QuorumLink:
             await asyncio.sleep(POLL_S)
 
     async def _report_unready_pods(self, client: Client) -> None:
-        """Report to one node which pods are not ready; it informs the others."""
+        """Keep sending the list of unready pods to the connected node, which forwards the list to the other nodes."""
         while True:
             self._readiness_changed.clear()
             unready = self.unready()
@@ -340,7 +355,10 @@ class QuorumLink:
             await asyncio.sleep(REPORT_PAUSE_S)
 
     async def _build_view(self, client: Client, status: NodeStatus) -> QuorumView:
-        """Describe the quorum. Learners, and the floor of a new epoch, take a second request."""
+        """Build a ``QuorumView`` from a node's status.
+
+        A second request is sent if the quorum has learners, or if the minimum term for a new epoch is not known yet.
+        """
         view = view_of(status, self.view)
         if not status.learners and (status.epoch == 1 or self._floor_of == (status.cluster, status.epoch)):
             return view
@@ -353,7 +371,7 @@ class QuorumLink:
         return msgspec.structs.replace(view, learners=learners_of(report), floor=report.floor or 0)
 
     async def statuses(self) -> list[NodeStatus]:
-        """Ask each member at its own address, and return the answers."""
+        """Query each member's status directly, and return the successful responses."""
         return [one for one in (await self._ask_members(self.view)).values() if isinstance(one, NodeStatus)]
 
     async def _ask_members(self, view: QuorumView) -> dict[str, NodeStatus | LeaderLeaseError]:

@@ -1,4 +1,4 @@
-"""The operator's view of a quorum: its health, and the history of each lease, built from transitions."""
+"""Data models for a quorum's health and its lease histories, as observed by the operator."""
 
 from typing import Final
 
@@ -9,7 +9,7 @@ from leaderlease.wire.session import LeaseInfo, NodeStatus, Transition
 from leaderlease.wire.session.members import Members
 
 TERMS_MAX: Final = 10
-"""Terms of one lease that are remembered, as many as the status shows."""
+"""The number of terms stored per lease and shown in ``status.history``."""
 _REASONS: Final = {
     "released": "Released",
     "expired": "Expired",
@@ -19,10 +19,12 @@ _REASONS: Final = {
 
 
 class Term(msgspec.Struct, frozen=True):
-    """One grant of a lease. Times are those of the reporting node's wall clock, in ms; 0 is unknown.
+    """One holder's term of leadership.
+
+    Times are in milliseconds on the reporting node's wall clock, or 0 if unknown.
 
     Attributes:
-        reason: How it ended: Released, Expired, Revoked, Transferred, Unknown; empty while it lasts.
+        reason: Why the term ended (Released, Expired, Revoked, Transferred or Unknown). Empty while the term is active.
     """
 
     term: int
@@ -33,22 +35,22 @@ class Term(msgspec.Struct, frozen=True):
 
 
 class LeaseHistory(msgspec.Struct, frozen=True):
-    """What the quorum decided about one lease, as far as we heard.
+    """The terms that the operator has observed for one lease.
 
     Attributes:
-        terms: Newest first; the first is the present one.
+        terms: The terms, newest first, starting with the current term.
     """
 
     terms: tuple[Term, ...] = ()
 
     @property
     def term(self) -> int:
-        """The latest term; 0 if the lease was never held."""
+        """The latest term, or 0 if the lease has never been held."""
         return self.terms[0].term if self.terms else 0
 
     @property
     def holder(self) -> Holder | None:
-        """The current holder; None if there is none."""
+        """The current holder, or None if the lease is vacant."""
         return self.terms[0].holder if self.terms and not self.terms[0].reason else None
 
 
@@ -56,11 +58,14 @@ EMPTY: Final = LeaseHistory()
 
 
 def apply_transition(history: LeaseHistory, transition: Transition) -> LeaseHistory:
-    """Handle one transition. An older term changes nothing; a gap ends the previous term with the reason Unknown.
+    """Return the lease history updated with a transition.
+
+    Transitions for older terms are ignored. If the end of the previous term was missed, that term is closed with the
+    reason Unknown.
 
     Args:
-        history: What is known so far.
-        transition: What a watch delivered, ``state`` and ``resync`` included.
+        history: The lease's known history.
+        transition: A watch event of any kind, including ``state`` and ``resync``.
     """
     if transition.term < history.term or transition.term == 0:
         return history
@@ -78,7 +83,7 @@ def apply_transition(history: LeaseHistory, transition: Transition) -> LeaseHist
 
 
 def apply_info(history: LeaseHistory, info: LeaseInfo) -> LeaseHistory:
-    """Handle the answer to a read, which also knows when the lease was granted."""
+    """Return the lease history updated with the result of a lease read, including the acquisition time."""
     if info.term < history.term or info.term == 0 or info.state == "in transition":
         return history
     if info.holder is None:
@@ -87,7 +92,7 @@ def apply_info(history: LeaseHistory, info: LeaseInfo) -> LeaseHistory:
 
 
 def end_term(history: LeaseHistory) -> LeaseHistory:
-    """End the present term, if there is one, for an unknown reason."""
+    """Return the history with its active term, if any, marked as ended with the reason Unknown."""
     return _record_end(history, term=history.term, reason="Unknown", at_ms=0) if history.holder is not None else history
 
 
@@ -109,7 +114,7 @@ def _record_holder(history: LeaseHistory, term: int, holder: Holder, acquired_ms
     if latest.holder is not None and latest.holder.nonce != holder.nonce:
         # A quorum grants a term once, so this is a new quorum, and the known state belongs to the previous one.
         return LeaseHistory((Term(term, holder, acquired_ms),))
-    # This also undoes an end: a read can find a lease vacant while its grant is under way.
+    # This also reopens a term marked as ended: a read can find a lease vacant while its grant is in progress.
     known_ms = latest.acquired_ms or acquired_ms
     return LeaseHistory((Term(term, holder, known_ms), *history.terms[1:]))
 
@@ -136,7 +141,7 @@ class Member(msgspec.Struct, frozen=True):
 
 
 class Learner(msgspec.Struct, frozen=True):
-    """A node that waits to become a member, and the percentage of the data that it has copied."""
+    """A node that is joining the quorum, and the percentage of the data that it has copied so far."""
 
     name: str
     uid: str
@@ -144,7 +149,7 @@ class Learner(msgspec.Struct, frozen=True):
 
 
 def learners_of(report: Members) -> tuple[Learner, ...]:
-    """Return the reachable learners in the answer of a node."""
+    """Return the reachable learners (nodes that are still joining) from a membership report."""
     return tuple(
         Learner(one.name, one.uuid, min(100, 100 * one.copied // max(1, one.registers)))
         for one in report.nodes
@@ -153,18 +158,18 @@ def learners_of(report: Members) -> tuple[Learner, ...]:
 
 
 class QuorumView(msgspec.Struct, frozen=True):
-    """The state of a quorum, as one of its nodes reports it.
+    """The state of a quorum, as reported by one of its nodes.
 
     Attributes:
-        is_known: A node answered. Otherwise the fields that describe the quorum are not current.
-        error: Why no node answered.
-        strangers: Nodes that answered but are not members: (endpoint, uuid).
-        is_lost: Too many of its disks are lost.
-        era: Rises when a cluster is given up.
-        floor: Every new term is above this one; a compaction raises it.
-        knows_ready: Its nodes put candidates last whose pods are not ready; earlier versions do not.
-        locks_wait: Permanent locks wait for the confirmation of this era.
-        longest_grant_ms: The longest that the node has seen declared, by anybody; 0 from earlier versions.
+        is_known: Whether a node responded. If False, the fields that describe the quorum are stale.
+        error: The error message, if no node responded.
+        strangers: The endpoint and UUID of each node that responded but is not a member.
+        is_lost: Whether too many nodes have lost their disks.
+        era: The recovery counter, which increases each time a cluster is abandoned.
+        floor: The exclusive lower bound for new terms, which is increased by compaction.
+        knows_ready: Whether the nodes give unready pods the lowest priority in elections. Older versions do not.
+        locks_wait: Whether permanent locks are blocked until the current era is confirmed.
+        longest_grant_ms: The longest grant duration that the node has seen in any declaration. Older versions report 0.
     """
 
     is_known: bool = False
@@ -188,33 +193,33 @@ class QuorumView(msgspec.Struct, frozen=True):
 
     @property
     def summary(self) -> str:
-        """Healthy and total members, such as ``3/3``."""
+        """The number of healthy members out of the total, such as ``3/3``."""
         return f"{self.healthy}/{self.total}"
 
     @property
     def counts(self) -> dict[str, int]:
-        """The fields of a status that count nodes; ``canLose`` is an earlier name of ``nodeFailuresTolerated``."""
+        """The node counts for the resource status. ``canLose`` is a legacy alias of ``nodeFailuresTolerated``."""
         numbers = {"healthy": self.healthy, "total": self.total}
         return {**numbers, "nodeFailuresTolerated": self.can_lose, "canLose": self.can_lose}
 
     @property
     def numbers(self) -> tuple[int, int, int, bool, bool]:
-        """The fields on which two consecutive polls must agree."""
+        """The health fields that must match in two consecutive polls before a change is reported."""
         return (self.healthy, self.total, self.can_lose, self.is_available, self.is_known)
 
     @property
     def state(self) -> tuple[bool, bool, bool]:
-        """The fields whose change triggers a reconcile of LeaderLeases. Node counts alone cause no write."""
+        """The availability flags that trigger LeaderLease reconciliation when they change. Node counts are excluded."""
         return (self.is_known, self.is_available, self.is_lost)
 
     @property
     def shown(self) -> "QuorumView":
-        """This view without the highest ballot, which rises with every election and must not trigger a reconcile."""
+        """A copy of this view with ``ballot_highest`` cleared, so that elections do not trigger a reconcile."""
         return msgspec.structs.replace(self, ballot_highest=0)
 
 
 def view_of(status: NodeStatus, before: QuorumView) -> QuorumView:
-    """Build the view from one node's status, and keep the known versions of the other members."""
+    """Build a ``QuorumView`` from one node's status, taking the other members' versions from ``before``."""
     known = {member.uid: member for member in before.members}
 
     def member(name: str, uid: str, health: str) -> Member:

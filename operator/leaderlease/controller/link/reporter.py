@@ -1,16 +1,19 @@
-"""Chooses the one replica that reports an outage of the operator's own quorum, which cannot elect it.
+"""Chooses the operator replica that reports an outage of the operator's own quorum, when no leader can be elected.
 
-A replica that reaches no majority is *blind*. It cannot tell an outage from its own isolation, so it asks the other
-replicas through an annotation of the LeaderQuorum.
+A replica that cannot reach a majority is called *blind*. A blind replica cannot distinguish a quorum outage from its
+own network isolation, so it coordinates with the other replicas through an annotation on the LeaderQuorum.
 
-Rule 1: a blind replica writes a claim. If the claim is unchanged after ``OBJECTION_S``, the replica replaces it with
-        its name and reports. Both writes are compare-and-swap, so at most one replica succeeds.
-Rule 2: a replica that reaches a majority removes the annotation. That rejects a claim, and stops the reporter.
-Rule 3: the reporter rejects a claim by writing its name again.
-Rule 4: a rejected replica claims again with growing pauses, because the replica that rejected it may have died.
-Rule 5: after an outage of the API server a claim waits longer, because the watches of the others resume late.
-Rule 6: if there is no LeaderQuorum, or the API server refuses the annotation, every blind replica reports after
-        ``OBJECTION_S``. An outage that nobody reports would be worse.
+Rule 1: a blind replica writes a claim to the annotation. If the claim is unchanged after ``OBJECTION_S``, the replica
+        replaces the claim with its name and becomes the reporter. Both writes use compare-and-swap, so at most one
+        replica succeeds.
+Rule 2: a replica that can reach a majority removes the annotation, which cancels any claim and stops the reporter.
+Rule 3: the current reporter rejects a new claim by writing its own name back.
+Rule 4: a replica whose claim was rejected retries with backoff, because the replica that rejected the claim may have
+        crashed since.
+Rule 5: the waiting period is longer after an API server outage, because the other replicas' watches take time to
+        resume.
+Rule 6: if there is no LeaderQuorum, or the API server rejects the annotation, every blind replica reports the outage
+        after ``OBJECTION_S``. Duplicate reports are better than an unreported outage.
 """
 
 import asyncio
@@ -31,16 +34,16 @@ from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.resource import GROUP, LEADER_QUORUM, Json
 
 OBJECTION_S: Final = 2.0
-"""How long the other replicas have to reject a claim."""
+"""How long other replicas have to reject a replica's claim to be the outage reporter."""
 OBJECTION_LONG_S: Final = 15.0
-"""The same after an outage of the API server."""
+"""The longer period that replaces ``OBJECTION_S`` after an API server outage."""
 PAUSE_FIRST_S: Final = 4.0
 PAUSE_MAX_S: Final = 16.0
-"""Bounds of the pause between two claims of one replica."""
+"""Bounds of the backoff between a replica's attempts to become the outage reporter."""
 PERIOD_S: Final = 0.2
 """How often the cached annotation is checked."""
 RETRY_S: Final = 1.0
-"""Pause after a write that the API server could not handle."""
+"""The retry delay after a write fails with a transient API server error."""
 SERVER_ERROR: Final = 500
 CLAIMS: Final = " claims"
 REPORTS: Final = " reports"
@@ -49,7 +52,7 @@ logger = logging.getLogger("leaderlease.operator.leadership")
 
 
 class Role(Enum):
-    """The part of a replica in an outage."""
+    """The role of a replica in reporting an outage."""
 
     SILENT = "silent"
     CLAIMANT = "claimant"
@@ -57,11 +60,11 @@ class Role(Enum):
 
 
 class Standing(msgspec.Struct, frozen=True, kw_only=True):
-    """The state of one replica. Times are those of a monotonic clock.
+    """A replica's state in the election of the outage reporter. Times are in seconds on the monotonic clock.
 
     Attributes:
-        due_s: When a silent replica claims, or a claimant begins to report.
-        pause_s: The last pause of rule 4; 0 before the first.
+        due_s: When a ``SILENT`` replica may claim the reporter role, or a ``CLAIMANT`` becomes the reporter.
+        pause_s: The most recent backoff delay (rule 4), or 0 if no claim has been rejected.
     """
 
     role: Role = Role.SILENT
@@ -72,15 +75,17 @@ class Standing(msgspec.Struct, frozen=True, kw_only=True):
 def decide(
     standing: Standing, found: str, *, name: str, is_blind: bool, now_s: float, objection_s: float = OBJECTION_S
 ) -> tuple[Standing, str]:
-    """Return the next state, and the annotation that must be stored before it applies. Pure.
+    """Return the replica's next state in the outage reporter election, and the desired annotation value.
+
+    The caller must store the annotation before adopting the new state. This function has no side effects.
 
     Args:
-        standing: The present state.
-        found: The present annotation; empty if there is none.
-        name: The unique name of this replica.
-        is_blind: This replica reaches no majority.
-        now_s: The present time.
-        objection_s: How long a new claim waits.
+        standing: The replica's current state.
+        found: The current annotation value, or an empty string if it is not set.
+        name: This replica's unique name.
+        is_blind: Whether this replica is unable to reach a majority.
+        now_s: The current time.
+        objection_s: How long other replicas have to reject a new claim.
     """
     if not is_blind:
         return Standing(), ""
@@ -100,14 +105,14 @@ def decide(
 
 
 class Reporter:
-    """Takes part in that choice.
+    """Coordinates with the other operator replicas to choose which replica reports a quorum outage.
 
     Args:
-        api: The API server.
-        cache: Has the LeaderQuorum.
-        quorum: Its name.
-        namespace: The operator's namespace. Operators of several namespaces may share a quorum.
-        identity: The identity of this replica.
+        api: The API server client.
+        cache: The cache that contains the LeaderQuorum.
+        quorum: The LeaderQuorum's name.
+        namespace: The operator's namespace. Operators in different namespaces may share a quorum.
+        identity: This replica's identity.
     """
 
     def __init__(self, api: Api, cache: Cache, *, quorum: str, namespace: str, identity: str) -> None:
@@ -118,15 +123,15 @@ class Reporter:
         self._name = f"{identity} ({secrets.token_hex(4)})"
         self._standing = Standing()
         self._unopposed_s = math.inf
-        """From this time on, this replica reports without the annotation (rule 6)."""
+        """The time after which this replica reports the outage even though it cannot set the annotation (rule 6)."""
         self._is_refused = False
-        """The API server has refused the last write of the annotation."""
+        """Whether the API server rejected the last attempt to write the annotation."""
         self._retry_s = -math.inf
         self._unanswered_s = -math.inf
 
     @property
     def is_chosen(self) -> bool:
-        """Whether this replica reports the outage."""
+        """Whether this replica is responsible for reporting the quorum outage."""
         body = self._cache.get(LEADER_QUORUM, "", self._quorum)
         if time.monotonic() >= self._unopposed_s and (body is None or self._is_refused):
             return True
@@ -135,7 +140,10 @@ class Reporter:
         return self._standing.role is Role.REPORTER and (found == self._name + REPORTS or found.endswith(CLAIMS))
 
     async def run(self, is_blind: Callable[[], bool | None]) -> None:
-        """Run until cancelled. ``is_blind`` returns None until this replica has tried to reach the quorum."""
+        """Take part in the election of the outage reporter until cancelled.
+
+        ``is_blind`` returns whether this replica is unable to reach a majority, or None if it has not tried yet.
+        """
         while True:
             await asyncio.sleep(PERIOD_S)
             if (blind := is_blind()) is not None:
@@ -169,7 +177,7 @@ class Reporter:
             self._unopposed_s = min(self._unopposed_s, time.monotonic() + OBJECTION_S)
 
     async def _write_annotation(self, body: Json, wanted: str) -> bool:
-        """Store the annotation, or remove it; return whether that succeeded."""
+        """Set the reporter annotation, or remove it if ``wanted`` is empty. Return whether the write succeeded."""
         metadata: Json = {"annotations": {self._annotation: wanted or None}}
         if wanted:
             metadata["resourceVersion"] = body["metadata"]["resourceVersion"]

@@ -1,1 +1,1 @@
-"""Certificates: issues those of an installation, follows renewed files, and hands new CAs to running pods."""
+"""Issues an installation's certificates, reloads renewed files, and distributes new CAs to running pods."""

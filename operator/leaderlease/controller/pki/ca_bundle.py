@@ -1,9 +1,10 @@
-"""Gives renewed CAs to running pods, which otherwise keep the CAs of the day on which they were created.
+"""Distributes renewed CA certificates to running pods, which would otherwise keep their original CA bundle.
 
-Rule 1: an injected pod trusts exactly the CAs that this operator trusts. So every sidecar trusts both CAs during an
-        overlap, and only the new one afterwards.
-Rule 2: pods without a LeaderLease of this operator are left alone, and so are pods that were injected without TLS.
-Rule 3: if the file cannot be read, nothing is written, and one log line says so for each state of the file.
+Rule 1: an injected pod trusts exactly the CAs that this operator trusts. Every sidecar therefore trusts both CAs during
+        a rotation, and only the new CA afterwards.
+Rule 2: a pod is skipped if it uses none of this operator's LeaderLeases, or if it was injected without TLS.
+Rule 3: if the CA file cannot be read, pods keep their current bundle. The error is logged once each time the file
+        changes.
 """
 
 import asyncio
@@ -23,16 +24,16 @@ from leaderlease.wire.errand import Errand
 from leaderlease.wire.reload import PERIOD_S
 
 PEM_BYTES_MAX: Final = 64 << 10
-"""A pod's annotations have 256 KiB in all."""
+"""Maximum size of the CA bundle. A pod's annotations are limited to 256 KiB in total."""
 
 logger = logging.getLogger("leaderlease.operator.ca")
 
 
 def read_ca_bundle(path: Path) -> str:
-    """Read a file of CAs.
+    """Read and validate a CA bundle file.
 
     Raises:
-        ValueError: It cannot be read, or holds no certificate, or a damaged one.
+        ValueError: The file is unreadable or too large, contains no certificate, or contains a corrupt certificate.
     """
     try:
         text = tls.read_ca_bundle(path, waits=False)
@@ -45,7 +46,7 @@ def read_ca_bundle(path: Path) -> str:
 
 
 def plan_ca_bundle(pod: Pod, pem: str, *, is_ours: bool) -> list[Action]:
-    """Return the patch that makes a pod trust these CAs; none if it does already (rules 1 and 2)."""
+    """Return the actions needed, if any, to update a pod's CA bundle to ``pem`` (rules 1 and 2)."""
     is_changing = pod.sidecar == INJECTED and not pod.is_over and not pod.is_terminating
     if not is_ours or not is_changing or not pod.ca_digest or pod.ca_digest == certificates_digest(pem):
         return []
@@ -53,14 +54,14 @@ def plan_ca_bundle(pod: Pod, pem: str, *, is_ours: bool) -> list[Action]:
 
 
 class CaBundle:
-    """The CAs that this operator trusts, and the pods that do not trust them yet.
+    """Monitors the operator's CA bundle file, and propagates changes to injected pods.
 
     Args:
-        ca: PEM file: the CAs of the nodes.
+        ca: The path to the nodes' CA bundle, in PEM format.
         namespace: The operator's namespace.
-        cache: Holds the pods.
-        apply: Carries out actions.
-        on_change: Called when the CAs in the file have changed.
+        cache: The cache that contains the pods.
+        apply: Executes actions.
+        on_change: Called when the certificates in the file change.
     """
 
     def __init__(
@@ -80,11 +81,11 @@ class CaBundle:
         self.pem = ""
 
     async def run(self) -> None:
-        """Poll the file until cancelled."""
+        """Poll the CA bundle file for changes until cancelled."""
         reading = Errand("read CAs", self.poll)
         told = self.pem
         while True:
-            with contextlib.suppress(OSError):  # The read hangs, which the operator's own certificates report.
+            with contextlib.suppress(OSError):  # The operator's certificate reloader already reports a hung read.
                 await reading.result(PERIOD_S)
             if certificates_digest(self.pem) != certificates_digest(told):
                 told = self.pem
@@ -92,7 +93,7 @@ class CaBundle:
             await asyncio.sleep(PERIOD_S)
 
     def poll(self) -> bool:
-        """Read the file once, and return whether its CAs have changed (rule 3). This can hang."""
+        """Return whether the certificates in the CA bundle file have changed (rule 3). May block on file I/O."""
         stamp = tls.stamp((self._ca,))
         if stamp == self._seen:
             return False
@@ -106,10 +107,10 @@ class CaBundle:
         return certificates_digest(before) != certificates_digest(pem)
 
     async def reconcile(self, namespace: str, name: str) -> None:
-        """Give a pod the present CAs.
+        """Update a pod's CA annotation to the current CA bundle.
 
         Raises:
-            LeaderLeaseError: The API server refused the patch, or another replica writes.
+            LeaderLeaseError: The API server rejected the patch, or another operator replica is active.
         """
         pod = self._cache.pod(namespace, name)
         if pod is not None and (actions := self._plan(pod)):
@@ -117,7 +118,7 @@ class CaBundle:
             logger.info("%s/%s: received the CA certificates of the nodes", namespace, name)
 
     def behind(self) -> int:
-        """Return the number of pods that do not have the present CAs."""
+        """Return the number of pods whose CA bundle is out of date."""
         return sum(bool(self._plan(pod)) for pod in self._cache.all_pods())
 
     def _plan(self, pod: Pod) -> list[Action]:

@@ -1,9 +1,11 @@
-"""Warns on the LeaderQuorum about a certificate in use whose renewal is overdue.
+"""Sets a warning condition on the LeaderQuorum when a certificate in use is overdue for renewal.
 
-Rule 1: a renewal is overdue when half of the time between the planned renewal and the expiry has passed. Without a
-        known plan, it is overdue in the last quarter of the lifetime. Nothing is reported earlier than ``SOON_S``.
-Rule 2: the certificates in use count, not their Secrets. A node's certificate is read from a handshake.
-Rule 3: the message holds dates and no remaining time, so that it causes no further writes.
+Rule 1: a renewal becomes overdue halfway between the scheduled renewal time and expiry. If the schedule is unknown, it
+        becomes overdue in the last quarter of the certificate's lifetime. No warning appears more than ``SOON_S``
+        before expiry.
+Rule 2: the check uses the certificates that are actually loaded, rather than their Secrets. A node's certificate is
+        obtained from a TLS handshake.
+Rule 3: the message contains dates rather than the time remaining, so that it does not need repeated updates.
 """
 
 import asyncio
@@ -26,11 +28,11 @@ from leaderlease.wire.tls_dial import dial_options
 
 CONDITION: Final = "CertificateExpiresSoon"
 ANNOTATION_MODE: Final = f"{GROUP}/tls-mode"
-"""On a LeaderQuorum: ``tls.mode`` of the chart."""
+"""The LeaderQuorum annotation that holds the Helm chart's ``tls.mode`` value."""
 ANNOTATION_RENEW_BEFORE: Final = f"{GROUP}/renew-before"
-"""On a LeaderQuorum: seconds before their expiry at which certificates are renewed; 0 if that is unknown."""
+"""The LeaderQuorum annotation that specifies how many seconds before expiry certificates are renewed (0 if unknown)."""
 SOON_S: Final = 14 * 86_400
-"""The same time as in the alerts."""
+"""The maximum time before a certificate expires at which a warning can appear. The alerts use the same threshold."""
 HANDSHAKE_EVERY_S: Final = 60.0
 HANDSHAKE_TIMEOUT_S: Final = 3.0
 _HAS_EXPIRED: Final = 10
@@ -44,7 +46,10 @@ _ADVICE: Final = {
 
 
 class Validity(msgspec.Struct, frozen=True):
-    """When a certificate is valid, in Unix seconds. Both are 0 for an expired one that could not be read."""
+    """A certificate's validity period, in Unix seconds.
+
+    Both fields are 0 if the certificate has expired and its dates could not be read.
+    """
 
     begins_s: float = 0.0
     ends_s: float = 0.0
@@ -53,11 +58,11 @@ class Validity(msgspec.Struct, frozen=True):
 def plan_expiry(
     found: Iterable[tuple[str, Validity]], annotations: Mapping[str, str], now_s: float
 ) -> Condition | None:
-    """Return the condition; None if no renewal is overdue (rules 1 and 3).
+    """Return the ``CertificateExpiresSoon`` condition, or None if no renewal is overdue (rules 1 and 3).
 
     Args:
-        found: The certificates in use, each with the words that name it.
-        annotations: Those of the LeaderQuorum.
+        found: The display name and validity period of each certificate in use.
+        annotations: The LeaderQuorum's annotations.
         now_s: The current time, in Unix seconds.
     """
     mode = annotations.get(ANNOTATION_MODE, "")
@@ -85,7 +90,7 @@ def _describe_expiry(ends_s: float, now_s: float) -> str:
 
 
 async def read_validity(endpoint: str, context: ssl.SSLContext) -> Validity | None:
-    """Return the validity of the certificate that a node presents; None if the node cannot be asked (rule 2)."""
+    """Connect to a node and return its certificate's validity period, or None if it cannot be obtained (rule 2)."""
     try:
         host, port = parse_endpoint(endpoint)
         async with asyncio.timeout(HANDSHAKE_TIMEOUT_S):
@@ -104,16 +109,16 @@ async def read_validity(endpoint: str, context: ssl.SSLContext) -> Validity | No
 
 
 class Expiry:
-    """The certificates that an installation uses.
+    """Monitors an installation's certificates for overdue renewals.
 
     Args:
-        quorum: The name of its LeaderQuorum.
-        tls: The operator's files for connections to the nodes; None without TLS.
-        body: Returns the LeaderQuorum.
-        on_change: Called when the answer of :meth:`problem` has changed.
+        quorum: The name of the installation's LeaderQuorum.
+        tls: The operator's TLS configuration for connections to the nodes, or None if TLS is disabled.
+        body: Returns the LeaderQuorum object.
+        on_change: Called when the return value of :meth:`problem` changes.
 
     Attributes:
-        webhook: The files of the webhook, if there is one.
+        webhook: The webhook's certificate reloader, or None if the webhook is disabled.
     """
 
     def __init__(
@@ -128,14 +133,14 @@ class Expiry:
         self.webhook: Reloader | None = None
 
     def problem(self, quorum: str) -> Condition | None:
-        """Return the condition of a LeaderQuorum; None if no renewal is overdue."""
+        """Return the quorum's ``CertificateExpiresSoon`` condition, or None if no renewal is overdue."""
         body = self._body()
         if quorum != self._quorum or body is None:
             return None
         return plan_expiry(self._in_use(), body["metadata"].get("annotations") or {}, time.time())
 
     async def run(self) -> None:
-        """Check the certificates until cancelled."""
+        """Periodically check for overdue certificate renewals, until cancelled."""
         before = None
         while True:
             await self._ask_nodes()
@@ -150,7 +155,7 @@ class Expiry:
             return
         self._next_handshake_s = time.monotonic() + HANDSHAKE_EVERY_S
         answers = await asyncio.gather(*(read_validity(one, self._tls.context) for one in endpoints))
-        # If no node answers, the last answers stay: an outage must not end the warning.
+        # Keep the previous results if no node answers, so that an outage does not clear the warning.
         self._nodes = [one for one in answers if one is not None] or self._nodes
 
     def _in_use(self) -> Iterator[tuple[str, Validity]]:

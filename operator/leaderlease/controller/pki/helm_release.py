@@ -1,10 +1,13 @@
-"""The Secrets of ``tls.mode: selfSigned``, which both Helm and the CronJob write.
+"""Manages the TLS Secrets for ``tls.mode: selfSigned``, which are written by both Helm and the renewal CronJob.
 
-Rule 1: the CronJob writes the annotations from which the chart learns what a certificate is. Helm cannot read one.
-Rule 2: the CronJob owns no field afterwards. Helm 4 would refuse to change such a field, and fail.
-Rule 3: the CronJob writes only over the version that it has read, because Helm may be renewing at the same time.
-Rule 4: every change of the data raises ``ANNOTATION_CHANGED``. An update that changes the data and does not raise it
-        comes from an earlier revision. The webhook then keeps the data, and the annotations that describe it.
+Rule 1: the CronJob describes each certificate in annotations, because Helm cannot parse certificates.
+Rule 2: the CronJob gives up field ownership after writing. Otherwise, Helm 4 would fail when it tries to change those
+        fields.
+Rule 3: the CronJob's writes are conditional on the resourceVersion that it read, because Helm may be renewing the
+        certificates concurrently.
+Rule 4: every change to a Secret's data increases ``ANNOTATION_CHANGED``. An update that changes the data without
+        increasing this value comes from an older Helm revision. In that case, the webhook preserves the current data
+        and the annotations that describe it.
 """
 
 import base64
@@ -26,11 +29,14 @@ from leaderlease.controller.pki.issue import (
 )
 
 ANNOTATION_CHANGED: Final = f"{GROUP}/changed-at"
-"""Annotation: when the data last changed, in Unix seconds. It rises even if the clocks of the writers differ."""
+"""The annotation that records when a Secret's data last changed, in Unix seconds.
+
+The value increases with every change, even if the writers' clocks are skewed.
+"""
 ANNOTATION_NAMES: Final = f"{GROUP}/names"
-"""Annotation: SHA-256 of the DNS names of the certificate, joined by commas."""
+"""The annotation that holds the SHA-256 hash of the certificate's comma-separated DNS names."""
 ANNOTATION_ISSUER: Final = f"{GROUP}/issuer"
-"""Annotation: SHA-256 of the PEM text of the signing CA."""
+"""The annotation that holds the SHA-256 hash of the signing CA's PEM-encoded certificate."""
 ANNOTATION_RELEASE: Final = "meta.helm.sh/release-name"
 DESCRIPTIONS: Final = (
     ANNOTATION_CHANGED,
@@ -40,7 +46,7 @@ DESCRIPTIONS: Final = (
     ANNOTATION_SINCE,
     ANNOTATION_ROTATED,
 )
-"""Annotations that belong to the data."""
+"""Annotations that describe a Secret's data, and must change together with it."""
 KEPT: Final = (
     f"Secret {{}} keeps the certificates in use: the update does not raise its annotation {ANNOTATION_CHANGED}"
 )
@@ -48,24 +54,24 @@ _PEM_END: Final = b"-----END CERTIFICATE-----"
 
 
 def release_of(secret: Json | None) -> str:
-    """Return the Helm release that owns a Secret; empty if none does."""
+    """Return the name of the Helm release that owns a Secret, or an empty string if Helm does not own the Secret."""
     return _annotations(secret).get(ANNOTATION_RELEASE, "")
 
 
 def plan_write(release: str, wanted: Json, found: Json | None, now: datetime.datetime) -> Json:
-    """Return the Secret to create, or the merge patch for the one that exists (rules 1, 3 and 4).
+    """Return the manifest for a new Secret, or a merge patch if the Secret already exists (rules 1, 3 and 4).
 
     Args:
         release: The name of the Helm release.
-        wanted: A Secret from ``plan_certificates``.
-        found: The present Secret.
-        now: The current time, with a time zone.
+        wanted: The desired Secret, from ``plan_certificates``.
+        found: The existing Secret, if any.
+        now: The current time, as a timezone-aware datetime.
     """
     metadata = wanted["metadata"]
     annotations = {**(metadata.get("annotations") or _describe(wanted["data"]))}
     annotations[ANNOTATION_CHANGED] = str(max(int(now.timestamp()), _changed_at(found) + 1))
     if found is None:
-        # Without these marks, Helm would refuse to adopt a Secret that was deleted and issued again.
+        # Without these annotations and labels, Helm would refuse to adopt a Secret that was deleted and reissued.
         annotations |= {ANNOTATION_RELEASE: release, "meta.helm.sh/release-namespace": metadata["namespace"]}
         labels = {"app.kubernetes.io/managed-by": "Helm"}
         return {**wanted, "metadata": {**metadata, "labels": labels, "annotations": annotations}}
@@ -79,9 +85,10 @@ def plan_write(release: str, wanted: Json, found: Json | None, now: datetime.dat
 
 
 def plan_disown(found: Json) -> Json | None:
-    """Return the merge patch that gives up our fields of an object; None if we own none (rule 2)."""
+    """Return a merge patch that gives up the operator's field ownership, or None if no patch is needed (rule 2)."""
     owners = found["metadata"].get("managedFields") or []
-    # With no entry at all, Kubernetes would invent an owner of all fields. Nobody can change the type of a Secret.
+    # With no entry at all, Kubernetes would assign all fields to a default manager. So keep one entry for the Secret's
+    # type, which is immutable.
     kept = [one for one in owners if one["manager"] != MANAGER] or [
         {**one, "fieldsV1": {"f:type": {}}} for one in owners[:1]
     ]
@@ -91,7 +98,10 @@ def plan_disown(found: Json) -> Json | None:
 
 
 def plan_keep(current: Json, asked: Json) -> list[Json]:
-    """Return the JSON patch that makes an update of a Secret keep its certificates; none if they are newer (rule 4)."""
+    """Return a JSON patch that prevents an update from replacing a Secret's certificates with older data (rule 4).
+
+    The patch is empty if the update contains newer or identical certificates.
+    """
     if asked.get("data") == current.get("data") or _changed_at(asked) > _changed_at(current):
         return []
     annotations = {key: value for key, value in _annotations(asked).items() if key not in DESCRIPTIONS}
@@ -103,10 +113,10 @@ def plan_keep(current: Json, asked: Json) -> list[Json]:
 
 
 async def write(api: Api, release: str, wanted: Json, found: Json | None, now: datetime.datetime) -> Json:
-    """Write a Secret of a release, and return it.
+    """Create or update a Secret that belongs to a Helm release, and return the stored Secret.
 
     Raises:
-        ApiError: The write was refused, or somebody else has written the Secret since it was read.
+        ApiError: The API server rejected the write, or the Secret has been modified since it was read.
     """
     body = plan_write(release, wanted, found, now)
     if found is None:
@@ -117,10 +127,10 @@ async def write(api: Api, release: str, wanted: Json, found: Json | None, now: d
 
 
 async def disown(api: Api, found: Json | None) -> None:
-    """Give up our fields of a Secret or of the webhook's configuration.
+    """Give up the operator's field ownership in a Secret or a MutatingWebhookConfiguration.
 
     Raises:
-        ApiError: The write was refused.
+        ApiError: The API server rejected the write.
     """
     if found is not None and (patch := plan_disown(found)) is not None:
         kind = SECRET if found["kind"] == SECRET.name else WEBHOOKS
@@ -129,7 +139,7 @@ async def disown(api: Api, found: Json | None) -> None:
 
 
 def _describe(data: Json) -> dict[str, str]:
-    """Return the annotations of a certificate's Secret, as the chart computes them."""
+    """Return the expiry, DNS name and issuer annotations for a TLS Secret, computed as in the Helm chart."""
     certificate = x509.load_pem_x509_certificate(base64.b64decode(data["tls.crt"]))
     names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     signer = base64.b64decode(data["ca.crt"]).partition(_PEM_END)[0] + _PEM_END

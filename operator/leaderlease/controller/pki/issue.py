@@ -1,13 +1,16 @@
-"""Certificates for an installation that has no cert-manager: two CAs, three certificates, each in a Secret.
+"""Issues two CAs and three certificates, each in its own Secret, for installations without cert-manager.
 
-Rule 1: the webhook has a CA of its own, because every client with a certificate of the nodes' CA is an administrator.
-Rule 2: a CA is kept until it would expire before the certificates that it signs, or until somebody asks for a new one.
-        A certificate is issued again if it expires soon, has other names or another CA. Nothing else is written.
-Rule 3: a new CA is trusted everywhere for a whole overlap before it signs anything, and the old one for a whole overlap
-        after its last signature. So everybody trusts every certificate in use at any time.
-Rule 4: if the Secret of a CA was lost, the CA is found in the Secrets of the certificates and stays trusted while its
-        successor takes over.
-Rule 5: an expired CA is replaced at once. Nobody accepts it, so an overlap would only prolong the outage.
+Rule 1: the webhook has a separate CA, because any client with a certificate signed by the nodes' CA is an
+        administrator.
+Rule 2: a CA is replaced when it would expire before the certificates that it signs, or when a user requests a rotation.
+        A certificate is reissued when it is about to expire, or when its names or CA have changed. No other changes are
+        written.
+Rule 3: a new CA is trusted for a full overlap period before it starts signing, and the old CA stays trusted for a full
+        overlap period after it stops signing. Every certificate in use is therefore always trusted by all components.
+Rule 4: if a CA's Secret is lost, the CA certificate is recovered from the Secrets of the certificates that it signed.
+        It stays trusted during the rotation to a new CA.
+Rule 5: an expired CA is replaced immediately. It is already rejected everywhere, so an overlap period would only
+        prolong the outage.
 """
 
 import base64
@@ -39,19 +42,19 @@ WEBHOOKS: Final = Kind(
 )
 WEBHOOK_NAMES: Final = tuple(f"{name}.{GROUP}" for name in ("inject", "replicas", "namespaces", "certificates"))
 ANNOTATION_ROTATE: Final = f"{GROUP}/rotate"
-"""Annotation that people set on the Secret of a CA: each new text asks for a new CA."""
+"""The annotation that users set on a CA's Secret to request a rotation. Each new value triggers one rotation."""
 ANNOTATION_ROTATED: Final = f"{GROUP}/rotated"
-"""Annotation that we set: the text that was handled last."""
+"""Annotation that records the last ``ANNOTATION_ROTATE`` value that was handled."""
 ANNOTATION_SINCE: Final = f"{GROUP}/since"
-"""Annotation: when the present overlap began, in Unix seconds."""
+"""The annotation that records when the current phase of a CA rotation started, in Unix seconds."""
 ANNOTATION_END: Final = f"{GROUP}/ends-at"
-"""Annotation: when the signing CA expires, in Unix seconds; for the chart, which cannot read certificates."""
+"""The annotation that records the signing CA's expiry in Unix seconds, because Helm cannot parse certificates."""
 OVERLAP_ENTRIES: Final = ("next.crt", "next.key", "previous.crt")
-"""Entries that the Secret of a CA has only during an overlap."""
+"""Keys that a CA's Secret contains only during a rotation, while two CAs are trusted."""
 LEEWAY: Final = datetime.timedelta(minutes=5)
-"""How far other clocks may be behind when a certificate is new."""
+"""How far new certificates are backdated, to allow for clock skew."""
 CA_OF: Final = {"node": "node", "operator": "node", "webhook": "webhook"}
-"""Certificate -> the CA that signs it (rule 1)."""
+"""Maps each certificate to the CA that signs it (rule 1)."""
 _CERTIFICATE: Final = re.compile(rb"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----")
 USAGES: Final = {
     "node": (ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH),
@@ -61,11 +64,12 @@ USAGES: Final = {
 
 
 class Lifetimes(msgspec.Struct, frozen=True):
-    """Lifetimes of CAs and certificates.
+    """The lifetimes and renewal schedule for CAs and certificates.
 
     Attributes:
-        overlap_hours: How long two CAs are trusted before the newer one signs, and again before the older one is
-            dropped. It must be longer than the few minutes that Secrets and annotations take to reach all processes.
+        overlap_hours: How long both CAs are trusted during a rotation before the new CA starts signing, and again
+            before the old CA is removed. This must exceed the few minutes that Secrets and annotations take to reach
+            all processes.
     """
 
     ca_days: int = 3650
@@ -75,31 +79,31 @@ class Lifetimes(msgspec.Struct, frozen=True):
 
     @property
     def overlap(self) -> datetime.timedelta:
-        """The overlap."""
+        """How long the old and new CAs are both trusted in each phase of a rotation."""
         return datetime.timedelta(hours=self.overlap_hours)
 
     @property
     def ca_renew_before(self) -> datetime.timedelta:
-        """Time before its expiry at which a CA is replaced: it must outlast the certificates that it signs."""
+        """How long before expiry a CA is replaced, so that it outlasts the certificates that it signs."""
         wanted = datetime.timedelta(days=self.certificate_days) + 2 * self.overlap
         return min(wanted, datetime.timedelta(days=self.ca_days) / 3)
 
 
 class Pair(msgspec.Struct, frozen=True):
-    """A certificate and its private key, as PEM."""
+    """A certificate and its private key, in PEM format."""
 
     certificate: bytes
     key: bytes
 
 
 class CA(msgspec.Struct, frozen=True):
-    """The signing CA, and a second trusted one: either ``coming`` or ``previous``.
+    """The current signing CA and, during a rotation, the next or previous CA.
 
     Attributes:
-        signer: The CA that signs. Its key is empty if it was lost (rule 4).
-        coming: The next CA. It is already trusted, and starts to sign after the overlap.
-        previous: Certificate that signed before, and is trusted until the overlap is over.
-        since: When the overlap began.
+        signer: The current signing CA. The key is empty if it has been lost (rule 4).
+        coming: The next CA, which is already trusted and starts signing when the overlap period ends.
+        previous: The previous CA's certificate, which stays trusted until the overlap period ends.
+        since: When the current overlap period started.
         rotated: The last value of ``ANNOTATION_ROTATE`` that was handled.
     """
 
@@ -111,25 +115,25 @@ class CA(msgspec.Struct, frozen=True):
 
     @property
     def issuer(self) -> Pair:
-        """The CA that signs a certificate issued now."""
+        """The CA to use for signing new certificates."""
         return self.signer if self.signer.key or self.coming is None else self.coming
 
     @property
     def bundle(self) -> bytes:
-        """PEM of all trusted CAs, the signing one first."""
+        """The PEM bundle of all trusted CA certificates, starting with the signing CA."""
         others = (self.coming.certificate if self.coming else b"", self.previous)
         return b"".join(one.rstrip() + b"\n" for one in (self.signer.certificate, *others) if one)
 
 
 def next_ca(kind: str, found: CA, asked: str, lifetimes: Lifetimes, now: datetime.datetime) -> CA:
-    """Return the next state of a CA; the same if nothing has to be done (rules 2, 3 and 5).
+    """Return a CA's next rotation state, or ``found`` if no change is due (rules 2, 3 and 5).
 
     Args:
         kind: ``node`` or ``webhook``.
-        found: Its present state.
-        asked: The text of ``ANNOTATION_ROTATE``.
-        lifetimes: Lifetimes of CAs and certificates.
-        now: The current time, with a time zone.
+        found: The CA's current state.
+        asked: The value of the ``ANNOTATION_ROTATE`` annotation.
+        lifetimes: The CA and certificate lifetimes.
+        now: The current time, as a timezone-aware datetime.
     """
     end = x509.load_pem_x509_certificate(found.signer.certificate).not_valid_after_utc
     if now >= x509.load_pem_x509_certificate((found.coming or found.signer).certificate).not_valid_after_utc:
@@ -162,18 +166,18 @@ def plan_certificates(
     lifetimes: Lifetimes,
     now: datetime.datetime,
 ) -> tuple[list[Action], bytes]:
-    """Return the Secrets to write, and the PEM of the webhook's CAs.
+    """Return the actions that create or renew the TLS Secrets, along with the webhook's PEM-encoded CA bundle.
 
     Args:
-        found: Name of a Secret -> the Secret, or None if there is none.
-        names: ``node``, ``operator``, ``webhook`` -> DNS names and addresses.
-        namespace: The namespace of the Secrets.
-        prefix: The prefix of their names.
-        lifetimes: Lifetimes of CAs and certificates.
-        now: The current time, with a time zone.
+        found: The existing Secrets, keyed by name. The value is None for a missing Secret.
+        names: The DNS names and IP addresses for each certificate (``node``, ``operator`` and ``webhook``).
+        namespace: The namespace that contains the Secrets.
+        prefix: The prefix for the Secret names.
+        lifetimes: The CA and certificate lifetimes.
+        now: The current time, as a timezone-aware datetime.
 
     Raises:
-        ConfigError: A Secret holds an invalid certificate or key.
+        ConfigError: A Secret contains an invalid certificate or key.
     """
     actions: list[Action] = []
     cas: dict[str, CA] = {}
@@ -209,7 +213,7 @@ def plan_certificates(
 
 
 def plan_webhook(name: str, found: Json, ca: bytes) -> list[Action]:
-    """Return the patch that makes the API server trust the webhook; none if it does already."""
+    """Return the action that updates the webhook configuration's ``caBundle``, or no actions if it is up to date."""
     bundle = base64.b64encode(ca).decode()
     ours = [one for one in found.get("webhooks") or () if one["name"] in WEBHOOK_NAMES]
     if all((one.get("clientConfig") or {}).get("caBundle") == bundle for one in ours):
@@ -220,7 +224,7 @@ def plan_webhook(name: str, found: Json, ca: bytes) -> list[Action]:
 
 
 def new_ca(name: str, now: datetime.datetime, days: int) -> Pair:
-    """Make a CA that can sign certificates, but not other CAs."""
+    """Create a self-signed CA that can issue leaf certificates but not intermediate CAs."""
     key = ec.generate_private_key(ec.SECP256R1())
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
     public = key.public_key()
@@ -237,7 +241,7 @@ def new_ca(name: str, now: datetime.datetime, days: int) -> Pair:
 
 
 def new_certificate(ca: Pair, kind: str, names: tuple[str, ...], now: datetime.datetime, days: int) -> Pair:
-    """Issue the certificate of ``node``, ``operator`` or ``webhook``."""
+    """Issue a certificate signed by ``ca``. ``kind`` is ``node``, ``operator`` or ``webhook``."""
     issuer = x509.load_pem_x509_certificate(ca.certificate)
     signer = serialization.load_pem_private_key(ca.key, None)
     assert isinstance(signer, ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey)  # Helm's CAs have RSA keys
@@ -245,7 +249,8 @@ def new_certificate(ca: Pair, kind: str, names: tuple[str, ...], now: datetime.d
     public = key.public_key()
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, f"leaderlease-{kind}")])
     try:
-        # Copy it: programs derive it from the key in different ways, and OpenSSL finds no CA whose identifier differs.
+        # Copy the issuer's key identifier: tools derive it from the key in different ways, and OpenSSL cannot find the
+        # CA if the identifiers differ.
         identifier = issuer.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
     except x509.ExtensionNotFound:
         identifier = x509.SubjectKeyIdentifier.from_public_key(signer.public_key())
@@ -329,7 +334,7 @@ def _annotation(secret: Json | None, name: str) -> str:
 
 
 def _text(secret: Json | None, key: str) -> bytes:
-    """Return one entry of a Secret; empty where there is none."""
+    """Return the base64-decoded value of ``key`` in a Secret, or empty bytes if the key is missing."""
     return base64.b64decode(((secret or {}).get("data") or {}).get(key) or b"")
 
 

@@ -1,7 +1,9 @@
-"""The webhook's certificate: made by the chart or cert-manager, used here, and read again when its files change.
+"""Loads the webhook's certificate, issued by the chart or cert-manager, and reloads it when its files change.
 
-Rule 1: if files do not fit together, the old ones stay in use, and one log line says so for each state of the files.
-Rule 2: a certificate that has expired or soon will is reported: the API server would only say that the webhook failed.
+Rule 1: if the new certificate and key do not match, the previous pair stays in use. The error is logged once each time
+        the files change.
+Rule 2: an expired or expiring certificate is reported, because the API server would report only that the webhook
+        failed.
 """
 
 import logging
@@ -24,14 +26,14 @@ logger = logging.getLogger("leaderlease.operator.webhook")
 
 
 class Certificate:
-    """A certificate and its key, on disk and in use.
+    """The webhook's certificate and key, reloaded when their files change.
 
     Args:
-        cert: PEM file; the certificate, then its intermediates.
-        key: PEM file, without a password.
+        cert: A PEM file that contains the certificate, followed by any intermediate certificates.
+        key: A PEM file that contains the unencrypted private key.
 
     Raises:
-        ConfigError: The files cannot be used.
+        ConfigError: The files are unreadable or invalid.
     """
 
     def __init__(self, cert: Path, key: Path) -> None:
@@ -43,17 +45,17 @@ class Certificate:
             raise _with_webhook_flags(error) from error
         self.files = Reloader((cert, key, None), (self.context,), explain=_with_webhook_flags)
         self.ends_at_s = self.files.ends_s().get("leaf", 0.0)
-        """Wall clock at which the certificate in use expires."""
+        """The Unix time at which the certificate in use expires."""
         if not self.ends_at_s:
             raise ConfigError(f"{CERT_FLAG} {cert} contains a damaged certificate")
 
     async def run(self) -> None:
-        """Check the files regularly and at each SIGHUP, until cancelled."""
+        """Check the certificate files for changes periodically and on each SIGHUP, until cancelled."""
         await self.check_files()
         await hangup.repeat(self.check_files, PERIOD_S)
 
     async def check_files(self) -> bool:
-        """Check the files once, and return whether renewed ones were loaded (rule 1)."""
+        """Reload the certificate and key if their files have changed. Return whether they were reloaded (rule 1)."""
         if is_new := await self.files.check():
             self.ends_at_s = self.files.ends_s().get("leaf", self.ends_at_s)
             self._warned_at_s = 0.0
@@ -61,7 +63,7 @@ class Certificate:
         return is_new
 
     def check(self, now_s: float | None = None) -> str:
-        """Return ``ok``, or a sentence that says when the certificate expired (rule 2)."""
+        """Return ``ok``, or an error message with the expiry time if the certificate has expired (rule 2)."""
         left_s = self.ends_at_s - (time.time() if now_s is None else now_s)
         if left_s > 0:
             return "ok"

@@ -1,7 +1,7 @@
-"""Plans the writes to the two ConfigMaps that nodes read before they start. Pure.
+"""Plans the writes to the two ConfigMaps that nodes read at startup. Performs no I/O.
 
-Rule 1: the operator compares and writes only its own keys. Others may add keys, labels, annotations and owners.
-Rule 2: a ConfigMap that lacks its owner, for example after a restore from a backup, is adopted.
+Rule 1: the operator compares and writes only its own keys. Other writers may add keys, labels, annotations and owners.
+Rule 2: a ConfigMap that has lost its owner reference, for example in a restore from backup, is adopted.
 """
 
 from collections.abc import Mapping
@@ -17,14 +17,14 @@ OWN_KEYS: Final = (KEY_CLUSTERS, KEY_ERA, KEY_LOCKS_ENDED, KEY_LONGEST, KEY_REST
 
 
 def own_data(found: Json | None) -> dict[str, str]:
-    """Return the operator's keys of a ConfigMap; empty if it does not exist."""
+    """Return the ConfigMap entries that the operator manages, or an empty dict if the ConfigMap does not exist."""
     return {key: value for key, value in ((found or {}).get("data") or {}).items() if key in OWN_KEYS}
 
 
 def plan_config_map(
     found: Json | None, data: Mapping[str, str], *, name: str, namespace: str, owners: list[Json]
 ) -> list[Action]:
-    """Return the actions after which a ConfigMap has these owners, and exactly these of the operator's keys."""
+    """Return the actions that add ``owners`` to a ConfigMap and make its operator-managed entries equal ``data``."""
     present = own_data(found)
     actions: list[Action] = []
     if found is None or not data.items() <= present.items() or not all(is_owned(found, one["uid"]) for one in owners):

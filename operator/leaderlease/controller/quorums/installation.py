@@ -1,6 +1,9 @@
-"""Manages the nodes of the operator's own quorum: resizes, restarts and moves them. ``recoverer`` lets them start.
+"""Resizes the operator's own quorum, restarts its nodes, and moves them between hosts.
 
-Each step of a check fails alone, and no step depends on an Event. The next check tries again.
+The ``recoverer`` module decides when the nodes may bootstrap a cluster.
+
+The work runs as a periodic check with several steps. Steps fail independently, and no step depends on posting an Event.
+The next check retries any failed step.
 """
 
 import asyncio
@@ -52,27 +55,27 @@ logger = logging.getLogger("leaderlease.operator.nodes")
 
 
 class Installation:
-    """The StatefulSet of the operator's own quorum.
+    """Manages the StatefulSet that runs the operator's own quorum.
 
     Args:
-        api: The API server.
-        apply: Carries out actions.
-        leadership: Whether this replica writes.
-        link: Returns the connection to the quorum, or None if there is none.
+        api: The Kubernetes API client.
+        apply: Executes a sequence of actions.
+        leadership: Determines whether this operator replica may write.
+        link: Returns the connection to the quorum, or None if there is no connection.
         quorum: The quorum's name.
-        name: The name of the StatefulSet.
+        name: The StatefulSet's name.
         namespace: The operator's namespace.
-        own_quorum: The desired LeaderQuorum. Its owners also own the ConfigMaps.
-        cache: Has the LeaderQuorums.
-        on_change: Called when there is something new to report.
-        longest_ms: Returns the longest grant of the leases that are declared, or about to be.
-        compact_threshold: Vacant leases at which the quorum is compacted; 0 never compacts.
+        own_quorum: The desired LeaderQuorum. Its owner references are also set on the ConfigMaps.
+        cache: The object cache from which LeaderQuorums are read.
+        on_change: Called when the state reported in the LeaderQuorum's status changes.
+        longest_ms: Returns the longest grant duration among leases that are declared or about to be declared.
+        compact_threshold: The number of vacant leases that triggers compaction. 0 disables compaction.
 
     Attributes:
-        nodes: The pods as last seen; None if there is no StatefulSet, or if another replica watches it.
-        restart: The next step of an update.
-        progress: The current step of a resize; empty if there is none.
-        after_check: Called after each check, so that the failures of writes that it no longer wants are forgotten.
+        nodes: The last observed StatefulSet and pods. None if the StatefulSet is missing or another replica watches it.
+        restart: The next step of the rolling update.
+        progress: A description of the current resize step, or empty if no resize is in progress.
+        after_check: Called after each check to clear the recorded failures of writes that are no longer needed.
     """
 
     def __init__(
@@ -113,15 +116,18 @@ class Installation:
         self.after_check: Callable[[], Awaitable[None]] = lambda: asyncio.sleep(0)
 
     def nodes_of(self, quorum: str) -> tuple[NodeSet | None, Restart, str]:
-        """Return the known pods of a quorum; none if it is not our own."""
+        """Return a quorum's pods, next restart and resize progress, or empty values if it is not our own quorum."""
         return (self.nodes, self.restart, self.progress) if quorum == self._quorum else (None, Restart(), "")
 
     def recovery_of(self, quorum: str) -> Plan | None:
-        """Return the latest plan for the record of a quorum; None if there is none, or it is not our own."""
+        """Return the latest recovery plan for a quorum; None if there is none, or the quorum is not our own."""
         return self._recoverer.plan if quorum == self._quorum else None
 
     def gauges(self) -> dict[str, tuple[str, float]]:
-        """Return name -> (help, value); empty unless this replica is active and knows the pods."""
+        """Return the gauges as a mapping from metric name to (help text, value).
+
+        The result is empty unless this operator replica is the leader and has observed the node pods.
+        """
         link = self._link()
         if self.nodes is None or link is None or not self._leadership.is_held:
             return {}
@@ -129,11 +135,11 @@ class Installation:
         return {"leaderlease_host_failures_tolerated": (text, float(failures_tolerated(self.nodes, link.view)))}
 
     def wake(self) -> None:
-        """Trigger a check now: this replica has become the leader, or the LeaderQuorum has changed."""
+        """Trigger an immediate check. Called when this replica becomes the leader or the LeaderQuorum changes."""
         self._wake.set()
 
     async def run(self) -> None:
-        """Run checks until cancelled."""
+        """Check the quorum's StatefulSet and pods periodically until the task is cancelled."""
         while True:
             self._wake.clear()
             if self._name and self._leadership.can_write_status():
@@ -153,7 +159,11 @@ class Installation:
                     await self._wake.wait()
 
     async def check(self) -> None:
-        """Run one check: restart the next pod, record the cluster, resize, move a node, and compact."""
+        """Run one maintenance pass over the quorum.
+
+        As needed, this restarts the next outdated pod, updates the cluster record, resizes the quorum, compacts it, and
+        moves a node off a shared host.
+        """
         link = self._link()
         view = link.view if link is not None else QuorumView()
         body = self._cache.get(LEADER_QUORUM, "", self._quorum)
@@ -210,7 +220,7 @@ class Installation:
         return restart
 
     async def _restart(self, nodes: NodeSet, view: QuorumView) -> NodeSet:
-        """Evict the next pod of an update. Return the pods for the later steps, which must not count on that one."""
+        """Evict the next pod in a rolling update, and return ``nodes`` with that pod marked as terminating."""
         pod = self.restart.pod
         if pod is None:
             return nodes
@@ -259,7 +269,10 @@ class Installation:
             )
 
     async def _resize(self, link: QuorumLink, body: Json, nodes: NodeSet) -> None:
-        """Take one step towards ``spec.replicas``. The peers are written first: a new pod must be among them."""
+        """Resize the quorum by one step towards ``spec.replicas``.
+
+        The peer list is written before the StatefulSet is scaled, because each new pod must appear in that list.
+        """
         found = await self._objects.config_map(SUFFIX_PEERS)
         recorded = len(split_list(own_data(found).get(KEY_PEERS, "")))
         if self._leadership.is_held and link.view.is_available:
@@ -301,7 +314,10 @@ class Installation:
             self._on_change()
 
     async def _find(self) -> tuple[NodeSet | None, list[Json]]:
-        """Return the StatefulSet and the bodies of its pods, and release the ownership of its replicas."""
+        """Fetch the StatefulSet and its pods, and return the parsed ``NodeSet`` and the raw pod objects.
+
+        This also removes the scale subresource's field ownership of ``spec.replicas``.
+        """
         body = await self._api.get(STATEFUL_SET, self._namespace, self._name)
         if body is None:
             return None, []

@@ -1,4 +1,4 @@
-"""``status.members`` of a LeaderQuorum, and the Events about changes to it. Pure."""
+"""Pure functions that build a LeaderQuorum's ``status.members`` and the Events for membership changes."""
 
 from collections.abc import Iterator
 
@@ -10,7 +10,10 @@ from leaderlease.controller.quorums.resize import pods_needed
 
 
 def member_entries(view: QuorumView, wanted: int, nodes: NodeSet | None, old: Json, now: str) -> list[Json]:
-    """Return one entry for each name. A lost member keeps its uid and health until its learner has replaced it."""
+    """Build ``status.members``, with one entry per node name.
+
+    If a member has lost its disk, the entry shows the old member's UID and health until a learner has replaced it.
+    """
     entries: dict[str, Json] = {}
     for member in view.members:
         is_leaving = nodes is not None and nodes.is_resizable and pods_needed(nodes.name, [member.name]) > wanted
@@ -31,10 +34,10 @@ def member_entries(view: QuorumView, wanted: int, nodes: NodeSet | None, old: Js
 
 
 def member_events(body: Json, status: Json, now: str) -> Iterator[Json]:
-    """Yield an Event for each change of members between the status of a LeaderQuorum and its next one."""
+    """Yield an Event for each membership change between a LeaderQuorum's current and next status."""
     old = body.get("status") or {}
     if old.get("clusterUID") != status.get("clusterUID"):
-        return  # a new era has other members, and replaces none
+        return  # the members of a new era are not replacements
     known = {one["name"]: one for one in old.get("members") or ()}
     for member in status["members"]:
         name = member["name"]

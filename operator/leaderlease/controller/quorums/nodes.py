@@ -1,13 +1,14 @@
-"""The pods of the operator's own quorum: on which hosts they are, why one does not run, and which restarts next. Pure.
+"""Pure functions that analyze the quorum's pods: their placement, their failures and their restart order.
 
-Rule 1: a restart never costs the majority. The remaining members must form one, and the last restarted node must be
-        ready. Kubernetes itself would delete the highest outdated pod of a parallel StatefulSet regardless of the
-        others.
-Rule 2: pods that do not run or do not vote restart first. That costs nothing, and they may need the new version.
-Rule 3: the remaining members must reach each other. A restarted pod has a new address, and two of them can each find
-        the other's old one in a DNS cache, while the third still sees both as healthy.
-Rule 4: an update stops at the first pod that does not work with the new revision. Until one does, rule 2 does not apply
-        either: an outdated pod may recover, and its replacement may never start.
+Rule 1: a restart must not cause the quorum to lose its majority. The remaining members must form a majority, and the
+        previously restarted node must be ready. Kubernetes' own rolling update of a parallel StatefulSet would delete
+        the outdated pod with the highest ordinal regardless of the state of the other pods.
+Rule 2: pods that are not running or not voting are restarted first. Restarting them does not affect the majority, and
+        they may need the new version.
+Rule 3: the remaining members must be able to reach each other. A restarted pod has a new address, so two restarted pods
+        can each resolve the other to a stale, cached address while a third node sees both as healthy.
+Rule 4: an update stops at the first pod that fails with the new revision. Rule 2 is also suspended until an updated pod
+        works, because an outdated pod may recover while its replacement may never start.
 """
 
 import math
@@ -26,28 +27,28 @@ SUFFIX_CLUSTERS: Final = "-clusters"
 SUFFIX_PEERS: Final = "-peers"
 """The two ConfigMaps that the operator writes are named after the StatefulSet, with these suffixes."""
 ANNOTATION_UPDATE: Final = f"{GROUP}/update-from"
-"""On the StatefulSet: the operator restarts its pods for a new revision, from this ordinal on."""
+"""StatefulSet annotation: the lowest ordinal of the pods that the operator restarts for a new revision."""
 ANNOTATION_REBALANCE: Final = f"{GROUP}/rebalance"
-"""On the StatefulSet: ``true`` lets the operator move nodes away from a shared host."""
+"""StatefulSet annotation: ``true`` lets the operator move nodes away from a shared host."""
 LABEL_REVISION: Final = "controller-revision-hash"
 DNS_CACHE_MAX_S: Final = 60.0
-"""How long after a restart the operator waits for a member that does not answer at its name."""
+"""How long after a restart the operator waits for a member that is unreachable under its DNS name."""
 NOT_A_MEMBER: Final = 78
 """Exit code of a node whose disk does not belong to a member."""
 
 
 class NodePod(msgspec.Struct, frozen=True):
-    """A pod of the StatefulSet.
+    """The observed state of one pod in the quorum's StatefulSet.
 
     Attributes:
-        name: Name of the pod and of the member.
-        revision: Revision of its template.
-        is_running: Its container runs.
-        ready_s: When it became ready, in Unix seconds; 0 while it is not.
-        is_disk_lost: The node exited because its disk does not belong to a member.
-        started_s: When its container started, in Unix seconds; 0 while it does not run.
-        trouble: Why it fails, as words that follow its name; empty if it is ready, its disk is lost, or no cause is
-            known.
+        name: The pod name, which is also the member name.
+        revision: The StatefulSet revision from which the pod was created.
+        is_running: Whether all of the pod's containers are running.
+        ready_s: The Unix time at which the pod became ready, or 0 if it is not ready.
+        is_disk_lost: Whether the node exited because its disk does not belong to a member.
+        started_s: The Unix time at which the container started, or 0 if it is not running.
+        trouble: Why the pod is failing, as a phrase such as "cannot be scheduled". Empty if the pod is ready, its disk
+            is lost, or the cause is unknown.
     """
 
     name: str
@@ -64,26 +65,26 @@ class NodePod(msgspec.Struct, frozen=True):
 
     @property
     def ordinal(self) -> int:
-        """Its number in the StatefulSet."""
+        """The pod's ordinal in the StatefulSet."""
         last = self.name.rpartition("-")[2]
         return int(last) if last.isdigit() else 0
 
 
 class NodeSet(msgspec.Struct, frozen=True):
-    """The StatefulSet with its pods.
+    """The observed state of the quorum's StatefulSet and its pods.
 
     Attributes:
         revision: The revision that all pods should have.
-        update_from: The first ordinal that this operator restarts; None if it does not manage restarts.
-        steady_s: How long a pod must be ready before the next one restarts.
-        domain: What follows the name of a pod in its DNS name.
-        is_resizable: Its pods read their peers from the ConfigMap that the operator writes.
-        namespace: Its namespace.
-        release: The Helm release that installed it; empty if Helm did not.
-        is_rebalanced: The operator may move its pods away from a shared host.
-        rebalance_note: What the operator does about a shared host, or why it does nothing; empty if not known.
-        uid: It differs between two installations.
-        may_found: Its nodes are not forbidden to start a cluster.
+        update_from: The lowest pod ordinal that the operator restarts, or None if it does not manage restarts.
+        steady_s: How long a pod must be ready before the next pod is restarted.
+        domain: The DNS suffix that follows the pod name.
+        is_resizable: Whether the pods read their peer list from the operator-managed ConfigMap.
+        namespace: The StatefulSet's namespace.
+        release: The Helm release name, or empty if the StatefulSet was not installed by Helm.
+        is_rebalanced: Whether the operator may move pods off a shared host.
+        rebalance_note: A message that describes the rebalancing progress or why no pod is moved. Empty if unknown.
+        uid: The StatefulSet's UID, which changes on reinstallation.
+        may_found: Whether the nodes are allowed to bootstrap a new cluster.
     """
 
     name: str
@@ -109,13 +110,13 @@ class NodeSet(msgspec.Struct, frozen=True):
 
 
 class Restart(msgspec.Struct, frozen=True):
-    """The next step of an update.
+    """The next step of a rolling update.
 
     Attributes:
-        pod: The pod to restart now; None if no pod may restart.
-        is_free: The pod does not vote, so its restart costs nothing (rule 2).
-        why: What the update is waiting for, in one sentence; empty if it is not waiting.
-        is_stuck: The update may need manual intervention.
+        pod: The pod to restart now, or None if no pod may be restarted.
+        is_free: Whether the pod is not voting, in which case its restart cannot affect the majority (rule 2).
+        why: A sentence that describes what the update is waiting for, or empty if it is not waiting.
+        is_stuck: Whether the update may need manual intervention.
     """
 
     pod: NodePod | None = None
@@ -125,7 +126,10 @@ class Restart(msgspec.Struct, frozen=True):
 
 
 def node_set_of(body: Mapping[str, Any], pods: Iterable[Mapping[str, Any]], now_s: float = math.inf) -> NodeSet:
-    """Read a StatefulSet and its pods. With ``now_s``, in Unix seconds, a pod that is still starting has no trouble."""
+    """Build a ``NodeSet`` from a StatefulSet and its pods.
+
+    If the current Unix time is passed as ``now_s``, pods that are still starting are not reported as failing.
+    """
     metadata = body["metadata"]
     spec = body["spec"]
     status = body.get("status") or {}
@@ -185,12 +189,12 @@ def _pod(body: Mapping[str, Any], now_s: float) -> NodePod:
 
 
 def next_restart(nodes: NodeSet, view: QuorumView, now_s: float) -> Restart:
-    """Return which pod restarts next for a new revision.
+    """Choose the next pod to restart in a rolling update, or return the reason for waiting.
 
     Args:
-        nodes: All pods.
-        view: The state of the quorum.
-        now_s: Unix seconds.
+        nodes: The StatefulSet and its pods.
+        view: The observed quorum state.
+        now_s: The current Unix time.
     """
     if not nodes.old:
         return Restart()
@@ -202,7 +206,7 @@ def next_restart(nodes: NodeSet, view: QuorumView, now_s: float) -> Restart:
     updated = [pod for pod in nodes.pods if pod.revision == nodes.revision]
     is_proven = any(_is_revision_working(pod, view, now_s) for pod in updated)
     if updated and not is_proven:
-        # A pod that has restarted out of turn did not vote before, so the update is not the cause of its lost disk.
+        # A pod that was restarted out of order was already not voting, so the update did not cause its lost disk.
         suspects = [pod for pod in updated if not pod.is_disk_lost or pod.ordinal > nodes.old[-1].ordinal]
         if suspects:
             return Restart(why=why_not_ready(suspects[-1]))
@@ -221,12 +225,16 @@ def next_restart(nodes: NodeSet, view: QuorumView, now_s: float) -> Restart:
 
 
 def _is_revision_working(pod: NodePod, view: QuorumView, now_s: float) -> bool:
-    """Return whether a pod shows that its revision works. Without a majority, no pod can be ready."""
+    """Return whether an updated pod runs successfully with its revision.
+
+    Normally the pod must be ready. No pod can be ready while the quorum has no majority, so in that case it is enough
+    that the pod has been running for ``STARTED_S``.
+    """
     return bool(pod.ready_s) or (not view.is_available and pod.is_running and now_s >= pod.started_s + STARTED_S)
 
 
 def why_not_ready(pod: NodePod) -> str:
-    """Name a pod that is not ready, with the cause if it is known."""
+    """Return a message that a pod is not ready, with the cause if it is known."""
     if pod.is_disk_lost:
         return f"{pod.name} exits with code {NOT_A_MEMBER}, because it cannot use its disk"
     return f"{pod.name} {pod.trouble or 'is not ready'}"
@@ -235,7 +243,7 @@ def why_not_ready(pod: NodePod) -> str:
 def confirm_restart(
     pod: NodePod, nodes: NodeSet, view: QuorumView, statuses: Iterable[NodeStatus], now_s: float
 ) -> Restart:
-    """Return the restart of a voting pod if the others keep a majority without it, by their own reports (rule 3)."""
+    """Allow a voting pod to restart only if the other nodes report that they keep a majority without it (rule 3)."""
     reports = {status.name: status for status in statuses}
     healthy = {member.name for member in view.members if member.health == "Healthy"}
     for other in (one for one in nodes.pods if one.name in healthy - {pod.name}):
@@ -264,16 +272,16 @@ def failures_tolerated(nodes: NodeSet, view: QuorumView) -> int:
 
 
 def crowded(nodes: NodeSet) -> tuple[str, tuple[str, ...]]:
-    """Return the host with the most nodes, and these nodes; empty if each node has its own host."""
+    """Return the host that runs the most nodes and those nodes' names, or empty values if no host is shared."""
     hosts = Counter(pod.host for pod in nodes.pods if pod.host)
     [(host, members)] = hosts.most_common(1) or [("", 0)]
     return (host, tuple(pod.name for pod in nodes.pods if pod.host == host)) if members > 1 else ("", ())
 
 
 def without_scale_owners(body: Json) -> Json | None:
-    """Return a patch after which no scaler owns a StatefulSet's replicas; None if none does.
+    """Return a patch that removes the scale subresource's field managers from a StatefulSet; None if it has none.
 
-    A server-side apply with another number, such as a rollback by Helm 4, would fail with a conflict.
+    Otherwise a server-side apply with a different replica count, such as a Helm 4 rollback, fails with a conflict.
     """
     metadata = body["metadata"]
     entries = metadata.get("managedFields") or []

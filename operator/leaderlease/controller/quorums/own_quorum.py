@@ -1,15 +1,15 @@
-"""The LeaderQuorum of this installation.
+"""Creates and updates the LeaderQuorum that describes the operator's own quorum.
 
-The operator applies it, because a manifest that installs a CRD cannot also contain an object of that kind.
+The operator applies this object because a manifest that installs a CRD cannot also contain an object of that kind.
 
-Rule 1: the operator applies it only if it is missing or differs.
-Rule 2: it is owned by the operator's ClusterRole, so that it is deleted with the installation.
-Rule 3: a LeaderQuorum that is labelled with another operator's namespace is that operator's, and so are its leases:
-        two installations leave each other alone.
-Rule 4: ``spec.replicas`` is applied only when the installation changes it, so that ``kubectl scale`` is not undone.
-Rule 5: one that lacks its owner, for example after a restore from a backup, is adopted.
-Rule 6: without a majority, a missing one is created, so that its status can say why the nodes do not start. It gets its
-        ``clusterUID``, which can never be changed, only when they work.
+Rule 1: the LeaderQuorum is applied only if it is missing or differs from the desired state.
+Rule 2: the LeaderQuorum is owned by the operator's ClusterRole, so that it is deleted on uninstall.
+Rule 3: a LeaderQuorum labelled with another operator's namespace is ignored, along with its leases, so that two
+        installations do not interfere with each other.
+Rule 4: ``spec.replicas`` is applied only when the configured value changes, so that ``kubectl scale`` is not undone.
+Rule 5: a LeaderQuorum that lacks its owner reference, for example after a restore from backup, is adopted.
+Rule 6: a missing LeaderQuorum is created even without a majority, so that its status can report why the nodes do not
+        start. The immutable ``clusterUID`` field is set only once the quorum is available.
 """
 
 import logging
@@ -27,17 +27,17 @@ CLUSTER_ROLE: Final = Kind(
     name="ClusterRole", group="rbac.authorization.k8s.io", version="v1", plural="clusterroles", is_namespaced=False
 )
 LABEL_OPERATOR: Final = "leaderlease.dev/operator"
-"""On a LeaderQuorum: the namespace of the operator that is responsible."""
+"""LeaderQuorum label: the namespace of the operator that manages it."""
 ANNOTATION_REPLICAS: Final = "leaderlease.dev/installed-replicas"
-"""On a LeaderQuorum: the replicas that the installation asked for last."""
+"""LeaderQuorum annotation: the replica count that the installation last requested."""
 BYTES_MAX: Final = 64 << 10
-"""Maximum size of the file."""
+"""Maximum size of the ``--own-quorum`` file."""
 
 logger = logging.getLogger("leaderlease.operator.nodes")
 
 
 def read_own_quorum(path: Path) -> Json:
-    """Read the file with a LeaderQuorum.
+    """Read and validate the LeaderQuorum manifest given by ``--own-quorum``.
 
     Raises:
         ConfigError: The file cannot be read, or does not contain a LeaderQuorum.
@@ -57,24 +57,24 @@ def read_own_quorum(path: Path) -> Json:
 
 
 def is_of_another(quorum: Json | None, namespace: str) -> bool:
-    """Return whether the operator of another namespace is responsible (rule 3)."""
+    """Return whether an operator in another namespace manages this LeaderQuorum (rule 3)."""
     labels = (quorum or {}).get("metadata", {}).get("labels") or {}
     return bool(labels.get(LABEL_OPERATOR, namespace) != namespace)
 
 
 def plan_own_quorum(wanted: Json, found: Json | None, owner_uid: str) -> list[Action]:
-    """Return the actions that bring the LeaderQuorum to the desired state (rule 1). Pure.
+    """Return the actions that bring the LeaderQuorum to the desired state (rule 1).
 
     Args:
-        wanted: From :func:`read_own_quorum`.
-        found: The present object.
-        owner_uid: The uid for its only owner reference; empty if it has none, or if the uid is not known.
+        wanted: The desired LeaderQuorum, as returned by :func:`read_own_quorum`.
+        found: The existing LeaderQuorum, or None if it is missing.
+        owner_uid: The UID for the single owner reference. Empty if there is no owner or its UID is unknown.
     """
     labels = wanted["metadata"].get("labels") or {}
     annotations = wanted["metadata"].get("annotations") or {}
     applied = (found or {}).get("metadata", {}).get("annotations") or {}
     if found is not None and annotations.get(ANNOTATION_REPLICAS, "") == applied.get(ANNOTATION_REPLICAS):
-        # With the version, the write fails if somebody scales at the same time.
+        # Include the resourceVersion, so that the write fails if the quorum is scaled concurrently.
         metadata = {**wanted["metadata"], "resourceVersion": found["metadata"]["resourceVersion"]}
         wanted = {**wanted, "metadata": metadata, "spec": {**wanted["spec"], "replicas": found["spec"]["replicas"]}}
     if (
@@ -97,7 +97,9 @@ def plan_own_quorum(wanted: Json, found: Json | None, owner_uid: str) -> list[Ac
 
 
 async def own_quorum_actions(api: Api, wanted: Json, found: Json | None, *, is_leading: bool) -> list[Action]:
-    """Look up the owner, and plan. Unless this replica leads, only a missing LeaderQuorum is created (rule 6).
+    """Look up the owning ClusterRole, and return the actions that create or update the LeaderQuorum.
+
+    A standby replica creates a missing LeaderQuorum, but never updates an existing one (rule 6).
 
     Raises:
         LeaderLeaseError: The LeaderQuorum is missing, and its owner cannot be found.
@@ -110,12 +112,12 @@ async def own_quorum_actions(api: Api, wanted: Json, found: Json | None, *, is_l
 
 
 def is_owned(found: Json, owner_uid: str) -> bool:
-    """Return whether an object has this owner, among any others (rule 5). True if the uid is empty."""
+    """Return True if ``owner_uid`` is empty or appears in the object's owner references (rule 5)."""
     return not owner_uid or any(owner["uid"] == owner_uid for owner in found["metadata"].get("ownerReferences") or ())
 
 
 def owners_for(wanted: Json, found: Json | None, owner_uid: str) -> list[Json]:
-    """Return the owner references to apply. Without a uid, the present object keeps the one that it has."""
+    """Return the owner references to apply. If the uid is unknown, keep the object's existing reference."""
     named = wanted.get("metadata", {}).get("ownerReferences") or ()
     if owner_uid:
         return [{**owner, "uid": owner_uid} for owner in named]
@@ -125,15 +127,16 @@ def owners_for(wanted: Json, found: Json | None, owner_uid: str) -> list[Json]:
 
 
 async def find_owner_uid(api: Api, wanted: Json, *, is_required: bool) -> str:
-    """Return the uid of the ClusterRole that owns the installation's objects; empty where none is named.
+    """Return the UID of the ClusterRole that owns the installation's objects, or "" if no owner is configured.
 
     Args:
-        api: The API server.
-        wanted: From :func:`read_own_quorum`.
-        is_required: Raise if the uid cannot be read. A new object without an owner would outlive an uninstall.
+        api: The Kubernetes API client.
+        wanted: The desired LeaderQuorum, as returned by :func:`read_own_quorum`.
+        is_required: If true, raise an error when the UID cannot be read. Set this when creating an object, because an
+            object without an owner would be left behind on uninstall.
 
     Raises:
-        LeaderLeaseError: The uid is required, and the API server refused or has no such ClusterRole.
+        LeaderLeaseError: The UID is required, and the request failed or the ClusterRole does not exist.
     """
     owners = wanted.get("metadata", {}).get("ownerReferences") or ()
     if not owners:

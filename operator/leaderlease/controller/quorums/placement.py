@@ -1,6 +1,6 @@
-"""The hosts on which a pod and its volumes may run, as far as labels and taints decide that. Pure.
+"""Pure functions that use labels and taints to find the hosts on which a pod can run with its volumes.
 
-The scheduler also checks resources and other pods, so it may still refuse one of these hosts.
+The scheduler also considers resources and other pods, so it may still reject such a host.
 """
 
 from collections.abc import Iterable, Sequence
@@ -15,7 +15,7 @@ def claims_of(pod_spec: Json) -> list[str]:
 
 
 def hosts_for(pod_spec: Json, volumes: Sequence[Json], hosts: Iterable[Json]) -> frozenset[str]:
-    """Return the names of the Kubernetes nodes that accept this pod now, and that reach these PersistentVolumes."""
+    """Return the names of the Kubernetes nodes that can currently run the pod and access its PersistentVolumes."""
     affinity = (pod_spec.get("affinity") or {}).get("nodeAffinity") or {}
     selectors = [affinity.get("requiredDuringSchedulingIgnoredDuringExecution")]
     selectors += [(volume["spec"].get("nodeAffinity") or {}).get("required") for volume in volumes]

@@ -1,7 +1,7 @@
-"""Why the pod of a node does not run, from its status. Pure.
+"""Pure functions that determine from a pod's status why a quorum node is not running.
 
 Rule 1: the text stays the same while the kubelet retries, so that it causes no further status writes.
-Rule 2: what also happens at a normal start is not trouble.
+Rule 2: states that also occur during a normal start are not reported.
 """
 
 import datetime
@@ -9,23 +9,23 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 STARTED_S: Final = 10.0
-"""A container that has run for this long has started."""
+"""How long a container must run to count as started."""
 SCHEDULED_S: Final = 15.0
-"""How long a pod may wait for a host. At a normal start, it waits for its volume."""
+"""How long a pod may be unschedulable before this is reported. Healthy pods also wait for their volumes at startup."""
 DETAIL_CHARS_MAX: Final = 300
 NOT_WRITABLE: Final = "cannot be used: Permission denied"
-"""What a node prints if its user may not write to the data directory."""
+"""Part of the error message that a node prints when it lacks write permission on its data directory."""
 _PULL_ERRORS: Final = ("ErrImagePull", "ImagePullBackOff")
 _TRANSIENT: Final = ("", "ContainerCreating", "PodInitializing", "CrashLoopBackOff")
 
 
 def seconds(text: str | None) -> float:
-    """Return a timestamp of Kubernetes in Unix seconds; 0 if there is none."""
+    """Convert a Kubernetes timestamp to Unix seconds; 0 if there is none."""
     return datetime.datetime.fromisoformat(text).timestamp() if text else 0.0
 
 
 def trouble_of(status: Mapping[str, Any], now_s: float) -> str:
-    """Return why a pod that is not ready fails, as words that follow its name; empty if no cause is known."""
+    """Return why an unready pod is failing, as a phrase to follow the pod's name; empty if the cause is unknown."""
     for condition in status.get("conditions") or ():
         if condition.get("reason") == "Unschedulable":
             is_late = now_s >= seconds(condition.get("lastTransitionTime")) + SCHEDULED_S
@@ -52,6 +52,6 @@ def _container_trouble(container: Mapping[str, Any], now_s: float) -> str:
 
 
 def _detail(state: Mapping[str, Any]) -> str:
-    """Return the last line of a message, where a log has the error."""
+    """Return the last line of a status message. If the message is a log excerpt, that line contains the error."""
     lines = (state.get("message") or state.get("reason") or "").strip().splitlines()
     return lines[-1][:DETAIL_CHARS_MAX].rstrip(".") if lines else "no message"

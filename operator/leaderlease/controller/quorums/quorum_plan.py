@@ -1,7 +1,7 @@
-"""Plans the actions for one LeaderQuorum: its status, and the Events about it. Pure.
+"""Pure functions that plan the status update and Events for a LeaderQuorum.
 
-Rule 1: the state of the nodes' pods is written only while a majority answers, so that the loss of the majority is one
-        write. The exception is the cause of a failing pod, which may be the reason for that loss.
+Rule 1: pod-related status is updated only while a majority responds, so that losing the majority causes a single write.
+        Pod failures are always reported, because they may explain why the majority was lost.
 """
 
 import zlib
@@ -32,13 +32,13 @@ AVAILABLE = "Available"
 MEMBERSHIP_SETTLED = "MembershipSettled"
 UNKNOWN_MEMBER = "UnknownMember"
 ACCEPTOR_AMNESIA = "AcceptorAmnesia"
-"""Earlier name of ``UNKNOWN_MEMBER``, which is kept for programs that read it."""
+"""The former name of the ``UNKNOWN_MEMBER`` condition, still published for backward compatibility."""
 SPREAD = "Spread"
 NODES_UPDATED = "NodesUpdated"
 NODE_FAILING = "NodeFailing"
 DISK_LOST = "DiskLost"
 STARTING = "Starting"
-"""The reason for a quorum that has never been available. It causes no QuorumLost or QuorumRestored Event."""
+"""Condition reason for a quorum that has never been available. No QuorumLost or QuorumRestored Event is posted."""
 SILENT = "no node answers"
 GIVE_UP_REFUSED = "GiveUpRefused"
 LOCKS_WAITING = "LocksWaiting"
@@ -56,18 +56,18 @@ def plan_quorum(
     problems: Sequence[Condition] = (),
     recovery: Plan | None = None,
 ) -> list[Action]:
-    """Return the actions for a LeaderQuorum; none if its status is up to date.
+    """Return the status patch and Events for a LeaderQuorum, or an empty list if its status is up to date.
 
     Args:
         body: The LeaderQuorum.
-        spec: Its spec.
-        view: The state of the quorum.
-        now: A timestamp with milliseconds.
-        nodes: Its pods, where they are known.
-        restart: The next step of their update.
-        progress: The current step of a resize.
-        problems: Conditions that are present only while they are true. Each gets a warning Event when it appears.
-        recovery: What the record of the cluster says, where it is known.
+        spec: The LeaderQuorum's parsed spec.
+        view: The observed quorum state.
+        now: The current timestamp, with millisecond precision.
+        nodes: The quorum's StatefulSet and pods, if known.
+        restart: The next step of the rolling update.
+        progress: A description of the current resize step.
+        problems: Conditions that are listed only while they are true. A warning Event is posted when one first appears.
+        recovery: The latest recovery plan, if known.
     """
     old = body.get("status") or {}
     name = body["metadata"]["name"]
@@ -154,7 +154,7 @@ def _problem_events(body: Json, problems: Sequence[Condition], now: str) -> Iter
 
 
 def _failing(nodes: NodeSet | None, old: Json) -> list[Condition]:
-    """Return the condition for pods that cannot run, if there are any. A lost disk has its own condition."""
+    """Return the NodeFailing condition if any pod cannot run. Lost disks are reported by a separate condition."""
     if nodes is None:
         return [_copy_condition(before)] if (before := find(old, NODE_FAILING)) else []
     pods = [pod for pod in nodes.pods if pod.trouble and not pod.is_terminating]
@@ -171,14 +171,17 @@ def _failing(nodes: NodeSet | None, old: Json) -> list[Condition]:
 
 
 def _refused(old: Json, recovery: Plan | None) -> list[Condition]:
-    """Return the condition for a refused ``give-up``. Its Event is posted with the verdict."""
+    """Return the GiveUpRefused condition if the ``give-up`` annotation was rejected.
+
+    The corresponding Event is posted separately, when the annotation is evaluated.
+    """
     if recovery is None:
         return [_copy_condition(before)] if (before := find(old, GIVE_UP_REFUSED)) else []
     return [Condition(GIVE_UP_REFUSED, TRUE, "Refused", recovery.refusal)] if recovery.refusal else []
 
 
 def _locks_waiting(view: QuorumView, old: Json, name: str, recovery: Plan | None) -> list[Condition]:
-    """Return the condition for an era that grants no permanent lock yet (F8)."""
+    """Return the LocksWaiting condition if the quorum cannot yet grant permanent locks after a recovery (F8)."""
     if not view.is_available:
         return [_copy_condition(before)] if (before := find(old, LOCKS_WAITING)) else []
     if not view.locks_wait or (recovery is not None and recovery.confirms == view.era):
@@ -191,7 +194,10 @@ def _locks_waiting(view: QuorumView, old: Json, name: str, recovery: Plan | None
 
 
 def _pods(nodes: NodeSet | None, restart: Restart, view: QuorumView, old: Json) -> tuple[Json, list[Condition]]:
-    """Return the fields and conditions that the pods add to a status; unchanged while there is no majority (rule 1)."""
+    """Return the status fields and conditions that are derived from the quorum's pods.
+
+    Without a majority, the Spread and NodesUpdated conditions keep their previous values (rule 1).
+    """
     before = {kind: find(old, kind) for kind in (ACCEPTOR_AMNESIA, SPREAD, NODES_UPDATED)}
     unknown = _unknown_member(view, nodes)
     if nodes is None and before[ACCEPTOR_AMNESIA].get("reason") == DISK_LOST:
@@ -223,7 +229,7 @@ def _spread(nodes: NodeSet) -> Condition:
 
 
 def _updated(nodes: NodeSet, restart: Restart, *, was_updating: bool = False) -> Condition:
-    """Return the state of the update. It is complete when the last pod is ready, not when that pod is created."""
+    """Return the NodesUpdated condition. A rolling update is complete only once the last replaced pod is ready."""
     if nodes.old:
         names = ", ".join(pod.name for pod in nodes.old)
         message = f"{names} must restart, but {restart.why}" if restart.why else f"{names} must restart, one at a time"
@@ -236,7 +242,7 @@ def _updated(nodes: NodeSet, restart: Restart, *, was_updating: bool = False) ->
 
 
 def _member_fields(spec: QuorumSpec, view: QuorumView, nodes: NodeSet | None, old: Json, now: str) -> Json:
-    """Return the members and their counts. If no node answers, keep the old members with unknown health."""
+    """Return the membership status fields. If no node responds, list the previous members with unknown health."""
     if view.is_known:
         return {
             "clusterUID": view.cluster,
@@ -273,13 +279,13 @@ def _available(view: QuorumView, old: Json, name: str, recovery: Plan | None) ->
 
 
 def _replaced(view: QuorumView) -> list[str]:
-    """Return the lost members for which a learner waits."""
+    """Return the lost members that have a learner waiting to replace them."""
     learners = {one.name for one in view.learners if view.is_known}
     return [one.name for one in view.members if one.name in learners and one.health != "Healthy"]
 
 
 def _describe_replacements(view: QuorumView) -> str:
-    """Name the members that are being replaced, which takes a majority; empty if there are none."""
+    """Return a progress message naming the members being replaced; empty if there are none, or no majority."""
     lost = _replaced(view)
     return f"replacing {', '.join(lost)}" if lost and view.is_available else ""
 

@@ -1,9 +1,11 @@
-"""Decides which node leaves a shared host. The operator evicts its pod, and the scheduler chooses the new host. Pure.
+"""Pure functions that choose which node to move off a shared host.
 
-Rule 1: a node moves only while all members are healthy and steady, and nothing else is in progress.
-Rule 2: a node moves only if it can reach a host that has at least two nodes fewer than its own.
-Rule 3: the scheduler may choose a shared host again. So attempts pause, and end, until one has helped or another host
-        has become free.
+The operator evicts the node's pod, and the scheduler chooses the new host.
+
+Rule 1: a node is moved only while all members are healthy and stable, and no other operation is in progress.
+Rule 2: a node is moved only if it can run on a host that has at least two fewer nodes than its current host.
+Rule 3: the scheduler may choose a shared host again, so the operator backs off between attempts and eventually stops.
+        The attempt count is reset when a move improves the spread or another host becomes free.
 """
 
 import math
@@ -17,16 +19,16 @@ from leaderlease.controller.link.quorum_view import QuorumView
 from leaderlease.controller.quorums.nodes import NodePod, NodeSet
 
 PAUSES_S: Final = (30.0, 120.0, 480.0)
-"""The pause after each attempt. After the last one, the operator stops."""
+"""The delay after each attempt to move a node. The operator gives up after one attempt per entry."""
 
 
 class Attempts(msgspec.Struct, frozen=True):
-    """The moves that have not helped so far.
+    """The moves so far that have not improved the spread of nodes across hosts.
 
     Attributes:
-        at_s: When the last one began, in Unix seconds.
-        pairs: Pairs of nodes that shared a host before it.
-        hosts: The free hosts at which they aimed.
+        at_s: When the last move began, in Unix seconds.
+        pairs: The number of node pairs that shared a host before the last move.
+        hosts: The free hosts that the moves targeted.
     """
 
     count: int = 0
@@ -36,12 +38,12 @@ class Attempts(msgspec.Struct, frozen=True):
 
 
 class Move(msgspec.Struct, frozen=True):
-    """The next step of a rebalance.
+    """The next step in spreading the nodes across hosts.
 
     Attributes:
-        note: What the operator does, or what an administrator can do.
-        pod: The pod to evict now; None if no pod may move.
-        attempts: The attempts including this one, if there is a pod.
+        note: A status message that describes what the operator is doing or what an administrator can do.
+        pod: The pod to evict now, or None if no pod may be moved.
+        attempts: The attempt history including this move. Only meaningful if ``pod`` is set.
     """
 
     note: str
@@ -50,12 +52,15 @@ class Move(msgspec.Struct, frozen=True):
 
 
 def shared_pairs(nodes: NodeSet) -> int:
-    """Count the pairs of nodes that share a host. Every useful move lowers this number."""
+    """Count the pairs of nodes that share a host. A move counts as an improvement if it reduces this count."""
     return sum(math.comb(count, 2) for count in Counter(pod.host for pod in nodes.pods if pod.host).values())
 
 
 def is_calm(nodes: NodeSet, view: QuorumView, now_s: float) -> bool:
-    """Return whether a node may move (rule 1). An outdated pod would return with the new template, even in a canary."""
+    """Return whether the quorum is stable enough to move a node (rule 1).
+
+    All pods must be up to date: an outdated pod would be recreated from the new template, even during a canary rollout.
+    """
     return (
         view.is_available
         and not view.learners
@@ -66,18 +71,18 @@ def is_calm(nodes: NodeSet, view: QuorumView, now_s: float) -> bool:
 
 
 def still_failed(attempts: Attempts, nodes: NodeSet) -> Attempts:
-    """Forget the attempts if the nodes of a calm quorum are spread better than before the last one (rule 3)."""
+    """Return ``attempts``, with the count reset if the last move improved the spread across hosts (rule 3)."""
     return Attempts(at_s=attempts.at_s) if shared_pairs(nodes) < attempts.pairs else attempts
 
 
 def plan_move(nodes: NodeSet, reach: Mapping[str, frozenset[str]], attempts: Attempts, now_s: float) -> Move:
-    """Return the next step for a calm quorum whose nodes share a host.
+    """Return the next rebalancing step for a stable quorum whose nodes share a host.
 
     Args:
-        nodes: All pods.
-        reach: Pod name -> the hosts on which it can run with its volume.
-        attempts: The earlier moves.
-        now_s: Unix seconds.
+        nodes: The StatefulSet and its pods.
+        reach: Maps each pod name to the hosts on which the pod can run with its volume.
+        attempts: The previous unsuccessful moves.
+        now_s: The current Unix time.
     """
     counts = Counter(pod.host for pod in nodes.pods)
     free = {

@@ -1,4 +1,4 @@
-"""Reads hosts and volumes for ``rebalance``, and remembers its attempts."""
+"""Fetches the hosts and volumes that the ``rebalance`` planner needs, and tracks previous attempts to move a node."""
 
 import math
 from collections.abc import Sequence
@@ -14,15 +14,15 @@ HOST: Final = Kind(name="Node", group="", version="v1", plural="nodes", is_names
 CLAIM: Final = Kind(name="PersistentVolumeClaim", group="", version="v1", plural="persistentvolumeclaims")
 VOLUME: Final = Kind(name="PersistentVolume", group="", version="v1", plural="persistentvolumes", is_namespaced=False)
 PAUSE_PER_HOST_S: Final = 0.5
-"""Pause between two lists of the hosts, for each host: the list of a large cluster is expensive."""
+"""Seconds to wait per host before listing the hosts again, because listing a large cluster is expensive."""
 
 
 class Rebalancer:
-    """Finds the next move of a calm quorum.
+    """Chooses the next node to move off a shared host in a stable quorum.
 
     Attributes:
-        attempts: The moves that have not helped. The caller stores those of a move that it has begun.
-        note: The note of the last plan; empty while no nodes share a host.
+        attempts: The moves that have not improved the spread. The caller updates this after evicting a pod.
+        note: The status message from the latest plan, or empty if no nodes share a host.
     """
 
     def __init__(self, api: Api) -> None:
@@ -32,12 +32,12 @@ class Rebalancer:
         self.note = ""
 
     async def next_move(self, nodes: NodeSet, pods: Sequence[Json], now_s: float) -> Move:
-        """Return the next step. Hosts and volumes are read only while nodes share a host.
+        """Return the next rebalancing step. Hosts and volumes are fetched only if some nodes share a host.
 
         Args:
-            nodes: The StatefulSet.
-            pods: Its pods, as the API server has them.
-            now_s: Unix seconds.
+            nodes: The parsed StatefulSet.
+            pods: The StatefulSet's pods, as returned by the API server.
+            now_s: The current Unix time.
         """
         self.attempts = still_failed(self.attempts, nodes)
         if not shared_pairs(nodes):
@@ -56,7 +56,10 @@ class Rebalancer:
         return move
 
     async def _reach(self, pod: Json, hosts: Sequence[Json]) -> frozenset[str]:
-        """Return the hosts to which a pod can move. Without a persistent volume, it would lose its data."""
+        """Return the hosts to which a pod can be moved.
+
+        The result is empty for a pod without a persistent volume, because moving that pod would destroy its data.
+        """
         volumes = []
         for name in claims_of(pod["spec"]):
             claim = await self._api.get(CLAIM, pod["metadata"]["namespace"], name)

@@ -1,10 +1,13 @@
-"""What the operator remembers about its own cluster, also after an uninstall, and how it learns it (F7). Pure.
+"""The cluster record, in which the operator stores its quorum's history, and pure functions that update it (F7).
 
-Rule 1: an era counts as founded as soon as any mark, or any list of the installation, shows it.
-Rule 2: the longest grant is never reduced. A holder may keep working for the duration that it was granted, whatever
-        its LeaderLease says now.
-Rule 3: the nodes read a part of the record from a ConfigMap. Operators of earlier releases keep only that ConfigMap, so
-        the record takes over what it shows.
+The record survives an uninstall. An era is one generation of the cluster, and each recovery starts a new era.
+
+Rule 1: an era counts as founded as soon as any node reports it as founded, or any of the installation's known-cluster
+        lists contains it.
+Rule 2: the recorded longest grant duration never decreases. A holder may keep working for the duration that it was
+        granted, even if its LeaderLease has since changed.
+Rule 3: the nodes read part of the record from a ConfigMap. Older operator releases maintain only that ConfigMap, so its
+        values are merged into the record.
 """
 
 from collections import Counter
@@ -22,13 +25,13 @@ KEY_ERA: Final = "era"
 KEY_LONGEST: Final = "longest-grant"
 KEY_LOCKS_ENDED: Final = "locks-ended"
 KEY_RESTART: Final = "restart"
-"""Earlier releases list the pods that must restart under this key."""
+"""The ConfigMap key under which older releases list the pods that must restart."""
 ERAS_SEARCHED_MAX: Final = 1_000
-"""The UUID of an era is a hash, so its number is found by trying."""
+"""Maximum number of eras searched for a UUID. An era's UUID is a hash, so its number is found by brute force."""
 
 
 class Member(msgspec.Struct, frozen=True):
-    """A member: the name of its pod, the identity of its disk, and the host on which it last answered."""
+    """A quorum member's pod name, disk identity and last known host."""
 
     name: str
     identity: str
@@ -36,26 +39,26 @@ class Member(msgspec.Struct, frozen=True):
 
 
 class Verdict(msgspec.Struct, frozen=True):
-    """The answer to one value of ``give-up``. Without a refusal, it was accepted."""
+    """The result of evaluating a ``give-up`` annotation value. ``refusal`` is empty if the value was accepted."""
 
     value: str
     refusal: str = ""
 
 
 class Record(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """The record of one cluster.
+    """The operator's persistent record of a cluster's members and eras (the generations created by recoveries).
 
     Attributes:
-        installation: The uid of the StatefulSet in which the quorum last worked, or in which ``era`` was begun.
-        era: The era that the pods are given.
-        founded: The latest era that is known to be founded.
-        highest: The highest era that was ever begun.
-        members: Of the latest configuration, or of the permit.
-        epoch: Of that configuration; 0 if it is not known.
-        is_permitted: ``members`` may found ``era``. No other disks ever may.
-        restart: Name and uid of the pods that ran when ``era`` was begun.
-        verdicts: The latest ones, oldest first.
-        bare_era: The one era that ``locks-ended=true`` confirms; None while the annotation has another value.
+        installation: The UID of the StatefulSet in which the quorum was last available, or in which ``era`` started.
+        era: The era that the pods are configured with.
+        founded: The latest era that the nodes are known to have bootstrapped.
+        highest: The highest era that was ever started.
+        members: The members of the latest configuration, or the members permitted to bootstrap ``era``.
+        epoch: The epoch of the latest configuration, or 0 if unknown.
+        is_permitted: Whether ``members`` may bootstrap ``era``. This permission is never given to any other disks.
+        restart: The name and UID of each pod that was running when ``era`` started, and must therefore restart.
+        verdicts: The most recent decisions on ``give-up`` annotation values, oldest first.
+        bare_era: The single era to which ``locks-ended=true`` applies, or None if the annotation has another value.
     """
 
     installation: str = ""
@@ -72,7 +75,7 @@ class Record(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     @property
     def is_founding(self) -> bool:
-        """Whether ``era`` is not known to be founded yet."""
+        """Whether the operator has yet to observe that the nodes have bootstrapped ``era``."""
         return self.era > self.founded
 
     @property
@@ -82,12 +85,13 @@ class Record(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class Pod(msgspec.Struct, frozen=True):
-    """A pod of the StatefulSet that is not terminating.
+    """A non-terminating pod in the quorum's StatefulSet.
 
     Attributes:
-        standing: Its answer; None if it is silent, which proves nothing (F2).
-        is_ready: Kubernetes says so.
-        is_disk_lost: Its node exits, because the disk does not belong to a member.
+        standing: The state that the node reported, or None if it did not respond. A missing response is not evidence of
+            a lost disk (F2).
+        is_ready: Whether Kubernetes reports the pod as Ready.
+        is_disk_lost: Whether the node exited because its disk does not belong to a member.
     """
 
     name: str
@@ -99,22 +103,22 @@ class Pod(msgspec.Struct, frozen=True):
 
 
 class Site(msgspec.Struct, frozen=True, kw_only=True):
-    """What the operator sees of its installation.
+    """The observed state of the operator's installation.
 
     Attributes:
-        origin: The cluster UID of the installation, which all eras share.
-        installation: The uid of the StatefulSet.
-        size: Its replicas.
-        give_up, locks_ended: The values of the annotations.
-        refused: A refusal that this replica has decided, and may have failed to store.
+        origin: The installation's cluster UID, which is the same in all eras.
+        installation: The StatefulSet's UID.
+        size: The StatefulSet's replica count.
+        give_up, locks_ended: The values of the ``give-up`` and ``locks-ended`` annotations.
+        refused: This replica's latest rejection of a ``give-up`` value, which may not have been stored yet.
         ready_hosts: The hosts that are Ready.
-        longest_grant_ms: Of the leases that are declared now.
-        data: The ConfigMap of rule 3.
-        shown_cluster: ``status.clusterUID`` of the LeaderQuorum.
-        founders: The names that a pod gets as ``--peers`` when it starts; empty if they are not known.
-        may_found: The nodes have ``--bootstrap``.
-        predecessor: The record of another release that had the name of this quorum, and so the same leases.
-        quorum: The name of the LeaderQuorum.
+        longest_grant_ms: The longest grant duration among the currently declared leases.
+        data: The contents of the ConfigMap from which the nodes read the record (rule 3).
+        shown_cluster: The LeaderQuorum's ``status.clusterUID``.
+        founders: The node names that a pod receives in ``--peers`` at startup, or empty if unknown.
+        may_found: Whether the nodes run with ``--bootstrap``.
+        predecessor: The record from another installation that used the same quorum name, and therefore the same leases.
+        quorum: The LeaderQuorum's name.
     """
 
     origin: str
@@ -135,18 +139,19 @@ class Site(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def answers(self) -> dict[str, Standing]:
-        """The standing of each pod that has answered, by name."""
+        """The lifecycle state reported by each pod that responded, by name."""
         return {pod.name: pod.standing for pod in self.pods if pod.standing is not None}
 
 
 def observe(record: Record | None, site: Site) -> Record:
-    """Return the record with all that the installation shows. It decides nothing."""
+    """Merge the installation's observed state into the cluster record, without making any recovery decisions."""
     listed = era_among(site.origin, site.data.get(KEY_CLUSTERS, "").split())
     if record is None:
         shown = era_among(site.origin, [site.shown_cluster])
         record = Record(installation=site.installation, era=max(0, shown), founded=shown)
     elif record.installation != site.installation and NO_ERA < listed < record.founded and listed == _voting_era(site):
-        # An earlier release has installed the cluster again. To stop a quorum that it has run would repair nothing.
+        # An earlier release has reinstalled the cluster. Adopt its era: stopping a quorum that is already running would
+        # fix nothing.
         record = replace(record, era=listed, founded=listed, members=(), epoch=0, is_permitted=False)
     founded = max(record.founded, listed, *(max(one.mark, one.listed) for one in site.answers.values()))
     asked = 0 if works(record, site, counts_ready=True) else int(_number(site.data.get(KEY_ERA, "")))
@@ -168,7 +173,7 @@ def observe(record: Record | None, site: Site) -> Record:
 
 
 def _with_members(record: Record, site: Site) -> Record:
-    """Return the record with the latest members that any pod knows, and with their hosts."""
+    """Return the record updated with the newest membership that any pod reports, including each member's host."""
     answers = site.answers.values()
     members = [(one.name, one.identity) for one in record.members]
     epoch = record.epoch
@@ -180,7 +185,7 @@ def _with_members(record: Record, site: Site) -> Record:
         members = [(one.name, one.uuid) for one in latest.members]
         epoch = latest.epoch
     elif latest is None and _voting_era(site) == record.founded:
-        # Nodes of earlier releases do not tell their configuration.
+        # Nodes of earlier releases do not report their configuration.
         present = {pod.name for pod in site.pods}
         kept = {name: identity for name, identity in members if name in present or len(present) < site.size}
         members = list((kept | {one.name: one.member for one in answers if one.state == VOTING}).items())
@@ -192,7 +197,7 @@ def _with_members(record: Record, site: Site) -> Record:
 
 
 def _voting_era(site: Site) -> int | None:
-    """Return the era in which a majority of the pods votes."""
+    """Return the era in which a majority of the pods are voting members, or None if there is no such era."""
     eras = Counter(_era_of(one) for one in site.answers.values() if one.state == VOTING)
     return next((era for era, count in eras.items() if 2 * count > site.size), None)
 
@@ -202,7 +207,10 @@ def _era_of(standing: Standing) -> int:
 
 
 def works(record: Record, site: Site, *, counts_ready: bool = False) -> bool:
-    """Return whether a majority of the members votes in the latest era. A silent pod may count if it is Ready."""
+    """Return whether a majority of the members are voting in the latest era.
+
+    If ``counts_ready`` is true, pods that are Ready but did not respond are assumed to be voting.
+    """
 
     def votes(pod: Pod) -> bool:
         if pod.standing is None:
@@ -213,7 +221,7 @@ def works(record: Record, site: Site, *, counts_ready: bool = False) -> bool:
 
 
 def era_among(origin: str, clusters: Iterable[str]) -> int:
-    """Return the highest era of a cluster whose UUID is among these."""
+    """Return the highest era of cluster ``origin`` whose UUID appears in ``clusters``, or ``NO_ERA`` if none does."""
     left = {one.lower() for one in clusters if one}
     found = NO_ERA
     for era in range(ERAS_SEARCHED_MAX):
@@ -226,13 +234,13 @@ def era_among(origin: str, clusters: Iterable[str]) -> int:
 
 
 def node_settings(record: Record, site: Site, *, is_confirmed: bool) -> dict[str, str]:
-    """Return the ConfigMap from which the nodes read the record (rule 3).
+    """Return the ConfigMap data that passes the cluster record to the nodes (rule 3).
 
-    During an outage, a cluster that an administrator has removed from its list is not added again.
+    If an administrator removes a cluster from the known-cluster list, it is not added back during an outage.
     """
     data = {key: value for key, value in site.data.items() if key != KEY_RESTART}
     if record.founded > NO_ERA and (KEY_CLUSTERS not in data or works(record, site)):
-        # Operators of earlier releases take the last entry for the present cluster.
+        # Operators of earlier releases treat the last entry as the current cluster.
         present = cluster_of(site.origin, record.founded)
         earlier = dict.fromkeys(one for one in (site.origin, *data.get(KEY_CLUSTERS, "").split()) if one != present)
         data[KEY_CLUSTERS] = "".join(f"{one}\n" for one in (*earlier, present))
@@ -245,6 +253,6 @@ def node_settings(record: Record, site: Site, *, is_confirmed: bool) -> dict[str
 
 
 def _number(text: str) -> float:
-    """Read a value of the ConfigMap, which people may have edited; 0 if it is not a plain number."""
+    """Parse a number from the ConfigMap. Return 0 if the value is invalid, for example after a manual edit."""
     text = text.strip()
     return float(text) if text.isascii() and text.replace(".", "", 1).isdigit() and len(text) < 16 else 0.0

@@ -1,10 +1,10 @@
-"""Stores the record of a cluster in a LeaderQuorum of its own (F7). Pure.
+"""Pure functions for storing the cluster record in a dedicated LeaderQuorum object (F7).
 
-Rule 1: that object has no namespace, no owner and no label of a release, so only the deletion of the CRD removes it.
-        The operator needs no further right for it.
-Rule 2: it is labelled for a namespace that cannot exist, so operators of all releases leave it alone.
-Rule 3: it is created empty, and the record is written with compare-and-swap.
-Rule 4: it belongs to one cluster UID and one StatefulSet, because all static manifests have the same UID.
+Rule 1: the object has no namespace, owner or release label, so it survives until the CRD is deleted. The operator needs
+        no additional permissions to manage it.
+Rule 2: the object's operator label names a namespace that cannot exist, so no operator version reconciles it.
+Rule 3: the object is created empty, and the record is then written with compare-and-swap.
+Rule 4: the object is keyed by both cluster UID and StatefulSet, because all static manifests use the same UID.
 """
 
 import zlib
@@ -20,25 +20,25 @@ from leaderlease.controller.quorums.record import Record
 from leaderlease.errors import LeaderLeaseError
 
 LABEL_RECORD_OF: Final = f"{GROUP}/record-of"
-"""The name of the LeaderQuorum that the record is about."""
+"""Label that names the LeaderQuorum described by a cluster record."""
 ANNOTATION_RECORD: Final = f"{GROUP}/record"
 ANNOTATION_NODES: Final = f"{GROUP}/nodes"
-"""Namespace and name of the StatefulSet."""
+"""Annotation that holds the namespace and name of the quorum's StatefulSet."""
 NO_OPERATOR: Final = "no.operator"
 NO_ENDPOINT: Final = "record.invalid:7400"
 HINT: Final = "Not a quorum, but the operator's record of one. Without it, a new installation may repeat terms."
 
 
 def record_name(origin: str, nodes: str) -> str:
-    """Return the name of the object for a cluster UID and a StatefulSet (rule 4)."""
+    """Return the name of the object that stores the record for a given cluster UID and StatefulSet (rule 4)."""
     return f"record-{origin}-{zlib.crc32(nodes.encode()):08x}"
 
 
 def read_record(body: Json | None) -> Record | None:
-    """Return the record in an object; None if it has none yet.
+    """Decode the cluster record from an object's annotation, or return None if no record is stored yet.
 
     Raises:
-        LeaderLeaseError: Somebody has damaged it. To begin without it could repeat terms.
+        LeaderLeaseError: The record is corrupt. Ignoring it could cause lease terms to be reused.
     """
     text = _annotation(body or {}, ANNOTATION_RECORD)
     if body is None or not text:
@@ -53,7 +53,11 @@ def read_record(body: Json | None) -> Record | None:
 
 
 def predecessor_among(bodies: Iterable[Json], quorum: str, nodes: str) -> Record | None:
-    """Return the latest record of another StatefulSet that has served a quorum of this name; raises as above."""
+    """Return the latest record left by another StatefulSet that used the same quorum name, or None.
+
+    Raises:
+        LeaderLeaseError: A record is corrupt.
+    """
     records = [
         record
         for body in bodies
@@ -64,7 +68,7 @@ def predecessor_among(bodies: Iterable[Json], quorum: str, nodes: str) -> Record
 
 
 def plan_store(found: Json | None, record: Record, *, origin: str, quorum: str, nodes: str) -> Action:
-    """Return the next write towards a stored record (rule 3)."""
+    """Return the action that writes the cluster record, or that first creates its object if missing (rule 3)."""
     name = record_name(origin, nodes)
     labels = {LABEL_OPERATOR: NO_OPERATOR, LABEL_RECORD_OF: quorum}
     if found is None:

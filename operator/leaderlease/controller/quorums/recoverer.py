@@ -1,7 +1,8 @@
-"""Gathers the input of ``recovery``, and carries out its plans (F6 to F8).
+"""Collects the inputs for the ``recovery`` planner and executes the resulting plans (F6 to F8).
 
-Rule 1: the annotations are read before the pods are asked, so a ``give-up`` is never judged by older answers.
-Rule 2: a permit is sent, and pods restart, only after the ConfigMap of the nodes is written.
+Rule 1: the annotations are read before the pods are queried, so a ``give-up`` annotation is never evaluated against
+        responses that predate it.
+Rule 2: the nodes' ConfigMap is written before any pod is restarted or permitted to bootstrap a new era.
 """
 
 import logging
@@ -31,21 +32,24 @@ from leaderlease.parsing.values import split_list
 from leaderlease.wire.standing import Standing
 
 WRITES_MAX: Final = 4
-"""Writes of the record in one check. The first creates its object, and a plan can follow from the previous one."""
+"""Maximum number of cluster record writes per check.
+
+The first write creates the object, and each stored change can lead to a further change.
+"""
 
 logger = logging.getLogger("leaderlease.operator.nodes")
 
 
 class Recoverer:
-    """Keeps the record of the operator's own cluster, and lets its nodes begin an era.
+    """Maintains the operator's cluster record, and authorizes the nodes to bootstrap or recover the cluster.
 
     Args:
-        cache: Has the LeaderQuorums, and so the records.
-        longest_ms: Returns the longest grant of the leases that are declared, or about to be.
+        cache: The object cache, which includes the LeaderQuorums that store cluster records.
+        longest_ms: Returns the longest grant duration among leases that are declared or about to be declared.
 
     Attributes:
-        plan: The latest plan whose record is stored; None before the first.
-        pods_wanted: The replicas at which each member of an earlier installation has a pod; otherwise 0.
+        plan: The latest plan whose record has been stored, or None if there is no such plan yet.
+        pods_wanted: After a reinstallation, the replica count needed to give each previous member a pod. Otherwise 0.
     """
 
     def __init__(self, objects: Objects, cache: Cache, longest_ms: Callable[[], int]) -> None:
@@ -54,19 +58,19 @@ class Recoverer:
         self._longest_ms = longest_ms
         self._nodes = f"{objects.namespace}/{objects.name}"
         self._unposted: dict[Record, list[Json]] = {}
-        """The record that was written last, and the Events that are due when it is found stored."""
+        """The last record written, with the Events to post once it is confirmed as stored."""
         self._refused: Verdict | None = None
         self.plan: Plan | None = None
         self.pods_wanted = 0
 
     async def check(self, link: QuorumLink, body: Json, nodes: NodeSet) -> None:
-        """Plan, store the record, and act on it.
+        """Plan the next recovery step, store the updated cluster record, and execute the plan.
 
         Args:
-            body: The LeaderQuorum, as it was before the pods were listed (rule 1).
+            body: The LeaderQuorum, read before the pods were listed (rule 1).
 
         Raises:
-            LeaderLeaseError: A read or a write has failed, and no step that depends on it was taken.
+            LeaderLeaseError: A read or write failed. The steps that depend on it were skipped.
         """
         clusters = await self._objects.config_map(SUFFIX_CLUSTERS)
         site = await self._site(link, body, nodes, own_data(clusters))
@@ -95,7 +99,7 @@ class Recoverer:
                 )
 
     async def _settle(self, site: Site, body: Json) -> Plan:
-        """Plan until the record is stored, or cannot be."""
+        """Alternate between planning and storing the cluster record until the record is stable or a write fails."""
         name = record_name(site.origin, self._nodes)
         for writes_left in range(WRITES_MAX, -1, -1):
             found = self._cache.get(LEADER_QUORUM, "", name)
@@ -169,7 +173,7 @@ class Recoverer:
         )
 
     async def _ready(self, hosts: tuple[str, ...]) -> frozenset[str]:
-        """Return the hosts that are Ready. One that cannot be read is not."""
+        """Return the hosts that are Ready. A host that cannot be read counts as not Ready."""
         ready = set()
         for name in filter(None, hosts):
             try:
@@ -188,12 +192,12 @@ def _addresses(nodes: NodeSet) -> dict[str, str]:
 
 
 def _is_of(origin: str, standing: Standing) -> bool:
-    """Return whether a node belongs to this cluster, or does not say."""
+    """Return whether a node belongs to this cluster, or reports no cluster."""
     return standing.origin.lower() in ("", origin, cluster_of(origin, standing.era))
 
 
 def _events(body: Json, before: Record | None, plan: Plan, site: Site) -> list[Json]:
-    """Return the Events about a change of the record."""
+    """Return the Events that report a rejected ``give-up`` annotation or the start of a new era."""
     before = before or Record()
     era = plan.era
     verdict = plan.verdict

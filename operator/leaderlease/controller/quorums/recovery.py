@@ -1,13 +1,17 @@
-"""The operator's part in the first start and in a recovery: one plan from the record and the pods (F6 to F8). Pure.
+"""Pure functions that plan a cluster's initial bootstrap or recovery from its record and pods (F6 to F8).
 
-Rule 1: a plan either changes the record or acts on it. So nothing happens that was not stored first, and any replica
-        can take the next step.
-Rule 2: a value of ``give-up`` is judged once. It is refused while a majority votes or is Ready, unless it says that
-        the disks were restored.
-Rule 3: a new era is above every recorded one and above every mark. All pods restart for it.
-Rule 4: an era gets one permit, for disks that are all blank and ready.
-Rule 5: only a new installation begins an era by itself: if all members answer blank, and their former hosts are Ready.
-Rule 6: ``locks-ended`` confirms one era. The bare ``true`` is bound to an era when it is first seen.
+Each recovery starts a new era, which is a new generation of the cluster.
+
+Rule 1: a plan either changes the record or acts on the stored record. Every decision is therefore stored before it
+        takes effect, and any operator replica can take the next step.
+Rule 2: each ``give-up`` annotation value is evaluated once. The value is rejected if a majority of the nodes are voting
+        or Ready, unless it states that the disks were restored.
+Rule 3: a new era is higher than every era that was recorded or is known to a node. All pods restart to enter it.
+Rule 4: permission to bootstrap an era is given once, and only if all founding members are ready and have blank disks.
+Rule 5: a new era starts automatically only after a reinstallation, and only if all members report blank disks and their
+        former hosts are Ready.
+Rule 6: the ``locks-ended`` annotation applies to a single era. The value ``true`` is bound to an era when the operator
+        first sees it.
 """
 
 from collections.abc import Sequence
@@ -33,32 +37,35 @@ from leaderlease.parsing.eras import cluster_of
 from leaderlease.wire.standing import NO_ERA, STOPPED, Permit
 
 ANNOTATION_GIVE_UP: Final = f"{GROUP}/give-up"
-"""On the LeaderQuorum: the clusterUID that is lost, alone or with ``/`` and any suffix."""
+"""LeaderQuorum annotation: the clusterUID of the lost cluster, optionally followed by ``/`` and any suffix."""
 ANNOTATION_LOCKS_ENDED: Final = f"{GROUP}/locks-ended"
-"""On the LeaderQuorum: the era before which no holder of a permanent lock works any more, or ``true``."""
+"""LeaderQuorum annotation which confirms that all holders of permanent locks from earlier eras have stopped.
+
+The value is an era number or ``true``.
+"""
 RESTORED: Final = "restored"
 BARE: Final = "true"
 VERDICTS_MAX: Final = 32
 VALUE_CHARS_MAX: Final = 128
-"""Of a value of ``give-up``, so many characters are compared and stored."""
+"""Maximum number of characters of a ``give-up`` value that are compared and stored."""
 DISKS_LOST: Final = "DisksLost"
 NEW_ERA: Final = "NewEra"
 
 
 class Plan(msgspec.Struct, frozen=True, kw_only=True):
-    """The next step.
+    """The next step in bootstrapping or recovering a cluster.
 
-    If ``record`` differs from the stored one, the caller stores it with compare-and-swap and plans again. Otherwise
-    it writes ``data``, then restarts the pods, and sends the permit to all pods.
+    If ``record`` differs from the stored record, the caller stores it with compare-and-swap and plans again. Otherwise
+    the caller writes ``data``, restarts the pods in ``restart``, and sends ``permit`` to all pods.
 
     Attributes:
-        data: The ConfigMap of the nodes; None while it would begin an era that is not stored yet.
-        unready_hosts: If these were Ready, a new installation would begin the next era.
-        verdict: On the present value of ``give-up``.
-        confirms: The era whose permanent locks a person has confirmed as ended.
-        reason: Why no majority works, as one word; empty if the record does not explain it.
-        message: The same for people, with the next step.
-        command: Gives up the cluster, with a value that was never judged.
+        data: The contents of the nodes' ConfigMap, or None if writing it would start an era that is not yet recorded.
+        unready_hosts: The hosts that must become Ready before a reinstallation can start the next era.
+        verdict: The decision on the current ``give-up`` annotation value.
+        confirms: The era for which an administrator has confirmed that earlier permanent lock holders have stopped.
+        reason: The condition reason that explains the missing majority, or empty if the record does not explain it.
+        message: A human-readable form of ``reason``, including what to do next.
+        command: The kubectl command that abandons the lost cluster, using a previously unused ``give-up`` value.
     """
 
     record: Record
@@ -74,12 +81,12 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def era(self) -> int:
-        """The era that a pod gets when it starts."""
+        """The era that pods are configured with at startup."""
         return self.record.era
 
     @property
     def refusal(self) -> str:
-        """Why the present value of ``give-up`` was refused, and the next step; empty if it was not."""
+        """A message that explains why the ``give-up`` value was rejected and what to do; empty if not rejected."""
         if self.verdict is None or not self.verdict.refusal:
             return ""
         return (
@@ -89,7 +96,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def plan_recovery(stored: Record | None, site: Site) -> Plan:
-    """Return the next step for an installation."""
+    """Plan the next bootstrap or recovery step from the stored cluster record and the observed state."""
     record = observe(stored, site)
     record = _bind_bare(record, site, is_new=stored is None)
     record = _judge_give_up(record, site, is_new=stored is None)
@@ -118,7 +125,7 @@ def plan_recovery(stored: Record | None, site: Site) -> Plan:
 
 
 def fresh_value(record: Record, origin: str) -> str:
-    """Return a value of ``give-up`` for the latest cluster that was never judged."""
+    """Return a previously unused ``give-up`` annotation value that identifies the latest cluster."""
     cluster = cluster_of(origin, max(0, record.founded))
     judged = {one.value for one in record.verdicts}
     values = (cluster, *(f"{cluster}/{number}" for number in range(2, VERDICTS_MAX + 2)))
@@ -126,7 +133,7 @@ def fresh_value(record: Record, origin: str) -> str:
 
 
 def annotate_command(quorum: str, annotation: str, value: object) -> str:
-    """Return the command that sets an annotation of a LeaderQuorum."""
+    """Return the kubectl command that sets an annotation on a LeaderQuorum."""
     return f"kubectl annotate --overwrite leaderquorum {quorum} {annotation}={value}"
 
 
@@ -144,7 +151,7 @@ def _judge_give_up(record: Record, site: Site, *, is_new: bool) -> Record:
     cluster, _, suffix = value.partition("/")
     era = era_among(site.origin, [cluster])
     if is_new and NO_ERA < era < record.era:
-        # An operator of an earlier release has carried it out.
+        # An operator of an earlier release has already acted on this value.
         return replace(record, verdicts=(Verdict(value),))
     refusal = ""
     if site.refused is not None and site.refused.value == value:
@@ -188,7 +195,10 @@ def _must_restart(record: Record, site: Site, pod: Pod) -> bool:
 
 
 def _retry_vetoed(record: Record, site: Site) -> Record:
-    """Restart founders once more if they have heard a pod that was about to restart, and is not a founder (F3)."""
+    """Schedule another restart for founding members that an outdated pod prevented from bootstrapping (F3).
+
+    This applies if the blocking pod was not a founding member and was itself about to be restarted.
+    """
     if not record.is_founding or any((pod.name, pod.uid) in record.restart for pod in site.pods):
         return record
     vetoed = [
@@ -205,7 +215,7 @@ def _retry_vetoed(record: Record, site: Site) -> Record:
 
 
 def _is_reinstalled_blank(record: Record, site: Site) -> bool:
-    """Return whether an earlier installation may have granted leases, and none of its disks is here."""
+    """Return whether this is a reinstallation on blank disks of a cluster that may already have granted leases."""
     if record.has_begun:
         is_begun_already = record.is_founding and not record.is_permitted
         if record.installation == site.installation or is_begun_already:
@@ -223,7 +233,7 @@ def _is_reinstalled_blank(record: Record, site: Site) -> bool:
 
 
 def _unready_hosts(record: Record, site: Site) -> tuple[str, ...]:
-    """Return the former hosts on which a node of an earlier installation may still run."""
+    """Return the previous installation's hosts that are not Ready, and so may still be running an old node."""
     before = site.predecessor if site.predecessor and site.predecessor.highest >= record.highest else Record()
     return tuple(sorted({one.host for one in (*record.members, *before.members)} - site.ready_hosts))
 
@@ -253,7 +263,7 @@ def _bind_bare(record: Record, site: Site, *, is_new: bool) -> Record:
         return replace(record, bare_era=None)
     is_working = works(record, site, counts_ready=True)
     if record.bare_era is not None:
-        # It was set in an outage that has ended without a new era.
+        # If the quorum works, the annotation was set during an outage that ended without a new era.
         return replace(record, bare_era=min(record.bare_era, record.era)) if is_working else record
     is_left_over = is_new and site.data.get(KEY_LOCKS_ENDED) == BARE
     is_for_next_era = not (is_working or record.is_founding or is_left_over)
@@ -269,7 +279,7 @@ def _confirmed(record: Record, site: Site) -> int | None:
 
 
 def disks_lost(command: str, names: Sequence[str] = ()) -> str:
-    """Return the message for a lost majority."""
+    """Return the status message which reports that a majority of the disks are lost and explains how to recover."""
     whose = f" ({', '.join(names)})" if names else ""
     return (
         f"too many disks are lost{whose}, and the cluster does not start again by itself, because old holders may "
@@ -278,7 +288,7 @@ def disks_lost(command: str, names: Sequence[str] = ()) -> str:
 
 
 def _explain(record: Record, site: Site, unready_hosts: tuple[str, ...], command: str) -> tuple[str, str]:
-    """Return a reason and a message if the record explains why no majority works."""
+    """Return the condition reason and message for a missing majority, or empty strings if the cause is unknown."""
     step = f"{command} (see `leaderlease help disks`)"
     if unready_hosts:
         hosts = ", ".join(host or "an unknown host" for host in unready_hosts)
@@ -303,7 +313,7 @@ def _explain(record: Record, site: Site, unready_hosts: tuple[str, ...], command
 
 
 def _lost_majority(record: Record, site: Site) -> list[str]:
-    """Return the members that are known to lack their disks, if the others are not a majority (F2)."""
+    """Return the members known to have lost their disks, or an empty list if the rest can form a majority (F2)."""
     identities = {one.name: one.identity for one in record.members}
 
     def is_lost(pod: Pod) -> bool:

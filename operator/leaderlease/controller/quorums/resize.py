@@ -1,8 +1,9 @@
-"""Plans the next step towards the wanted number of members. Pure.
+"""Pure functions that plan the next step in resizing a quorum to the desired number of members.
 
-Rule 1: every member has a pod. The StatefulSet grows before members are added, and shrinks after they were removed.
-Rule 2: members change two at a time, and only while all that stay are reachable, because a change cannot be undone.
-Rule 3: each step follows from what the nodes report, so any replica of the operator can take the next one.
+Rule 1: every member has a pod. The StatefulSet grows before members are added, and shrinks after they are removed.
+Rule 2: members are added or removed two at a time. A change cannot be undone, so all remaining members must be
+        reachable.
+Rule 3: each step is derived from the state that the nodes report, so any operator replica can continue a resize.
 Rule 4: without a majority, missing pods are restored and nothing else is changed.
 """
 
@@ -19,19 +20,19 @@ from leaderlease.paxos.membership import MEMBERS_MAX
 from leaderlease.wire.session.members import MemberInfo, Members
 
 STEP_MEMBERS: Final = 2
-"""Members that one change adds or removes, so that their number stays odd."""
+"""The number of members added or removed in each step. Steps of two keep the member count odd."""
 KEY_PEERS: Final = "LEADERLEASE_PEERS"
 KEY_ENDPOINTS: Final = "LEADERLEASE_ENDPOINTS"
 
 
 class Step(msgspec.Struct, frozen=True):
-    """The next step of a resize.
+    """The next step in resizing a quorum.
 
     Attributes:
-        pods: Replicas that the StatefulSet must have; None leaves it alone.
-        add: Uuids of the learners to add now.
-        remove: Uuids of the members to remove now.
-        progress: A description of the step, or of what it waits for; empty if no resize is needed.
+        pods: The replica count to set on the StatefulSet. If None, the count is not changed.
+        add: The UUIDs of the learners to add now.
+        remove: The UUIDs of the members to remove now.
+        progress: A description of the step or of what it is waiting for. Empty if no resize is needed.
     """
 
     pods: int | None = None
@@ -47,13 +48,13 @@ def pods_needed(stateful_set: str, members: Iterable[str]) -> int:
 
 
 def plan_resize(wanted: int, nodes: NodeSet, report: Members, open_epoch: int) -> Step:
-    """Return the next step for a quorum that has a majority.
+    """Return the next resize step for a quorum that has a majority.
 
     Args:
-        wanted: ``spec.replicas`` of the LeaderQuorum.
-        nodes: The StatefulSet.
-        report: The current answer of a node.
-        open_epoch: The latest epoch in which a node is known to have served.
+        wanted: The LeaderQuorum's ``spec.replicas``.
+        nodes: The StatefulSet and its pods.
+        report: The current membership, as reported by one node.
+        open_epoch: The latest epoch in which a node is known to have served requests.
     """
     if report.epoch != open_epoch:
         # Either the report is old, or the new members may still copy from the removed ones.
@@ -68,7 +69,8 @@ def plan_resize(wanted: int, nodes: NodeSet, report: Members, open_epoch: int) -
     if not missing and not leaving:
         return Step(wanted)
     pods = max(wanted, needed)
-    # An update waits until all pods are ready, and learners are not. So it goes first only while there are none.
+    # An update waits until all pods are ready, and learners never are. So it takes precedence over a resize only while
+    # there are no learners.
     if nodes.old and (nodes.replicas <= needed or not missing):
         return Step(needed, progress="waiting until all nodes are updated")
     stopping = {pod.name for pod in nodes.pods if pod.is_terminating}
@@ -88,19 +90,19 @@ def _uuids(nodes: dict[str, MemberInfo], names: list[str]) -> tuple[str, ...]:
 
 
 def plan_restore(nodes: NodeSet, recorded: int, view: QuorumView) -> Step:
-    """Return the step for a quorum without a majority (rule 4).
+    """Return the step that restores the missing pods of a quorum that has no majority (rule 4).
 
     Args:
-        nodes: The StatefulSet.
-        recorded: The replicas that the operator has set last; 0 if it never has.
-        view: What the remaining nodes report.
+        nodes: The StatefulSet and its pods.
+        recorded: The replica count that the operator last set, or 0 if it has never set one.
+        view: The quorum state reported by the remaining nodes.
     """
     pods = max(recorded, pods_needed(nodes.name, (one.name for one in view.members if view.is_known)))
     return Step(pods if pods > nodes.replicas else None)
 
 
 def node_environment(nodes: NodeSet, count: int) -> dict[str, str]:
-    """Return the variables of a node that depend on the number of pods."""
+    """Return the environment variables that list the peers and client endpoints for a quorum of ``count`` pods."""
     names = pod_names(nodes.name, count)
     return {
         KEY_PEERS: ",".join(f"{name}={name}.{nodes.domain}:{PORT_PEER}" for name in names),

@@ -1,4 +1,4 @@
-"""The steps of a check of the installation: each fails alone, and the next check tries it again."""
+"""Helpers for the steps of the periodic quorum check. Steps fail independently and are retried by the next check."""
 
 import contextlib
 import logging
@@ -17,20 +17,20 @@ logger = logging.getLogger("leaderlease.operator.nodes")
 
 @contextlib.contextmanager
 def step(what: str) -> Iterator[None]:
-    """Log the failure of a step, and continue after it."""
+    """Log and suppress a ``LeaderLeaseError`` raised in the block, so that later steps still run."""
     try:
-        with contextlib.suppress(WriteFailed):  # it was logged, and the LeaderQuorum quotes it
+        with contextlib.suppress(WriteFailed):  # already logged, and reported on the LeaderQuorum
             yield
     except LeaderLeaseError as error:
         logger.warning("the operator cannot %s: %s", what, error)
 
 
 class Objects:
-    """Reads and writes the objects that belong to one StatefulSet.
+    """Reads and writes the ConfigMaps and Events associated with the quorum's StatefulSet.
 
     Args:
-        apply: Carries out actions.
-        own_quorum: The desired LeaderQuorum. Its owners also own the ConfigMaps.
+        apply: Executes a sequence of actions.
+        own_quorum: The desired LeaderQuorum. Its owner references are also set on the ConfigMaps.
     """
 
     def __init__(
@@ -53,13 +53,13 @@ class Objects:
         return await self.api.get(CONFIG_MAP, self.namespace, self.name + suffix)
 
     async def write(self, suffix: str, found: Json | None, data: dict[str, str]) -> None:
-        """Bring a ConfigMap up to date, if it is not."""
+        """Create or update a ConfigMap, unless it is already up to date."""
         named = self.own_quorum
         owners = owners_for(named, found, await find_owner_uid(self.api, named, is_required=found is None))
         if actions := plan_config_map(found, data, name=self.name + suffix, namespace=self.namespace, owners=owners):
             await self.apply(actions)
 
     async def post(self, body: Json) -> None:
-        """Post an Event. No later step depends on it."""
+        """Post a Kubernetes Event. A failure is logged rather than raised."""
         with step(f"post the Event {body['reason']}"):
             await self.apply([Post(body)])

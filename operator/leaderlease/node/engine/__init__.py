@@ -1,1 +1,1 @@
-"""The decisions of a node. Clocks, sockets and randomness come through ``ports``, so the simulator can run this."""
+"""The node's core logic. It accesses clocks, sockets and randomness through ``ports``, so it can be simulated."""

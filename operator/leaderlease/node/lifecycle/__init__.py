@@ -1,1 +1,1 @@
-"""First start and recovery: what a node does with its disk before it votes (protocol, F1 to F9)."""
+"""Bootstrap and recovery steps that prepare a node's disk before the node starts voting (protocol, F1 to F9)."""

@@ -1,4 +1,4 @@
-"""Keeps file access away from the event loop of a node that votes: renewals must not wait for a stalled disk."""
+"""Runs a voting node's file I/O in background threads, so that a stalled disk does not delay renewals."""
 
 import asyncio
 import concurrent.futures
@@ -16,7 +16,10 @@ T = TypeVar("T")
 
 
 async def in_thread(work: Callable[[], T]) -> T:
-    """Run a function in a daemon thread. With ``asyncio.to_thread``, a hanging disk would prevent the exit."""
+    """Run a function in a daemon thread and return its result.
+
+    ``asyncio.to_thread`` is not used because a hung disk would then prevent the process from exiting.
+    """
     future: concurrent.futures.Future[T] = concurrent.futures.Future()
     future.set_running_or_notify_cancel()
 
@@ -31,7 +34,10 @@ async def in_thread(work: Callable[[], T]) -> T:
 
 
 class MemoryWriter:
-    """Writes the marks of a directory, one write at a time. Of those that wait, it keeps the latest of each cluster."""
+    """Writes ``Memory`` records to the data directory in the background, one at a time.
+
+    A new record replaces any record for the same cluster that is still waiting to be written.
+    """
 
     def __init__(self, data: Path, on_failure: Callable[[StorageError], None]) -> None:
         self._data = data
@@ -41,16 +47,16 @@ class MemoryWriter:
         self._failure: StorageError | None = None
 
     def write(self, origin: str, memory: Memory) -> None:
-        """Begin to make a memory durable. Never blocks."""
+        """Start writing a cluster's ``Memory`` to disk in the background. Never blocks."""
         self._waiting[origin] = memory
         if self._failure is None and (self._task is None or self._task.done()):
             self._task = asyncio.get_running_loop().create_task(self._run())
 
     async def finish(self, timeout_s: float) -> None:
-        """Return when everything is durable.
+        """Wait until all pending writes are durable.
 
         Raises:
-            StorageError: A write has failed, or has not ended in time.
+            StorageError: A write failed or did not complete within ``timeout_s``.
         """
         if self._task is not None:
             _, pending = await asyncio.wait({self._task}, timeout=timeout_s)

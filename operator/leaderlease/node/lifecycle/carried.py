@@ -1,10 +1,14 @@
-"""The registers that survive a recovery: declarations, withdrawals, permanent locks and token keys (F9). Pure.
+"""Pure functions that select and merge the registers preserved through a disaster recovery (F9).
 
-Rule 1: of several copies of a register, the newest by era, then by ballot, counts.
-Rule 2: a permanent lock survives if any disk shows it as held, or if the newest declaration is that of a lock. A
-        release on another disk proves nothing, because the lost majority may have granted the lock again.
-Rule 3: a lock that was carried and not yet confirmed is a held lock, so the next recovery carries it again.
-Rule 4: a confirmation never survives: every era above 0 begins unconfirmed (F8).
+Declarations, withdrawn declarations, permanent locks and token keys are preserved. Each recovery starts a new era.
+
+Rule 1: if several disks have the same register, the version with the highest era, then the highest ballot, is used.
+Rule 2: a permanent lock is preserved if any disk shows it as held, or if the newest declaration defines the lease as a
+        permanent lock. A release recorded on another disk is ignored, because the lost majority may have granted the
+        lock again.
+Rule 3: a preserved lock counts as held until an administrator confirms that its holder has stopped, so a second
+        recovery preserves the lock again.
+Rule 4: the administrator's confirmation is never preserved. Every era above 0 needs its own confirmation (F8).
 """
 
 from collections.abc import Iterable
@@ -26,7 +30,7 @@ _decode_spec = msgspec.msgpack.Decoder(Spec).decode
 
 
 class Carried(msgspec.Struct, frozen=True, array_like=True):
-    """One register that survives, as a disk of ``era`` had accepted it."""
+    """A register preserved through a disaster recovery, with the ballot and value that were accepted in ``era``."""
 
     key: str
     era: int
@@ -35,7 +39,7 @@ class Carried(msgspec.Struct, frozen=True, array_like=True):
 
 
 def carry(records: Iterable[Record], era: int) -> tuple[Carried, ...]:
-    """Return what a founder keeps of a disk of this era, sorted by key."""
+    """Select the records from a disk's ``era`` that must be preserved through a disaster recovery, sorted by key."""
     kept = (
         Carried(record.key, era, record.accepted, record.value)
         for record in records
@@ -45,13 +49,16 @@ def carry(records: Iterable[Record], era: int) -> tuple[Carried, ...]:
 
 
 def merge(copies: Iterable[Iterable[Carried]]) -> tuple[Carried, ...]:
-    """Return the newest copy of each register, sorted by key. Order, grouping and repeats do not change the result."""
+    """Merge several sets of registers and return the newest version of each register, sorted by key.
+
+    The result does not depend on the order or grouping of the inputs, or on duplicates.
+    """
     newest = {one.key: one for one in sorted(chain.from_iterable(copies), key=_order)}
     return tuple(newest.values())
 
 
 def first_records(carried: Iterable[Carried], configuration: Configuration) -> list[Record]:
-    """Return the records that every founder stores in one transaction with the first configuration of an era."""
+    """Return the initial records that each founding member stores atomically with a new era's first configuration."""
     values: dict[str, Value] = {}
     for one in merge([carried]):
         if one.key.startswith(SPEC):
@@ -74,7 +81,7 @@ def _survives(key: str, value: Value) -> bool:
 
 
 def _order(one: Carried) -> tuple[str, int, Ballot, bytes]:
-    # The bytes decide between the disks of an era that was founded twice.
+    # The encoded value breaks ties between the disks of an era that was founded twice.
     return one.key, one.era, one.ballot, _encode(one.value)
 
 

@@ -1,6 +1,6 @@
-"""The one decision of a node that does not vote yet: resume, found, join, set its data aside, or wait (F1). Pure.
+"""Pure logic that decides whether a starting node resumes, founds or joins a cluster, archives data, or waits.
 
-``decide`` reads like the table of F1 in ``docs/protocol.md``: the first matching row applies.
+``decide`` mirrors the table for rule F1 in ``docs/protocol.md``, in which the first matching row applies.
 """
 
 import msgspec
@@ -17,26 +17,29 @@ from leaderlease.wire.standing import NO_ERA, STOPPED, VOTING, Permit, Standing
 
 
 class Resume(msgspec.Struct, frozen=True):
-    """Vote with the data on the disk."""
+    """The decision to resume voting with the data that is already on disk."""
 
 
 class Found(msgspec.Struct, frozen=True):
-    """Store a first configuration, with what the nodes at the addresses ``sources`` carry over (F9). Decide again."""
+    """The decision to create a cluster by storing its first configuration. ``decide`` is then called again.
+
+    The registers that the nodes at ``sources`` preserved from the previous era are stored as well (F9).
+    """
 
     configuration: Configuration
     sources: tuple[str, ...]
     is_copy: bool = False
-    """Another founder was first, and its merged registers replace those of this node."""
+    """Whether another member created the cluster first, in which case its merged registers replace this node's."""
 
 
 class Join(msgspec.Struct, frozen=True):
-    """Copy from these members as a learner."""
+    """The decision to join an existing cluster as a learner and copy the registers from its members."""
 
     configuration: Configuration
 
 
 class SetAside(msgspec.Struct, frozen=True):
-    """Move the data into a folder, continue blank under a new identity, and decide again."""
+    """The decision to move the node's data into ``folder`` and start over with an empty disk and a new identity."""
 
     folder: str
     reason: str
@@ -45,11 +48,11 @@ class SetAside(msgspec.Struct, frozen=True):
 
 
 class Wait(msgspec.Struct, frozen=True):
-    """Do not vote, and decide again soon.
+    """The decision to wait without voting and to re-evaluate shortly.
 
     Attributes:
-        needs_person: Waiting alone does not help.
-        is_timed: The node exits after ``--bootstrap-timeout`` of such waits.
+        needs_person: Whether manual intervention is required.
+        is_timed: Whether the wait counts towards ``--bootstrap-timeout``, after which the node exits.
     """
 
     reason: str
@@ -58,13 +61,19 @@ class Wait(msgspec.Struct, frozen=True):
 
 
 class Stop(msgspec.Struct, frozen=True):
-    """Keep the data, and do not vote: there is a proof against it. Decide again soon."""
+    """The decision not to vote because the data on disk is known to be unsafe.
+
+    The data is preserved, and the decision is re-evaluated shortly.
+    """
 
     reason: str
 
 
 class Exit(msgspec.Struct, frozen=True):
-    """End the process with an error of this class; without one, with the error of the damaged disk."""
+    """The decision to exit with an exception of type ``error``.
+
+    If ``error`` is None, the node exits with the storage error raised by the damaged disk.
+    """
 
     error: type[LeaderLeaseError] | None
     reason: str
@@ -74,7 +83,7 @@ Decision = Resume | Found | Join | SetAside | Wait | Stop | Exit
 
 
 def decide(facts: Facts) -> Decision:
-    """Return what the node does next."""
+    """Return the next action for a starting node, based on its settings, its disk and its peers' responses."""
     if facts.answers is None:
         return Wait(reasons.FIRST_TRY)
     if (listed := _as_listed_member(facts)) is not None:
@@ -97,7 +106,10 @@ def decide(facts: Facts) -> Decision:
 
 
 def _as_listed_member(facts: Facts) -> Decision | None:
-    """The node has never voted, and a founded cluster lists its identity."""
+    """Return the startup decision for a node that has never voted but is listed in a peer's configuration.
+
+    Return None if this case does not apply.
+    """
     disk = facts.disk
     if disk.configuration is not None or disk.is_damaged or facts.is_barred:
         return None
@@ -123,7 +135,7 @@ def _as_founder(facts: Facts) -> Decision:
         return Wait(reasons.SAME_IDENTITY) if settings.await_permit else Exit(ConfigError, reasons.SAME_IDENTITY)
     obstacles = {name: why for name, answer in answers.items() if (why := obstacle(facts, answer))}
     if obstacles:
-        # A node that exits begins its wait again, so only the first start of a cluster gives up.
+        # A restart would reset the node's waiting period, so only the first start of a cluster times out.
         is_timed = not settings.era and not any(peer.listed > NO_ERA for peer in peers)
         return Wait(reasons.founders_missing(facts, obstacles), is_timed=is_timed)
     if not is_ready(facts):
@@ -167,13 +179,14 @@ def _as_blank(facts: Facts) -> Decision:
         return Wait(reasons.has_run_before(facts), needs_person=True)
     if len(settings.peers) == 1 and not settings.join:
         return Exit(QuorumUnavailable, reasons.nothing_to_join(facts))
-    # Another node may found with this one. A restart would begin its wait again, and forget its veto (F3).
+    # Another node may found the era together with this one. A restart would reset this node's waiting period, and lose
+    # its veto (F3).
     is_founder = settings.era and any(one.standing and one.standing.era == settings.era for one in facts.answers or ())
     return Wait(reasons.nothing_to_join(facts), is_timed=not is_founder and not facts.veto)
 
 
 def _members(facts: Facts) -> list[tuple[str, Standing, Configuration]]:
-    """Return address, standing and configuration of each node that has answered with usable data of the latest era."""
+    """Return the address, reported state and configuration of each peer that has usable data from the latest era."""
     return [
         (answer.address, peer, peer.configuration)
         for answer in facts.answers or ()
@@ -183,20 +196,20 @@ def _members(facts: Facts) -> list[tuple[str, Standing, Configuration]]:
 
 
 def _latest(facts: Facts) -> Configuration | None:
-    """Return the latest configuration in which a node that has answered votes."""
+    """Return the latest configuration reported by any voting node."""
     found = [theirs for _, peer, theirs in _members(facts) if peer.state == VOTING]
     return max(found, key=lambda one: (one.era, one.epoch), default=None)
 
 
 def _works_without_it(facts: Facts) -> bool:
-    """Return whether a majority of the latest members votes. This node is not among them."""
+    """Return whether a majority of the latest configuration is voting, not counting this node."""
     latest = _latest(facts)
     voters = {peer.member for _, peer, theirs in _members(facts) if peer.state == VOTING and theirs == latest}
     return latest is not None and latest.quorum().is_met(voters - {facts.disk.member})
 
 
 def _other_cluster(facts: Facts) -> str:
-    """Return an error if a member of another cluster answers at an address of ``--peers``."""
+    """Return an error message if a node in ``--peers`` belongs to a different cluster, otherwise an empty string."""
     for name, _ in facts.settings.peers:
         peer = facts.answer_of(name).standing
         if peer is not None and peer.configuration is not None and not is_related(facts, peer):

@@ -1,4 +1,4 @@
-"""Opens the disk of a node, describes it for the decision, and stores a first configuration on it (R8, R9)."""
+"""Opens and inspects a node's data directory at startup, and stores a new cluster's first configuration (R8, R9)."""
 
 import asyncio
 import logging
@@ -18,7 +18,7 @@ logger = logging.getLogger("leaderlease.node")
 
 
 def open_disk(config: NodeConfig, on_failure: Callable[[StorageError], None]) -> SqliteStorage:
-    """Open the data directory, which may be of any era of the cluster.
+    """Open the data directory and check that it belongs to this node. Data from any era of the cluster is accepted.
 
     Raises:
         StorageError: The directory cannot be used.
@@ -37,7 +37,7 @@ def open_disk(config: NodeConfig, on_failure: Callable[[StorageError], None]) ->
 
 
 def describe(storage: SqliteStorage, era: int) -> Disk:
-    """Return what the decision needs to know of a disk that was just opened, on a node with this ``--era``."""
+    """Return the facts about a newly opened disk that the startup decision needs. ``era`` is the node's ``--era``."""
     configuration = storage.configuration
     # A member that resumes leaves the registers to its acceptor: reading them twice would delay its start.
     records = storage.load().records if configuration is None or era > configuration.era else ()
@@ -54,13 +54,16 @@ def describe(storage: SqliteStorage, era: int) -> Disk:
 
 
 def source_of_copy(storage: SqliteStorage) -> Configuration | None:
-    """Return the members whose change a learner has recorded. An earlier release has noted its cluster nowhere else."""
+    """Return the configuration stored under ``SEAL_KEY``, or None if there is no such record.
+
+    On a disk written by an earlier release, only this record identifies the cluster that a learner was copying.
+    """
     seals = [one.value for one in storage.load().records if one.key == SEAL_KEY and one.value is not None]
     return read_configuration(seals[0]) if seals else None
 
 
 def starts_met(storage: Storage, configuration: Configuration | None) -> tuple[Start, ...]:
-    """Return the latest start of each member that this disk has met."""
+    """Return each member's latest restart counter and boot nonce, as recorded on this disk."""
     return tuple(
         Start(member, boot.incarnation, boot.boot_nonce)
         for member, boot in sorted(storage.peers().items())
@@ -69,9 +72,9 @@ def starts_met(storage: Storage, configuration: Configuration | None) -> tuple[S
 
 
 async def store_configuration(storage: Storage, configuration: Configuration, records: Sequence[Record] = ()) -> None:
-    """Make a first configuration durable: as the member register, and as the node's startup configuration.
+    """Durably store a cluster's first configuration, both in the membership register and as the node's own.
 
-    The configuration comes last, so a crash leaves a disk that has never been a member.
+    The node's own configuration is written last, so after a crash the disk still counts as never having been a member.
     """
     durable = asyncio.get_running_loop().create_future()
     ballot, value = configuration_value(configuration)

@@ -1,4 +1,7 @@
-"""What a node concludes from the standing of one peer, while it waits and while it votes (F3 to F5, F8). Pure."""
+"""Pure functions that update a node's ``Facts`` from the state reported by its peers (F3 to F5, F8).
+
+The functions are used both at startup and while the node is voting.
+"""
 
 from collections.abc import Sequence
 from typing import Final
@@ -12,11 +15,11 @@ from leaderlease.storage.base import Boot
 from leaderlease.wire.standing import NO_ERA, VOTING, Standing
 
 HEARD_MAX: Final = 64
-"""Nodes whose latest standing is kept, and addresses that are dialled because of them."""
+"""Limit on the number of peer state reports stored, and on the extra addresses dialled based on those reports."""
 
 
 def addresses_to_dial(facts: Facts, heard: Sequence[Standing]) -> set[str]:
-    """Return where a node that does not vote looks for evidence, after it has heard these peers (F3)."""
+    """Return the addresses that a non-voting node probes, including those reported by the peers in ``heard`` (F3)."""
     stored = facts.disk.configuration.members if facts.disk.configuration else ()
     own = {*dict(facts.settings.peers).values(), *(one.address for one in stored), *facts.memory.addresses}
     named = [peer.address for peer in heard]
@@ -25,21 +28,24 @@ def addresses_to_dial(facts: Facts, heard: Sequence[Standing]) -> set[str]:
 
 
 def hear(facts: Facts, peer: Standing, expects: str = "", at_s: float = 0.0) -> Facts:
-    """Return the facts after one hello. The caller makes a changed ``memory`` durable before it acts on it.
+    """Return ``facts`` updated with the state reported in a peer's hello message.
+
+    If ``memory`` has changed, the caller must persist it before acting on the result.
 
     Args:
-        expects: If the peer has called, the member that it meant to reach.
-        at_s: When the hello has arrived, on the clock of ``waited_s``, which can be one round behind.
+        expects: If the peer opened the connection, the member that the peer intended to reach.
+        at_s: When the hello arrived, on the same clock as ``facts.waited_s``, which can lag by one polling round.
     """
     at_s = max(at_s, facts.waited_s)
     facts = _note_earlier_founder(facts, peer, at_s)
     if not is_related(facts, peer):
         return facts
     if not facts.origin:
-        # It cannot keep a mark, but another node could found the cluster with it.
+        # Without --cluster, this node cannot store a mark, but another node could still use it as a founder.
         return _veto(facts, peer) if peer.mark > NO_ERA else facts
     memory = facts.memory
-    # F4: the mark spreads. Merely asking for an era proves nothing, so ``peer.era`` does not count.
+    # F4: the mark propagates between nodes. ``peer.era`` is ignored, because requesting an era does not prove that it
+    # was founded.
     memory = replace(memory, mark=max(facts.mark, peer.mark))
     if peer.locks_flag_era is not None:
         memory = replace(memory, locks_flag_era=_first(memory.locks_flag_era, peer.locks_flag_era))
@@ -47,7 +53,7 @@ def hear(facts: Facts, peer: Standing, expects: str = "", at_s: float = 0.0) -> 
     if facts.disk.configuration is None and peer.configuration and peer.configuration.member(facts.disk.member):
         facts = replace(facts, listed_by=(facts.disk.member, f"{peer.name} at {peer.address}"))
     if peer.state == VOTING:
-        # F3: it may just have renewed a lease, and know less about its duration than this node does.
+        # F3: the peer may just have renewed a lease, and may know less about its duration than this node does.
         facts = replace(facts, quiet_from_s=at_s)
         if not _is_founder(facts, peer):
             facts = _veto(facts, peer)
@@ -63,14 +69,17 @@ def hear(facts: Facts, peer: Standing, expects: str = "", at_s: float = 0.0) -> 
 
 
 def bar(facts: Facts, proof: str) -> Facts:
-    """Return the facts with a proof that ends the vote of this disk. The first proof stays."""
+    """Return ``facts`` with this node's disk marked as unsafe for voting, and ``proof`` recorded as the reason.
+
+    If the disk is already marked, the original reason is preserved.
+    """
     if facts.is_barred:
         return facts
     return replace(facts, memory=replace(facts.memory, barred=facts.disk.member, proof=proof))
 
 
 def proof_against(facts: Facts) -> str:
-    """Return why this disk must not vote; empty if it may (F5)."""
+    """Return the reason why the node must not vote with this disk, or an empty string if there is none (F5)."""
     configuration = facts.disk.configuration
     if configuration is not None and facts.latest_era > configuration.era:
         return f"this disk belongs to era {configuration.era}, which was given up for era {facts.latest_era}"
@@ -78,7 +87,7 @@ def proof_against(facts: Facts) -> str:
 
 
 def note_own_disk(facts: Facts) -> Facts:
-    """Return the facts with what the memory must keep of this disk and these settings (F4, F8)."""
+    """Return the facts with ``memory`` updated from this node's own disk and settings (F4, F8)."""
     memory = replace(facts.memory, mark=facts.mark)
     configuration = facts.disk.configuration
     if configuration is not None and facts.settings.locks_ended and facts.settings.era <= configuration.era:
@@ -87,12 +96,12 @@ def note_own_disk(facts: Facts) -> Facts:
 
 
 def confirms_locks(facts: Facts, era: int) -> bool:
-    """Return whether ``--locks-ended`` confirms this era: not if it was left on from an earlier one (F8)."""
+    """Return whether ``--locks-ended`` applies to ``era``. A flag left over from an earlier era is ignored (F8)."""
     return facts.settings.locks_ended and _first(facts.memory.locks_flag_era, era) == era
 
 
 def is_related(facts: Facts, peer: Standing) -> bool:
-    """Return whether a peer belongs to any era of this node's cluster. A node that knows no cluster accepts all."""
+    """Return whether a peer belongs to this node's cluster, in any era. Always true if this node has no cluster ID."""
     mine, theirs = facts.disk.configuration, peer.configuration
     if not facts.origin or facts.origin == peer.origin:
         return True
@@ -102,7 +111,7 @@ def is_related(facts: Facts, peer: Standing) -> bool:
 
 
 def is_era_of(origin: str, configuration: Configuration | None) -> bool:
-    """Return whether a configuration belongs to any era of the cluster with this ``--cluster``."""
+    """Return whether ``configuration`` belongs to any era of the cluster whose ``--cluster`` value is ``origin``."""
     if not origin or configuration is None:
         return False
     return configuration.cluster.lower() in (origin, cluster_of(origin, configuration.era))
@@ -113,9 +122,10 @@ def _veto(facts: Facts, peer: Standing) -> Facts:
 
 
 def _note_earlier_founder(facts: Facts, peer: Standing, at_s: float) -> Facts:
-    """Count the longest grant from the first hello of each disk of an earlier release (F3).
+    """Restart the wait for old leases to expire when a founding member on an earlier release is first seen (F3).
 
-    Such a founder answers blank as soon as it has stopped voting. Its hello names the cluster of the new era.
+    The wait restarts once for each disk identity. Such a member reports an empty disk, and the new era's cluster ID, as
+    soon as it has stopped voting.
     """
     known = dict(facts.earlier_founders)
     if not peer.is_inferred or peer.name not in dict(facts.settings.peers) or known.get(peer.name) == peer.member:
@@ -124,7 +134,7 @@ def _note_earlier_founder(facts: Facts, peer: Standing, at_s: float) -> Facts:
 
 
 def _is_founder(facts: Facts, peer: Standing) -> bool:
-    """Return whether this is the node that ``--peers`` means. An old machine can have the name of a new one."""
+    """Return whether this peer is the node listed in ``--peers``, and not an old machine with the same name."""
     address = dict(facts.settings.peers).get(peer.name)
     if address is None:
         return False

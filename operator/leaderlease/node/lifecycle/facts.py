@@ -1,4 +1,4 @@
-"""All that a node knows when it decides what to do with its disk. These are values; ``start`` gathers them."""
+"""The immutable inputs to a node's startup decision, which are collected by the ``start`` module."""
 
 import msgspec
 
@@ -9,16 +9,16 @@ from leaderlease.wire.standing import NO_ERA, Permit, Standing, Start
 
 
 class Disk(msgspec.Struct, frozen=True, kw_only=True):
-    """The data of a directory. Setting it aside replaces all of this.
+    """A summary of a node's data directory. All fields are reset when the data is moved aside.
 
     Attributes:
-        member: Its identity; empty if it is damaged.
-        configuration: None if it has never been a member.
-        boot: This start, and the earlier ones.
-        starts: The latest start of each member that it has met.
-        has_registers: Without a configuration, these are a learner's seal, or its unfinished copy.
-        longest_grant_s: The longest duration plus lock delay of a lease that it shows as held.
-        is_damaged: It cannot be read, or it is another member's. Only with ``--replace-damaged``.
+        member: The member UUID stored on the disk, or an empty string if the disk is damaged.
+        configuration: The stored configuration, or None if the node has never been a member with this disk.
+        boot: Identifies the current run of the node and its earlier runs.
+        starts: The latest restart counter and boot nonce recorded for each member.
+        has_registers: Whether the disk contains registers. Without a configuration, they were written by a learner.
+        longest_grant_s: The longest duration plus lock delay among the leases that the disk records as held.
+        is_damaged: Whether the disk is unreadable or belongs to another member. Set only with ``--replace-damaged``.
     """
 
     member: str = ""
@@ -31,15 +31,15 @@ class Disk(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Memory(msgspec.Struct, frozen=True, kw_only=True):
-    """What a directory keeps durably about one cluster, also when its data is set aside.
+    """Per-cluster metadata that is stored in the data directory and preserved when the database is moved aside.
 
     Attributes:
-        mark: The highest founded era that it has held or heard of (F4).
-        barred: The identity of a disk that must never vote again (F5).
-        proof: Why.
+        mark: The highest era that this node knows to have been created (F4).
+        barred: The member UUID of a disk that must never be used for voting again (F5).
+        proof: The reason why the ``barred`` disk must not be used.
         locks_flag_era: The first era in which a node ran with ``--locks-ended`` (F8).
-        copied: The cluster and the era from which a learner's copy comes.
-        addresses: Those of the members on the disk that was set aside last.
+        copied: The cluster and era from which this node copied registers as a learner.
+        addresses: The member addresses from the database that was most recently moved aside.
     """
 
     mark: int = NO_ERA
@@ -51,7 +51,10 @@ class Memory(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Answer(msgspec.Struct, frozen=True):
-    """The result of dialling one address: a standing, or why there is none. Silence proves nothing (F2)."""
+    """The result of probing one address, which is either the peer's state or the reason why the probe failed.
+
+    A failed probe is never treated as evidence about the peer's state (F2).
+    """
 
     address: str
     standing: Standing | None = None
@@ -59,17 +62,17 @@ class Answer(msgspec.Struct, frozen=True):
 
 
 class Facts(msgspec.Struct, frozen=True, kw_only=True):
-    """The input of the decision.
+    """The inputs to a node's startup decision.
 
     Attributes:
         listed: The highest era in ``--known-clusters``.
-        permit: The latest one from an operator.
-        answers: Of the latest attempt to reach every known address; None before the first.
-        waited_s: How long this process has listened without voting.
-        quiet_from_s: The part of that time before it last heard that an old lease may have been renewed (F3).
-        earlier_founders: Name and disk identity of each founder of an earlier release that it has heard.
-        listed_by: The identity of a disk of this node, and a peer whose configuration has listed it.
-        veto: A voter that is not a founder, if one was heard since this process started (F3).
+        permit: The operator's latest authorization to create the cluster.
+        answers: The results of the latest probe of all known addresses, or None before the first probe.
+        waited_s: How long this process has listened for peers without voting.
+        quiet_from_s: The value of ``waited_s`` when the node last learned that an old lease may have been renewed (F3).
+        earlier_founders: The name and member UUID of each known founding member that runs an earlier release.
+        listed_by: A member UUID of this node, and a peer whose configuration includes that UUID.
+        veto: A voting node, seen since startup, that is not a founding member and so prevents a new era (F3).
     """
 
     settings: NodeConfig
@@ -86,19 +89,22 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def origin(self) -> str:
-        """The UUID under which this node keeps its mark; empty for a blank node without ``--cluster``."""
+        """The cluster UUID under which this node stores its ``Memory``.
+
+        The UUID is empty if the node has neither a stored configuration nor ``--cluster``.
+        """
         configuration = self.disk.configuration
         return self.settings.cluster.lower() or (configuration.cluster.lower() if configuration else "")
 
     @property
     def mark(self) -> int:
-        """The highest founded era that this directory has held or heard of."""
+        """The highest era known to exist, according to this node's disk and its peers."""
         configuration = self.disk.configuration
         return max(self.memory.mark, configuration.era if configuration else NO_ERA)
 
     @property
     def latest_era(self) -> int:
-        """The highest era that is known to be founded."""
+        """The highest era known to exist, according to this node's disk, its peers and ``--known-clusters``."""
         return max(self.mark, self.listed)
 
     @property
@@ -108,11 +114,11 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def has_data(self) -> bool:
-        """Whether this disk must be set aside before it takes part in a founding."""
+        """Whether the disk contains data that must be moved aside before this node can help create a new era."""
         disk = self.disk
         return disk.configuration is not None or disk.has_registers or disk.is_damaged or self.is_barred
 
     def answer_of(self, name: str) -> Answer:
-        """Return what answered at the address that ``--peers`` gives for a name."""
+        """Return the probe result for the peer with this name in ``--peers``."""
         address = dict(self.settings.peers)[name]
         return next((one for one in self.answers or () if one.address == address), Answer(address, None, "not asked"))

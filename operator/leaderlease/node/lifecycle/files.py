@@ -1,6 +1,8 @@
-"""The files beside the database, which stay when the data is set aside: the marks, and the carried registers.
+"""Reads and writes the metadata files that are stored next to a node's database.
 
-Each is replaced in one step, and is durable when its function returns. Earlier releases ignore them.
+The files hold the ``Memory`` records and the registers preserved through a disaster recovery. They stay in place when
+the database is moved aside. Each write is atomic, and is durable when the function returns. Earlier releases ignore
+these files.
 """
 
 import os
@@ -21,39 +23,40 @@ from leaderlease.storage.opening import sync_directory
 from leaderlease.wire.standing import NO_ERA
 
 MARKS: Final = "marks.json"
-"""The ``Memory`` for each ``--cluster``."""
+"""Name of the file that stores a ``Memory`` record for each ``--cluster`` value."""
 OWN_COPY: Final = "carried.msgpack"
-"""What this founder keeps of the data that it has set aside (F9)."""
+"""Name of the file with the registers that this node preserved from its own previous database (F9)."""
 MERGED_COPY: Final = "founded.msgpack"
-"""What all founders have kept, for a founder that comes later than this one."""
+"""Name of the file with the merged registers from all founding members, which slower founding members fetch."""
 
 T = TypeVar("T")
 
 
 def read_memory(data: Path, origin: str) -> Memory:
-    """Return what a directory knows of a cluster. One of an earlier release has only the data that was set aside.
+    """Read a cluster's ``Memory`` record from the data directory.
 
-    Raises:
-        StorageError: The file cannot be read.
+    If there is no record, as in a directory written by an earlier release, derive the highest known era from the
+    databases that were moved aside.
+    ...
     """
     found = _read_marks(data).get(origin)
     return found if found is not None else Memory(mark=_era_set_aside(data, origin))
 
 
 def highest_mark(data: Path) -> int:
-    """Return the highest mark of any cluster in a directory, without its present data. It writes nothing.
+    """Return the highest era recorded in a data directory for any cluster, without modifying the directory.
 
-    Raises:
-        StorageError: The file cannot be read.
+    The current database is not consulted.
+    ...
     """
     return max([_era_set_aside(data, None), *(memory.mark for memory in _read_marks(data).values())])
 
 
 def write_memory(data: Path, origin: str, memory: Memory) -> None:
-    """Make the memory of one cluster durable.
+    """Durably write a cluster's ``Memory`` record. The stored highest known era never decreases.
 
     Raises:
-        StorageError: The disk fails.
+        StorageError: The file cannot be read or written.
     """
     marks = _read_marks(data)
     # A node without --cluster learns its cluster when it joins, and has not read that mark.
@@ -62,29 +65,32 @@ def write_memory(data: Path, origin: str, memory: Memory) -> None:
 
 
 def check_marks(data: Path) -> None:
-    """Raise ``CorruptRecord`` if the file of the marks is damaged."""
+    """Raise ``CorruptRecord`` if ``marks.json`` is corrupt."""
     _read_marks(data)
 
 
 def replace_marks(data: Path, origin: str, memory: Memory) -> None:
-    """Replace a damaged file of marks with what the node has heard since."""
+    """Overwrite a corrupt ``marks.json`` with the given ``Memory`` record."""
     _replace(data / MARKS, msgspec.json.encode({origin: memory}) + b"\n")
 
 
 def read_copy(data: Path, name: str, origin: str) -> tuple[Carried, ...]:
-    """Return the registers in ``OWN_COPY`` or ``MERGED_COPY``; none if the file is missing or of another cluster."""
+    """Read the preserved registers from the ``OWN_COPY`` or ``MERGED_COPY`` file.
+
+    Return an empty tuple if the file is missing or belongs to another cluster.
+    """
     decoder = msgspec.msgpack.Decoder(tuple[str, tuple[Carried, ...]])
     whose, carried = _read(data / name, decoder) or ("", ())
     return carried if whose == origin else ()
 
 
 def write_copy(data: Path, name: str, origin: str, carried: Iterable[Carried]) -> None:
-    """Make ``OWN_COPY`` or ``MERGED_COPY`` durable."""
+    """Durably write the preserved registers to the ``OWN_COPY`` or ``MERGED_COPY`` file."""
     _replace(data / name, msgspec.msgpack.encode((origin, tuple(carried))))
 
 
 def remove_copy(data: Path, name: str) -> None:
-    """Remove a copy that is out of date."""
+    """Durably delete the ``OWN_COPY`` or ``MERGED_COPY`` file, if it exists."""
     try:
         if (data / name).exists():
             (data / name).unlink()

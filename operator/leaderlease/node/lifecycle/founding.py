@@ -1,4 +1,4 @@
-"""Whether a node, and each other founder, is ready to found an era (F3, F4). Pure."""
+"""Pure checks of whether this node and the other founding members are ready to start a new era (F3, F4)."""
 
 from typing import Final
 
@@ -10,7 +10,7 @@ NOT_READY: Final = "it is not ready yet"
 
 
 def asks_to_found(facts: Facts) -> bool:
-    """Return whether the settings ask for an era that this node does not know as founded."""
+    """Return whether this node is configured to bootstrap an era that, as far as it knows, does not exist yet."""
     settings = facts.settings
     if facts.disk.is_damaged:
         # The damaged data may be of this very era, unless a record outside it says otherwise.
@@ -21,25 +21,28 @@ def asks_to_found(facts: Facts) -> bool:
 
 
 def wait_s(facts: Facts) -> float:
-    """Return how long this node must have listened without voting. Its disk can know of a longer grant."""
+    """Return how long this node must listen for peers before bootstrapping an era.
+
+    During a recovery, the wait is at least as long as the longest held lease recorded on the node's disk.
+    """
     settings = facts.settings
     longest_s = max(settings.longest_grant_s, facts.disk.longest_grant_s) if settings.era else 0.0
     return max(settings.listen_s, longest_s)
 
 
 def is_ready(facts: Facts) -> bool:
-    """Return whether this node's own checks allow the founding.
+    """Return whether this node has met its own preconditions for bootstrapping the cluster.
 
-    A blank node needs no ``--bootstrap`` to let another node found the cluster with it.
+    A node with an empty disk can take part in another node's bootstrap without having ``--bootstrap`` set itself.
     """
     is_willing = asks_to_found(facts) or (not facts.has_data and facts.settings.era > facts.latest_era)
-    # The first era follows no lease, so it only has to listen.
+    # Era 0 has no earlier leases to wait for, so only the listening period applies.
     waited_s = facts.waited_s - (facts.quiet_from_s if facts.settings.era else 0.0)
     return is_willing and facts.answers is not None and not facts.veto and waited_s >= wait_s(facts)
 
 
 def obstacle(facts: Facts, answer: Answer) -> str:
-    """Return why the founder at one address of ``--peers`` is not ready; empty if it is."""
+    """Return the reason why the probed peer is not ready to bootstrap, or an empty string if the peer is ready."""
     settings = facts.settings
     peer = answer.standing
     if peer is None:
@@ -49,7 +52,8 @@ def obstacle(facts: Facts, answer: Answer) -> str:
     if peer.founders and set(peer.founders) != set(dict(settings.peers)):
         return f"its --peers differ: {', '.join(peer.founders)}"
     if peer.is_inferred:
-        # An earlier release names the cluster of the era that it would found. The first one knows no eras.
+        # An earlier release reports the cluster of the era that it would found. The first release does not support
+        # eras.
         if settings.era and not peer.origin:
             return "it runs a version that does not know --era"
         is_same = peer.origin in ("", cluster_of(facts.origin, settings.era))

@@ -1,7 +1,7 @@
-"""The file of ``--known-clusters``: a copy of the mark outside the disk, which a wipe does not remove (F4).
+"""The ``--known-clusters`` file, which records founded eras outside the data disk so that they survive a wipe (F4).
 
-The file holds one cluster uuid per line, and each era has its own. A node adds its era and all earlier ones. If the
-file is read-only, as in a mounted ConfigMap, somebody else maintains it. Only people remove lines.
+The file holds one cluster uuid per line, and each era has its own uuid. A node adds its era and all earlier ones. A
+read-only file, such as a mounted ConfigMap, is maintained externally. Lines are never removed automatically.
 """
 
 import errno
@@ -18,12 +18,12 @@ from leaderlease.wire.standing import NO_ERA
 
 FILE_BYTES_MAX: Final = 1 << 20
 ERAS_NEARBY: Final = 64
-"""How many eras around an expected one are looked up, or written. A uuid does not show its era."""
+"""Number of eras around an expected era to look up or record, since an era cannot be derived from its UUID."""
 _READ_ONLY: Final = (errno.EROFS, errno.EACCES, errno.EPERM)
 
 
 def listed_era(path: Path | None, origin: str, expected: Iterable[int]) -> int:
-    """Return the highest era of a cluster that the file names, among those from each ``expected`` one on.
+    """Return the cluster's highest era in the file, searching upward from era 0 and from each ``expected`` era.
 
     Raises:
         ConfigError: The file cannot be read, or its folder does not exist.
@@ -36,7 +36,7 @@ def listed_era(path: Path | None, origin: str, expected: Iterable[int]) -> int:
 
 
 def record_eras(path: Path | None, origin: str, configuration: Configuration) -> None:
-    """Add the earlier eras and that of a configuration durably, if the file is writable.
+    """Durably append a configuration's era and the earlier eras to the file, if it is writable.
 
     Raises:
         ConfigError: The file cannot be read, or the disk fails.

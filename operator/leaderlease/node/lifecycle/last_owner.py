@@ -1,4 +1,4 @@
-"""Waits until the last process that used the disk can no longer act as this member (R9)."""
+"""Delays startup until the previous process that used the disk can no longer act as this member (R9)."""
 
 import asyncio
 import time
@@ -10,7 +10,10 @@ from leaderlease.storage.sqlite import SqliteStorage
 
 
 def reason_to_wait(data: Path, wait_s: float, wall_s: float) -> str:
-    """Return why and how long a node waits that begins its wait at ``wall_s``, in Unix seconds."""
+    """Return a message explaining that startup is delayed by ``wait_s`` seconds after an unclean shutdown.
+
+    ``wall_s`` is the Unix time at which the delay starts.
+    """
     end = time.strftime("%H:%M:%S", time.gmtime(wall_s + wait_s))
     return (
         f"{data} was not closed cleanly, before a reboot or on another machine: waiting {wait_s:g} s, until {end} UTC, "
@@ -19,7 +22,7 @@ def reason_to_wait(data: Path, wait_s: float, wall_s: float) -> str:
 
 
 async def wait_for_last_owner(storage: SqliteStorage, clock: Callable[[], float] = unslewed_s) -> None:
-    """Return when the wait has passed, and the disk names this process as its owner."""
+    """Wait until the disk's previous owner can no longer act, then record this process as the owner."""
     end_s = clock() + storage.wait_s
     while (left_s := end_s - clock()) > 0:  # noqa: ASYNC110  (it waits for another clock)
         await asyncio.sleep(left_s)

@@ -1,4 +1,4 @@
-"""Asks other nodes for their standing and their carried registers, before this node has links to them (F2, F9)."""
+"""Fetches other nodes' state and preserved registers at startup, before regular peer connections exist (F2, F9)."""
 
 import asyncio
 from collections.abc import Callable
@@ -20,34 +20,34 @@ from leaderlease.wire.standing import CarriedPart, Inquiry
 PROBE_TIMEOUT_S: Final = 1.0
 PART_TIMEOUT_S: Final = 10.0
 PART_BYTES: Final = 512 << 10
-"""Size of a part of the carried registers: half a frame."""
+"""Chunk size for transferring preserved registers, which is half the maximum frame size."""
 CARRIED_BYTES_MAX: Final = 1 << 30
 
 _decode_carried = msgspec.msgpack.Decoder(tuple[Carried, ...]).decode
 
 
 class _Probe:
-    """Waits for the one answer of a connection."""
+    """Waits for a single reply on a connection."""
 
     def __init__(self) -> None:
         self.answer: asyncio.Future[Hello | Refused | str] = asyncio.get_running_loop().create_future()
 
     def on_hello(self, connection: Connection, hello: Hello | Refused) -> None:
-        """Handle the answer."""
+        """Resolve the ``answer`` future with the peer's hello or refusal."""
         if not self.answer.done():
             self.answer.set_result(hello)
 
     def on_message(self, connection: Connection, message: Any) -> None:
-        """Nothing else is expected."""
+        """Ignore any message after the hello."""
 
     def on_closed(self, connection: Connection, reason: str) -> None:
-        """Handle a connection that closed before the answer."""
+        """Resolve the ``answer`` future with the close reason if the peer has not responded yet."""
         if not self.answer.done():
             self.answer.set_result(reason)
 
 
 async def ask(address: str, hello: Hello, dialer: Dialer) -> Answer:
-    """Return the standing of the node at an address, or why there is none."""
+    """Return the state of the node at an address, or the reason why it did not reply."""
     try:
         return Answer(address, standing_in(await _exchange(address, hello, dialer, PROBE_TIMEOUT_S)))
     except OSError as error:
@@ -57,10 +57,12 @@ async def ask(address: str, hello: Hello, dialer: Dialer) -> Answer:
 async def fetch_carried(
     address: str, hello: Hello, dialer: Dialer, is_founder: Callable[[str], object]
 ) -> tuple[Carried, ...]:
-    """Return the registers that the founder at an address carries over. An earlier release carries none.
+    """Download the registers that the founding member at ``address`` preserved from the previous era.
+
+    Return an empty tuple if that member runs an earlier release, which does not preserve registers.
 
     Raises:
-        OSError: It does not answer, or it is no longer the same founder.
+        OSError: The node did not respond, sent invalid data, or now has a different member UUID.
     """
     data = b""
     while True:
@@ -84,7 +86,7 @@ async def fetch_carried(
 
 
 def part_of(carried: tuple[Carried, ...], start: int) -> CarriedPart:
-    """Return the answer to a founder that asks for the carried registers from one byte on."""
+    """Encode the registers in ``carried`` and return the chunk that begins at byte offset ``start``."""
     data = msgspec.msgpack.encode(carried)
     start = max(start, 0)
     return CarriedPart(len(data), google_crc32c.value(data), data[start : start + PART_BYTES])

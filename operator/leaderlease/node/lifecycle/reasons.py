@@ -1,4 +1,4 @@
-"""Why a node does not vote, and the next step: the text of its log, of ``/readyz`` and of ``status`` (F1). Pure."""
+"""Messages for the log, ``/readyz`` and ``status`` that explain why a node is not voting and what to do (F1)."""
 
 from collections.abc import Mapping
 from typing import Final
@@ -21,7 +21,7 @@ NO_PERMIT: Final = (
 
 
 def vetoed(facts: Facts) -> str:
-    """A founder has heard a voter that is not one of the founders."""
+    """Return a message explaining that a new era cannot start because a node outside ``--peers`` was voting."""
     return (
         f"refuses to begin era {facts.settings.era}, because {facts.veto} was voting and is not in --peers. If that "
         "quorum works, restart this node without --bootstrap and --era. Otherwise stop that node, and restart this one"
@@ -29,7 +29,7 @@ def vetoed(facts: Facts) -> str:
 
 
 def founders_missing(facts: Facts, obstacles: Mapping[str, str]) -> str:
-    """Other founders are silent or not ready."""
+    """Return a message listing the founding members that are unreachable or not ready."""
     settings = facts.settings
     addresses = dict(facts.settings.peers)
     missing = "; ".join(f"{name} ({addresses[name]}): {why}" for name, why in obstacles.items())
@@ -49,7 +49,7 @@ def founders_missing(facts: Facts, obstacles: Mapping[str, str]) -> str:
 
 
 def own_wait(facts: Facts) -> str:
-    """The node has not listened for long enough."""
+    """Return a message explaining that this node's waiting period before bootstrap has not elapsed yet."""
     settings = facts.settings
     if not settings.era:
         return f"listens for {_wait(facts)}, in case the cluster runs already"
@@ -60,12 +60,12 @@ def own_wait(facts: Facts) -> str:
 
 
 def given_up(facts: Facts) -> str:
-    """All founders are ready."""
+    """Return a message stating that the old cluster is being abandoned in favour of a new era."""
     return f"the cluster is given up for era {facts.settings.era}"
 
 
 def later_era(facts: Facts, configuration: Configuration) -> str:
-    """The node has ``--era`` without ``--bootstrap``, and knows only an earlier era."""
+    """Explain that ``--era`` is ahead of the cluster's era, but ``--bootstrap`` is not set."""
     return (
         f"--era is {facts.settings.era}, but the cluster is in era {configuration.era}. To take part in that era, "
         "restart this node without --era. To begin the new one, set --bootstrap on every node"
@@ -73,7 +73,7 @@ def later_era(facts: Facts, configuration: Configuration) -> str:
 
 
 def stopped(facts: Facts, proof: str) -> str:
-    """There is a proof against the disk."""
+    """Explain why this disk is barred from voting, and how to recover."""
     if facts.settings.join:
         step = "It sets the data aside and joins as a learner when a majority works without it"
     else:
@@ -82,7 +82,7 @@ def stopped(facts: Facts, proof: str) -> str:
 
 
 def needs_join(facts: Facts, configuration: Configuration) -> str:
-    """A majority works, and the node is blank."""
+    """Return a message explaining that a node with an empty disk needs ``--join`` to enter a running cluster."""
     return (
         f"{facts.settings.data}: this disk is blank, but the cluster is already running without it (epoch "
         f"{configuration.epoch}). A node with a new disk is a new member: start it with --join, and replace the old "
@@ -91,7 +91,7 @@ def needs_join(facts: Facts, configuration: Configuration) -> str:
 
 
 def listed(facts: Facts) -> str:
-    """Another founder was first, and has called this one."""
+    """Return a message explaining that a peer bootstrapped the cluster with this node, but no member is reachable."""
     return (
         f"{facts.listed_by[1]} has founded the cluster with this node, which waits until it reaches a member. If a "
         f"majority of the disks is lost: `{recover_command(facts.origin)}`"
@@ -99,7 +99,7 @@ def listed(facts: Facts) -> str:
 
 
 def has_run_before(facts: Facts) -> str:
-    """The node is blank, its era was founded, and it hears no majority."""
+    """Return a message explaining that the cluster has run before, but this node has no data and finds no majority."""
     settings = facts.settings
     blank = []
     others = []
@@ -121,7 +121,7 @@ def has_run_before(facts: Facts) -> str:
 
 
 def nothing_to_join(facts: Facts) -> str:
-    """The node is blank, has no ``--bootstrap``, and hears no member."""
+    """Return a message explaining that this node has no data, lacks ``--bootstrap``, and cannot reach any member."""
     settings = facts.settings
     others = {name: facts.answer_of(name) for name, _ in settings.peers if name != settings.name}
     missing = [
@@ -139,7 +139,7 @@ def nothing_to_join(facts: Facts) -> str:
 
 
 def recover_command(origin: str) -> str:
-    """Return the command that checks a lost cluster, and prints the settings of the next era."""
+    """Return the ``leaderlease quorum recover`` command line for a cluster that has lost its majority."""
     return f"leaderlease quorum recover --give-up {origin}"
 
 

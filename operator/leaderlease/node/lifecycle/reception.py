@@ -1,4 +1,4 @@
-"""Answers peers and clients while the node does not serve them: one hello for each connection (F1, F3, F7)."""
+"""Connection handlers for a node that is not serving yet. Each sends one response and disconnects (F1, F3, F7)."""
 
 from collections.abc import Callable
 from typing import Any
@@ -10,23 +10,23 @@ from leaderlease.wire.standing import Inquiry, Standing
 
 
 class _OneAnswer:
-    """The owner of connections that end after the hellos."""
+    """Base class for connection handlers that close the connection after the hello exchange."""
 
     def on_message(self, connection: Connection, message: Any) -> None:
-        """Nothing else is expected."""
+        """Ignore any message after the hello."""
 
     def on_closed(self, connection: Connection, reason: str) -> None:
-        """Nothing to do."""
+        """Do nothing, because no per-connection state needs to be cleaned up."""
 
 
 class PeerReception(_OneAnswer):
-    """Hears each peer that calls, and answers with what ``greet`` returns for its hello."""
+    """Answers the hello of each connecting peer with the result of ``greet``."""
 
     def __init__(self, greet: Callable[[Hello], Hello]) -> None:
         self._greet = greet
 
     def on_hello(self, connection: Connection, hello: Hello | Refused) -> None:
-        """Answer, and close."""
+        """Respond to a peer's hello, or reject a client that used the peer port, and close the connection."""
         if isinstance(hello, Hello) and hello.role == "client":
             connection.refuse("refused", "this port is for members of the quorum; clients use the client port")
         elif isinstance(hello, Hello):
@@ -35,10 +35,13 @@ class PeerReception(_OneAnswer):
 
 
 class ClientReception(_OneAnswer):
-    """Tells clients why the node cannot serve them. An administrator also gets its standing, and may bring a permit.
+    """Reports to connecting clients why the node cannot serve them yet.
+
+    An administrator can also query the node's state and authorize the node to bootstrap.
 
     Args:
-        is_open: Every client is an administrator. Otherwise only one with a certificate is: tokens cannot be verified.
+        is_open: Whether every client is an administrator. If false, administrators need a client certificate, because
+            tokens cannot be verified yet.
     """
 
     def __init__(
@@ -49,7 +52,7 @@ class ClientReception(_OneAnswer):
         self._is_open = is_open
 
     def on_hello(self, connection: Connection, hello: Hello | Refused) -> None:
-        """Answer, and close."""
+        """Send the node's state in response to an administrator's inquiry, or reject the client. Then disconnect."""
         standing = self._standing()
         inquiry = hello.inquiry if isinstance(hello, Hello) else None
         if inquiry is None or not (self._is_open or connection.has_certificate):

@@ -1,4 +1,4 @@
-"""What a node says about itself, and what the hello of an earlier release implies (F1, F4). Pure."""
+"""Builds the state report that a node sends to its peers, and infers it for peers on earlier releases (F1, F4)."""
 
 from collections.abc import Iterable
 
@@ -17,7 +17,7 @@ from leaderlease.wire.standing import LEARNING, STOPPED, VOTING, WAITING, Standi
 
 
 def standing_of(facts: Facts, state: str = WAITING) -> Standing:
-    """Return the standing of this node. ``state`` is ``VOTING`` or ``LEARNING`` once it has decided so."""
+    """Return the state that this node reports. ``state`` is ``VOTING`` or ``LEARNING`` once startup has completed."""
     settings = facts.settings
     disk = facts.disk
     return Standing(
@@ -42,7 +42,10 @@ def standing_of(facts: Facts, state: str = WAITING) -> Standing:
 
 
 def standing_in(hello: Hello) -> Standing:
-    """Return the standing of the peer that sent a hello. A founder of an earlier release is ready when it answers."""
+    """Return the sender's state from a hello message, inferring the state if the sender runs an earlier release.
+
+    A bootstrapping node on an earlier release is assumed to be ready whenever it responds.
+    """
     if hello.standing is not None:
         return hello.standing
     known = Standing(hello.name, hello.address, hello.member, WAITING, founders=hello.initial, is_inferred=True)
@@ -56,9 +59,10 @@ def standing_in(hello: Hello) -> Standing:
 
 
 def hello_without_vote(facts: Facts, standing: Standing) -> Hello:
-    """Return the hello of a node that neither votes nor learns.
+    """Return the hello message for a node that is neither a voting member nor a learner.
 
-    An earlier release reads it as that of a blank founder, and would found at once. It waits while ``initial`` differs.
+    A peer on an earlier release would treat the sender as ready and bootstrap the cluster immediately. Until the sender
+    really is ready, ``initial`` therefore contains a deliberately mismatched member list, which makes such a peer wait.
     """
     settings = facts.settings
     is_founder = standing.is_ready and not standing.has_data and not settings.await_permit
@@ -75,7 +79,7 @@ def hello_without_vote(facts: Facts, standing: Standing) -> Hello:
 
 
 def warnings_about(configuration: Configuration, nodes: Iterable[Standing]) -> tuple[str, ...]:
-    """Return a warning for each member whose settings could found a second quorum, beside other members (F4)."""
+    """Return a warning for each member whose settings could bootstrap a second quorum if it lost its disk (F4)."""
     names = {member.name for member in configuration.members}
     return tuple(
         f"{node.name} has --bootstrap and --peers {', '.join(node.founders)}: after the loss of its disk, it could "
@@ -86,9 +90,9 @@ def warnings_about(configuration: Configuration, nodes: Iterable[Standing]) -> t
 
 
 def lost_members(configuration: Configuration, nodes: Iterable[Standing]) -> list[str]:
-    """Return the names of the members whose node has answered with another disk, or with one that may not vote.
+    """Return the names of the members that report a different disk, or a disk that is unsafe for voting.
 
-    A member that has not answered is not among them (F2).
+    Members that have not responded are not counted as lost (F2).
     """
     nodes = list(nodes)
     intact = {node.member for node in nodes if node.state != STOPPED}
@@ -97,7 +101,7 @@ def lost_members(configuration: Configuration, nodes: Iterable[Standing]) -> lis
 
 
 def lost_majority(origin: str, configuration: Configuration, nodes: Iterable[Standing]) -> str:
-    """Return a report and the next command if so many disks are lost that no majority is left; otherwise nothing."""
+    """Return a message with the recovery command if too few disks remain for a majority; otherwise an empty string."""
     lost = lost_members(configuration, nodes)
     if configuration.quorum().is_met({one.uuid for one in configuration.members if one.name not in lost}):
         return ""

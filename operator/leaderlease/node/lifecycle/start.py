@@ -1,8 +1,11 @@
-"""Gathers the facts of a node, and carries out what ``decision`` says until the node may vote or learn (F1).
+"""Runs a node's startup sequence until the node can vote or join as a learner (F1).
 
-Afterwards it continues to hear every hello, because a proof can end the vote at any time (F5). It decides nothing
-itself. Until the node votes or learns, a changed memory is durable before the node acts on it, or tells anybody. From
-then on, the event loop touches no file: a proof ends the vote at once, and is durable before the next decision.
+This module collects the inputs for the ``decision`` module and carries out its decisions. After startup it continues to
+inspect every hello message, because a peer can reveal at any time that this node must stop voting (F5).
+
+During startup, changes to ``Memory`` are persisted before the node acts on them or reports them. After startup, the
+event loop does no file I/O. The node then stops voting immediately when required, and the reason is persisted in the
+background before the next startup decision.
 """
 
 import asyncio
@@ -44,7 +47,7 @@ from leaderlease.wire.session import Hello, Refused
 from leaderlease.wire.standing import LEARNING, VOTING, WAITING, CarriedPart, Inquiry, Standing
 
 PAUSE_S: Final = 0.1
-"""Pause between two decisions, while the reason for waiting is new."""
+"""Delay before the startup decision is re-evaluated, if the reason for waiting has changed recently."""
 LONG_PAUSE_S: Final = 0.5
 NEW_FOR_S: Final = 10.0
 
@@ -52,18 +55,18 @@ logger = logging.getLogger("leaderlease.bootstrap")
 
 
 class Lifecycle:
-    """The disk of one node, and what the node knows about its right to vote with it.
+    """Manages a node's disk, and tracks whether the data on the disk is safe to vote with.
 
     Args:
-        tls: For dialling peers.
+        tls: The TLS context for dialling peers.
         on_failure: Called when the disk fails.
-        on_proof: Called with the reason when a node that votes or learns must stop, and start again.
+        on_proof: Called with the reason when a voting member or learner must stop and restart.
 
     Attributes:
-        storage: None while the disk is damaged, or closed.
-        dialer: Also for the links to the members, which need the same hints.
-        state: ``WAITING`` until ``run`` returns, and after the node was removed from its cluster.
-        reason: What the start waits for; empty when it waits for nothing.
+        storage: The open storage, or None while the disk is damaged or closed.
+        dialer: Opens peer connections. The regular peer links share it because they need the same address hints.
+        state: ``WAITING`` until ``run`` returns, and again after the node is removed from its cluster.
+        reason: Why startup is waiting, or an empty string if it is not waiting.
     """
 
     def __init__(
@@ -84,23 +87,26 @@ class Lifecycle:
         self.reason = ""
         self._damage: StorageError | None = None
         self._has_damaged_marks = False
-        """The file stays as it is until the data is set aside, so that a restart finds the damage again."""
+        """Whether ``marks.json`` is corrupt.
+
+        The file is left untouched until the data is moved aside, so that a restart detects the corruption again.
+        """
         self._heard: dict[tuple[str, str], Standing] = {}
         self._entered: Configuration | None = None
         self._memory_writer: MemoryWriter | None = None
-        """Set once the node votes or learns."""
+        """Set once the node is a voting member or a learner."""
         self._copies: dict[str, tuple[Carried, ...] | StorageError] = {}
-        """The files of carried registers, as they were then."""
+        """The contents of the carried-register files, cached at the end of startup."""
         self._began_s = math.inf
         self._woken = asyncio.Event()
 
     # --- the start -------------------------------------------------------------------------------------------
 
     async def open(self) -> None:
-        """Open the disk, and read the files beside it.
+        """Open the database and read the metadata files stored next to it.
 
         Raises:
-            LeaderLeaseError: The directory, or the file of ``--known-clusters``, cannot be used.
+            LeaderLeaseError: The data directory or the ``--known-clusters`` file cannot be used.
         """
         config = self._config
         self._read_known_clusters()
@@ -126,20 +132,22 @@ class Lifecycle:
         self._remember(note_own_disk(self.facts))
 
     async def run(self, on_waiting: Callable[[], Awaitable[None]]) -> Configuration:
-        """Return the members among which this node votes, or from which it learns. The peer port must be open.
+        """Run the startup sequence, and return the configuration that this node votes in or joins as a learner.
+
+        The peer port must already be open.
 
         Args:
-            on_waiting: Called after each decision to wait, except during an ordinary first start.
+            on_waiting: Called each time startup has to wait, except during a normal first startup.
 
         Raises:
-            LeaderLeaseError: The node cannot start; the text says what to do.
+            LeaderLeaseError: The node cannot start. The message explains what to do.
         """
         now_s = asyncio.get_running_loop().time
         self._began_s = changed_s = untimed_s = now_s()
         self.reason = reasons.FIRST_TRY
         while True:
             self._woken.clear()
-            # The wait counts only up to the start of the round, so that the round has heard all of it.
+            # Count the wait only up to the start of this probe round, so that the replies cover the whole wait.
             waited_s = now_s() - self._began_s
             await self.probe_addresses()
             self.facts = replace(self.facts, waited_s=waited_s)
@@ -175,7 +183,7 @@ class Lifecycle:
                     await self._woken.wait()
 
     async def probe_addresses(self) -> None:
-        """Dial every known address once, and then those that the answers name."""
+        """Probe every known address once, then any new addresses found in the replies."""
         listed = await in_thread(partial(self._listed_era, self.facts))
         self.facts = replace(self.facts, listed=listed)
         answers: dict[str, Answer] = {}
@@ -192,7 +200,10 @@ class Lifecycle:
         return addresses_to_dial(self.facts, self.others())
 
     async def _found_cluster(self, decision: Found) -> str:
-        """Store a first configuration with the carried registers of all founders; return what prevents that."""
+        """Store the cluster's first configuration together with the registers preserved by all founding members.
+
+        Return an empty string on success, or the reason for the failure.
+        """
         assert self.storage is not None
         data = self._config.data
         origin = self.facts.origin
@@ -205,7 +216,7 @@ class Lifecycle:
             except OSError as error:
                 return f"copies the declarations of the founder at {address}: {reason_of(error)}"
         if self.facts.is_barred or self.facts.latest_era > configuration.era:
-            return reasons.FIRST_TRY  # heard during the copy
+            return reasons.FIRST_TRY  # new evidence arrived during the copy
         carried = merge(copies)
         disk = replace(self.facts.disk, configuration=configuration)
         if configuration.era:
@@ -216,7 +227,7 @@ class Lifecycle:
         return ""
 
     async def set_aside(self, decision: SetAside) -> None:
-        """Close the disk, and move its data into a folder."""
+        """Close the storage and move its data into the subdirectory ``decision.folder``."""
         facts = self.facts
         data = self._config.data
         configuration = facts.disk.configuration
@@ -242,10 +253,10 @@ class Lifecycle:
         self._damage = None
 
     async def close(self) -> None:
-        """Close the disk, if it is open.
+        """Finish pending metadata writes and close the storage, if it is open.
 
         Raises:
-            StorageError: The memory is not durable, so the node must not start again in this process.
+            StorageError: The ``Memory`` record could not be persisted. The node must not be restarted in this process.
         """
         storage, self.storage = self.storage, None
         try:
@@ -286,7 +297,10 @@ class Lifecycle:
         return listed_era(self._config.known_clusters, facts.origin, (facts.mark, self._config.era))
 
     def _read_copy(self, name: str) -> tuple[Carried, ...] | StorageError:
-        """Read carried registers. Damage is an error only when a founder asks for them."""
+        """Read a file of preserved registers, returning any storage error instead of raising it.
+
+        The error is reported only if a founding member later requests the registers.
+        """
         try:
             return files.read_copy(self._config.data, name, self.facts.origin)
         except StorageError as error:
@@ -295,18 +309,18 @@ class Lifecycle:
     # --- what the node hears and says ------------------------------------------------------------------------
 
     def hear(self, message: Hello | Refused) -> None:
-        """Take in the first message of a peer, whether this node accepts the peer or not."""
+        """Update ``facts`` from a peer's first message, even if this node goes on to reject the peer."""
         if isinstance(message, Hello) and message.role != "client":
             self._hear(report.standing_in(message), message.inquiry.expects if message.inquiry else "")
         elif message.standing is not None:
             self._hear(message.standing)
 
     def bar(self, proof: str) -> None:
-        """End the vote of this disk, because a member refuses it as restored or copied."""
+        """Mark this node's disk as unsafe for voting, because a member reported that it was restored or cloned."""
         self._conclude(bar(self.facts, proof))
 
     def inquire(self, inquiry: Inquiry) -> None:
-        """Take in what an administrator brings: a permit, and the IP addresses of the other nodes."""
+        """Record the bootstrap authorization and the peer IP addresses sent by an administrator."""
         peers = dict(self._config.peers)
         for name, ip in inquiry.hosts:
             if name in peers:
@@ -316,23 +330,23 @@ class Lifecycle:
             self._woken.set()
 
     def opened(self, configuration: Configuration) -> None:
-        """Note that this node votes in a new epoch."""
+        """Record that this node has started voting in the given configuration."""
         self.state = VOTING
         self._conclude(note_own_disk(replace(self.facts, disk=replace(self.facts.disk, configuration=configuration))))
 
     def standing(self) -> Standing:
-        """Return what this node tells its peers."""
+        """Return the state that this node reports to its peers."""
         facts = self.facts
         if self.storage is not None:
             facts = replace(facts, disk=replace(facts.disk, starts=starts_met(self.storage, facts.disk.configuration)))
         return report.standing_of(facts, self.state)
 
     def others(self) -> list[Standing]:
-        """Return the latest standing of each node of this cluster that was heard."""
+        """Return the latest state received from each node of this cluster."""
         return list(self._heard.values())
 
     def carried_part(self, hello: Hello) -> CarriedPart | None:
-        """Return the part of the carried registers that a founder's hello asks for, if any."""
+        """Return the chunk of preserved registers that a peer's hello requests, or None if it requests no chunk."""
         if hello.inquiry is None or hello.inquiry.carried_from is None:
             return None
         name = files.MERGED_COPY if self.facts.disk.configuration else files.OWN_COPY
@@ -351,7 +365,7 @@ class Lifecycle:
         self._conclude(hear(self.facts, peer, expects, asyncio.get_running_loop().time() - self._began_s))
 
     def _conclude(self, facts: Facts) -> None:
-        """Adopt new facts, and end the vote if they prove that it must end."""
+        """Store the updated ``facts``, and stop the node if they show that its data is unsafe or obsolete."""
         try:
             self._remember(facts)
         except StorageError as error:

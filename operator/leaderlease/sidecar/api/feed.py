@@ -1,10 +1,11 @@
-"""The stream of events. Events are kept for a while, so that a reader can continue after a lost connection.
+"""The sidecar's event stream. Recent events are buffered so that a client can resume after reconnecting.
 
-Rule 1: the id of an event is the term it belongs to: ``7`` where the stream is about one lease, and
-        ``billing=7,reports=3`` where it is about several.
-Rule 2: a reader that names the last id it saw gets everything after it. Events of the last term are repeated, except
-        its first. If events are no longer known, ``resync`` comes first.
-Rule 3: after the missed events, a stream begins with ``state``, the present document.
+Rule 1: an event's ID is its term, such as ``7`` in a stream for one lease, or ``billing=7,reports=3`` in a stream for
+        several leases.
+Rule 2: a client that sends the last ID it received gets all later events. Events for that last term are sent again,
+        except for the event that started the term. If some events are no longer buffered, a ``resync`` event is sent
+        first.
+Rule 3: after replaying missed events, the stream sends a ``state`` event that contains the current lease status.
 """
 
 from collections import deque
@@ -16,13 +17,13 @@ from leaderlease.parsing.names import parse_term
 from leaderlease.parsing.values import refuse
 
 HISTORY_MAX: Final = 256
-"""Number of events kept, across all leases."""
+"""Maximum number of events buffered for replay, across all leases."""
 BEGINNINGS: Final = frozenset({"acquired", "transferred"})
 LAST_ID_CHARS_MAX: Final = 4_096
 
 
 class Entry(NamedTuple):
-    """One event."""
+    """A lease event in the sidecar's event stream."""
 
     lease: str
     term: int
@@ -31,17 +32,17 @@ class Entry(NamedTuple):
 
 
 class Feed:
-    """Events of all leases of a sidecar, and their readers."""
+    """Delivers the sidecar's lease events to listeners, and buffers recent events for replay."""
 
     def __init__(self, leases: Iterable[str]) -> None:
         self.terms = dict.fromkeys(leases, 0)
         self._known_from = dict(self.terms)
-        """For each lease, the term after which its history is complete."""
+        """For each lease, the term after which all events are still in the replay buffer."""
         self._history: deque[Entry] = deque()
         self._listeners: list[Callable[[Entry], None]] = []
 
     def publish(self, entry: Entry) -> None:
-        """Send an event to all readers, and keep it."""
+        """Add an event to the replay buffer and send it to all listeners."""
         before = self.terms[entry.lease]
         if not any(kept.lease == entry.lease for kept in self._history):
             # Events from before this process started, and dropped events, cannot be replayed.
@@ -64,7 +65,7 @@ class Feed:
             self._listeners.remove(listener)
 
     def missed(self, since: Mapping[str, int]) -> tuple[list[Entry], set[str]]:
-        """Return the events after these terms, and the leases with dropped events (rule 2)."""
+        """Return the buffered events after the terms in ``since``, and the leases whose history has gaps (rule 2)."""
         entries = [
             entry
             for entry in self._history
@@ -76,17 +77,17 @@ class Feed:
 
 
 def event_id(terms: Mapping[str, int]) -> str:
-    """Return the event id for these terms (rule 1)."""
+    """Format a mapping of lease names to terms as a server-sent event ID (rule 1)."""
     if len(terms) == 1:
         return str(next(iter(terms.values())))
     return ",".join(f"{name.partition('/')[2]}={term}" for name, term in terms.items())
 
 
 def parse_event_id(text: str, leases: Iterable[str]) -> dict[str, int]:
-    """Parse an event id into terms by lease. Leases that it does not name are omitted.
+    """Parse an event ID into a mapping of lease names to terms. Leases that do not appear in the ID are omitted.
 
     Raises:
-        ConfigError: The text is not an id of this stream.
+        ConfigError: ``text`` is not a valid event ID for these leases.
     """
     names = {name.partition("/")[2]: name for name in leases}
     found: dict[str, int] = {}
@@ -103,5 +104,5 @@ def parse_event_id(text: str, leases: Iterable[str]) -> dict[str, int]:
 
 
 def frame(kind: str, identity: str, data: bytes) -> bytes:
-    """Write one server-sent event."""
+    """Encode one server-sent event."""
     return b"id: %s\nevent: %s\ndata: %s\n\n" % (identity.encode(), kind.encode(), data)

@@ -1,9 +1,11 @@
-"""The local API for applications, load balancers, probes and Prometheus.
+"""The sidecar's HTTP API for applications, load balancers, probes and Prometheus.
 
-Rule 1: it answers from memory at once; only ``verify``, ``step-down``, ``transfer`` and ``release`` ask the quorum.
-Rule 2: ready means that this API answers, never that this process leads: a standby is a healthy pod.
-Rule 3: an address that others can reach is read-only.
-Rule 4: foreign web pages cannot make a browser change anything here.
+Rule 1: requests are served from memory. Only ``verify``, ``step-down``, ``transfer`` and ``release`` contact the
+        quorum.
+Rule 2: the readiness probe checks only that the API responds. It does not require leadership, because a standby is a
+        healthy pod.
+Rule 3: the address that is reachable from outside the pod is read-only.
+Rule 4: cross-origin browser requests cannot change any state.
 """
 
 import asyncio
@@ -37,7 +39,7 @@ from leaderlease.sidecar.health import Gate
 from leaderlease.sidecar.view import View
 
 QUORUM_TIMEOUT_S: Final = 3.0
-"""Timeout of a request to the quorum. After it, the API answers 503."""
+"""Timeout for requests to the quorum. On timeout, the API responds with status 503."""
 ACTIONS: Final = ("verify", "release", "step-down", "transfer")
 READ: Final = (*GET, "OPTIONS")
 
@@ -58,17 +60,17 @@ log = logging.getLogger("leaderlease.sidecar.api")
 
 
 class Successor(msgspec.Struct, forbid_unknown_fields=True):
-    """The body of a POST. It is optional unless the action needs a successor."""
+    """The JSON body of a POST request that names a successor. The body is optional unless a successor is required."""
 
     successor: str = ""
 
 
 class Api:
-    """Handles requests of one server.
+    """Handles the HTTP requests for one of the sidecar's listen addresses.
 
     Args:
-        is_local: The server also accepts requests that change state (rule 3).
-        host: Where the server listens.
+        is_local: Whether this is the local address, which also accepts requests that change state (rule 3).
+        host: The host that the server listens on.
     """
 
     def __init__(self, parts: Parts, *, is_local: bool, host: str = "") -> None:
@@ -93,17 +95,20 @@ class Api:
         self._router = Router(routes, split=self._split)
 
     def handle(self, request: Request) -> Answer | Awaitable[Answer]:
-        """Answer one request.
+        """Route an HTTP request to its handler and return the response.
 
         Raises:
-            HttpError: The request cannot be answered; the text says why.
+            HttpError: The request cannot be served. The error message gives the reason.
         """
         return self._router.handle(request)
 
     # --- reading ---------------------------------------------------------------------------------------------
 
     def _split(self, path: str) -> list[str]:
-        """Split a path, keeping ``namespace/name`` as one part, unless it also reads as ``short name/action``."""
+        """Split a URL path into segments, treating a lease's ``namespace/name`` as a single segment.
+
+        If the two segments could also be a short lease name followed by an action, they remain separate.
+        """
         parts = split_path(path)
         if not path.startswith("/v1/leases/"):
             return parts
@@ -116,7 +121,7 @@ class Api:
         return parts
 
     def _named(self, name: str) -> Candidate:
-        """Return the candidate for a lease, by the short name or the full one."""
+        """Return the candidate for a lease, given its short or fully qualified name."""
         candidates = self._parts.candidates
         candidate = candidates.get(name) or next((one for one in candidates.values() if one.view.name == name), None)
         if candidate is None:
@@ -220,7 +225,7 @@ class Api:
         return self._step_down(self._named(name), _successor(request, is_needed=True))
 
     def _check_sender(self, request: Request, action: str) -> None:
-        """Reject a change that arrives at the read-only address, or from a foreign web page (rules 3 and 4)."""
+        """Reject a state-changing request that is cross-origin or sent to the read-only address (rules 3 and 4)."""
         if not self._is_local:
             raise HttpError(403, f"{action} is available only on the local address")
         check_origin(request, self._host)
@@ -236,7 +241,11 @@ class Api:
         return json_response(202, {"lease": view.name, "stepping_down": True, "term": term or view.term})
 
     async def _release(self, candidate: Candidate, successor: str) -> Answer:
-        """Release: 200 if a majority has confirmed it, 202 if the lease will expire, 504 if unknown."""
+        """Release the lease and return the HTTP response.
+
+        The status is 200 if a majority confirmed the release. Otherwise it is 202 for a lease that will expire, or 504
+        for a permanent lock.
+        """
         name = candidate.view.name
         released = await candidate.release(successor)
         if released is None:
@@ -280,7 +289,10 @@ def _term(request: Request) -> int:
 
 
 def _successor_if_valid(request: Request) -> str:
-    """Return the successor of a release. The work has ended, so an invalid one must not keep the lease held."""
+    """Return the successor named in a release request, or an empty string if it is missing or invalid.
+
+    The application has already stopped working, so an invalid successor must not prevent the release.
+    """
     try:
         return _successor(request, is_needed=False)
     except HttpError as error:

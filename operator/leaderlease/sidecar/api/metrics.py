@@ -1,4 +1,7 @@
-"""The sidecar's Prometheus metrics. The client library is not used: it would take a fifth of the process's memory."""
+"""The sidecar's Prometheus metrics.
+
+The Prometheus client library is not used, because it would account for a fifth of the process's memory.
+"""
 
 import os
 import resource
@@ -32,7 +35,7 @@ def _family(name: str, kind: str, text: str, samples: Iterable[tuple[Mapping[str
 def render(
     views: Iterable[View], gate: Gate, *, is_connected: bool, responses: Mapping[int, int], streams: int
 ) -> bytes:
-    """Return all metrics with their present values."""
+    """Return the current values of all metrics in the Prometheus text format."""
     named = [(_names(view.name), view) for view in views]
     lines: list[str] = []
 
@@ -108,7 +111,7 @@ def _names(name: str) -> dict[str, str]:
 
 
 def resident_bytes() -> int:
-    """Return the resident memory of this process; 0 if the platform does not report it."""
+    """Return this process's resident memory in bytes, or 0 if the platform does not report it."""
     try:
         return int(Path("/proc/self/statm").read_text().split()[1]) * _PAGE_BYTES
     except OSError:

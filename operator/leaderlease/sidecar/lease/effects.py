@@ -1,4 +1,7 @@
-"""The effects of a step. The sidecar carries them out in order, and can be killed between any two."""
+"""The effects that the lease state machine returns.
+
+The sidecar executes them in order, and may be killed between any two of them.
+"""
 
 from enum import Enum
 
@@ -18,17 +21,20 @@ class Notice(Enum):
 
 
 class SaveRecord(Struct, frozen=True):
-    """Write the record with which the next process can resume the term."""
+    """Save the lease's record to disk, so that a restarted sidecar can resume the term."""
 
 
 class MarkRecord(Struct, frozen=True):
-    """Mark the record: the next process must not lead, and releases after ``work_ms``; infinity: only with proof."""
+    """Mark the saved record so that a restarted sidecar releases the lease after ``work_ms`` instead of resuming it.
+
+    If ``work_ms`` is infinite, the lease is released only once the application is known to have stopped working.
+    """
 
     work_ms: float
 
 
 class EraseRecord(Struct, frozen=True):
-    """Remove the record."""
+    """Remove the lease's saved record from the state directory."""
 
 
 class PublishState(Struct, frozen=True):
@@ -38,14 +44,14 @@ class PublishState(Struct, frozen=True):
 
 
 class ReleaseTerm(Struct, frozen=True):
-    """Release the term. ``successor`` None: the sidecar may choose one."""
+    """Release the lease. If ``successor`` is None, the sidecar may choose a successor itself."""
 
     term: Term
     successor: str | None
 
 
 class StopRenewing(Struct, frozen=True):
-    """Stop renewing the term, and do not release it."""
+    """Stop renewing the lease and let it expire without releasing it."""
 
     term: Term
 

@@ -1,4 +1,4 @@
-"""What can happen to a lease in a sidecar."""
+"""The input events of the sidecar's lease state machine."""
 
 from msgspec import Struct
 
@@ -6,13 +6,16 @@ from leaderlease.sidecar.lease.state import Term
 
 
 class TermInherited(Struct, frozen=True, kw_only=True):
-    """The sidecar has started, and found the record of a previous process.
+    """At startup, the sidecar found a lease record saved by the previous process.
 
     Attributes:
-        work_ms: None if that process still led. Otherwise for how long the work may continue; infinity: until proof.
-        horizon_ms: If it still led: no deadline that it published is further away than this.
-        identity: Of this sidecar.
-        is_listening: As last seen by that process, like ``is_locked``.
+        work_ms: How long the application may continue working. If infinite, the sidecar must wait for proof that the
+            application has stopped. None if the previous process was still the leader.
+        horizon_ms: If the previous process was still the leader, the maximum time until the last deadline that it
+            reported to the application.
+        identity: This sidecar's identity.
+        is_listening: Whether the application's port was open when the previous process last checked.
+        is_locked: Whether the application held the file lock when the previous process last checked.
     """
 
     term: Term
@@ -24,49 +27,52 @@ class TermInherited(Struct, frozen=True, kw_only=True):
 
 
 class TermGranted(Struct, frozen=True):
-    """The quorum has granted a term: a new one, or in the phase ``RESUMING`` one for the inherited nonce."""
+    """The quorum has granted the lease. In the ``RESUMING`` phase, the grant is for the previous process's nonce."""
 
     term: Term
 
 
 class ResumeFailed(Struct, frozen=True):
-    """The quorum has not confirmed the inherited term in time."""
+    """The previous process's term could not be resumed, because the quorum did not confirm it in time."""
 
     reason: str
 
 
 class TermRenewed(Struct, frozen=True):
-    """The validity of the term has been extended."""
+    """The lease has been renewed, which extends its validity."""
 
 
 class TermLost(Struct, frozen=True):
-    """The client has given up the term."""
+    """The client has reported that the lease is lost."""
 
     reason: str
 
 
 class StepDownRequested(Struct, frozen=True):
-    """The application, an administrator, the operator or a node wants another holder."""
+    """The application, an administrator, the operator or a node has asked this sidecar to step down."""
 
     successor: str
     reason: str
 
 
 class HealthChanged(Struct, frozen=True):
-    """The health check has a new verdict."""
+    """The application's health status has changed."""
 
     is_healthy: bool
     reason: str
 
 
 class PortChecked(Struct, frozen=True):
-    """The sidecar has looked for the application's listener."""
+    """The sidecar has checked whether the application's port is open."""
 
     is_open: bool
 
 
 class LockChecked(Struct, frozen=True):
-    """The sidecar has tried the file lock. If it was free, the sidecar holds it until the step's effects are done."""
+    """The sidecar has checked whether the application holds the file lock.
+
+    If the lock was free, the sidecar holds it until this event's effects have been executed.
+    """
 
     is_held: bool
 
@@ -78,7 +84,7 @@ class WorkEnded(Struct, frozen=True):
 
 
 class ProofConfirmed(Struct, frozen=True):
-    """``leader.json`` was written late, and the application cannot have begun to work since the proof."""
+    """A delayed ``leader.json`` write has finished, and the application is still known to have stopped working."""
 
 
 class TerminationStarted(Struct, frozen=True):
@@ -86,13 +92,16 @@ class TerminationStarted(Struct, frozen=True):
 
 
 class ExitStarted(Struct, frozen=True):
-    """The sidecar is about to exit. ``has_ended``: so has the application."""
+    """The sidecar is about to exit. ``has_ended`` is true if the application has already exited."""
 
     has_ended: bool
 
 
 class TimePassed(Struct, frozen=True):
-    """Time has passed, or the effects of a proof are done."""
+    """Prompts the state machine to check its deadlines.
+
+    This event is also sent immediately after any event that proves the application has stopped working.
+    """
 
 
 Event = (

@@ -1,4 +1,4 @@
-"""One lease of a sidecar as a state machine: a state and an event go in, a state and its effects come out.
+"""The sidecar's state machine for one lease. Each step takes a state and an event, and returns a new state and effects.
 
 Rule 1: no other holder begins before a deadline that the sidecar has published, unless the application has released or
         has provably ended (H23). Proof is the file lock, the drain check, or SIGTERM without either.
@@ -46,9 +46,12 @@ StepResult = tuple[State, tuple[Effect, ...]]
 
 START_MS: Final = 5_000.0
 START_AS_LEADER_MS: Final = 60_000.0
-"""The waits of rule 8. The second is for an application that listens only as leader, and starts after the grant."""
+"""How long a new leader waits for an application that listens only while it leads (rule 8).
+
+This is longer than ``START_MS`` because such an application starts only after the lease is granted.
+"""
 WHILE_DOWN_MS: Final = 3_000.0
-"""No deadline is further away during the first of these waits."""
+"""Maximum remaining lease time to report while a new leader waits up to ``START_MS`` for its application to start."""
 
 STILL_DOWN: Final = "the application has not returned since it crashed"
 PORT_CLOSED: Final = "the application has closed its port"
@@ -60,7 +63,7 @@ AWAITED: Final = "the application has not released the permanent lock of the pre
 
 
 def handle(state: State, event: events.Event, context: StepContext) -> StepResult:
-    """Return the state after an event, and what the sidecar must do for it."""
+    """Apply an event, and return the new state and the effects that the sidecar must execute."""
     match event:
         case events.TermInherited():
             return _inherit(state, event, context), ()
@@ -95,17 +98,26 @@ def handle(state: State, event: events.Event, context: StepContext) -> StepResul
 
 
 def due_ms(state: State) -> float:
-    """Return when the term is released without proof; infinity for never (rule 4)."""
+    """Return when to release the lease even without proof that the application has stopped working.
+
+    Return infinity if no release is scheduled or the pod is terminating (rule 4).
+    """
     return math.inf if state.application.is_terminating else state.release_at_ms
 
 
 def limit_ms(state: State, context: StepContext) -> float:
-    """Return how far away a published deadline may be. Within a term, it never falls (rule 8)."""
+    """Return the maximum remaining lease time to report to the application (rule 8).
+
+    The limit never decreases within a term.
+    """
     return min(context.remaining_max_ms, WHILE_DOWN_MS if state.awaits_application else math.inf)
 
 
 def horizon_ms(state: State, context: StepContext) -> float:
-    """Return for how long after the end of this process its deadlines, or those that it inherited, can last."""
+    """Return how far past this process's exit a deadline reported to the application can extend.
+
+    This includes deadlines that a previous sidecar process reported.
+    """
     return max(context.remaining_max_ms, state.inherited_until_ms - context.now_ms)
 
 
@@ -143,7 +155,7 @@ def _begin(state: State, term: Term, context: StepContext) -> StepResult:
 
 
 def _time_to_start_ms(application: Application) -> float:
-    """Return how long a new holder waits for an application that seems to be down (rule 8)."""
+    """Return how long a new leader waits for its application to start before stepping down (rule 8)."""
     if application.is_ready:
         return math.inf
     return START_MS if application.is_lock_missing or application.listens_as_standby else START_AS_LEADER_MS
@@ -160,7 +172,7 @@ def _resume(state: State, term: Term, context: StepContext) -> StepResult:
 
 
 def _handle_failed_resume(state: State, reason: str) -> StepResult:
-    """End an inherited term that the quorum has not confirmed (rule 6)."""
+    """Give up the previous process's term after the quorum has failed to confirm it (rule 6)."""
     if _term(state).is_permanent:
         return replace(state, phase=Phase.ABANDONED, reason=AWAITED), (MarkRecord(math.inf), PublishState())
     return _idle(state, reason), (EraseRecord(), PublishState())
@@ -181,7 +193,8 @@ def _check_health(state: State, reason: str, context: StepContext) -> StepResult
         return state, ()
     reason = "the application fails its health check" + (f": {reason}" if reason else "")
     if _term(state).is_permanent:
-        # No timer ends this, so it must end when the application recovers. The record stays valid for the same reason.
+        # No timer releases a permanent lock, so leadership must resume when the application recovers. The record stays
+        # valid for the same reason.
         return replace(state, phase=Phase.STOPPING, is_suspended=True, reason=reason), (PublishState(Notice.STOPPING),)
     return _step_down(state, context, successor="", reason=reason)
 
@@ -220,7 +233,10 @@ def _check_lock(state: State, is_held: bool, context: StepContext) -> StepResult
 
 
 def _save_observations(state: State) -> StepResult:
-    """Let the next process know what this one has seen of the application. End the short deadlines of rule 8."""
+    """Save the application's observed state for the next sidecar process.
+
+    Once the application is ready, also remove the ``WHILE_DOWN_MS`` limit on reported deadlines (rule 8).
+    """
     if state.phase is not Phase.LEADING:
         return state, ()
     if state.awaits_application and state.application.is_ready:
@@ -259,7 +275,10 @@ def _handle_loss(state: State, reason: str, context: StepContext) -> StepResult:
 
 
 def _abandon(state: State, reason: str) -> StepResult:
-    """Let the term expire (rule 3). It is still released if the pod ends first, as in a rollout."""
+    """Stop renewing the lease and let it expire (rule 3).
+
+    The lease is still released if the pod terminates first, for example during a rollout.
+    """
     effects = (
         (EraseRecord(), PublishState(Notice.STOPPED), StopRenewing(_term(state)))
         if state.is_renewing
@@ -269,7 +288,7 @@ def _abandon(state: State, reason: str) -> StepResult:
 
 
 def _handle_proof(state: State, reason: str, context: StepContext) -> StepResult:
-    """Stop leading, because the work has ended. The release follows in the next step (rule 7)."""
+    """Stop leading because the application has stopped working. The lease is released in the next step (rule 7)."""
     if state.term is None:
         return _idle(state, state.reason), ()
     at_ms = _last_deadline_ms(state, context) if state.phase is Phase.LEADING else state.release_at_ms

@@ -7,7 +7,7 @@ from msgspec import Struct
 
 
 class Phase(Enum):
-    """What the sidecar does with a term. In every phase but ``IDLE``, the application may be working under it."""
+    """The sidecar's phase in a term's life cycle. In every phase except ``IDLE``, the application may be working."""
 
     IDLE = "has no term"
     RESUMING = "asks the quorum to confirm the term of its previous process"
@@ -20,7 +20,7 @@ class Term(Struct, frozen=True, kw_only=True):
     """One grant of the lease.
 
     Attributes:
-        has_lock_delay: Also true if the node did not say.
+        has_lock_delay: True if the lease has a lock delay, or if the node did not report whether it has one.
     """
 
     nonce: str
@@ -30,16 +30,16 @@ class Term(Struct, frozen=True, kw_only=True):
 
 
 class Application(Struct, frozen=True, kw_only=True):
-    """What the sidecar has seen of its application.
+    """The application's state, as observed by the sidecar.
 
     Attributes:
-        is_healthy: None before the first verdict of the health check.
-        is_listening: Its port is open.
-        listens_as_standby: Its port has opened outside a term, so it should be open at all times.
-        is_port_missing: Its port has closed when it should be open.
-        is_locked: It holds the file lock.
-        is_lock_missing: It held the file lock, and does not hold it now.
-        is_terminating: Its pod is being deleted, or the sidecar has received SIGTERM.
+        is_healthy: The health status, or None until enough checks have run to determine it.
+        is_listening: The application's port is open.
+        listens_as_standby: The port opened while the sidecar was a standby, so it is expected to be open at all times.
+        is_port_missing: The port closed unexpectedly.
+        is_locked: The application holds the file lock.
+        is_lock_missing: The application held the file lock earlier, but no longer does.
+        is_terminating: The pod is being deleted, or the sidecar has received SIGTERM.
     """
 
     is_healthy: bool | None = True
@@ -52,27 +52,30 @@ class Application(Struct, frozen=True, kw_only=True):
 
     @property
     def wants_lease(self) -> bool:
-        """Whether the sidecar competes for a new term."""
+        """Whether the sidecar should campaign for the lease."""
         return self.is_healthy is True and not self.is_terminating
 
     @property
     def is_ready(self) -> bool:
-        """Whether the sidecar ranks with the ready candidates."""
+        """Whether the application appears to be running, so that the sidecar campaigns as a ready candidate."""
         return not (self.is_port_missing or self.is_lock_missing)
 
 
 class State(Struct, frozen=True, kw_only=True, cache_hash=True):
-    """All that a sidecar knows about one lease.
+    """The sidecar's complete state for one lease.
 
     Attributes:
-        term: None in the phase ``IDLE``.
-        inherited_until_ms: The latest deadline that a previous process can have published for this term.
-        start_by_ms: When the sidecar steps down if its application still seems to be down.
-        awaits_application: The application should have been up at the grant, and has not returned since.
-        release_at_ms: When the term may be released without proof; infinity for never.
-        has_proof: The work has ended. The next event must be ``TimePassed``, which releases or discards the proof.
-        is_suspended: A permanent lock is not reported because of its health check, and for no other reason.
-        successor: The candidate that the release names.
+        term: The current term, or None in the ``IDLE`` phase.
+        inherited_until_ms: The latest deadline that a previous sidecar process could have reported for this term.
+        start_by_ms: When the sidecar steps down if the application still appears to be down.
+        awaits_application: The application was unexpectedly down when the lease was granted, and has not recovered.
+        release_at_ms: When the lease may be released without proof that the application has stopped working. Infinite
+            if no release is scheduled.
+        has_proof: The application is known to have stopped working. The next event must be ``TimePassed``, which either
+            releases the lease or clears this flag.
+        is_suspended: The sidecar holds a permanent lock, and has stopped reporting leadership only because the health
+            check is failing.
+        successor: The candidate to hand the lease to on release.
         reason: Why the sidecar stopped leading.
     """
 
@@ -90,20 +93,21 @@ class State(Struct, frozen=True, kw_only=True, cache_hash=True):
 
     @property
     def is_renewing(self) -> bool:
-        """Whether the sidecar's client renews the term."""
+        """Whether the sidecar is currently renewing the lease."""
         return self.phase in (Phase.LEADING, Phase.STOPPING)
 
 
 class StepContext(Struct, frozen=True, kw_only=True):
-    """The facts and settings that a step reads.
+    """The clock readings, observations and settings that are passed to each state machine step.
 
     Attributes:
-        now_ms: Read after ``remaining_ms``, so that their sum is never too early.
-        remaining_ms: The validity of the term that is being renewed; 0 if there is none, or if it is lost.
-        is_in_file: ``leader.json`` says that this sidecar leads, on the disk or in a write that is under way.
-        latest_term: The highest term of the lease that the sidecar has seen.
-        grace_ms: The least time between the end of leadership and a release without proof.
-        remaining_max_ms: No published deadline is further away than this.
+        now_ms: The current time. It is read after ``remaining_ms``, so their sum never underestimates the deadline.
+        remaining_ms: The lease's remaining validity, or 0 if the lease is not held or has been lost.
+        is_in_file: Whether ``leader.json``, or a pending write to it, reports this sidecar as the leader.
+        latest_term: The highest term that the sidecar has seen for the lease.
+        grace_ms: The minimum delay between stepping down and releasing the lease, unless the application is known to
+            have stopped working.
+        remaining_max_ms: The maximum remaining lease time to report to the application.
     """
 
     now_ms: float

@@ -1,8 +1,9 @@
 """The messages between clients and nodes in one session.
 
-The client counts its messages (``seq``) and keeps the clock reading of each from *before* it sent it. Grants and
-keepalives name the ``seq`` that their round followed, so validity always runs from the client's own clock (R6).
-Array encoding: fields are known by position, so new ones go to the end.
+The client numbers its messages (``seq``) and reads its clock *before* it sends each one. Grants and keepalive replies
+carry the ``seq`` of the message that preceded their round, so validity is always measured on the client's clock (R6).
+
+Messages are encoded as arrays, so new fields must go at the end.
 """
 
 from leaderlease.wire.session.admin import (

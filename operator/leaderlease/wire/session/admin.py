@@ -4,11 +4,11 @@ from leaderlease.wire.session.base import SessionMessage
 from leaderlease.wire.spec import Spec
 
 UNREADY_MAX = 4_096
-"""Maximum number of pods in a report of unready pods. Further ones count as ready."""
+"""Maximum number of pods in a report of unready pods. Pods beyond this limit are treated as ready."""
 
 
 class RevokeRequest(SessionMessage, frozen=True, tag="rev"):
-    """End a lease that never expires, without its holder: an operator's explicit command."""
+    """Revoke a permanent lock without its holder's cooperation, on an administrator's explicit command."""
 
     request: int
     name: str
@@ -16,10 +16,11 @@ class RevokeRequest(SessionMessage, frozen=True, tag="rev"):
 
 
 class DeclareRequest(SessionMessage, frozen=True, tag="dec"):
-    """Write the specification of a lease; None withdraws it.
+    """Create or update a lease declaration. If ``spec`` is None, the declaration is removed.
 
     Attributes:
-        after: The generation that this replaces, 0 where nothing was declared; None replaces whatever is declared.
+        after: The expected current generation, or 0 if the lease has not been declared. If None, the write is
+            unconditional.
     """
 
     request: int
@@ -29,10 +30,11 @@ class DeclareRequest(SessionMessage, frozen=True, tag="dec"):
 
 
 class SpecsRequest(SessionMessage, frozen=True, tag="specs"):
-    """Read the declarations that this node knows, one page in the order of their names.
+    """List one page of the lease declarations known to the node, sorted by name.
 
     Attributes:
-        is_exact: ``prefix`` is one lease, and a majority answers, with its generation even if nothing is declared.
+        is_exact: If True, ``prefix`` is a full lease name, and the declaration is read from a majority. The response
+            includes the generation even if the lease is not declared.
     """
 
     request: int
@@ -51,10 +53,11 @@ class KeysRequest(SessionMessage, frozen=True, tag="keys"):
 
 
 class StatusRequest(SessionMessage, frozen=True, tag="stat"):
-    """Ask for the state of this node and of the quorum.
+    """Request the status of the node and the quorum.
 
     Attributes:
-        unready: A report of an administrator for all nodes: uids of the pods that are not ready. None: no report.
+        unready: The UIDs of pods that are not ready, which an administrator reports for use by all nodes. None if the
+            request includes no readiness report.
     """
 
     request: int
@@ -62,26 +65,29 @@ class StatusRequest(SessionMessage, frozen=True, tag="stat"):
 
 
 class ConfirmLocksRequest(SessionMessage, frozen=True, tag="locks"):
-    """Confirm that the holders of permanent locks from before this era have stopped (F8)."""
+    """Confirm that all permanent lock holders from before the cluster recovery numbered ``era`` have stopped (F8)."""
 
     request: int
     era: int
 
 
 class DeclaredSpecs(SessionMessage, frozen=True, tag="SP"):
-    """Answer to ``SpecsRequest``: (name, specification) in name order; ``after`` continues the list."""
+    """The response to ``SpecsRequest``, containing (name, declaration) pairs sorted by name.
+
+    ``after`` is the cursor for the next page.
+    """
 
     request: int
     items: tuple[tuple[str, Spec], ...]
     after: str = ""
     generations: tuple[int, ...] = ()
-    """Generation of each item, which a replacement must name."""
+    """The generation of each declaration in ``items``. Pass it as ``DeclareRequest.after`` to replace that item."""
     carried: tuple[str, ...] = ()
-    """The items that come from an earlier era, and may be out of date (F9)."""
+    """The names of declarations that were preserved from before a cluster recovery and may be out of date (F9)."""
 
 
 class NodeStatus(SessionMessage, frozen=True, tag="ST"):
-    """One node's view: itself first, then how it sees its peers."""
+    """The status of one node, and its view of its peers."""
 
     request: int
     name: str
@@ -99,18 +105,18 @@ class NodeStatus(SessionMessage, frozen=True, tag="ST"):
     can_lose: int
     is_quorum_available: bool
     peers: tuple[tuple[str, str, bool, float], ...]
-    """(name, member uuid, reachable, round trip in ms or -1)."""
+    """Each peer's name, member UUID, reachability and round-trip time in milliseconds (-1 if unknown)."""
     unready: int | None = None
     """Number of pods reported as not ready. Earlier versions, which do not accept such reports, send None."""
     learners: int | None = None
-    """How many nodes wait to become members. None from earlier versions, which cannot change members."""
+    """The number of nodes waiting to become members. None if the node's version does not support membership changes."""
     era: int = 0
-    """The era of the cluster; see ``paxos.membership``."""
+    """The cluster's era (its recovery counter). See ``paxos.membership``."""
     locks_wait: bool = False
-    """Permanent locks wait for a confirmation of this era (F8)."""
+    """Whether permanent locks are blocked until an administrator confirms that pre-recovery holders stopped (F8)."""
     carried: int = 0
-    """Number of declarations that come from an earlier era, and may be out of date (F9)."""
+    """The number of declarations that were preserved from before a cluster recovery and may be out of date (F9)."""
     longest_grant_ms: int = 0
     """The longest duration plus lock delay of any declaration that this node has seen since it started (F7)."""
     is_disk_stalled: bool = False
-    """A record has been waiting for the disk, so the node grants no leases (H26)."""
+    """Whether a disk write has stalled, which prevents the node from granting leases (H26)."""

@@ -1,10 +1,10 @@
-"""The base class of session messages, and the answers that any request can get."""
+"""The base class for session messages, and the generic success and failure responses."""
 
 import msgspec
 
 
 class SessionMessage(msgspec.Struct, frozen=True, array_like=True, tag=True, gc=False):
-    """One message; the tag is its first element."""
+    """Base class for session messages. Each message is encoded as an array whose first element is its type tag."""
 
 
 class Done(SessionMessage, frozen=True, tag="OK"):
@@ -15,7 +15,7 @@ class Done(SessionMessage, frozen=True, tag="OK"):
 
 
 class Failed(SessionMessage, frozen=True, tag="F"):
-    """The request failed; ``code`` is that of the error class (``errors.py``)."""
+    """The response to a failed request. ``code`` identifies the exception class in ``errors.py``."""
 
     request: int
     code: str

@@ -1,4 +1,4 @@
-"""The messages that open and close a connection, and the levels of the protocol."""
+"""The messages that open and close a connection, and the protocol version and feature level constants."""
 
 from functools import partial
 
@@ -9,36 +9,37 @@ from leaderlease.wire.session.base import SessionMessage
 from leaderlease.wire.standing import CarriedPart, Inquiry, Standing
 
 PROTOCOL_MIN = PROTOCOL_MAX = 1
-"""Versions of the session and peer protocols that this code speaks."""
+"""The range of session and peer protocol versions that this release supports."""
 LEVEL = 4
-"""The level of the protocol that this code speaks. Every change of a message raises it; see ``docs/protocol.md``."""
+"""This release's protocol feature level. Increment it whenever a message changes (see ``docs/protocol.md``)."""
 LOCKS_LEVEL = 3
-"""The level from which a side knows ``ConfirmLocksRequest`` and ``Waits``."""
+"""The first protocol level that supports ``ConfirmLocksRequest`` and ``Waits``."""
 RESUME_LEVEL = 4
-"""The level from which a node knows ``ResumeRequest``."""
+"""The first protocol level that supports ``ResumeRequest``."""
 STEP_DOWN_TERM_LEVEL = 4
-"""The level from which a node compares ``StepDownRequest.term``."""
+"""The first protocol level at which a node checks ``StepDownRequest.term``."""
 
 
 class Hello(SessionMessage, frozen=True, tag="hello"):
-    """First message of every connection, in both directions (R8).
+    """The first message that each side sends on a new connection (R8).
 
     Attributes:
         role: ``peer`` or ``client``.
-        cluster: uuid of the cluster; empty for a client that accepts any, and for a blank node.
-        member: The sender's uuid; empty for clients.
-        boot_nonce: Drawn at every start, to distinguish a copied disk from a reconnect (H24).
-        earlier: Boot nonces of earlier starts, the latest first: a restored disk has different ones.
-        epoch: The sender's epoch; 0 for a blank node.
-        address: Address at which members reach the sender.
-        initial: Names of the initial members in the sender's settings; empty if there are none.
-        initial_cluster: uuid of the cluster that the sender would start.
-        origin: uuid of the first cluster with these leases.
-        era: How often that cluster was replaced by a new one, which clients follow.
-        level: The sender's ``LEVEL``; 0 from releases before 0.2.0. Send it nothing that a higher level introduced.
-        standing: What a node says about itself: to every peer, and to a client that sends an inquiry.
-        inquiry: What the side that has connected wants.
-        carried: The answer to ``Inquiry.carried_from``.
+        cluster: The cluster UUID. Empty for a client that accepts any cluster, or for a node with no data.
+        member: The sender's member UUID. Empty for clients.
+        boot_nonce: A random value generated at each startup, to distinguish a cloned disk from a reconnection (H24).
+        earlier: The boot nonces from earlier startups, newest first, used to detect a restored disk.
+        epoch: The sender's epoch, or 0 for a node with no data.
+        address: The address at which other members can reach the sender.
+        initial: The names of the initial members in the sender's settings, if any.
+        initial_cluster: The UUID of the cluster that the sender would bootstrap.
+        origin: The UUID of the original cluster, before any recovery.
+        era: The number of times a recovery has replaced the original cluster. Clients follow each replacement.
+        level: The sender's protocol level, or 0 for releases before 0.2.0. The receiver must not send anything that was
+            introduced at a higher level.
+        standing: The node's disk and startup state. Sent to every peer, and to clients that set ``inquiry``.
+        inquiry: Optional requests from the side that opened the connection.
+        carried: The register data requested by ``Inquiry.carried_from``.
     """
 
     role: str
@@ -70,11 +71,11 @@ class Hello(SessionMessage, frozen=True, tag="hello"):
 
 
 own_hello = partial(Hello, version_min=PROTOCOL_MIN, version_max=PROTOCOL_MAX, level=LEVEL)
-"""Builds a ``Hello`` with the protocol versions and the level of this code."""
+"""Builds a ``Hello`` with this release's protocol versions and feature level."""
 
 
 class Refused(SessionMessage, frozen=True, tag="refused"):
-    """The connection is refused; ``text`` is the reason in one sentence. A node may add its standing."""
+    """Rejects a connection, giving the reason in ``text``. A node may also report its startup state in ``standing``."""
 
     code: str
     text: str
@@ -82,6 +83,6 @@ class Refused(SessionMessage, frozen=True, tag="refused"):
 
 
 class GoAway(SessionMessage, frozen=True, tag="GA"):
-    """Asks the client to reconnect to another node, with the same nonces."""
+    """Asks the client to reconnect to another node and resume its leases there with the same nonces."""
 
     reason: str

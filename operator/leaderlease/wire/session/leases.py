@@ -10,16 +10,20 @@ RESUMED_MAX = 16_384
 
 
 def lease_mark(nonce: str) -> int:
-    """Return 64 bits that stand for a lease: client and node compare the XOR over all that the node renews."""
+    """Return a 64-bit hash of a lease's nonce.
+
+    The client and the node compare the XOR of these hashes to check that they agree on which leases were renewed.
+    """
     return int.from_bytes(blake2b(nonce.encode(), digest_size=8).digest())
 
 
 class KeepAlive(SessionMessage, frozen=True, tag="ka"):
-    """Renew every lease of this session.
+    """Renew all leases held through this session.
 
     Attributes:
-        dropped: Nonces that the client has given up without a release. Their timers run until they expire.
-        wants_list: Answer with ``KeptAlive.listed``. None from clients that know neither field.
+        dropped: The nonces of leases that the client has abandoned without releasing. These leases are left to expire.
+        wants_list: Whether the response should include ``KeptAlive.listed``. None if the client is too old to support
+            these fields.
     """
 
     seq: int
@@ -28,15 +32,18 @@ class KeepAlive(SessionMessage, frozen=True, tag="ka"):
 
 
 class AcquireRequest(SessionMessage, frozen=True, tag="acq"):
-    """Ask for a lease. The same nonce can ask again, at any node, to learn the outcome (H35).
+    """Request a lease. The request can be repeated at any node, with the same nonce, to learn its outcome (H35).
 
     Attributes:
-        duration_ms: 0 uses the declared duration, or the default; None is a permanent lock.
-        is_waiting: Stay in the queue until granted. Otherwise, answer at once.
-        term: The term that this nonce already holds and wants to keep through this node. It gets no other (H18).
-        priority: The candidate's own priority, for leases with the preference ``Priority``.
-        since_ms: Wall clock at the candidate's start, for leases that prefer the newest; 0 is unknown.
-        is_unready: The candidate ranks as unready, whatever an operator reports. Nodes below level 2 ignore it.
+        duration_ms: The lease duration. If 0, the declared or default duration is used. If None, a permanent lock is
+            requested.
+        is_waiting: Whether to queue until the lease is granted. If False, the node responds immediately.
+        term: A term that the client already holds and wants to resume through this node. If set, no other term is
+            granted (H18).
+        priority: The candidate's priority, for leases that use the ``Priority`` preference.
+        since_ms: The candidate's wall-clock start time, or 0 if unknown. Used by the ``NewestReplicaSet`` preference.
+        is_unready: Whether to rank the candidate as not ready, regardless of the operator's reports. Ignored by nodes
+            below protocol level 2.
     """
 
     request: int
@@ -52,25 +59,26 @@ class AcquireRequest(SessionMessage, frozen=True, tag="acq"):
 
 
 class ResumeRequest(SessionMessage, frozen=True, tag="res"):
-    """Renew these leases once, at any node: (name, nonce, term) of each. Later keepalives do not include them."""
+    """Renew each (name, nonce, term) in ``leases`` once, at any node. Later keepalives do not include them."""
 
     request: int
     leases: tuple[tuple[str, str, int], ...]
 
 
 class CancelRequest(SessionMessage, frozen=True, tag="can"):
-    """Leave the queue; if the lease is still granted, it is released."""
+    """Cancel a pending acquire request. If the lease is granted anyway, it is released."""
 
     request: int
     is_final: bool = False
-    """The nonce will never ask again, so whatever any node granted to it is released."""
+    """If True, the client will not reuse the request's nonce, so any lease already granted to it is released."""
 
 
 class ReleaseRequest(SessionMessage, frozen=True, tag="rel"):
-    """The holder releases the lease: its work has ended. ``successor`` names the next holder.
+    """Release a lease after the holder has stopped working, optionally handing it to ``successor``.
 
     Attributes:
-        is_holder: The holder itself releases. Otherwise the timers continue, and the holder is notified to stop.
+        is_holder: Whether the sender is the holder. If False, the holder is notified to stop and the lease is left to
+            expire.
     """
 
     request: int
@@ -81,10 +89,10 @@ class ReleaseRequest(SessionMessage, frozen=True, tag="rel"):
 
 
 class StepDownRequest(SessionMessage, frozen=True, tag="sd"):
-    """Ask the current holder to step down; ``successor`` names the next holder.
+    """Ask the current holder to step down, optionally in favour of ``successor``.
 
     Attributes:
-        term: Ask only the holder of this term; 0 asks the current one. Nodes below level 4 ignore it.
+        term: If nonzero, the request applies only to the holder of this term. Ignored by nodes below protocol level 4.
     """
 
     request: int
@@ -94,13 +102,15 @@ class StepDownRequest(SessionMessage, frozen=True, tag="sd"):
 
 
 class Granted(SessionMessage, frozen=True, tag="G"):
-    """The lease is granted: a majority has accepted it durably.
+    """Notifies the client that it has acquired the lease. A majority has durably accepted the grant.
 
     Attributes:
-        seq: The client's message that the round followed. Validity counts from when that was sent.
-        ordinal: Number of this change in what the node renews for the session. Keepalives renew up to their ordinal.
-        renew_deadline_ms: As declared, like ``retry_period_ms``; see ``Spec``.
-        lock_delay_ms: The lock delay of this term. None from nodes below level 2.
+        seq: The sequence number of the client message that preceded the Paxos round. The lease's validity is measured
+            from when that message was sent.
+        ordinal: The version of the session's lease set after this grant. A ``KeptAlive`` response covers only grants up
+            to its own ``ordinal``.
+        renew_deadline_ms, retry_period_ms: The values from the lease declaration. See ``Spec``.
+        lock_delay_ms: The lock delay for this term. None if the node is below protocol level 2.
     """
 
     request: int
@@ -126,20 +136,23 @@ class Denied(SessionMessage, frozen=True, tag="D"):
 
 
 class Waits(SessionMessage, frozen=True, tag="W"):
-    """A candidate stays in the queue until an administrator acts. ``text`` says how, and is empty once that is done."""
+    """Notifies a queued candidate that it is blocked until an administrator intervenes.
+
+    ``text`` describes the required action, and is empty once the candidate is no longer blocked.
+    """
 
     request: int
     text: str
 
 
 class KeptAlive(SessionMessage, frozen=True, tag="KA"):
-    """Every lease of the session up to ``ordinal`` was renewed, except those in ``failed``.
+    """The response to ``KeepAlive``. The session's leases up to ``ordinal`` were renewed, except those in ``failed``.
 
     Attributes:
-        ordinal: The last change that the round included; 0 renews nothing.
-        mark: XOR of the ``lease_mark`` of every lease in the round. Earlier versions send None.
-        listed: The marks of these leases, 8 bytes each, if the client has asked for them.
-        asks: The client should send a keepalive now, because one of its candidates is about to get a lease.
+        ordinal: The version of the session's lease set that the renewal covered. If 0, no lease was renewed.
+        mark: The XOR of the nonce hashes (``lease_mark``) of all leases in the renewal. Older nodes send None.
+        listed: The individual nonce hashes, 8 bytes each, if the client requested them.
+        asks: Whether the client should send a keepalive immediately, because it is about to be granted a lease.
     """
 
     seq: int
@@ -151,10 +164,11 @@ class KeptAlive(SessionMessage, frozen=True, tag="KA"):
 
 
 class Resumed(SessionMessage, frozen=True, tag="R"):
-    """A majority has renewed every lease of a ``ResumeRequest``, except those in ``failed``.
+    """The response to ``ResumeRequest``. A majority renewed all requested leases except those in ``failed``.
 
     Attributes:
-        has_majority: A majority has answered. A failed lease then needs a new ballot, or has ended.
+        has_majority: Whether a majority responded. If True, each failed lease either needs a new ballot or is no longer
+            held.
     """
 
     request: int
@@ -163,7 +177,7 @@ class Resumed(SessionMessage, frozen=True, tag="R"):
 
 
 class LeaseConfirmed(SessionMessage, frozen=True, tag="K"):
-    """One lease was renewed by a separate round that followed ``seq``."""
+    """Confirms that a single lease was renewed, in a Paxos round that started after client message ``seq``."""
 
     name: str
     nonce: str
@@ -171,10 +185,11 @@ class LeaseConfirmed(SessionMessage, frozen=True, tag="K"):
 
 
 class Lost(SessionMessage, frozen=True, tag="L"):
-    """The lease is lost: somebody else holds it, or no majority renews it.
+    """Notifies the client that it has lost a lease, because another client holds it or no majority renewed it.
 
     Attributes:
-        ordinal: Number of this change, as in ``Granted``; 0 if the session did not have the lease.
+        ordinal: The version of the session's lease set after this loss, as in ``Granted``. The value is 0 if the lease
+            did not belong to the session.
     """
 
     name: str
@@ -184,7 +199,7 @@ class Lost(SessionMessage, frozen=True, tag="L"):
 
 
 class StepDownRequested(SessionMessage, frozen=True, tag="SD"):
-    """Asks the holder to release the lease when its work has ended."""
+    """Asks the holder to stop working and then release the lease."""
 
     name: str
     nonce: str

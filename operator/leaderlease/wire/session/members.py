@@ -1,24 +1,24 @@
-"""The messages that list and change members. They are part of the protocol in ``session``."""
+"""The session messages that list and change the cluster's members."""
 
 import msgspec
 
 from leaderlease.errors import ConfigError
 
 ENDPOINTS_LEVEL = 3
-"""The first protocol level that knows ``Endpoints``."""
+"""The first protocol level that supports the ``Endpoints`` message."""
 
 
 class MembersRequest(msgspec.Struct, frozen=True, array_like=True, tag="mem", gc=False):
-    """List the members, and optionally change them.
+    """List the members, and optionally change the membership.
 
-    Repeating the request, at any node, continues the same change and returns its progress.
+    Repeating the request at any node continues the same change and returns its progress.
 
     Attributes:
-        add: Nodes that wait to become members, by uuid or name.
-        remove: Members to remove, in the same form.
-        is_dry_run: Only check whether the change is possible now.
-        compact: The present epoch, to end it with a compaction; 0 asks for none.
-        above: With ``compact``: every new term must be above this one. Nodes below level 3 ignore it.
+        add: The UUIDs or names of the learners to add as members.
+        remove: The UUIDs or names of the members to remove.
+        is_dry_run: If True, only check whether the change is currently possible.
+        compact: Set to the current epoch to request a compaction, or to 0 otherwise.
+        above: After the compaction, all new terms must exceed this value. Ignored by nodes below protocol level 3.
     """
 
     request: int
@@ -30,13 +30,13 @@ class MembersRequest(msgspec.Struct, frozen=True, array_like=True, tag="mem", gc
 
 
 class MemberInfo(msgspec.Struct, frozen=True, array_like=True):
-    """A node, as the answering node sees it.
+    """Information about a member or learner, as seen by the responding node.
 
     Attributes:
-        uuid: uuid of its disk.
-        role: ``Member``, or ``Learner`` for one that waits to become a member.
-        is_reachable: The answering node can reach it.
-        copied, registers: For a learner: how many registers it has copied, of how many.
+        uuid: The UUID stored on the node's disk.
+        role: ``Member``, or ``Learner`` for a node that is waiting to become a member.
+        is_reachable: Whether the responding node can reach this node.
+        copied, registers: For a learner, the number of registers copied so far and the total to copy.
     """
 
     name: str
@@ -49,12 +49,13 @@ class MemberInfo(msgspec.Struct, frozen=True, array_like=True):
 
 
 class MemberEndpoint(msgspec.Struct, frozen=True, array_like=True):
-    """Where a member serves clients.
+    """The address at which a member serves clients.
 
     Attributes:
-        member: Its uuid.
-        address: ``host:port``; empty if the sender does not know it.
-        peer_host: Its host in its own ``--peers``. If that is a name, its certificate has it.
+        member: The member's UUID.
+        address: The address as ``host:port``, or an empty string if unknown.
+        peer_host: The member's host as listed in its own ``--peers``. If the host is a DNS name, the member's
+            certificate includes that name.
     """
 
     member: str
@@ -63,24 +64,25 @@ class MemberEndpoint(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Endpoints(msgspec.Struct, frozen=True, array_like=True, tag="EP", gc=False):
-    """Where members serve clients (F11). Sent after the hello and after each change, from ``ENDPOINTS_LEVEL`` on.
+    """The addresses at which members serve clients (F11).
 
-    A client gets all members. A node that has dialled gets the answering node alone.
+    This message is sent after the handshake and after each change, if the receiver supports ``ENDPOINTS_LEVEL``. A
+    client receives every member's address. A connecting peer receives only the responding node's address.
     """
 
     members: tuple[MemberEndpoint, ...]
 
 
 class Members(msgspec.Struct, frozen=True, array_like=True, tag="MB", gc=False):
-    """Answer to ``MembersRequest``.
+    """The response to ``MembersRequest``.
 
     Attributes:
-        epoch: Counts the changes of members, from 1.
-        step: The current step of the requested change: ``copying``, ``changing``, ``opening``, or ``dropping`` in a
-            compaction; empty when it is done.
-        copied, registers: The progress of the slowest node while the nodes copy or drop registers.
-        vacant: Leases without a holder at the answering node: what a compaction could drop.
-        floor: Every new term is above this one. None from versions that cannot compact.
+        epoch: The membership version, starting at 1.
+        step: The current step of the requested change, or an empty string once it is complete. The steps are
+            ``copying``, ``changing``, ``opening`` and, for a compaction, ``dropping``.
+        copied, registers: The slowest node's progress while registers are being copied or dropped.
+        vacant: The number of vacant leases at the responding node, which a compaction could drop.
+        floor: All new terms are greater than this value. None if the node's version does not support compaction.
     """
 
     request: int

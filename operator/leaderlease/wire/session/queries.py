@@ -6,7 +6,7 @@ from leaderlease.paxos.lease import Holder
 from leaderlease.wire.session.base import SessionMessage
 
 CANDIDATES_SHOWN = 16
-"""Maximum number of candidates in an answer about a lease."""
+"""Maximum number of candidates listed in a ``LeaseInfo``."""
 
 
 class GetRequest(SessionMessage, frozen=True, tag="get"):
@@ -17,7 +17,7 @@ class GetRequest(SessionMessage, frozen=True, tag="get"):
 
 
 class ListRequest(SessionMessage, frozen=True, tag="list"):
-    """Read the leases that this node knows, one page in the order of their names."""
+    """List one page of the leases known to the node, sorted by name."""
 
     request: int
     prefix: str = ""
@@ -26,7 +26,10 @@ class ListRequest(SessionMessage, frozen=True, tag="list"):
 
 
 class WatchRequest(SessionMessage, frozen=True, tag="watch"):
-    """Stream transitions of one lease, or of all that begin with ``prefix``; ``since`` is the last term seen."""
+    """Watch the transitions of one lease, or of all leases whose names start with ``prefix``.
+
+    ``since`` is the last term that the client has seen.
+    """
 
     request: int
     prefix: str
@@ -35,13 +38,13 @@ class WatchRequest(SessionMessage, frozen=True, tag="watch"):
 
 
 class UnwatchRequest(SessionMessage, frozen=True, tag="unw"):
-    """End a watch."""
+    """Cancel a watch."""
 
     request: int
 
 
 class VerifyRequest(SessionMessage, frozen=True, tag="ver"):
-    """Ask a majority whether ``term`` is the current token."""
+    """Ask a majority whether ``term`` is the lease's current fencing token."""
 
     request: int
     name: str
@@ -52,12 +55,13 @@ class LeaseInfo(msgspec.Struct, frozen=True, array_like=True):
     """The state of a lease.
 
     Attributes:
-        state: ``held``, ``vacant``, or ``in transition`` (no majority reports one value).
-        remaining_ms: Time until the acceptors' guards expire, as the answering node sees it; None if they never do.
-        duration_ms: None for a permanent lock.
-        acquired_at_ms: Wall clock, for display.
-        preference: The declared preference.
-        unready: The candidates that are not ready, as they say themselves or as an operator reports.
+        state: ``held``, ``vacant``, or ``in transition`` if no majority agrees on a value.
+        remaining_ms: The time until the lease expires at the acceptors, as seen by the responding node. None if the
+            lease never expires.
+        duration_ms: The lease duration, or None for a permanent lock.
+        acquired_at_ms: The wall-clock time at which the lease was acquired, for display only.
+        preference: The declared policy for ranking candidates.
+        unready: The candidates that are not ready, according to their own report or the operator's.
     """
 
     name: str
@@ -73,7 +77,10 @@ class LeaseInfo(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Leases(SessionMessage, frozen=True, tag="LS"):
-    """Answer to ``GetRequest`` (one item or none) and ``ListRequest``; ``after`` continues the list."""
+    """The response to ``ListRequest``, or to ``GetRequest`` with at most one item.
+
+    ``after`` is the cursor for the next page.
+    """
 
     request: int
     items: tuple[LeaseInfo, ...]
@@ -81,11 +88,11 @@ class Leases(SessionMessage, frozen=True, tag="LS"):
 
 
 class Transition(SessionMessage, frozen=True, tag="T"):
-    """A change of a watched lease.
+    """An event that reports a change to a watched lease.
 
     Attributes:
-        kind: ``acquired``, ``released``, ``expired``, ``revoked``, ``transferred``; ``state`` for the first answer,
-            and ``resync`` where transitions may be missing between the last one and this.
+        kind: ``acquired``, ``released``, ``expired``, ``revoked`` or ``transferred``. The initial event has the kind
+            ``state``. The kind ``resync`` means that transitions may have been missed since the previous event.
     """
 
     request: int
@@ -97,7 +104,7 @@ class Transition(SessionMessage, frozen=True, tag="T"):
 
 
 class Verified(SessionMessage, frozen=True, tag="V"):
-    """Whether the token is current, and the current term."""
+    """The response to ``VerifyRequest``. It reports whether the fencing token is current, and the current term."""
 
     request: int
     is_current: bool

@@ -1,7 +1,7 @@
-"""Work whose size depends on the number of leases, done in steps between the other work of the node (S10).
+"""Runs jobs that scale with the number of leases in small steps, so that they do not block the event loop (S10).
 
-Rule 1: the first step of a job runs at once, so a small job is finished when ``run`` returns.
-Rule 2: after that, one turn of the event loop takes one step of one job. Jobs take turns.
+Rule 1: a job's first step runs immediately, so a small job is already finished when ``run`` returns.
+Rule 2: the remaining steps run one per event loop iteration, in round-robin order across jobs.
 """
 
 from collections import deque
@@ -12,15 +12,15 @@ from typing import Final, TypeVar
 from leaderlease.node.engine.core.ports import Ports
 
 STEP_ITEMS: Final = 256
-"""Leases or candidates in one step."""
+"""Maximum number of leases or candidates handled in one step."""
 
 Job = Iterator[int]
-"""Yields between its steps: 0, or the milliseconds to wait before the next one."""
+"""A generator that yields after each step. It yields the delay in milliseconds before the next step, or 0."""
 T = TypeVar("T")
 
 
 class Background:
-    """The jobs of one node."""
+    """A cooperative scheduler for a node's background jobs."""
 
     def __init__(self, ports: Ports, is_stopped: Callable[[], bool]) -> None:
         self._ports = ports
@@ -29,7 +29,7 @@ class Background:
         self._is_planned = False
 
     def run(self, job: Job) -> None:
-        """Take a step of a job, and plan the next one."""
+        """Run one step of a job, and schedule the next."""
         pause_ms = next(job, None)
         if pause_ms:
             self._ports.call_later(pause_ms, partial(self._queue, job))
@@ -53,7 +53,10 @@ class Background:
 
 
 def in_steps(items: Iterable[T], handle: Callable[[T], int | None]) -> Job:
-    """Return a job that handles each item. ``handle`` may return for how many further items its work counts."""
+    """Return a background job that calls ``handle`` for each item, yielding after every ``STEP_ITEMS`` items.
+
+    ``handle`` may return a number of additional items to count towards that limit.
+    """
     done = 0
     for item in items:
         if done >= STEP_ITEMS:

@@ -1,6 +1,6 @@
-"""The chosen values that this node knows, and the listeners for changes.
+"""Caches the chosen lease values known to this node, and notifies watchers of changes.
 
-Everything here can be out of date. It wakes candidates and feeds watchers, and decides nothing.
+The cache may be stale. It is used to wake candidates and update watchers, never to decide who holds a lease.
 """
 
 from collections.abc import Callable
@@ -19,25 +19,25 @@ from leaderlease.paxos.lease import Holder, Value
 from leaderlease.wire.session import Transition
 
 HISTORY_MAX: Final = 16
-"""Transitions kept for each lease. A watcher that asks for older ones gets ``resync``."""
+"""Number of transitions stored per lease. A watcher that requests older transitions receives a ``resync`` event."""
 
 HAS_RELEASED: Final = frozenset({"released", "transferred"})
-"""Kinds of transition by which a holder has ended its term itself."""
+"""The kinds of transition in which a holder gives up its lease voluntarily."""
 
 CONGESTED_MS: Final = 10
-"""How long the first answers of a prefix watch wait for a client that is behind."""
+"""How long the initial replay of a prefix watch pauses when the client's connection is congested."""
 
 
 def released_term(value: Value, reason: str) -> int | None:
-    """Return the term that its holder has ended with this chosen value; None if the value does not say that.
+    """Return the term that this chosen value released or transferred, or None if ``reason`` is anything else.
 
-    Announcements arrive in any order, so this need not be the last term that a node knows.
+    Announcements can arrive out of order, so the result may differ from the latest term that the node knows.
     """
     return value.term if reason == "released" else value.term - 1 if reason == "transferred" else None
 
 
 class View(msgspec.Struct, eq=False, gc=False):
-    """What is known of one lease."""
+    """The last known state of one lease."""
 
     ballot: Ballot = ZERO
     term: int = 0
@@ -48,12 +48,12 @@ class View(msgspec.Struct, eq=False, gc=False):
 
 
 class ChosenValues:
-    """Views of all leases, their latest transitions, and the watches on them."""
+    """Tracks the last known state, recent transitions and watches of every lease."""
 
     def __init__(self, stats: Stats, wall_ms: Callable[[], int], now_ms: Callable[[], int]) -> None:
         self.views: dict[str, View] = {}
         self.floor = 0
-        """New terms are above this one: a jump to it skips no holder."""
+        """The lower bound for new terms. A jump to ``floor + 1`` does not mean that this node missed a holder."""
         self._watches = Watches()
         self._names = SortedNames(self.views)
         self._stats = stats
@@ -61,20 +61,20 @@ class ChosenValues:
         self._now_ms = now_ms
 
     def restore(self, name: str, ballot: Ballot, value: Value, is_released: bool = False) -> None:
-        """Load a value from the disk at the start, without announcing a transition."""
+        """Restore a lease's stored value at startup, without notifying watchers."""
         view = self._view(name)
         view.ballot, view.term, view.holder = ballot, value.term, value.holder
         view.ended = "released" if value.holder is None or is_released else ""
         view.ended_at_ms = self._now_ms()
 
     def record(self, name: str, ballot: Ballot, value: Value, reason: str) -> None:
-        """Handle a chosen value, unless it or a newer one is known already.
+        """Record a chosen value and notify watchers, unless the same or a higher ballot is already known.
 
         Args:
-            name: Name of the lease.
-            ballot: The ballot that chose it.
-            value: The value.
-            reason: ``acquired``, ``transferred``, ``released``, ``revoked``; empty when only the ballot is new.
+            name: The lease name.
+            ballot: The ballot in which the value was chosen.
+            value: The chosen value.
+            reason: ``acquired``, ``transferred``, ``released`` or ``revoked``. Empty if only the ballot has changed.
         """
         view = self._view(name)
         if ballot <= view.ballot:
@@ -95,7 +95,7 @@ class ChosenValues:
             self._emit(name, view, kind=kind, holder=value.holder)
 
     def ended(self, name: str, term: int, kind: str, renewed_ms: int | None = None) -> None:
-        """Handle the end of a term: ``released``, or ``expired`` with the time of the last renewal."""
+        """Record that a term was ``released`` or ``expired``. On expiry, ``renewed_ms`` is the last renewal time."""
         view = self._view(name)
         if view.term == term and view.holder is not None and not view.ended:
             self._end(name, view, term=term, kind=kind)
@@ -104,7 +104,7 @@ class ChosenValues:
                 view.ended_at_ms = renewed_ms
 
     def forget(self, name: str) -> None:
-        """Forget a lease whose register is dropped. Watchers learn of its end, if they have not yet."""
+        """Remove a lease whose register was deleted. If it still appears held, notify watchers that it expired."""
         view = self.views.get(name)
         # A later term may be chosen that this member has not accepted yet.
         if view is not None and view.term <= self.floor:
@@ -113,7 +113,7 @@ class ChosenValues:
             self._remove(name)
 
     def replace(self, name: str, ballot: Ballot, value: Value | None) -> None:
-        """Go back to what a new epoch has copied. The newer value that this node had stored was never chosen."""
+        """Reset a lease to the value copied during an epoch change, discarding a local value that was never chosen."""
         view = self._view(name)
         term, holder = (value.term, value.holder) if value is not None else (0, None)
         view.ballot = ballot
@@ -125,12 +125,12 @@ class ChosenValues:
             self._remove(name)
 
     def has_heard_of(self, name: str, holder: Holder) -> bool:
-        """Return whether this nonce is that of the last known holder."""
+        """Return whether ``holder`` has the same nonce as the lease's last known holder."""
         view = self.views.get(name)
         return view is not None and view.holder is not None and view.holder.nonce == holder.nonce
 
     def has_released(self, name: str, holder: Holder) -> bool:
-        """Return whether the holder with this nonce has released: its further messages are late (H18)."""
+        """Return whether the holder with this nonce has released the lease, which makes its messages stale (H18)."""
         view = self.views.get(name)
         history = view.history or () if view is not None else ()
         nonce = holder.nonce
@@ -140,7 +140,10 @@ class ChosenValues:
         return False
 
     def subscribe(self, watch: Watch, since: int) -> None:
-        """Add a watch. That of one lease is brought from term ``since`` to now; one of a prefix needs ``replay``."""
+        """Add a watch. If it covers a single lease, send the transitions that it missed after term ``since``.
+
+        For a prefix watch, the caller must run ``replay`` to send the initial state.
+        """
         self._watches.add(watch)
         if watch.is_exact and watch.prefix in self.views:
             self._replay(watch, watch.prefix, since)
@@ -152,7 +155,10 @@ class ChosenValues:
             watch.push(transition)
 
     def replay(self, watch: Watch, since: int, is_congested: Callable[[], bool]) -> Job:
-        """Send the leases of a prefix watch, as fast as its client reads. New transitions do not wait for that."""
+        """Send the initial state of every lease that matches a prefix watch, pausing while the client is congested.
+
+        New transitions are delivered immediately, even while the replay is in progress.
+        """
         after = ""
         while watch in self._watches:
             if is_congested():
@@ -167,7 +173,10 @@ class ChosenValues:
             yield 0
 
     def _replay(self, watch: Watch, name: str, since: int) -> None:
-        """Send the transitions after term ``since``, or else the state and ``resync``."""
+        """Send a watcher the transitions after term ``since``, or the current state if they are unavailable.
+
+        If the watcher has missed a term, the current state is sent as a ``resync`` event.
+        """
         view = self.views[name]
         missed = [t for t in view.history or () if t.term > since or (t.term == since and t.holder is None)]
         # The transition that follows term ``since`` is its end, or the start of the next term.
@@ -188,7 +197,7 @@ class ChosenValues:
         return bool(self._watches.of(name))
 
     def unsubscribe(self, watch: Watch) -> None:
-        """Forget a watch."""
+        """Remove a watch."""
         self._watches.discard(watch)
 
     def _view(self, name: str) -> View:

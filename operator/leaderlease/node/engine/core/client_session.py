@@ -1,4 +1,4 @@
-"""What a node keeps for each session that it serves, and the names of the registers."""
+"""The state that a node keeps for each client session, and the prefixes of register keys."""
 
 from typing import Any, Final, Protocol
 
@@ -15,43 +15,46 @@ SPEC = "s/"
 
 ANSWER_PERCENT: Final = 30
 ANSWER_MAX_MS: Final = 4_000
-"""A keepalive is answered after this share of its session's shortest duration, even if members have not answered."""
+"""Time limit for responding to a keepalive, even if some members have not replied.
+
+The limit is a percentage of the session's shortest lease duration, capped at ``ANSWER_MAX_MS``.
+"""
 SETTLED_MS: Final = 1_000
-"""A session younger than this is not redirected, so that clients do not spin when no node reaches a majority."""
+"""Minimum session age before a client is redirected. This prevents reconnect loops when no node reaches a majority."""
 
 
 def answer_ms(shortest_ms: int) -> int:
-    """Return the time after which a renewal of leases with this shortest duration is answered with what is known."""
+    """Return how long to wait for members' replies before responding to a renewal, given the shortest duration."""
     return min(ANSWER_MAX_MS, shortest_ms * ANSWER_PERCENT // 100)
 
 
 class Outbox(Protocol):
-    """Where messages for a client go."""
+    """The outgoing message queue for a client."""
 
     def push(self, message: Any) -> None:
         """Queue a message. It is dropped if the connection is lost."""
 
 
 class Session:
-    """One client connection, as the lease logic sees it.
+    """The lease-related state of one client connection.
 
     Attributes:
-        number: Identifies the session at this node, starting at 1.
-        boot: Member and incarnation of this node: the ballots that one Renew can name.
-        level: The protocol level of the client. Send it nothing that a higher level introduced.
-        last_seq: The client's last numbered message, and ``heard_ms`` when it came.
-        tenures: The leases renewed for this session, by register. Only ``hold``, ``keep`` and ``drop`` change it.
-        granted: The register of each tenure, by the request that it was granted for.
-        items: Renewal entries of the leases that every keepalive renews. Excludes permanent locks, and leases that are
-            still under another node's ballot.
-        shortest_ms: The shortest duration among the tenures; None if it must be recomputed.
-        ordinal: Counts the calls of ``hold`` and the dropped tenures.
-        mark: XOR of the marks of all tenures: the client compares it with its own.
-        can_be_asked: The client answers ``KeptAlive.asks``; clients of earlier versions do not.
-        asked: The leases that wait for this session's next message.
-        waits: Its requests that are neither granted nor refused yet, and their registers.
-        resumes: The number of its unanswered ``ResumeRequest``.
-        awaits_change: It has asked for a change of members, and has not heard the outcome yet.
+        number: The session ID on this node, starting at 1.
+        boot: This node's member ID and incarnation. A Renew message can only refer to ballots that match both.
+        level: The client's protocol level. Messages introduced in higher levels must not be sent to the client.
+        last_seq: The sequence number of the client's latest message, which arrived at ``heard_ms``.
+        tenures: The leases that this session holds, by register key. Modified only by ``hold``, ``keep`` and ``drop``.
+        granted: The register key of each held lease, by the ID of the request that acquired it.
+        items: The entries to renew on every keepalive. Excludes permanent locks, and leases that still use another
+            node's ballot.
+        shortest_ms: The shortest duration among the held leases, or None if it must be recomputed.
+        ordinal: A counter that is incremented whenever ``hold`` is called or a lease is dropped.
+        mark: An XOR checksum of the held leases, which the client compares with its own checksum.
+        can_be_asked: Whether the client responds to ``KeptAlive.asks``. Older clients do not.
+        asked: The leases that are waiting for this session's next message.
+        waits: The register key of each pending acquire request, by request ID.
+        resumes: The count of pending ``ResumeRequest`` messages.
+        awaits_change: Whether the client is waiting for the result of a membership change that it requested.
     """
 
     __slots__ = (
@@ -114,7 +117,10 @@ class Session:
         self.is_closed = False
 
     def hold(self, key: str, tenure: Tenure) -> None:
-        """Start renewing a lease for this session. A repeated grant advances the ordinal, but keeps the mark."""
+        """Start renewing a lease for this session.
+
+        Repeating the same grant increments ``ordinal`` but does not change the ``mark`` checksum.
+        """
         before = self.tenures.get(key)
         if before is None or before.nonce != tenure.nonce:
             self.mark ^= lease_mark(tenure.nonce) ^ (lease_mark(before.nonce) if before is not None else 0)
@@ -126,7 +132,7 @@ class Session:
         self.ordinal += 1
 
     def keep(self, key: str, tenure: Tenure) -> None:
-        """Keep renewing a lease, perhaps under another ballot."""
+        """Update the renewal state of a held lease, whose ballot may have changed."""
         self.tenures[key] = tenure
         if tenure.value.duration_ms is not None and (tenure.ballot.member, tenure.ballot.incarnation) == self.boot:
             self.items[key] = tenure.item
@@ -144,30 +150,34 @@ class Session:
             self.ordinal += 1
 
     def answer_ms(self) -> int:
-        """Return the time after which a keepalive is answered with the results so far."""
+        """Return how long to wait for members before responding to a keepalive with partial results."""
         if self.shortest_ms is None:
             durations = (tenure.value.duration_ms for tenure in self.tenures.values())
             self.shortest_ms = min((duration for duration in durations if duration is not None), default=ANSWER_MAX_MS)
         return answer_ms(self.shortest_ms)
 
     def push(self, message: Any) -> None:
-        """Send to the client, unless it has disconnected."""
+        """Send a message to the client, unless the session is closed."""
         if not self.is_closed:
             self.outbox.push(message)
 
     def send_away(self, now_ms: int, why: str = NO_MAJORITY) -> None:
-        """Ask the client to go to another node."""
-        # Such a holder stays until another node has answered, so it cannot spin.
+        """Ask the client to reconnect to another node, unless doing so could cause a reconnect loop."""
+        # This holder stays connected until another node answers, so it cannot get into a reconnect loop.
         is_listening = self.level >= RESUME_LEVEL and bool(self.tenures)
         if is_listening or now_ms - self.opened_ms >= SETTLED_MS:
             self.push(GoAway(why))
 
     def only_awaits_change(self) -> bool:
-        """Return whether a removed node keeps this client until it has heard the outcome: it may reach no other."""
+        """Return whether the client is only waiting for the result of a membership change.
+
+        A removed node keeps such a session open until the result is sent, because the client may be unable to reach any
+        other node.
+        """
         return self.awaits_change and not (self.tenures or self.waits)
 
     def shown(self, holder: Holder | None) -> Holder | None:
-        """Return a holder as this client may see it: only administrators see nonces (H19)."""
+        """Return a sanitized ``holder`` for this client, omitting the nonce unless the client is an admin (H19)."""
         holder = plain_holder(holder) if holder is not None else None
         if holder is None or self.principal.is_admin:
             return holder

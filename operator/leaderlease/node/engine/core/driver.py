@@ -1,11 +1,12 @@
-"""The effect loop: passes messages to the pure core, and carries out its effects in order.
+"""Passes messages to the pure Paxos core, and executes the resulting effects in order.
 
-Production and simulator both run this class, with different ``Ports`` and ``Storage``.
+The same driver runs in production and in the simulator, with different ``Ports`` and ``Storage`` implementations.
 
-Rule 1: effects are carried out in order; what follows a ``Persist`` comes from ``Acceptor.persisted`` (R4).
-Rule 2: messages of this node to itself take the same path as those of peers, through a queue and not by recursion.
-Rule 3: nothing here blocks. Everything that takes time ends in a callback, within a named bound.
-Rule 4: a node that is not a member learns who the members are, and may copy. Its other messages are ignored (K7, K8).
+Rule 1: effects are executed in order. Effects that depend on a ``Persist`` are returned by ``Acceptor.persisted`` once
+        the write is durable (R4).
+Rule 2: messages that a node sends to itself use the same handlers as peer messages. They are queued to avoid recursion.
+Rule 3: the driver never blocks. Every slow operation completes through a callback, within an explicit time limit.
+Rule 4: a non-member may learn the current membership and copy registers. Its other messages are ignored (K7, K8).
 """
 
 from collections import deque
@@ -55,22 +56,25 @@ from leaderlease.paxos.register import Learned
 from leaderlease.storage.base import Storage
 
 ATTEMPT_TIMEOUT_MS: Final = 500
-"""How long phase 1 may take before another ballot is tried, and phase 2 before the same Accept is sent again."""
+"""Base timeout for each Paxos phase. On timeout, phase 1 retries with a new ballot and phase 2 resends its Accept."""
 ROUND_TRIPS_MAX: Final = 4
-"""The timeout is at least this multiple of the slowest round trip. It doubles with each consecutive failed ballot."""
+"""The phase timeout is at least this multiple of the slowest round trip. It doubles with each consecutive failure."""
 ATTEMPT_MAX_MS: Final = 8_000
-"""Upper bound of the timeout of either phase. A slow disk is not a refusal."""
+"""Maximum timeout for a Paxos phase. The limit is high so that a slow disk is not mistaken for a rejection."""
 SWEPT_PER_MS: Final = 1_000
-"""Each search for overdue attempts visits all of them, so the next one waits a millisecond for so many."""
+"""Rate limit for timeout scans, in attempts per millisecond. Each scan visits every running attempt."""
 FAILURES_MAX: Final = 10_000
-"""Number of registers whose failed ballots are counted."""
+"""Maximum number of registers for which failed ballots are counted."""
 PER_BOOT_BITS: Final = 40
-"""Bits for the numbers of one boot: those of its changes, reads, renewals and requests."""
+"""Bits reserved for numbering the changes, reads, renewals and requests within one incarnation."""
 STALL_MS: Final = 2_000
-"""While a commit is pending for longer than this, the node proposes nothing new (H26)."""
+"""The node stops making new proposals while a disk commit has been pending for longer than this (H26)."""
 
 MOVE_MAX_MS: Final = 2_000
-"""How long requests wait for the next epoch after this member is sealed. Then the node reports no quorum."""
+"""How long requests wait for the next epoch after this member has stopped voting in the old one.
+
+After this time, the node reports that the quorum is unavailable.
+"""
 FROM_ANYBODY: Final = (Ping, Pong, Moved, CopyRequest, CopyPage, FollowRequest, Following)
 """Messages that are also accepted from learners and former members."""
 
@@ -78,7 +82,7 @@ AttemptEnd = Callable[[Attempt], None]
 
 
 class Running(msgspec.Struct, eq=False):
-    """One attempt in progress, and the callback for its end."""
+    """A Paxos attempt in progress, with its deadline and callbacks."""
 
     attempt: Attempt
     on_end: AttemptEnd
@@ -90,14 +94,14 @@ class Running(msgspec.Struct, eq=False):
 
 
 class Driver:
-    """The acceptor, the proposer and the chosen values of one member.
+    """Runs a member's acceptor and proposer, and tracks the chosen values.
 
     Args:
         configuration: The voting members.
-        member: This node's uuid; a node outside the configuration has no vote until it opens a later one.
-        incarnation: The incarnation of this start, already durable (R3).
-        storage: Makes records durable.
-        ports: Clocks, timers, sockets and randomness.
+        member: This node's UUID. A node that is not in the configuration cannot vote until it joins a later epoch.
+        incarnation: This node's restart counter, which must already be durable (R3).
+        storage: The durable store for acceptor records.
+        ports: The interface to clocks, timers, sockets and randomness.
     """
 
     def __init__(
@@ -137,7 +141,7 @@ class Driver:
         self.epochs: dict[str, int] = {}
         """The latest epoch that each node has reported; 0 if it does not support member changes."""
         self.reaches: dict[str, tuple[str, ...] | None] = {}
-        """The nodes that each reachable node reaches, by its last report; None if its release reports nothing."""
+        """The nodes that each connected peer last reported as reachable, or None if its version lacks this report."""
         self.round_trip_ms: dict[str, float] = {}
         self.attempts: dict[str, Running] = {}
         self._failures: dict[str, int] = {}
@@ -165,10 +169,10 @@ class Driver:
     # --- messages --------------------------------------------------------------------------------------------
 
     def on_message(self, origin: str, message: Any) -> None:
-        """Handle one message of a member, including this one.
+        """Dispatch a message from a peer or from this node to its handler.
 
         Raises:
-            RemoteProtocolError: No member of this configuration sends that; the connection must end.
+            RemoteProtocolError: The message type is unexpected. The caller must close the connection.
         """
         handler = self.handlers.get(type(message))
         if handler is None:
@@ -190,13 +194,16 @@ class Driver:
             self.ports.send(member, message)
 
     def broadcast(self, message: Any) -> None:
-        """Send to every other member."""
+        """Send a message to every other member."""
         for member in self.quorum.ordered:
             if member != self.member:
                 self.ports.send(member, message)
 
     def reply(self, origin: str, message: Any) -> None:
-        """Answer a member, through the local queue if it is this one. Records from catch-up get no answer."""
+        """Send a reply to ``origin``, using the local queue if ``origin`` is this member.
+
+        Nothing is sent if ``origin`` is empty, as it is for records applied during catch-up.
+        """
         if origin == self.member:
             self._to_self(message)
         elif origin:
@@ -219,15 +226,15 @@ class Driver:
         return self.quorum.is_met(self.connected) and (self.acceptor.next is None or self.is_moving())
 
     def is_moving(self) -> bool:
-        """Return whether this node has been between two epochs for a moment only, so that requests wait."""
+        """Return whether an epoch change started recently enough that requests should wait for it to finish."""
         return self.acceptor.next is not None and self.ports.now_ms() - self.sealed_ms < MOVE_MAX_MS
 
     def is_disk_stalled(self) -> bool:
-        """Return whether the oldest commit takes so long that this node should not propose new holders (H26)."""
+        """Return whether a disk commit has been pending so long that this node should not propose holders (H26)."""
         return self.storage.oldest_pending_ms() > STALL_MS
 
     def stop(self) -> None:
-        """Stop answering."""
+        """Stop handling messages and discard all running attempts."""
         self.is_stopped = True
         if self._sweep is not None:
             self._sweep.cancel()
@@ -291,13 +298,13 @@ class Driver:
     # --- epochs ----------------------------------------------------------------------------------------------
 
     def seal(self, configuration: Configuration) -> None:
-        """Stop answering in this epoch (K2)."""
+        """Stop voting in the current epoch, in preparation for the change to ``configuration`` (K2)."""
         if self.acceptor.next is None:
             self.sealed_ms = self.ports.now_ms()
         self._carry_out(self.acceptor.seal(configuration))
 
     def open(self, configuration: Configuration, planned: Plan) -> None:
-        """Answer in a later epoch, whose registers are durable (K4). Open ballots begin again (K7)."""
+        """Start serving a new epoch once its registers are durable (K4). Ballots in progress are restarted (K7)."""
         now_ms = self.ports.now_ms()
         planned = planned.at(now_ms)
         changed = self.acceptor.open(
@@ -325,7 +332,8 @@ class Driver:
         if type(message) is Peek:
             effects = self._with_waiting(message, effects)
         else:
-            # After the acceptor has checked it: a poisoned counter must not become this proposer's own (H12).
+            # Observe the ballot only after the acceptor has validated it, so that the proposer never adopts an invalid
+            # counter (H12).
             self.proposer.observe(message.ballot)  # type: ignore[union-attr]
             if type(message) is Accept and effects and type(effects[0]) is Respond and type(effects[0].reply) is Nack:
                 for call in self.hooks.on_accept_rejected:
@@ -333,7 +341,7 @@ class Driver:
         self._carry_out(effects)
 
     def _with_waiting(self, peek: Peek, effects: list[Effect]) -> list[Effect]:
-        """Complete the answer to a peek with what the acceptor does not know."""
+        """Extend a Peek reply with this node's waiting candidates and whether this node serves the lease holder."""
         waiting, serves = self.hooks.waiting(peek), self.hooks.serves(peek.key)
         return [
             Respond(effect.origin, msgspec.structs.replace(effect.reply, waiting=waiting, serves=serves))
@@ -380,11 +388,14 @@ class Driver:
         on_end: AttemptEnd,
         on_accept: Callable[[], None] = lambda: None,
     ) -> Attempt:
-        """Begin an attempt under a fresh ballot. ``intent`` None stops after phase 1.
+        """Start a Paxos attempt with a new ballot. If ``intent`` is None, only phase 1 is run.
 
-        ``on_accept`` is called just before phase 2, if the attempt reaches it. ``on_end`` is called once: the attempt's
-        ``outcome`` says how it ended, None when time ran out (an Accept may then have been sent: the outcome is
-        unknown). There is one attempt per register at a time: a new one drops the old one, as ``abandon`` does.
+        ``on_accept`` is called just before phase 2, if the attempt gets that far. ``on_end`` is called once, with the
+        result in the attempt's ``outcome``. After a timeout, ``outcome`` is None and the result is unknown, because an
+        Accept may already have been sent.
+
+        Each register has at most one running attempt. Starting a new attempt discards the previous one, like
+        ``abandon``.
         """
         awaited = frozenset(self.connected)
         attempt = Attempt(
@@ -404,14 +415,14 @@ class Driver:
     def resume(
         self, attempt: Attempt, intent: Intent, on_end: AttemptEnd, on_accept: Callable[[], None] = lambda: None
     ) -> None:
-        """Continue an attempt whose phase 1 was done in advance: one round trip."""
+        """Run phase 2 of an attempt that completed phase 1 in advance, so that only one round trip is needed."""
         attempt.awaited = frozenset(self.connected)
         sends = attempt.propose(intent)
         self._run(attempt, on_end=on_end, on_accept=on_accept, sends=sends)
         self._after_step(attempt)
 
     def abandon(self, key: str) -> Attempt | None:
-        """Drop the attempt of a register, and return it. Nothing more is sent for it, and its callback does not run."""
+        """Cancel and return the running attempt for ``key``, without sending more messages or calling its callback."""
         running = self.attempts.pop(key, None)
         return running.attempt if running is not None else None
 
@@ -441,7 +452,7 @@ class Driver:
             self.send(member, message)
 
     def _expire_old(self) -> None:
-        """Repeat or end attempts whose time is over, and set the timer for the next one."""
+        """Retransmit or fail the attempts that have timed out, and schedule the next timeout check."""
         now_us = self.ports.now_us()
         overdue = (running for running in self.attempts.values() if running.due_us <= now_us)
         for running in list(islice(overdue, STEP_ITEMS)):
@@ -459,12 +470,12 @@ class Driver:
     def _out_of_time(self, running: Running, now_us: int) -> None:
         attempt = running.attempt
         if self.is_moving():
-            # Nobody answers in this epoch. The attempt restarts in the next one.
+            # No member answers in this epoch any more. The attempt restarts in the next one.
             running.due_us = now_us + ATTEMPT_TIMEOUT_MS * 1_000
             return
         is_slow = attempt.phase is Phase.ACCEPTING and now_us - running.accept_us < ATTEMPT_MAX_MS * 1_000
         if is_slow and self.is_quorum_connected():
-            # A slow disk is not a refusal: resend the same ballot and bytes, which is always safe (R3).
+            # A member's disk may just be slow: resend the same ballot and bytes, which is always safe (R3).
             running.due_us = now_us + running.limit_us
             self._send_all(attempt.repeat())
             return
@@ -518,7 +529,8 @@ class Driver:
             self.stats.phase_seconds["prepare"].observe((running.accept_us - running.start_us) / 1e6)
             running.on_accept()
         if isinstance(attempt.intent, Acquire) and attempt.intent.held_term and attempt.needs_silent_members():
-            # S12: they may be hung, and a holder has no time for the timeout. A higher ballot needs none of them.
+            # S12: the silent members may be hung, and a holder cannot wait for the timeout. A higher ballot can succeed
+            # without them.
             attempt.preempt()
         if attempt.phase is Phase.DONE or (attempt.intent is None and attempt.phase is Phase.PREPARED):
             self._end(running)

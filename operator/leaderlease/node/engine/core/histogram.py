@@ -5,10 +5,12 @@ from collections.abc import Sequence
 
 
 class Durations:
-    """A histogram that costs one search and two additions per duration. ``metrics.py`` formats it.
+    """A lightweight histogram of durations, exported by ``metrics.py``.
+
+    Each observation costs one binary search and two additions.
 
     Args:
-        bounds_s: Upper bounds, inclusive and ascending. One more bucket counts longer durations.
+        bounds_s: The inclusive upper bounds of the buckets, in ascending order. An overflow bucket is added.
     """
 
     __slots__ = ("bounds_s", "counts", "sum_s")
@@ -19,6 +21,6 @@ class Durations:
         self.sum_s = 0.0
 
     def observe(self, seconds: float) -> None:
-        """Count one duration."""
+        """Add a duration to the histogram."""
         self.counts[bisect_left(self.bounds_s, seconds)] += 1
         self.sum_s += seconds

@@ -1,4 +1,4 @@
-"""The callbacks through which the driver reaches the other parts of a node. ``wiring`` sets them."""
+"""Callbacks from the driver to the other node components. The ``wiring`` module installs them."""
 
 from collections.abc import Callable
 from typing import Any
@@ -10,27 +10,27 @@ from leaderlease.paxos.messages import Accept, CandidateInfo, Peek
 
 
 class Hooks:
-    """Each callback does nothing until it is set."""
+    """The driver's callbacks. Each one defaults to a no-op."""
 
     def __init__(self) -> None:
         self.waiting: Callable[[Peek], tuple[CandidateInfo, ...]] = lambda peek: ()
-        """Returns the candidates that wait here, for the answer to a peek."""
+        """Returns the candidates waiting at this node, to be included in a Peek reply."""
         self.serves: Callable[[str], bool] = lambda key: False
-        """Returns whether this node serves the holder of a lease, for the answer to a peek."""
+        """Returns whether this node serves the lease holder, to be included in a Peek reply."""
         self.on_unready: Callable[[tuple[str, ...]], None] = lambda pods: None
-        """Called with the pods that are not ready, when another member forwards a report."""
+        """Called with the unready pods when another member forwards a readiness report."""
         self.on_accepted: list[Callable[[Record], None]] = []
-        """Called with each value that is accepted on this disk."""
+        """Called with each accepted record once it is durable on the local disk."""
         self.on_accept_rejected: list[Callable[[Accept], None]] = []
-        """Called with each Accept that a promise forbade."""
+        """Called with each Accept that was rejected because of a higher promise."""
         self.on_learned: list[Callable[[str, Ballot, Value], None]] = []
         """Called with (key, ballot, value) from a quorum read, when the local acceptor had to reject the Accept."""
         self.on_peer_change: list[Callable[[str, bool], None]] = []
         self.on_behind: Callable[[str], None] = lambda member: None
-        """Called with each node that asks in an epoch that has ended."""
+        """Called with each node that sends a request for an epoch that has ended."""
         self.postpone: Callable[[str, Any], bool] = lambda origin, message: False
-        """Returns whether it keeps a message until this member has opened the next epoch."""
+        """Defers a message until this member enters the next epoch, if needed. Returns True if it was deferred."""
         self.on_sealed: Callable[[], None] = lambda: None
-        """Called once this member has durably sealed its epoch."""
+        """Called once this member has durably recorded that it no longer votes in the current epoch."""
         self.on_open: Callable[[list[Record], list[str]], None] = lambda changed, removed: None
-        """Called when this node answers in a later epoch, with the registers that the copy has changed and removed."""
+        """Called when this node enters a new epoch, with the records changed and the keys removed by the transition."""

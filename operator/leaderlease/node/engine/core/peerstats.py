@@ -1,13 +1,13 @@
-"""Statistics of pings to the other members: round trips, lost connections, and the rates of their clocks.
+"""Per-peer ping statistics: round-trip times, disconnects and clock drift.
 
-Rule 1: only the fastest answer in each ``BUCKET_US`` counts. The peer read its clock between our two readings, so the
-        error of its offset is at most half a round trip.
-Rule 2: the rate is the median of the slopes between all pairs of answers (Theil and Sen), so a few bad ones change
-        nothing. There is no rate before ``SPAN_MIN_US``.
-Rule 3: a lost connection restarts the measurement, because the member may return on another machine.
+Rule 1: only the fastest response in each ``BUCKET_US`` interval is used. The peer reads its clock between our send and
+        receive times, so the error in the measured offset is at most half the round-trip time.
+Rule 2: drift is the median slope over all pairs of samples (the Theil-Sen estimator), which is robust to outliers. No
+        estimate is reported until the samples span ``SPAN_MIN_US``.
+Rule 3: the measurement restarts after a disconnect, because the member may come back on another machine.
 
-These figures are for monitoring only. They show whether clock rates stay within rho, as leases require (protocol,
-section 4).
+These statistics are for monitoring only. They show whether clock drift stays within the bound rho that leases rely on
+(protocol, section 4).
 """
 
 from collections import deque
@@ -18,19 +18,19 @@ from typing import Final, NamedTuple
 from leaderlease.node.engine.core.histogram import Durations
 
 BUCKET_US: Final = 10_000_000
-"""The quickest answer of each 10 s is kept."""
+"""The clock sampling interval. Only the fastest ping response in each interval is stored."""
 BUCKETS_MAX: Final = 60
-"""Enough buckets for 10 minutes."""
+"""Maximum number of clock samples stored per peer, which covers 10 minutes."""
 SPAN_MIN_US: Final = 60_000_000
-"""The answers must span this time before there is a rate."""
+"""The minimum time that the samples must span before a rate is reported."""
 TRIP_MAX_US: Final = 2_000_000
-"""A slower answer says nothing about a clock."""
+"""Replies with a longer round trip are too imprecise to measure a clock."""
 ROUND_TRIP_S: Final = tuple(0.0001 * 2**n for n in range(15))
-"""The same bounds as in etcd: 0.1 ms to 1.6 s, doubling."""
+"""Histogram buckets for round-trip times, doubling from 0.1 ms to 1.6 s as in etcd."""
 
 
 class ClockSample(NamedTuple):
-    """One answer: its arrival time on our clock, the offset of the peer's clock, and the offset's maximum error."""
+    """A measurement of a peer's clock offset, with its local timestamp and maximum error."""
 
     at_us: int
     offset_us: float
@@ -38,14 +38,14 @@ class ClockSample(NamedTuple):
 
 
 class RateError(NamedTuple):
-    """How much faster than ours a peer's clock runs (negative: slower), and the uncertainty, in ppm."""
+    """A peer's clock drift and its uncertainty, in ppm. Positive drift means that the peer's clock runs faster."""
 
     ppm: float
     doubt_ppm: float
 
 
 class ClockRate:
-    """The rate of one peer's clock."""
+    """Estimates how fast a peer's clock runs relative to the local clock."""
 
     __slots__ = ("_samples",)
 
@@ -53,12 +53,12 @@ class ClockRate:
         self._samples: deque[ClockSample] = deque(maxlen=BUCKETS_MAX)
 
     def observe(self, sent_us: int, received_us: int, peer_us: int) -> None:
-        """Handle one answer (rule 1).
+        """Record a clock sample from a ping response (rule 1).
 
         Args:
-            sent_us: Our clock when the ping was sent.
-            received_us: Our clock when the answer arrived.
-            peer_us: The peer's clock in between.
+            sent_us: The local time at which the ping was sent.
+            received_us: The local time at which the response arrived.
+            peer_us: The peer's clock reading in the response.
         """
         trip_us = received_us - sent_us
         if not 0 <= trip_us <= TRIP_MAX_US:
@@ -72,7 +72,7 @@ class ClockRate:
             samples.append(sample)
 
     def error(self) -> RateError | None:
-        """Return the rate over the last minutes; None before there are enough answers (rule 2)."""
+        """Estimate the peer's clock drift from recent samples, or return None if there are too few (rule 2)."""
         samples = self._samples
         if len(samples) < 2 or samples[-1].at_us - samples[0].at_us < SPAN_MIN_US:
             return None
@@ -83,7 +83,7 @@ class ClockRate:
 
 
 class PeerStats:
-    """Statistics of one other member since this process started."""
+    """Connection and clock statistics for one peer, collected since this process started."""
 
     __slots__ = ("clock", "disconnects", "round_trip_seconds")
 
@@ -93,7 +93,7 @@ class PeerStats:
         self.clock = ClockRate()
 
     def answered(self, sent_us: int, received_us: int, peer_us: int) -> None:
-        """Handle the answer to a ping."""
+        """Record the round-trip time and clock sample from a ping response."""
         self.round_trip_seconds.observe(max(0, received_us - sent_us) / 1e6)
         self.clock.observe(sent_us, received_us, peer_us)
 

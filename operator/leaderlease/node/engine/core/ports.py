@@ -1,6 +1,6 @@
-"""The driver's interface to its environment: real sockets and clocks in production, simulated ones in tests.
+"""The driver's interface to its environment, which is real in production and simulated in tests.
 
-The driver calls nothing else that has an effect, so the implementation of these ports decides every interleaving.
+The driver has no other side effects, so the implementation of this interface controls how all events interleave.
 """
 
 from collections.abc import Callable
@@ -15,31 +15,31 @@ class Timer(Protocol):
 
 
 class Ports(Protocol):
-    """Clock, timers, network and randomness of one node."""
+    """The interface through which a node accesses clocks, timers, the network and randomness."""
 
     def now_ms(self) -> int:
         """Return CLOCK_MONOTONIC_RAW in whole milliseconds, rounded down."""
 
     def now_us(self) -> int:
-        """Return the same clock in microseconds, for measurements."""
+        """Return CLOCK_MONOTONIC_RAW in microseconds, for latency and drift measurements."""
 
     def wall_ms(self) -> int:
-        """Return the wall clock, for display only; nothing is decided by it."""
+        """Return the Unix time in milliseconds. This is for display only and never affects protocol decisions."""
 
     def call_later(self, delay_ms: float, call: Callable[[], None]) -> Timer:
-        """Call once, after at least this long."""
+        """Schedule ``call`` to run once, after at least ``delay_ms`` milliseconds."""
 
     def call_soon(self, call: Callable[[], None]) -> None:
-        """Call once, after everything that is being handled now: the end of the tick."""
+        """Schedule ``call`` to run once, after the events that are currently being handled."""
 
     def send(self, member: str, message: Any) -> None:
-        """Queue a request or notice for a peer; it may be lost, and never blocks."""
+        """Queue a request or notification for a peer without blocking. Delivery is not guaranteed."""
 
     def reply(self, member: str, message: Any) -> None:
-        """Queue an answer for a peer, on the connection that it asked on."""
+        """Queue a reply to a peer, on the connection that carried its request."""
 
     def random(self) -> float:
-        """Return a number in [0, 1)."""
+        """Return a random number in [0, 1)."""
 
     def halt(self, reason: str) -> None:
-        """Stop this process: it must not answer anything any more (R3, R9)."""
+        """Stop this process after a fatal error. No further responses may be sent (R3, R9)."""

@@ -15,13 +15,16 @@ from leaderlease.paxos.messages import CandidateInfo, Evidence, Peek, Peeked, Re
 from leaderlease.paxos.quorum import Quorum
 
 READ_TIMEOUT_MS: Final = 300
-"""After this time, the answers of a majority suffice. Without a majority, the missing members are asked again."""
+"""Time after which a read completes with replies from just a majority, or retries if a majority has not replied."""
 READ_MAX_MS: Final = 600
-"""A read fails after this time, or if no majority is connected, so that clients are redirected within 3 s."""
+"""Overall timeout for a quorum read, short enough that clients are redirected within 3 s.
+
+A read fails earlier if this node is not connected to a majority.
+"""
 
 
 class ReadState(Enum):
-    """What a quorum read found."""
+    """Whether a quorum read found a chosen value, found a change in progress, or failed to reach a majority."""
 
     CHOSEN = "chosen"
     IN_TRANSITION = "in transition"
@@ -29,19 +32,19 @@ class ReadState(Enum):
 
 
 class Reading(msgspec.Struct, frozen=True):
-    """Result of a quorum read.
+    """The result of a quorum read.
 
     Attributes:
-        value: The chosen value, or else the highest one reported; None if the register was never written.
-        is_vacant: A majority would admit another holder now.
-        remaining_ms: Time until a majority would admit one; None if the guards never expire.
-        answered: The members that answered.
-        candidates: Candidates at each member, if the lease has a preference.
-        served_by: Members that serve its holder.
-        is_unsaid: At least one member does not report whether it serves the holder.
-        is_disputed: The lease is not vacant, but a member that answered would admit another holder.
-        is_written: At least one member has a value, even if a majority has none.
-        is_released: A member knows that the holder has released the chosen value.
+        value: The chosen value, or else the reported value with the highest ballot. None if never written.
+        is_vacant: Whether a majority would accept a new holder now.
+        remaining_ms: The time until a majority would accept a new holder, or None if the lease never expires.
+        answered: The members that responded.
+        candidates: The candidates waiting at each member, if the lease has a preference.
+        served_by: The members that serve the lease holder.
+        is_unsaid: Whether any member did not report whether it serves the holder.
+        is_disputed: Whether some responding member would accept a new holder although the lease is not vacant.
+        is_written: Whether any member has a value, even if a majority has none.
+        is_released: Whether any member reports that the chosen holder has released the lease.
     """
 
     state: ReadState
@@ -59,11 +62,11 @@ class Reading(msgspec.Struct, frozen=True):
 
     @property
     def waiting(self) -> list[CandidateInfo]:
-        """The candidates waiting at all members that answered."""
+        """The candidates waiting at any of the members that responded."""
         return [info for _, info in self.candidates]
 
     def waiting_elsewhere(self, member: str) -> list[CandidateInfo]:
-        """Return the candidates that wait at other members."""
+        """Return the candidates waiting at members other than ``member``."""
         return [info for at, info in self.candidates if at != member]
 
 
@@ -89,12 +92,12 @@ class Read:
 
 
 class Reads:
-    """All quorum reads of one node."""
+    """Starts quorum reads and collects their responses."""
 
     def __init__(self, driver: Driver) -> None:
         self._driver = driver
         self._reads: dict[int, Read] = {}
-        # No answer to an earlier boot of this node can name a read of this one.
+        # Number reads per incarnation, so that a reply to a read from before a restart cannot match a new one.
         self._next = driver.proposer.incarnation << PER_BOOT_BITS
 
     def __len__(self) -> int:
@@ -109,9 +112,9 @@ class Reads:
         identity: str = "",
         heard_within_ms: int | None = None,
     ) -> None:
-        """Read a register from a majority, or with ``is_complete`` from all reachable members.
+        """Read a register from a majority, or from all reachable members if ``is_complete`` is true.
 
-        A read never writes a value or starts a lease's timer. ``Peek`` explains the last two arguments.
+        A read never writes a value or starts a lease timer. See ``Peek`` for ``identity`` and ``heard_within_ms``.
         """
         self._next += 1
         number, driver = self._next, self._driver
@@ -127,9 +130,10 @@ class Reads:
         self._ask(number)
 
     def read_vacancy(self, key: str, on_read: OnRead) -> None:
-        """Read from a majority, and again from all if the others may make the lease vacant.
+        """Read from a majority, then from all members if the missing replies could show that the lease is vacant.
 
-        A member that has restarted guards expired terms again, so the first majority to answer can be wrong.
+        After a restart, a member restarts its timers even for expired leases. The first majority to respond can
+        therefore report a vacant lease as held.
         """
 
         def on_first(reading: Reading) -> None:
@@ -141,7 +145,7 @@ class Reads:
         self.read(key, on_first)
 
     def _ask(self, number: int) -> None:
-        """Ask the members that have not answered; a slow answer is not a refusal (S6)."""
+        """Send a Peek to the members that have not replied yet. A slow reply does not count as a rejection (S6)."""
         read, driver = self._reads[number], self._driver
         left_ms = read.until_ms - driver.ports.now_ms()
         read.timer = driver.ports.call_later(min(READ_TIMEOUT_MS, left_ms), lambda: self._out_of_time(number))
@@ -157,7 +161,7 @@ class Reads:
                 driver.send(member, peek)
 
     def again(self) -> None:
-        """Repeat all open reads, because another epoch has begun and earlier answers no longer count (K7)."""
+        """Restart all pending reads after an epoch change, discarding responses from the old epoch (K7)."""
         reads, self._reads = self._reads, {}
         for read in reads.values():
             if read.timer is not None:
@@ -171,7 +175,7 @@ class Reads:
     def _out_of_time(self, number: int) -> None:
         read, driver = self._reads[number], self._driver
         if driver.is_moving():
-            # Nobody answers in this epoch; ``again`` asks in the next one.
+            # No member answers in this epoch any more; ``again`` repeats the read in the next one.
             read.until_ms = driver.ports.now_ms() + READ_MAX_MS
             read.timer = driver.ports.call_later(READ_TIMEOUT_MS, lambda: self._out_of_time(number))
             return
@@ -182,7 +186,7 @@ class Reads:
             self._ask(number)
 
     def on_peeked(self, origin: str, message: Peeked) -> None:
-        """Count the answer of a member."""
+        """Record a member's Peek response, and finish the read if enough members have responded."""
         self._driver.proposer.observe(message.promised)
         read = self._reads.get(message.request)
         if read is None or read.key != message.key or origin not in self._driver.quorum.members:
@@ -211,7 +215,7 @@ class Reads:
             read.on_read(reading)
 
     def _release_again(self, read: Read) -> None:
-        """Send a release to the members that have missed it, according to the others (S7)."""
+        """Resend a Release message to members that still consider a lease held when others report it released (S7)."""
         released = {answer.accepted for answer in read.answers.values() if answer.released}
         for member, answer in read.answers.items():
             if answer.accepted in released and answer.remaining_ms and answer.value is not None:
@@ -222,11 +226,11 @@ class Reads:
 
 
 def evaluate(answers: dict[str, Peeked], quorum: Quorum) -> Reading:
-    """Return the result of a set of peeks. Pure.
+    """Compute the result of a quorum read from the members' Peek responses.
 
     Args:
-        answers: Member uuid -> what it reported.
-        quorum: The members whose answers count.
+        answers: The responses, by member UUID.
+        quorum: The voting members.
     """
     groups: dict[Ballot, list[str]] = {}
     best: Peeked | None = None
@@ -273,7 +277,7 @@ def evaluate(answers: dict[str, Peeked], quorum: Quorum) -> Reading:
 
 
 def _guard_ms(answers: dict[str, Peeked], answer: Peeked) -> int | None:
-    """Return the time left on this answer's guard; None for a permanent lock (R1)."""
+    """Return how much longer the acceptor that sent ``answer`` blocks new holders, or None if indefinitely (R1)."""
     if answer.value is not None:
         accepted = (Evidence(one.accepted, one.value.nonce) for one in answers.values() if one.value is not None)
         if lifts_guard(accepted, answer.accepted, answer.value.nonce):

@@ -1,7 +1,8 @@
-"""Releases of leases with a duration take effect in memory at once, and reach the disk later (protocol, S7).
+"""Applies releases of expiring leases in memory immediately, and writes them to disk later (protocol, S7).
 
-Rule 1: no ballot or answer waits for this write. A node that restarts before it runs the full timer again.
-Rule 2: most leases have a new holder before their release is due to be written. The write is then skipped.
+Rule 1: no ballot or response waits for the disk write. If the node restarts before the write, it waits for the full
+        lease duration again.
+Rule 2: the write is skipped if the lease has a new holder by the time it is due, which is the common case.
 """
 
 from typing import Final
@@ -13,9 +14,9 @@ from leaderlease.paxos.messages import Release
 from leaderlease.storage.base import Storage
 
 NOTE_AFTER_MS: Final = 500
-"""How long a release may wait for its record."""
+"""How long writing a release to disk may be delayed."""
 NOTES_MAX: Final = 256
-"""Maximum number of release notes queued for the disk, so that they do not delay the records of ballots."""
+"""Maximum number of release records queued for writing at once, so that they do not delay Paxos writes."""
 
 
 class ReleaseWriter:
@@ -28,24 +29,24 @@ class ReleaseWriter:
         self._is_noting = False
 
     def take(self, message: Release) -> Value | None:
-        """Stop the timer of a released value, and return the value; None if another one is held here."""
+        """Apply a release and return the released value, or None if the acceptor currently stores a different value."""
         value = self._acceptor.release(message)
         self.note_soon()
         return value
 
     def note_soon(self) -> None:
-        """Write all pending notes together, a moment later."""
+        """Schedule a batched write of the pending release records."""
         if self._acceptor.unnoted and not self._is_noting:
             self._is_noting = True
             self._ports.call_later(NOTE_AFTER_MS, self._note)
 
     def note_all(self) -> None:
-        """Write all pending notes now, because the process is about to exit."""
+        """Write all pending release records immediately. Called before the process exits."""
         for record in self._acceptor.notes(len(self._acceptor.unnoted)):
             self._storage.append(record, lambda: None)
 
     def _note(self) -> None:
-        """Write one batch of notes, and continue when it is durable."""
+        """Write one batch of release records, and start the next batch once this one is durable."""
         records = self._acceptor.notes(NOTES_MAX)
         for record in records[:-1]:
             self._storage.append(record, lambda: None)

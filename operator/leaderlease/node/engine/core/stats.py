@@ -7,18 +7,19 @@ from leaderlease.node.engine.core.histogram import Durations
 from leaderlease.node.engine.core.peerstats import PeerStats
 
 RECENT_MAX: Final = 1024
-"""Latest commits that the percentile is taken over."""
+"""The number of recent disk commits used to compute the 99th percentile fsync latency."""
 FINE_S: Final = tuple(0.00025 * 2**n for n in range(14))
-"""0.25 ms to 2 s, doubling."""
+"""Histogram buckets for Paxos phase durations, doubling from 0.25 ms to 2 s."""
 FSYNC_S: Final = tuple(0.001 * 2**n for n in range(14))
-"""The same bounds as in etcd: 1 ms to 8 s, doubling."""
+"""Histogram buckets for fsync durations, doubling from 1 ms to 8 s as in etcd."""
 FAILOVER_S: Final = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 300.0)
 
 
 class Stats:
-    """Counters are plain integers, and durations go into histograms of fixed size.
+    """A node's metrics, stored as integer counters and fixed-size histograms.
 
-    Known labels start at 0, because Prometheus sees no increase in a series that first appears as 1.
+    Counters for known labels are initialized to 0, because Prometheus does not detect an increase in a series whose
+    first sample is 1.
     """
 
     def __init__(self) -> None:
@@ -41,23 +42,23 @@ class Stats:
         self._fsync_recent: deque[float] = deque(maxlen=RECENT_MAX)
 
     def keep_peers(self, nodes: set[str]) -> None:
-        """Forget the figures of all other nodes."""
+        """Drop the statistics of every peer that is not in ``nodes``."""
         self.peers = {node: stats for node, stats in self.peers.items() if node in nodes}
 
     def peer(self, member: str) -> PeerStats:
-        """Return the statistics of another member, by uuid."""
+        """Return the statistics for the peer with the given UUID, creating them if necessary."""
         found = self.peers.get(member)
         if found is None:
             found = self.peers[member] = PeerStats()
         return found
 
     def committed(self, seconds: list[float]) -> None:
-        """Record the durations of some commits."""
+        """Record the durations of completed disk commits."""
         for duration in seconds:
             self.fsync_seconds.observe(duration)
         self._fsync_recent.extend(seconds)
 
     def fsync_p99_ms(self) -> float:
-        """Return the 99th percentile of the latest commits, in milliseconds; 0.0 when there were none."""
+        """Return the 99th percentile duration of recent disk commits in milliseconds, or 0.0 if there were none."""
         ordered = sorted(self._fsync_recent)
         return ordered[min(len(ordered) - 1, len(ordered) * 99 // 100)] * 1000 if ordered else 0.0

@@ -1,4 +1,4 @@
-"""The watches of all sessions, indexed by what they watch: a transition costs nothing for the other watches."""
+"""The watches of all sessions, indexed by name or prefix, so that a transition touches only the matching watches."""
 
 from collections import Counter
 from collections.abc import Callable
@@ -9,7 +9,7 @@ Subscriber = Callable[[Transition], None]
 
 
 class Watch:
-    """One subscription."""
+    """A client's subscription to changes in one lease, or in all leases with a name prefix."""
 
     __slots__ = ("is_exact", "prefix", "push", "request")
 
@@ -41,7 +41,7 @@ class Watches:
             self._lengths[len(watch.prefix)] += 1
 
     def discard(self, watch: Watch) -> None:
-        """Remove a watch, if it is there."""
+        """Remove a watch if it is present."""
         if watch not in self:
             return
         key, length = (watch.prefix, watch.is_exact), len(watch.prefix)
@@ -54,7 +54,7 @@ class Watches:
                 del self._lengths[length]
 
     def of(self, name: str) -> list[Watch]:
-        """Return the watches that include a lease."""
+        """Return the watches that match a lease name, either exactly or by prefix."""
         found = list(self._watches.get((name, True), ()))
         for length in self._lengths:
             if length <= len(name):

@@ -1,7 +1,7 @@
-"""The values with which a new era begins, and how a node recognizes them (F8, F9).
+"""Creates and recognizes the register values that are carried over into a new era after a recovery (F8, F9).
 
-Each mark is part of the value, so it survives new ballots, copies and compactions, and ends with the next write.
-Earlier releases read these values as ordinary ones.
+A carried-over value is identified by a marker in the value itself. The marker therefore survives new ballots, copying
+and compaction, and is cleared by the next write. Older releases treat these values as ordinary values.
 """
 
 from typing import Final
@@ -10,25 +10,29 @@ from leaderlease.parsing.names import IDENTITY_CHARS_MAX
 from leaderlease.paxos.lease import Holder, Value
 
 LOCKS_KEY: Final = "e/locks"
-"""The register that says whether permanent locks wait for a confirmation. An era without it counts as confirmed."""
+"""Key of the register that records whether permanent locks are blocked pending confirmation after a recovery.
+
+If the register does not exist, permanent locks are not blocked.
+"""
 UNCONFIRMED: Final = Value(1, None, None, body=b"unconfirmed")
-"""The first value of that register."""
+"""The initial value of the ``LOCKS_KEY`` register in a new era."""
 CONFIRMED: Final = b"confirmed"
-"""The body of every later value."""
+"""The body written to the ``LOCKS_KEY`` register to unblock permanent locks."""
 CARRIED_NONCE: Final = "ca771ed0" * 4
-"""The nonce of every carried lock. No client can acquire a lease with it."""
+"""The reserved nonce that identifies a lock carried over from an earlier era. Clients cannot acquire with it."""
 CARRIED_AT_MS: Final = 1
-"""The ``acquired_at_ms`` of a carried declaration. A declaration that a client writes has 0."""
+"""The ``acquired_at_ms`` value that marks a declaration as carried over from an earlier era. Normally it is 0."""
 
 
 def carried_lock(before: Value | None, era: int, floor: int) -> Value:
-    """Return a permanent lock that nobody can renew.
+    """Return a placeholder that keeps a permanent lock held after a recovery, and that no client can renew.
 
-    Its term is the floor of the new era, which no client ever holds. Its holder is named like ``alice (era 0)``, so
-    that neither a program nor the operator treats it as the process or pod ``alice``.
+    The placeholder's term is ``floor``, the new era's minimum term, which is never granted to a client. The holder name
+    gets a suffix, as in ``alice (era 0)``, so that applications and the operator do not mistake it for the process or
+    pod ``alice``.
 
     Args:
-        before: The lock on a disk of ``era``; None if it was only declared.
+        before: The lock's stored value from ``era``, or None if only its declaration is known.
     """
     if before is None or before.holder is None:
         return Value(floor, Holder(f"unknown (era {era})", "", CARRIED_NONCE), None)
@@ -38,15 +42,15 @@ def carried_lock(before: Value | None, era: int, floor: int) -> Value:
 
 
 def is_carried_lock(value: Value | None) -> bool:
-    """Return whether this is a permanent lock of an earlier era."""
+    """Return whether ``value`` is a permanent lock that was carried over from an earlier era."""
     return value is not None and value.nonce == CARRIED_NONCE
 
 
 def carried_declaration(value: Value) -> Value:
-    """Return the same declaration and generation, marked as possibly out of date."""
+    """Return a copy of a declaration, with the same generation, marked as carried over and so possibly stale."""
     return Value(value.term, None, None, acquired_at_ms=CARRIED_AT_MS, body=value.body)
 
 
 def is_carried_declaration(value: Value) -> bool:
-    """Return whether nobody has written this declaration in the present era."""
+    """Return whether this declaration was carried over from an earlier era and has not been rewritten since."""
     return value.acquired_at_ms == CARRIED_AT_MS

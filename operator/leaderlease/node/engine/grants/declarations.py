@@ -1,13 +1,14 @@
-"""The declaration of each lease: a second register, written by the operator or the command line.
+"""Lease declarations. Each is stored in a separate register, written by the operator or the CLI.
 
-Rule 1: clients cannot acquire an undeclared lease, unless the node has ``auto_declare``.
-Rule 2: a node uses its own copy. If it has none, or the copy would refuse the client, it reads from a majority, so that
-        a node that was down does not refuse a declared lease. It learns values that it may not store (R5) through
-        ``read_repair``.
-Rule 3: a withdrawn declaration leaves a tombstone, so that the generation keeps rising (R7).
-Rule 4: a declaration that this version cannot read admits no new holder here; holders stay, and other registers work.
-Rule 5: a write names the generation that it replaces, even if it is repeated, so a later declaration stays. A write
-        that finds its own bytes in place has succeeded.
+Rule 1: clients cannot acquire an undeclared lease unless ``auto_declare`` is enabled on the node.
+Rule 2: a node normally uses its local copy of a declaration. If the copy is missing or would cause a client to be
+        rejected, the node reads from a majority, in case it missed an update while it was down. Values that the local
+        acceptor may not store (R5) are learned through ``read_repair``.
+Rule 3: a withdrawn declaration leaves a tombstone, so that the generation keeps increasing (R7).
+Rule 4: if a node cannot decode a declaration, it grants that lease to no new holder. Current holders and other
+        registers are unaffected.
+Rule 5: every write, including a retry, specifies the generation that it replaces, so it cannot overwrite a later
+        declaration. If the same content has already been stored, the write counts as successful.
 """
 
 import logging
@@ -33,17 +34,17 @@ UNDECLARED_MAX: Final = 20_000
 """Maximum number of names cached as undeclared."""
 PAGE_ITEMS_MAX: Final = 1_000
 PAGE_BYTES_MAX: Final = 256 << 10
-"""Specifications on one page of a list, in encoded bytes."""
+"""Maximum encoded size of the declarations in one page of a list response."""
 WRITE_MAX_MS: Final = 10_000
 WRITE_BACKOFF_MS: Final = 50
-"""How long a write is retried, and the longest random pause between two ballots."""
+"""The total time for which a write is retried, and the maximum random delay between retries."""
 ASKED_MAX: Final = 64
-"""Maximum number of callers waiting for one write. A client that reconnects repeats its request."""
+"""Maximum number of callers waiting for the same write. Duplicates arise when a client reconnects and retries."""
 
 UNREADABLE: Final = Spec(DURATION_DEFAULT_MS, mode="Paused")
 """The substitute for a declaration that this version cannot read (rule 4)."""
 AUTOMATIC: Final = Spec(DURATION_DEFAULT_MS)
-"""The declaration of undeclared leases on nodes with ``auto_declare``."""
+"""The default declaration used for undeclared leases when ``auto_declare`` is enabled."""
 
 OnSpec = Callable[[Spec | None, str], None]
 """Called with (spec, ""), with (None, "") if the lease is undeclared, or with (None, text) if the read failed."""
@@ -55,7 +56,7 @@ _decoder = msgspec.msgpack.Decoder(Spec)
 
 
 class _WriteRequest(NamedTuple):
-    """A write in progress. ``is_named``: the client said which generation it replaces."""
+    """A write in progress. ``is_named`` is true if the client specified the generation to replace."""
 
     key: str
     body: bytes
@@ -66,7 +67,7 @@ class _WriteRequest(NamedTuple):
 
 
 class _PendingWrite(NamedTuple):
-    """The value that is being written to one register, and all callers that have asked for it."""
+    """A value that is being written to a register, and the callbacks waiting for the write to finish."""
 
     body: bytes
     after: int | None
@@ -74,12 +75,12 @@ class _PendingWrite(NamedTuple):
 
 
 class Declarations:
-    """The declarations, as this node knows them.
+    """Reads, writes and caches lease declarations on this node.
 
     Attributes:
-        is_automatic: The node has ``auto_declare`` (rule 1).
-        carried: The declared leases that nobody has declared in the present era (F9).
-        longest_grant_ms: The longest duration plus lock delay that was declared, also if that was changed since.
+        is_automatic: Whether ``auto_declare`` is enabled (rule 1).
+        carried: The leases whose declaration comes from an earlier era and has not been rewritten since (F9).
+        longest_grant_ms: The longest duration plus lock delay of any declaration, including replaced declarations.
         on_change: Called with the name of a lease whose declaration has changed.
     """
 
@@ -101,7 +102,10 @@ class Declarations:
                 self._store_declaration(key, register.accepted, register.value)
 
     def look_up(self, name: str, on_spec: OnSpec, *, is_sure: bool = False) -> None:
-        """Find the declaration of a lease, here or at a majority; with ``is_sure`` always at a majority."""
+        """Look up a lease's declaration and pass it to ``on_spec``.
+
+        The declaration is read from a majority if it is not cached locally or if ``is_sure`` is true.
+        """
         spec = self.declared.get(name)
         until_ms = self._undeclared_until_ms.get(name, 0)
         if is_sure:
@@ -114,7 +118,7 @@ class Declarations:
             self._reads.read(SPEC + name, lambda reading: self._finish_lookup(name, reading, on_spec))
 
     def page(self, prefix: str, after: str) -> tuple[tuple[tuple[str, Spec], ...], str]:
-        """Return specifications that this node knows, in name order after ``after``, and where the next page begins."""
+        """Return a page of locally known specifications, sorted by name, and the ``after`` value for the next page."""
         found: list[tuple[str, Spec]] = []
         size = 0
         for name in self._names.page(prefix, after, PAGE_ITEMS_MAX + 1):
@@ -126,18 +130,18 @@ class Declarations:
         return tuple(found), ""
 
     def generation(self, name: str) -> int:
-        """Return the generation of a lease's declaration, as this node knows it."""
+        """Return the latest locally known generation of a lease's declaration, or 0 if there is none."""
         return self._known.get(name, (ZERO, 0))[1]
 
     def declare(self, name: str, spec: Spec | None, on_end: OnEnd, after: int | None = None) -> None:
-        """Write a declaration; None withdraws it. ``on_end`` gets the generation."""
+        """Write a declaration, or withdraw it if ``spec`` is None. ``on_end`` is called with the new generation."""
         self.write(SPEC + name, _encoder.encode(spec) if spec is not None else b"", on_end, after)
 
     def write(self, key: str, body: bytes, on_end: OnEnd, after: int | None = None) -> None:
-        """Write a register other than a lease; ``on_end`` gets the generation.
+        """Write ``body`` to a non-lease register, and call ``on_end`` with the new generation or an error.
 
         Args:
-            after: The generation to replace; None reads the current one from a majority (rule 5).
+            after: The generation to replace. If None, the current generation is read from a majority (rule 5).
         """
         driver = self._driver
         if not driver.is_quorum_connected():
@@ -215,7 +219,10 @@ class Declarations:
         on_spec(spec, "")
 
     def begin(self) -> None:
-        """Drop what the copy for a new epoch does not have. It has every chosen declaration, so that was not chosen."""
+        """Discard cached declarations that are missing from the registers after an epoch change.
+
+        Every chosen value is copied into the new epoch, so a missing declaration was never chosen.
+        """
         registers = self._driver.acceptor.registers
         for name, (ballot, _) in list(self._known.items()):
             register = registers.get(SPEC + name)
@@ -229,12 +236,12 @@ class Declarations:
                 self._store_declaration(SPEC + name, register.accepted, register.value)
 
     def on_accepted(self, record: Record) -> None:
-        """Handle a declaration that this member has accepted."""
+        """Update the cache if the record that this member has accepted is a declaration."""
         if record.key.startswith(SPEC) and record.value is not None:
             self._store_declaration(record.key, record.accepted, record.value)
 
     def on_learned(self, key: str, ballot: Ballot, value: Value) -> None:
-        """Handle a declaration that others hold and this member had to refuse."""
+        """Handle a declaration that other members have accepted, but that this member's acceptor had to reject."""
         if key.startswith(SPEC):
             self._store_declaration(key, ballot, value)
 

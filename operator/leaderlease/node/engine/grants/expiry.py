@@ -1,9 +1,10 @@
-"""The expiry of this member's own timers: it wakes candidates and notifies watchers.
+"""Wakes candidates and notifies watchers when this member's lease timers expire.
 
-Rule 1: a heap has one entry per register. A renewal does not change it: a renewed register is put back when its entry
-        is due. Only a term that ends sooner gets a new entry, and the old one is skipped.
+Rule 1: deadlines are stored in a heap with one entry per register. Renewals do not update the heap. Instead, a renewed
+        register is requeued when its old deadline arrives. A new entry is added only if the deadline moves earlier, and
+        the old entry is then skipped.
 Rule 2: without a majority, this node cannot distinguish an expiry from its own isolation, so it reports nothing and
-        checks later.
+        checks again later.
 """
 
 import heapq
@@ -17,9 +18,9 @@ from leaderlease.paxos.acceptor import NEVER, Record
 from leaderlease.paxos.register import expiry
 
 EXPIRIES_PER_TURN: Final = 128
-"""Timers checked per iteration of the event loop. Many expire together when a client with many leases dies."""
+"""Maximum number of lease timers checked per event loop iteration. A client crash can expire many leases at once."""
 ISOLATED_RECHECK_MS: Final = 500
-"""How often a node without a majority checks for one."""
+"""How often an overdue lease is rechecked while this node cannot reach a majority."""
 
 
 class ExpiryTimers:
@@ -35,12 +36,15 @@ class ExpiryTimers:
         self.begin()
 
     def begin(self) -> None:
-        """Watch all timers. They restart when the node starts, and a new epoch may end one sooner."""
+        """Schedule an expiry check for every running lease timer.
+
+        This is needed at startup, when all timers restart, and after an epoch change, which may shorten a timer.
+        """
         for key in self._driver.acceptor.guarded:
             self._watch(key)
 
     def on_accepted(self, record: Record) -> None:
-        """Watch the timer of an accepted value."""
+        """Schedule an expiry check for a newly accepted lease value."""
         self._watch(record.key)
 
     def _watch(self, key: str) -> None:

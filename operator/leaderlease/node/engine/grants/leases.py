@@ -1,8 +1,8 @@
-"""All leases that this node proposes for: passes events to their state machines, and carries out the effects.
+"""Runs this node's lease state machines by passing events to them and executing the resulting effects.
 
-Rule 1: nothing is decided here, and nothing but ``handle`` changes a state (``lease/machine.py``).
-Rule 2: events are handled one by one. Events that an effect causes wait for their turn.
-Rule 3: a lease without holder, candidates and pending releases costs only its register.
+Rule 1: this module makes no decisions. Only ``handle`` in ``lease/machine.py`` changes a lease's state.
+Rule 2: events are handled one at a time. Events triggered by an effect are queued.
+Rule 3: a lease with no holder, candidates or pending releases uses no memory beyond its register.
 """
 
 from collections import Counter, deque
@@ -32,29 +32,39 @@ from leaderlease.paxos.register import Record, Register
 from leaderlease.wire.session import Denied, Failed, Granted, KeptAlive, LeaseConfirmed, Lost
 
 SILENT_MS: Final = 1_000
-"""A candidate that has been silent this long is probed before it gets a lease."""
+"""A candidate that has sent no message for this long is probed before it is granted a lease."""
 GONE_MS: Final = 15_000
-"""A silent candidate that cannot be probed is skipped after this time: 1.5 times the longest keepalive interval."""
+"""Time without messages after which a candidate that does not support probes is skipped.
+
+This is 1.5 times the longest keepalive interval.
+"""
 ROUND_TRIP_MAX_MS: Final = 100
-"""A node with a slower round trip to any member does not stand by: the others would wait too long for it."""
+"""Maximum round-trip time to any member at which this node still prepares standby ballots for failover.
+
+With a slower connection, the other nodes would have to wait too long for this node.
+"""
 
 OnEnd = Callable[[int, str, str], None]
-"""Called with (term, "", "") on success, or (0, error code, text)."""
+"""Completion callback, called with (term, "", "") on success or (0, error code, message) on failure."""
 OnCount = Callable[[bool, Rejections, str], None]
-"""Called when a confirming round has ended: whether a majority renewed, who refused, and how many answered."""
+"""Callback for the result of a single renewal that confirms a grant.
+
+The arguments are whether a majority renewed the lease, the extent of any rejections, and a message that states how many
+members responded.
+"""
 Confirm = Callable[[str, Ballot, Value, OnCount], None]
 Describe = Callable[[list[state.Candidate]], tuple[state.Candidate, ...]]
-"""Returns the present description of candidates."""
+"""Returns up-to-date versions of the given candidates."""
 
 
 class Leases:
-    """The state machines of one node.
+    """Owns the lease state machines on one node and executes their effects.
 
     Attributes:
-        states: By register; a lease that is not there is idle.
-        confirm: Renews one value once, and counts the answers.
-        preference_of: Returns the preference of a lease; empty if it has none.
-        on_granted: Called with each lease that is granted here.
+        states: The state of each active lease, by register key. Idle leases have no entry.
+        confirm: Sends a single renewal for a value and reports the result.
+        preference_of: Returns a lease's preference policy, or an empty string if it has none.
+        on_granted: Called with the register key whenever this node grants a lease.
     """
 
     def __init__(self, driver: Driver, reads: Reads) -> None:
@@ -92,7 +102,7 @@ class Leases:
         self.begin()
 
     def begin(self) -> None:
-        """Record the members, and drop ballots that were prepared with the previous ones (K7)."""
+        """Recompute the member order for a new epoch, and discard ballots prepared in the previous epoch (K7)."""
         self._rank_of = {member: rank for rank, member in enumerate(self._driver.quorum.ordered)}
         self.prepared.clear()
         keys = [key for key, lease in self.states.items() if lease.prepared or lease.standby]
@@ -101,7 +111,7 @@ class Leases:
     # --- events ----------------------------------------------------------------------------------------------
 
     def take(self, key: str, event: Event) -> None:
-        """Pass an event to a lease, and carry out its effects."""
+        """Pass an event to a lease's state machine, and execute the resulting effects."""
         self._events.append((key, event))
         if self._is_busy:
             return
@@ -188,14 +198,14 @@ class Leases:
         return Silence.PRESUMED_DEAD if now_ms - session.heard_ms >= GONE_MS else None
 
     def spoke(self, session: Session) -> None:
-        """Handle a message from a client that was probed."""
+        """Notify the leases that were waiting for a probed client that the client has responded."""
         asked, session.asked = session.asked, set()
         self._driver.background.run(
             in_steps(sorted(asked), lambda key: self.take(key, events.SessionResponded(session.number)))
         )
 
     def ask(self, key: str, session: Session) -> None:
-        """Ask a client for a message, unless it was asked since its last one. One answer serves all its leases."""
+        """Send a liveness probe to a client, unless one is pending. A single response covers all its leases."""
         if not session.asked:
             session.push(KeptAlive(0, 0, asks=True))
         session.asked.add(key)
@@ -226,7 +236,7 @@ class Leases:
             self.take(key, events.LeaseExpired(is_local))
 
     def on_accepted(self, record: Record) -> None:
-        """Let waiting candidates see a value that reached this disk after the news that it was chosen."""
+        """Wake waiting candidates if a value was stored locally after it had already been announced as chosen."""
         lease = self.states.get(record.key)
         if lease is not None and lease.queue.size and lease.attempt is None:
             view = self._driver.chosen.views.get(record.key[len(LEASE) :])
@@ -234,7 +244,7 @@ class Leases:
                 self.take(record.key, events.WakeTimerFired(0))
 
     def close(self, session: Session) -> None:
-        """Handle a closed connection: stop its renewals here. Its leases stay until they expire."""
+        """Cancel a closed session's requests and stop renewing its leases, which remain held until they expire."""
         session.is_closed = True
         keys = Counter(chain(session.waits.values(), session.tenures))
         session.waits.clear()
@@ -250,7 +260,7 @@ class Leases:
         self._driver.background.run(close_all())
 
     def update(self, key: str, requests: Collection[tuple[int, int]], described: Describe) -> Job:
-        """Describe some candidates of a lease again, ``STEP_ITEMS`` in each step, those at the head first."""
+        """Return a background job that applies ``described`` to the given queued candidates, in queue order."""
         lease = self.states.get(key)
         ordered = (
             [request_key(candidate) for candidate in lease.queue if request_key(candidate) in requests]
@@ -267,12 +277,15 @@ class Leases:
             self.take(key, events.CandidatesChanged(described(found)))
 
     def end_for_others(self, key: str, nonce: str) -> None:
-        """Handle the release of a lease by its nonce: stop renewals and attempts for it, and notify its client."""
+        """Handle a release requested by someone other than the holder.
+
+        This stops renewals and acquire attempts for ``nonce``, and notifies the client that uses the nonce.
+        """
         if is_known_here(self.states.get(key), nonce):
             self.take(key, events.ReleaseRequested(session=0, nonce=nonce, successor="", is_holder=False, caller=0))
 
     def caller(self, on_end: OnEnd) -> int:
-        """Return a number for the caller that waits for a lease to be ended."""
+        """Register the completion callback for a release or revoke request, and return the callback's ID."""
         self._last_caller += 1
         self._callers[self._last_caller] = on_end
         return self._last_caller
@@ -439,7 +452,7 @@ class Leases:
         driver.chosen.record(key[len(LEASE) :], effect.ballot, effect.value, reason=effect.reason)
 
     def stop_timers(self, key: str, effect: effects.StopTimers) -> None:
-        """Notify all members that the holder has released a value."""
+        """Notify all members that the holder has released the lease, so that they stop their expiry timers."""
         driver = self._driver
         for ballot in sorted(effect.ballots):
             release = Release(
@@ -449,7 +462,7 @@ class Leases:
             self.on_release(driver.member, release)
 
     def on_release(self, origin: str, message: Release) -> None:
-        """A holder has released its lease: stop the timer here."""
+        """Handle a Release message by stopping the local lease timer and notifying watchers and candidates."""
         driver = self._driver
         value = driver.released.take(message)
         if value is None:
@@ -463,7 +476,7 @@ class Leases:
             self.take(message.key, event)
 
     def on_chosen(self, origin: str, message: Chosen) -> None:
-        """Another node has seen a ballot chosen."""
+        """Handle another node's announcement that a value was chosen."""
         driver = self._driver
         driver.proposer.observe(message.ballot)
         if message.epoch != driver.epoch or not message.key.startswith(LEASE):
@@ -483,12 +496,12 @@ class Leases:
             self.take(message.key, events.ValueChosen(ballot, value, ended))
         holder = value.holder if before and value.duration_ms is not None else None
         if holder is not None and holder.nonce == before and driver.chosen.has_released(name, holder):
-            # Granted for a closed connection, while its holder released an earlier ballot.
+            # The lease was granted to a closed connection while its holder was releasing it under an earlier ballot.
             self.stop_timers(message.key, effects.StopTimers(frozenset({ballot}), value))
 
 
 def is_known_here(lease: Lease | None, nonce: str) -> bool:
-    """Return whether this node renews a lease for this nonce, or tries to acquire one for it."""
+    """Return whether this node is renewing or trying to acquire the lease on behalf of ``nonce``."""
     if lease is None:
         return False
     is_tried = isinstance(lease.attempt, state.CandidateAttempt) and lease.attempt.candidate.nonce == nonce
@@ -500,7 +513,10 @@ def _uses_prepared(to_do: list[effects.Effect]) -> bool:
 
 
 def _free_in_ms(attempt: Attempt) -> int | None:
-    """Return when enough blocking guards will have expired; None if they never do."""
+    """Return the time until enough acceptors' lease timers expire to retry ``attempt``, or None if not applicable.
+
+    The result is also None if the blocking timers never expire.
+    """
     if not attempt.guarded or attempt.outcome is Outcome.COMPLETED:
         return None
     guards = {member: live.remaining_ms for member, live in attempt.guarded.items()}

@@ -1,12 +1,14 @@
-"""Permanent locks in a new era: they wait until a person confirms that the old holders have stopped (F8).
+"""Blocks permanent locks after a recovery until an administrator confirms that the old holders have stopped (F8).
 
-Rule 1: a node grants a permanent lock only if it has seen a confirmation, or if the era never needed one. Its own copy
-        may lack the register, so only a read that finds it at no member proves that.
-Rule 2: a confirmation is a person's word, so it counts as soon as a node sees it. That node writes it again until a
-        majority has it.
-Rule 3: every node that knows of the confirmation ends the carried locks that it has. So they end even if the node that
-        took the request crashes. The ballot names their nonce, and so cannot end a lock that was granted later.
-Rule 4: a waiting candidate keeps its place in the queue, and learns why it waits.
+Rule 1: a node grants a permanent lock only if it has seen a confirmation, or if the current era never needed one. The
+        confirmation register may be missing locally, so the second case requires a quorum read in which no member has
+        that register.
+Rule 2: a confirmation records an administrator's statement, so it is valid as soon as a node sees it. That node retries
+        the write until a majority has stored the confirmation.
+Rule 3: every node that sees the confirmation revokes the locks that it carried over from the previous era, so they are
+        revoked even if the node that received the request crashes. The revocation specifies the reserved nonce of those
+        locks, so it cannot affect a lock that was granted later.
+Rule 4: a blocked candidate keeps its place in the queue, and is notified of the reason.
 """
 
 import logging
@@ -31,17 +33,17 @@ from leaderlease.paxos.register import Record
 from leaderlease.wire.session import LOCKS_LEVEL, Waits
 
 CHECK_MS: Final = 1_000
-"""How often a node looks for a confirmation that it has missed, or continues one that is unfinished."""
+"""How often a node checks for a missed ``confirm-locks`` confirmation, or retries an incomplete one."""
 ENDING_MAX: Final = 32
-"""Carried locks that one node ends at the same time."""
+"""Maximum number of locks from an earlier era that a node revokes concurrently."""
 CALLERS_MAX: Final = 64
-"""Requests that wait for the same confirmation. A client that reconnects repeats its request."""
+"""Maximum number of pending ``confirm-locks`` requests. Duplicates arise when a client reconnects and retries."""
 
 logger = logging.getLogger("leaderlease.locks")
 
 
 class Locks:
-    """Whether this node may grant permanent locks, and the steps of a confirmation."""
+    """Tracks whether this node may grant permanent locks after a recovery, and handles ``confirm-locks`` requests."""
 
     def __init__(self, driver: Driver, reads: Reads, leases: Leases, declarations: Declarations) -> None:
         self._driver = driver
@@ -50,13 +52,13 @@ class Locks:
         self._declarations = declarations
         self._has_register = False
         self._is_absent = driver.configuration.era == 0
-        """The era began without the register (rule 1)."""
+        """Whether the era started without the confirmation register, and so needs no confirmation (rule 1)."""
         self._is_confirmed = False
         self._is_wanted = False
-        """This node has to make sure that a majority has the confirmation."""
+        """Whether this node must ensure that a majority has stored the confirmation."""
         self._is_chosen = False
         self._carried: dict[str, None] = {}
-        """The carried locks of this node's acceptor that are not known to have ended."""
+        """The keys of locally stored locks from an earlier era that are not yet known to be revoked."""
         self._callers: list[OnEnd] = []
         self._is_finishing = self._is_check_planned = False
         for key, register in driver.acceptor.registers.items():
@@ -67,27 +69,27 @@ class Locks:
 
     @property
     def may_be_granted(self) -> bool:
-        """Whether this node is sure that it may grant permanent locks (rule 1)."""
+        """Whether this node has established that permanent locks may be granted in the current era (rule 1)."""
         return self._is_confirmed or (self._is_absent and not self._has_register)
 
     @property
     def are_waiting(self) -> bool:
-        """Whether this node knows that the era needs a confirmation, and has seen none."""
+        """Whether permanent locks are known to be blocked pending an administrator's confirmation."""
         return self._has_register and not self._is_confirmed
 
     # --- candidates ------------------------------------------------------------------------------------------
 
     def marked(self, who: Candidate) -> Candidate:
-        """Return the candidate, barred if it wants a permanent lock that this node may not grant."""
+        """Return the candidate with ``is_barred`` set if it requests a permanent lock while those are blocked."""
         is_barred = who.duration_ms is None and not self.may_be_granted
         return who if who.is_barred == is_barred else replace(who, is_barred=is_barred)
 
     def refusal(self, name: str) -> str:
-        """Return why a permanent lock is not granted, with the command that changes this."""
+        """Return an error message that explains why a permanent lock is blocked and which command unblocks it."""
         return f"{name}: {self._explanation()}"
 
     def explain(self, key: str, who: Candidate) -> None:
-        """Tell a candidate in the queue why it waits, if the reason is the missing confirmation (rule 4)."""
+        """Notify a queued candidate if its lock is blocked pending an administrator's confirmation (rule 4)."""
         if self.are_waiting and (who.is_barred or key in self._carried):
             self._tell(who, self.refusal(key.removeprefix(LEASE)))
 
@@ -128,7 +130,10 @@ class Locks:
     # --- learning --------------------------------------------------------------------------------------------
 
     def look_up(self, on_end: Callable[[str], None]) -> None:
-        """Read the register from all reachable members. ``on_end`` gets a text if they are not a majority."""
+        """Read the confirmation register from all reachable members, and update the local state.
+
+        ``on_end`` is called with an empty string on success, or an error message if no majority responded.
+        """
 
         def on_read(reading: Reading) -> None:
             if reading.state is ReadState.UNAVAILABLE:
@@ -145,7 +150,7 @@ class Locks:
         self._reads.read(LOCKS_KEY, on_read, is_complete=True)
 
     def on_accepted(self, record: Record) -> None:
-        """Handle a value that this member has accepted or copied."""
+        """Update the local state if a stored record affects the confirmation or a lock from an earlier era."""
         if record.key == LOCKS_KEY or record.key in self._carried or is_carried_lock(record.value):
             before = self._state()
             self._take(record.key, record.value)
@@ -196,24 +201,26 @@ class Locks:
             self.look_up(lambda missing: None)
 
     def on_peer_change(self, member: str, is_up: bool) -> None:
-        """Continue at once if a majority has become reachable."""
+        """Retry any pending read or write of the confirmation when a peer connects and a majority is reachable."""
         if is_up:
             self._continue()
 
     # --- confirming ------------------------------------------------------------------------------------------
 
     def confirm_when_possible(self) -> None:
-        """Confirm the present era as soon as a majority answers."""
+        """Unblock permanent locks for the current era as soon as a majority is reachable."""
         if self._driver.configuration.era:
             self._is_wanted = True
             self._continue()
             self._plan_check(CHECK_MS)
 
     def confirm(self, era: int, on_end: OnEnd) -> None:
-        """Confirm an era. ``on_end`` is called when a majority has stored that, and the carried locks have ended.
+        """Record an administrator's confirmation that all permanent lock holders from before ``era`` have stopped.
+
+        ``on_end`` is called once a majority has stored the confirmation and the old locks have been revoked.
 
         Raises:
-            ConfigError: This is not the present era.
+            ConfigError: ``era`` is not the current era.
         """
         present = self._driver.configuration.era
         if era != present:
@@ -231,7 +238,7 @@ class Locks:
             self._finish()
 
     def _finish(self) -> None:
-        """Make sure that a majority has the confirmation (rule 2), then end the carried locks (rule 3)."""
+        """Store the confirmation on a majority (rule 2), then revoke the locks from earlier eras (rule 3)."""
         if self._is_finishing:
             return
         self._is_finishing = True
@@ -256,7 +263,7 @@ class Locks:
         self.look_up(on_read)
 
     def _end_some(self, keys: list[str]) -> None:
-        """End the carried locks of this list, ``ENDING_MAX`` at a time."""
+        """Revoke the given locks from an earlier era in batches of ``ENDING_MAX``."""
         if not keys:
             self._finished("", "")
             return
@@ -282,7 +289,10 @@ class Locks:
             self._end(key, partial(on_end, key))
 
     def _end(self, key: str, on_end: Callable[[str], None]) -> None:
-        """End one carried lock, unless a majority has another value. ``on_end`` gets a text if that has failed."""
+        """Revoke a lock from an earlier era, unless a majority already stores a different value.
+
+        ``on_end`` is called with an empty string on success, or with an error message.
+        """
 
         def on_revoked(term: int, code: str, text: str) -> None:
             on_end("" if code in ("", "not_holder") else text)

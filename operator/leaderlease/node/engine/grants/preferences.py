@@ -1,12 +1,12 @@
-"""The order of candidates for a lease with a preference (``Spec.preference``).
+"""Applies a lease's preference policy (``Spec.preference``) to its candidates.
 
-Rule 1: a preference decides who asks for the lease, and which successor a holder is asked to name, never what an
-        acceptor answers. Nodes trust what candidates report: a false claim only changes the order among admitted
-        candidates.
-Rule 2: before a node tries to take such a lease, it asks the other nodes for their candidates, and waits once, briefly,
-        for a better one. If nobody has taken the lease then, it tries.
-Rule 3: a holder that has led for long enough is asked to step down for a better candidate that has just answered
-        (S13), and decides itself when (H23). Equal candidates never replace each other.
+Rule 1: a preference determines which candidate is proposed, and which successor is suggested to a holder. It never
+        affects an acceptor's response. Nodes trust the attributes that candidates report, because a false value can
+        only change the order among candidates that are already allowed to lead.
+Rule 2: before acquiring a lease with a preference, a node queries the other nodes' candidates. If a better candidate
+        exists, the node waits once, briefly, and then proceeds if the lease is still vacant.
+Rule 3: a holder that has led for long enough is asked to step down for a better candidate that has just responded to a
+        probe (S13). The holder decides when to step down (H23). Equal candidates never replace each other.
 """
 
 from collections.abc import Callable
@@ -27,16 +27,16 @@ from leaderlease.wire.session import Spec, StepDownRequested
 
 FAILBACK_CHECK_MS: Final = 1_000
 FAILBACK_LEASES_MAX: Final = 200
-"""How often a node looks for better candidates than its holders, and for how many leases each time, in turn."""
+"""How often a node checks whether a better candidate should replace a holder, and the maximum leases per check."""
 ASK_AGAIN_MS: Final = 30_000
-"""After this a holder that was asked to step down is asked again."""
+"""Delay before a step-down request is repeated to the same holder."""
 
 
 class Preferences:
-    """Applies the preferences of leases at one node.
+    """Asks holders connected to this node to step down when a preferred candidate is available.
 
     Attributes:
-        spec_of: Returns the declaration of a lease, as this node knows it.
+        spec_of: Returns the locally known declaration for a lease.
     """
 
     def __init__(
@@ -55,16 +55,16 @@ class Preferences:
         self._led: dict[str, None] = {}
         """Leases held through this node that have or had a preference, in the order in which to check them."""
         self._asked_until_ms: dict[str, int] = {}
-        """Nonce -> the time before which that holder is not asked to step down again."""
+        """The earliest time at which each holder may be asked to step down again, by nonce."""
         self._timer: Timer | None = None
 
     def of(self, name: str) -> str:
-        """Return the preference of a lease; empty if it has none."""
+        """Return a lease's preference policy, or an empty string if it has none."""
         spec = self.spec_of(name)
         return "" if spec is None or spec.preference == "None" else spec.preference
 
     def look_for_better(self, key: str) -> None:
-        """Begin to look for better candidates than the holder that is served here (rule 3)."""
+        """Start checking periodically for a candidate preferred over the holder that this node serves (rule 3)."""
         if self.of(key[len(LEASE) :]):
             self._led.setdefault(key)
             self._arm()

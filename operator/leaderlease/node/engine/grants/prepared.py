@@ -1,7 +1,7 @@
-"""Phase 1 in advance: a vacant lease is prepared, so that the next acquire here takes one round trip.
+"""Runs Paxos phase 1 in advance for vacant leases, so that the next acquire on this node takes one round trip.
 
-Rule 1: this only helps the next candidate and must not delay present ones, so few leases are prepared at a time.
-Rule 2: a prepared ballot is like any other: a higher one makes it useless, and then it is dropped.
+Rule 1: only a few leases are prepared at a time, so that this optimization does not delay current requests.
+Rule 2: a prepared ballot has no special status. It is discarded if a higher ballot supersedes it.
 """
 
 from collections import deque
@@ -11,16 +11,16 @@ from typing import Final
 from leaderlease.paxos.proposer import Prepared
 
 PREPARED_MAX: Final = 10_000
-"""Leases without a holder that this node keeps prepared."""
+"""Maximum number of vacant leases for which this node keeps a prepared ballot."""
 PREPARING_MAX: Final = 32
-"""Leases for which phase 1 is under way; thousands become free at once when a client with many leases has died."""
+"""Maximum number of leases prepared concurrently. A client crash can leave thousands of leases vacant at once."""
 
 
 class PreparedLeases:
-    """The prepared ballots of one node.
+    """Schedules Paxos phase 1 for vacant leases, and stores the prepared ballots.
 
     Args:
-        begin: Called with a register whose turn it is; ``ended`` must follow.
+        begin: Called with a register key to start phase 1. Each call must be followed by a call to ``ended``.
     """
 
     def __init__(self, begin: Callable[[str], None]) -> None:
@@ -36,7 +36,7 @@ class PreparedLeases:
         self._next()
 
     def ended(self, key: str, prepared: Prepared | None) -> None:
-        """Handle a phase 1 that has ended or could not start."""
+        """Record the result of phase 1 and start the next queued lease. ``prepared`` is None on failure."""
         self.preparing.discard(key)
         if prepared is not None:
             self.prepared[key] = prepared
@@ -47,7 +47,7 @@ class PreparedLeases:
         return self.prepared.pop(key, None)
 
     def clear(self) -> None:
-        """Drop all prepared ballots, and prepare none of the leases that wait for their turn."""
+        """Drop all prepared ballots, and empty the queue of leases to prepare."""
         self.prepared.clear()
         self.queue.clear()
 

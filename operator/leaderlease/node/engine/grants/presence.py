@@ -1,8 +1,9 @@
-"""Which candidates are there: a connection can stay open for long after its process has stopped (S13).
+"""Checks which candidates are alive, because a connection can stay open long after its process has stopped (S13).
 
-Rule 1: a candidate is present if it has sent a message since the search began. Each node asks its own candidates.
-Rule 2: clients of 0.1.0 cannot be asked, and count as present until ``GONE_MS``. Members below level 4 ask nobody, and
-        report all their candidates.
+Rule 1: a candidate counts as alive if it has sent a message since the search started. Each node probes its own
+        candidates.
+Rule 2: version 0.1.0 clients do not support probes, and count as alive until they have sent nothing for ``GONE_MS``.
+        Members below protocol level 4 send no probes, and report all their candidates.
 """
 
 from collections.abc import Callable, Iterable
@@ -17,17 +18,17 @@ from leaderlease.node.engine.lease.state import Candidate
 from leaderlease.paxos.messages import CandidateInfo, Peek
 
 WAITING_MAX: Final = 16
-"""Candidates that a node reports to others, for one lease."""
+"""Maximum number of candidates per lease that a node reports to other nodes."""
 CHECKED_MAX: Final = 64
-"""Candidates that it checks for that report."""
+"""Maximum number of queued candidates that a node examines to build a Peek reply."""
 SEARCH_MAX_MS: Final = 800
-"""How long a search waits for answers."""
+"""How long to wait for candidates to respond to liveness probes."""
 PAUSE_FIRST_MS: Final = 2
-"""The pause before the answers are checked again. It doubles each time."""
+"""The initial delay between checks for probe responses. The delay doubles after each check."""
 
 
 class Presence:
-    """Asks candidates whether they are there, at this node and through the others."""
+    """Probes whether candidates are alive, both at this node and through the other nodes."""
 
     def __init__(self, driver: Driver, reads: Reads, leases: Leases) -> None:
         self._driver = driver
@@ -35,9 +36,10 @@ class Presence:
         self._leases = leases
 
     def waiting(self, peek: Peek) -> tuple[CandidateInfo, ...]:
-        """Return the candidates that wait here, the best first, for the answer to a peek. Ask those that it needs.
+        """Return this node's waiting candidates, best first, for a Peek reply. Probe them if the Peek requires it.
 
-        Every lease prefers ready candidates, and this node cannot know whether one at another node is unready.
+        Candidates are reported even if the lease has no preference. Ready candidates always take priority, and this
+        node cannot know whether another node's candidate is unready.
         """
         lease = self._leases.states.get(peek.key)
         if lease is None or not lease.queue:
@@ -51,11 +53,11 @@ class Presence:
     def search(
         self, key: str, is_enough: Callable[[Reading], bool], on_end: Callable[[Reading], None], identity: str = ""
     ) -> None:
-        """Read from all members until their present candidates are enough, or for ``SEARCH_MAX_MS``.
+        """Poll all members for live candidates until ``is_enough`` returns True, for at most ``SEARCH_MAX_MS``.
 
         Args:
-            on_end: Gets the last reading.
-            identity: Search only for candidates with this name.
+            on_end: Called with the result of the last quorum read.
+            identity: If set, search only for candidates with this name.
         """
         ports = self._driver.ports
         began_ms = ports.now_ms()
@@ -74,7 +76,11 @@ class Presence:
         read()
 
     def check_successor(self, key: str, successor: str, on_end: Callable[[str], None]) -> None:
-        """Pass on the successor of a release, or an empty name if it waits here and does not answer (S5)."""
+        """Check that a named successor is responsive before the lease is handed over (S5).
+
+        ``on_end`` is called with an empty string if the successor is queued on this node and does not respond.
+        Otherwise it is called with the successor's name.
+        """
         ports = self._driver.ports
         began_ms = ports.now_ms()
 
@@ -91,7 +97,7 @@ class Presence:
         check()
 
     def _has_spoken(self, key: str, who: Candidate, within_ms: int) -> bool:
-        """Return whether a candidate has sent a message within this time. If not, ask it for one."""
+        """Return whether a candidate has sent a message in the last ``within_ms``. If not, send it a probe."""
         session = self._leases.sessions.get(who.session)
         if session is None or session.is_closed:
             return False

@@ -1,10 +1,11 @@
-"""Reads the values that this member had to refuse, and stores those that are chosen (F8).
+"""Repairs this member's registers by reading and storing chosen values whose Accept it had to reject (F8).
 
-Rule 1: a restarted member refuses every ballot up to its ceiling (R5), including late copies of values written while it
-        was down. Only a renewal would move a value to a higher ballot. Declarations, keys and leases whose holder has
-        left are not renewed, and neither is the end of a permanent lock.
-Rule 2: it reads such a register from a majority. If they all have the same value, it stores that below its promise.
-Rule 3: a few registers are read at a time, and those that never expire come first.
+Rule 1: a restarted member rejects every ballot up to its stored ballot ceiling (R5), including resent Accepts for
+        values written while it was down. Only a renewal would move such a value to a higher ballot. Declarations, keys,
+        leases whose holder has left, and released permanent locks are never renewed.
+Rule 2: the member reads each affected register from a majority. If the majority agrees on a value, the member stores
+        that value even though it has promised a higher ballot.
+Rule 3: only a few registers are read at a time, starting with values that never expire.
 """
 
 from collections import deque
@@ -19,16 +20,19 @@ from leaderlease.paxos.messages import Accept
 from leaderlease.paxos.register import Learned
 
 READ_AFTER_MS: Final = 500
-"""Time from a refusal to the read of the register, when the value should be chosen. Doubles with each read."""
+"""Delay between rejecting an Accept and reading the register, which allows time for the value to be chosen.
+
+The delay doubles with each retry.
+"""
 READ_AFTER_MAX_MS: Final = 32_000
 READS_MAX: Final = 6
-"""Maximum number of reads of one register. The next refused copy starts a new series."""
+"""Maximum number of repair reads per register. A later rejected Accept starts the repair again."""
 READING_MAX: Final = 32
-"""Reads that are under way at once. A member that was down for long may have missed every lease."""
+"""Maximum number of concurrent reads. After a long outage, a member may have missed every lease."""
 
 
 class _Missed:
-    """The highest refused ballot of one register, and how often the register was read."""
+    """A register awaiting repair, with its highest rejected ballot and the number of reads so far."""
 
     __slots__ = ("ballot", "is_lasting", "key", "reads")
 
@@ -39,7 +43,7 @@ class _Missed:
 
 
 class ReadRepair:
-    """Reads what this node's acceptor refused, passes it to ``driver.hooks.on_learned``, and stores it."""
+    """Fetches values that the local acceptor rejected, reports them to ``on_learned``, and stores them if chosen."""
 
     def __init__(self, driver: Driver, reads: Reads) -> None:
         self._driver = driver
@@ -49,12 +53,12 @@ class ReadRepair:
         self._reading = 0
 
     def begin(self) -> None:
-        """Begin a new epoch, whose copy has every chosen value."""
+        """Discard pending repairs after an epoch change, which has already copied every chosen value."""
         self._missed.clear()
         self._due.clear()
 
     def on_accept_rejected(self, message: Accept) -> None:
-        """Read a register whose value this member has refused."""
+        """Schedule a repair read for a register after the local acceptor has rejected an Accept for it."""
         missed = self._missed.get(message.key)
         if missed is None:
             missed = self._missed[message.key] = _Missed(message)
@@ -98,7 +102,7 @@ class ReadRepair:
                     released=reading.is_released,
                 )
                 driver.learn(learned)
-        # The next look ends the series if the value is on the disk by then.
+        # The next check stops the retries if the value is on disk by then.
         missed.reads += 1
         self._look_again(missed)
         self._reading -= 1

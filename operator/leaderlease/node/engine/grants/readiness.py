@@ -1,11 +1,11 @@
-"""The pods that the operator reports as unready. Nodes see only sidecars; Kubernetes sees the applications.
+"""Tracks the pods that the operator reports as unready, since nodes cannot observe application readiness directly.
 
 Rule 1: a report is valid for ``VALID_MS``. After that, every candidate counts as ready.
-Rule 2: readiness comes before every preference in the order of candidates, and decides nothing else. If no candidate is
-        ready, one of them still leads, because some applications are ready only as leader.
-Rule 3: an operator reports to one node, which informs the others in a field of a message that earlier versions answer,
-        too.
-Rule 4: a candidate can also say itself that it is not ready. No report changes that.
+Rule 2: readiness affects only the order of candidates, where it outranks every preference. If no candidate is ready,
+        one of them still leads, because some applications are ready only as leader.
+Rule 3: an operator reports to one node, which forwards the report in a Ping, a message that earlier versions also
+        answer.
+Rule 4: a candidate can also declare itself unready. A report cannot override that.
 """
 
 from typing import Final
@@ -23,15 +23,15 @@ from leaderlease.paxos.messages import Ping
 from leaderlease.wire.session import UNREADY_MAX
 
 VALID_MS: Final = 30_000
-"""How long a report is valid."""
+"""How long a pod readiness report from the operator remains valid."""
 UID_CHARS_MAX: Final = 64
 
 
 class Readiness:
-    """The readiness of the candidates' pods, as one node knows it.
+    """Tracks which candidates' pods are unready, and updates this node's lease queues accordingly.
 
     Attributes:
-        unready: Uids of the pods that are not ready.
+        unready: The UIDs of the pods that are not ready.
     """
 
     def __init__(self, driver: Driver, leases: Leases) -> None:
@@ -42,10 +42,10 @@ class Readiness:
         self._is_outdated = self._is_marking = False
 
     def report(self, pods: tuple[str, ...]) -> None:
-        """Handle the report of an operator, and pass it to the other members.
+        """Apply the operator's list of unready pod UIDs, and forward it to the other members.
 
         Raises:
-            ConfigError: There are too many uids, or some are invalid.
+            ConfigError: The list is too long or contains an invalid UID.
         """
         if len(pods) > UNREADY_MAX or not all(0 < len(uid) <= UID_CHARS_MAX for uid in pods):
             raise ConfigError(f"unready: must list at most {UNREADY_MAX} UIDs of 1 to {UID_CHARS_MAX} characters each")
@@ -53,26 +53,26 @@ class Readiness:
         self.take(pods)
 
     def marked(self, who: Candidate) -> Candidate:
-        """Return the candidate with its present readiness in its description."""
+        """Return the candidate with ``info.is_unready`` set if it or the operator reports it as unready."""
         is_unready = who.says_unready or who.holder.pod_uid in self.unready
         return who if who.info.is_unready == is_unready else replace(who, info=replace(who.info, is_unready=is_unready))
 
     def take(self, pods: tuple[str, ...]) -> None:
-        """Handle a report that another member has received."""
+        """Apply a list of unready pod UIDs on this node. The list expires after ``VALID_MS``."""
         if self._timer is not None:
             self._timer.cancel()
         self._timer = self._driver.ports.call_later(VALID_MS, lambda: self._set(frozenset())) if pods else None
         self._set(frozenset(pods))
 
     def _set(self, pods: frozenset[str]) -> None:
-        """Sort every queue with a candidate whose readiness has changed."""
+        """Replace the set of unready pods, and reorder the queues of any affected candidates."""
         changed, self.unready = self.unready ^ pods, pods
         self._is_outdated |= bool(changed)
         if changed and not self._is_marking:
             self._driver.background.run(self._mark_all())
 
     def _mark_all(self) -> Job:
-        """Mark the candidates of all leases. The reports that arrive meanwhile share one more pass."""
+        """Update the readiness of all queued candidates, repeating the pass if a new report arrives during it."""
         self._is_marking = True
         while self._is_outdated:
             self._is_outdated = False

@@ -1,10 +1,11 @@
-"""Releases that do not come from a holder at this node: from another node's holder, an administrator, or a revocation.
+"""Handles revocations, and releases requested by an administrator or by a holder that another node serves.
 
-Rule 1: a majority says whether the nonce holds the lease. Nothing is released by name (H19).
-Rule 2: only the holder stops the timers of a lease with a duration. For anybody else, its node ends the renewals and
-        notifies the holder, and the timers run out. Otherwise the next holder could begin beside one that still works
-        (H23).
-Rule 3: a durable write ends a permanent lock. Otherwise a restart would bring it back.
+Rule 1: a quorum read determines whether the given nonce holds the lease. A lease is never released by holder name
+        (H19).
+Rule 2: only the holder's own release stops the timers of an expiring lease. For any other caller, the holder's node
+        stops renewing and notifies the holder, and the lease then expires. Otherwise a new holder could start while the
+        old holder is still working (H23).
+Rule 3: releasing a permanent lock requires a durable write. Otherwise the lock would reappear after a restart.
 """
 
 from leaderlease.node.engine.core.client_session import LEASE, Session
@@ -29,8 +30,12 @@ class Releases:
         self._presence = presence
 
     def release(self, session: Session, name: str, nonce: str, successor: str, is_holder: bool, on_end: OnEnd) -> None:
-        """Release for ``nonce``, whether its lease is kept here or by another node (H19: never by name)."""
-        # A successor at the holder's node gets the lease in the same ballot, without the question that others get.
+        """Release the lease held by ``nonce``, regardless of which node serves the holder.
+
+        The holder is always identified by its nonce, never by its name (H19).
+        """
+        # Probe the successor now: if it waits at the holder's node, it gets the lease in the same ballot, without the
+        # usual probe.
 
         def on_checked(present: str) -> None:
             self._release(session, name=name, nonce=nonce, successor=present, is_holder=is_holder, on_end=on_end)
@@ -62,7 +67,7 @@ class Releases:
                 self._leases.stop_timers(key, StopTimers(frozenset({reading.ballot}), value, successor))
                 on_end(value.term, "", "")
             elif len(nonce) == NONCE_HEX and (is_holder or value is not None):
-                # A lease that some node is acquiring for this nonce is released as well, by a ballot of its own.
+                # If some node is still acquiring the lease for this nonce, a separate ballot releases that too.
                 self._leases.take(
                     key,
                     ReleaseQueued(
@@ -75,7 +80,7 @@ class Releases:
         self._reads.read(key, on_read)
 
     def revoke(self, name: str, term: int, on_end: OnEnd) -> None:
-        """Revoke a permanent lock from any holder: an operator's explicit command."""
+        """Revoke the permanent lock held in ``term``, at an administrator's explicit request."""
         key = LEASE + name
 
         def on_read(reading: Reading) -> None:

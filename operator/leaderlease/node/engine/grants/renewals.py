@@ -1,19 +1,20 @@
-"""Keepalives: one message of a client renews all its leases; one message to each peer renews those of all clients.
+"""Batches lease renewals. One keepalive renews all of a client's leases, and one Renew per peer covers all clients.
 
-Rule 1: a renewal restarts timers and writes nothing. An item is renewed only if a majority of members, by uuid,
-        acknowledged it in this attempt (R2, R6, H34).
-Rule 2: a client gets one ``KeptAlive`` for each keepalive. It confirms what the round carried, by ordinal and mark,
-        except for the leases in ``failed``. So a lease that this node has forgotten expires at the client.
-Rule 3: a ballot in progress stops no renewal: the present ballot is renewed until the next one is chosen.
-Rule 4: a refused lease gets a higher ballot, and a member that lacks a value gets it. If only a minority refuses, this
-        is done for a few leases at a time: a restarted member refuses every older ballot (R5), and the loss of another
-        member would make all leases wait.
-Rule 5: a node without a majority sends its clients to other nodes, so that nobody loses a lease or waits because the
-        nearest node was cut off.
-Rule 6: any node renews any holder once on request, from its own copy of the value. That needs no disk, waits for no
-        ballot, and changes nothing but timers (S11).
-Rule 7: if the majority that has answered is divided, the other members may be hung. After a moment the new ballots
-        begin, and the round keeps waiting beside them.
+Rule 1: a renewal restarts timers and writes nothing to disk. A lease is renewed only if a majority of members, counted
+        by UUID, acknowledged it in the same attempt (R2, R6, H34).
+Rule 2: a client receives one ``KeptAlive`` per keepalive. The response identifies the session's set of leases by a
+        counter (``ordinal``) and a checksum (``mark``), and confirms all of them except those in ``failed``. A lease
+        that this node no longer tracks therefore expires at the client.
+Rule 3: a ballot in progress does not interrupt renewals. The current ballot is renewed until the next one is chosen.
+Rule 4: if a renewal is rejected, the lease is proposed again with a higher ballot. If a member lacks the value, the
+        value is resent. This is done even if only a minority rejects the renewal, a few leases at a time. Otherwise one
+        more failure would stall all leases, because a restarted member rejects every older ballot (R5).
+Rule 5: a node without a majority redirects its clients, so that no client loses a lease or waits just because its own
+        node is partitioned.
+Rule 6: a holder can ask any node for a one-time renewal based on that node's stored value. This needs no disk access
+        and no ballot, and changes only timers (S11).
+Rule 7: if a majority has replied but the replies disagree, the remaining members may be hung. New ballots start after a
+        short delay, while the renewal round continues to wait for those members.
 """
 
 from collections import defaultdict
@@ -36,28 +37,31 @@ from leaderlease.wire.session import RESUMED_MAX, KeptAlive, Resumed, ResumeRequ
 RENEW_ITEMS_MAX: Final = 4_096
 """Maximum number of leases in one Renew, so that its frame stays within the size limit."""
 DIVIDED_MS: Final = 100
-"""How long a round waits for the last members when the others disagree, before it turns to a new ballot."""
+"""How long to wait for the remaining members after conflicting renewal replies before starting a new ballot."""
 DIVIDED_SHARE: Final = 9
-"""For short leases, that wait is at most this share of the time in which a renewal is answered."""
+"""For short leases, ``DIVIDED_MS`` is capped at the keepalive response timeout divided by ``DIVIDED_SHARE``."""
 CONFIRM_TIMEOUT_MS: Final = 500
-"""After this time, the round that confirms one value counts the answers that it has."""
+"""Timeout for a renewal that confirms a grant. On timeout, the replies received so far determine the result."""
 NEVER_PERIOD_MS: Final = 10_000
-"""How often permanent locks join the renewals of their session, which detect a missed release."""
+"""How often a session's renewals include its permanent locks, in order to detect a missed release."""
 FAILED_MAX: Final = 4_096
-"""Maximum number of failed leases in one answer. If more have failed, the answer renews nothing."""
+"""Maximum number of failed leases listed in a keepalive response. If more fail, no lease is reported as renewed."""
 REPAIRS_MAX: Final = 256
-"""Values sent to a member that lacks them, for each of its answers. The next keepalive sends more."""
+"""Maximum number of missing values resent to a member per renewal reply. The rest follow on later keepalives."""
 REACQUIRES_MAX: Final = 64
-"""Leases that get a new ballot in one round because a minority refused. The next keepalive handles more."""
+"""Maximum number of leases per renewal round that get a new ballot because a minority rejected them.
+
+The remaining leases are handled on later keepalives.
+"""
 RESUMES_MAX: Final = 64
-"""Maximum number of unanswered ``ResumeRequest`` in one session."""
+"""Maximum number of pending ``ResumeRequest`` messages per session."""
 
 Boot = tuple[str, int]
-"""The member and incarnation of a ballot. All items of one Renew have the same."""
+"""The member ID and incarnation of a ballot's proposer. All items in a Renew message share these values."""
 
 
 class PendingKeepAlive:
-    """One keepalive of one session. It is answered when all its leases are decided, or when its time is over."""
+    """A keepalive that is being processed. The response is sent when all its leases have a result, or on timeout."""
 
     __slots__ = ("due_ms", "failed", "listed", "mark", "ordinal", "rounds", "seq", "session")
 
@@ -70,15 +74,18 @@ class PendingKeepAlive:
         self.failed: list[str] = []
 
     def answer_ms(self) -> int:
-        """Return how long it waits for the members."""
+        """Return how long this keepalive waits for the members' replies."""
         return self.session.answer_ms()
 
     def lacks_majority(self, now_ms: int) -> None:
-        """Record that no majority has answered one of its rounds (rule 5)."""
+        """Redirect the client to another node because no majority responded to the renewal (rule 5)."""
         self.session.send_away(now_ms)
 
     def finish_round(self) -> None:
-        """Count one finished round, or the end of their creation. The last call answers the client."""
+        """Decrement the count of outstanding renewal rounds, and send ``KeptAlive`` when it reaches zero.
+
+        The count starts at 1, so this must also be called once after all rounds have been created.
+        """
         self.rounds -= 1
         if self.rounds == 0:
             is_too_much = len(self.failed) > FAILED_MAX
@@ -94,7 +101,7 @@ class PendingKeepAlive:
 
 
 class PendingResume:
-    """One ``ResumeRequest``. Rounds treat it like a keepalive."""
+    """A ``ResumeRequest`` that is being processed. It has the same interface as ``PendingKeepAlive``."""
 
     __slots__ = ("due_ms", "failed", "has_majority", "request", "rounds", "session", "wait_ms")
 
@@ -109,15 +116,18 @@ class PendingResume:
         session.resumes += 1
 
     def answer_ms(self) -> int:
-        """Return how long it waits for the members."""
+        """Return how long this request waits for the members' replies."""
         return self.wait_ms
 
     def lacks_majority(self, now_ms: int) -> None:
-        """Record that no majority has answered one of its rounds (rule 5)."""
+        """Record that no majority responded to the renewal, so that the response reports this (rule 5)."""
         self.has_majority = False
 
     def finish_round(self) -> None:
-        """Count one finished round, or the end of their creation. The last call answers the client."""
+        """Decrement the count of outstanding renewal rounds, and send ``Resumed`` when it reaches zero.
+
+        The count starts at 1, so this must also be called once after all rounds have been created.
+        """
         self.rounds -= 1
         if self.rounds == 0:
             self.session.resumes -= 1
@@ -128,14 +138,14 @@ Pending = PendingKeepAlive | PendingResume
 
 
 class Round:
-    """One Renew: its items, the keepalives that wait for it, and the answer of each member.
+    """Tracks one Renew broadcast, including the members' replies and the keepalives waiting for the result.
 
     Attributes:
-        boot: The member and incarnation that the ballots belong to.
-        asks: The unanswered keepalives, each with the range of its items.
-        refused: The positions that each member did not acknowledge.
-        divided_ms: How long a round without ``asks`` waits after a divided majority.
-        is_divided: A majority has answered, and has not decided every item.
+        boot: The member ID and incarnation shared by the ballots being renewed.
+        asks: The pending keepalives, each with its start and end index in ``items``.
+        refused: The indexes of the items that each member did not acknowledge.
+        divided_ms: How long to wait for more replies after conflicting replies, if the round has no ``asks``.
+        is_divided: Whether a majority has replied but the result for some items is still undecided.
     """
 
     __slots__ = (
@@ -166,7 +176,7 @@ class Round:
 
 
 class Renewals:
-    """All keepalives of one node, fanned out once in a tick of the event loop."""
+    """Batches client keepalives into Renew messages, which are sent to the peers once per event loop iteration."""
 
     def __init__(self, driver: Driver, leases: Leases) -> None:
         self._driver = driver
@@ -174,20 +184,20 @@ class Renewals:
         self._queue: list[tuple[Session, int, bool]] = []
         self._rounds: dict[int, Round] = {}
         self._life = (driver.member, driver.proposer.incarnation)
-        # R6: no answer to an earlier boot of this node can name an attempt of this one.
+        # R6: number attempts per incarnation, so that a reply from before a restart cannot match a new attempt.
         self._attempt = driver.proposer.incarnation << PER_BOOT_BITS
 
     def keepalive(self, session: Session, seq: int, *, wants_list: bool = False) -> None:
-        """Renew everything that this session holds here."""
+        """Queue a renewal of all leases that the session holds through this node."""
         if not self._queue:
             self._driver.ports.call_soon(self._flush)
         self._queue.append((session, seq, wants_list))
 
     def resume(self, session: Session, message: ResumeRequest) -> None:
-        """Renew the leases that a client names, if this member's copy shows them as held by it (rule 6).
+        """Renew each lease listed in ``message`` once, if the local register shows the client as its holder (rule 6).
 
         Raises:
-            ConfigError: The request, or the number of open ones, is too large.
+            ConfigError: The request lists too many leases, or the session has too many pending requests.
         """
         if len(message.leases) > RESUMED_MAX or session.resumes >= RESUMES_MAX:
             raise ConfigError(
@@ -228,7 +238,7 @@ class Renewals:
         self._start_in_turn(rounds)
 
     def confirm(self, key: str, ballot: Ballot, value: Value, on_count: OnCount) -> None:
-        """Renew one value once, under any ballot, and report the result."""
+        """Send a single renewal for ``value`` and pass the result to ``on_count``. The ballot may be another node's."""
         round_ = Round((ballot.member, ballot.incarnation))
         round_.items.append(renew_item(key, ballot, value))
         round_.on_count = on_count
@@ -266,7 +276,10 @@ class Renewals:
                 self._driver.ports.call_soon(lambda: self._start_in_turn(rounds[1:]))
 
     def _add_others(self, rounds: list[Round], session: Session, ask: PendingKeepAlive, now_ms: int) -> None:
-        """Add the items that need a separate Renew: ballots of other nodes, and permanent locks at longer intervals."""
+        """Add the session's permanent locks, and its leases that use another node's ballot, to the renewal rounds.
+
+        Permanent locks are included only once every ``NEVER_PERIOD_MS``.
+        """
         is_time = now_ms - session.never_ms >= NEVER_PERIOD_MS
         if is_time:
             session.never_ms = now_ms
@@ -305,10 +318,10 @@ class Renewals:
         self.on_renewed(driver.member, driver.acceptor.renew(renew, driver.ports.now_ms()))
 
     def again(self) -> None:
-        """Repeat every open round, because another epoch has begun and earlier answers no longer count (K7).
+        """Restart all pending renewal rounds after an epoch change, discarding replies from the old epoch (K7).
 
-        A grant that awaits confirmation needs a new ballot instead. Its client does not hold the lease yet and may have
-        been superseded, but the new members would still renew it (K5).
+        A round that confirms a grant is failed instead, which forces a new ballot. Otherwise the new members could
+        renew a grant that was superseded before its client received it (K5).
         """
         now_ms = self._driver.ports.now_ms()
         rounds, self._rounds = self._rounds, {}
@@ -336,7 +349,7 @@ class Renewals:
     # --- counting ------------------------------------------------------------------------------------------------
 
     def on_renewed(self, origin: str, message: Renewed) -> None:
-        """Count the answer of a member to a renewal round."""
+        """Record a member's reply to a Renew message, and resend any values that the member is missing."""
         round_ = self._rounds.get(message.attempt)
         driver = self._driver
         if round_ is None or message.epoch or origin not in driver.quorum.members:
@@ -348,7 +361,7 @@ class Renewals:
         self._check_quorum(message.attempt, round_)
 
     def _check_quorum(self, attempt: int, round_: Round) -> None:
-        """Answer as soon as every item is decided; the round ends when nobody is left to answer."""
+        """Respond to the clients once every item has a result. Finish the round when all connected members reply."""
         driver = self._driver
         is_over = round_.refused.keys() >= driver.connected & driver.quorum.members
         if not round_.is_counted and (is_over or self._is_decided(round_)):
@@ -363,9 +376,10 @@ class Renewals:
             driver.ports.call_later(wait_ms, lambda: self._turn_to_ballots(attempt))
 
     def _turn_to_ballots(self, attempt: int) -> None:
-        """Start the ballots that a divided round needs if no other member answers (rule 7).
+        """Start new ballots for leases whose renewal received conflicting replies and no majority (rule 7).
 
-        A client that has only come to resume gets its answer now, because it must move here before it gets a ballot.
+        A client that connected only to send a ``ResumeRequest`` gets its response immediately, because it must move its
+        session to this node before a ballot can be started for it.
         """
         round_ = self._rounds.get(attempt)
         if round_ is None or round_.is_counted or self._driver.is_stopped:
@@ -379,7 +393,7 @@ class Renewals:
             self._arm(attempt, round_)
 
     def _hurry(self, attempt: int, round_: Round) -> None:
-        """Shorten the wait for the other members after a split majority, to leave time for a new ballot."""
+        """Shorten a round's timeout after conflicting replies, to leave time for a new ballot."""
         due_ms = self._driver.ports.now_ms() + round_.divided_ms
         if due_ms < round_.due_ms:
             round_.due_ms = due_ms
@@ -404,13 +418,13 @@ class Renewals:
         return self._driver.quorum.is_met([who for who, refused in round_.refused.items() if position not in refused])
 
     def _expire(self, attempt: int) -> None:
-        """Answer the keepalives whose time is over with the answers so far."""
+        """Respond to the keepalives that have timed out, using the replies received so far."""
         round_ = self._rounds.get(attempt)
         if round_ is None:
             return
         now_ms = self._driver.ports.now_ms()
         if self._driver.is_moving():
-            # Nobody answers in this epoch; ``again`` asks in the next one.
+            # No member answers in this epoch any more; ``again`` repeats the round in the next one.
             round_.timer = self._driver.ports.call_later(CONFIRM_TIMEOUT_MS, lambda: self._expire(attempt))
             return
         round_.asks.sort(key=lambda asked: asked[0].due_ms)
@@ -423,7 +437,7 @@ class Renewals:
             self._end(attempt, round_)
 
     def _count(self, round_: Round, asks: int) -> None:
-        """Answer the first ``asks`` of the waiting keepalives. Each item counts separately."""
+        """Tally the replies separately for each lease, and report the results to the first ``asks`` keepalives."""
         driver, stats = self._driver, self._driver.stats
         is_answered = driver.quorum.is_met(round_.refused.keys())
         doubtful = _doubtful(round_)
@@ -458,13 +472,13 @@ class Renewals:
         self._reacquire(round_, sorted(round_.nacked)[:REACQUIRES_MAX])
 
     def _reacquire(self, round_: Round, positions: Iterable[int]) -> None:
-        """Start a higher ballot for a lease whose present ballot members refuse, if this node still renews it."""
+        """Request a higher ballot for each rejected lease in ``positions`` that this node is still renewing."""
         for position in positions:
             if (tenure := self._tenure_at(round_, position)) is not None:
                 self._leases.take(round_.items[position].key, RenewalRejected(tenure))
 
     def _tenure_at(self, round_: Round, position: int) -> Tenure | None:
-        """Return the lease at a position that a member named; None if its holder or ballot has changed since."""
+        """Return the held lease at index ``position`` in a round, or None if its holder or ballot has changed."""
         if position >= len(round_.items):
             return None
         item = round_.items[position]
@@ -473,7 +487,7 @@ class Renewals:
         return tenure if tenure is not None and tenure.item is item else None
 
     def _repair(self, member: str, round_: Round, unknown: tuple[int, ...]) -> None:
-        """Send the full value to a member that missed it: a late copy of its proposer's own Accept (R2)."""
+        """Resend the original Accept for each value that a member reported as unknown during a renewal (R2)."""
         driver = self._driver
         for position in unknown[:REPAIRS_MAX]:
             if (tenure := self._tenure_at(round_, position)) is None:
@@ -486,7 +500,7 @@ class Renewals:
                 driver.send(member, accept)
 
     def on_peer_change(self, member: str, is_up: bool) -> None:
-        """Evaluate the open rounds again after a member has disconnected."""
+        """Re-evaluate the pending renewal rounds when a member disconnects."""
         if not is_up:
             for attempt, round_ in list(self._rounds.items()):
                 self._check_quorum(attempt, round_)
@@ -497,7 +511,10 @@ def _divided_ms(answer_within_ms: int) -> float:
 
 
 def _duration_held(register: Register, nonce: str, term: int, pod_uid: str | None, now_ms: int) -> int | None:
-    """Return the duration of the lease if its timer runs for this nonce and term, and for this pod if one is given."""
+    """Return the lease duration if the lease is unexpired and held with this nonce and term, otherwise None.
+
+    If ``pod_uid`` is given, the holder's pod must also match.
+    """
     value = register.value
     if value is None or value.holder is None or not register.is_live(now_ms):
         return None
@@ -506,5 +523,5 @@ def _duration_held(register: Register, nonce: str, term: int, pod_uid: str | Non
 
 
 def _doubtful(round_: Round) -> set[int]:
-    """Return the positions that any member has refused."""
+    """Return the indexes of the renewal items that at least one member rejected."""
     return set().union(*round_.refused.values())

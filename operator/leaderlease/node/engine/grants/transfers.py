@@ -1,12 +1,14 @@
-"""Requests to step down: a request reaches the node that serves the holder, or the caller learns that it did not.
+"""Delivers step-down requests to the node that serves the holder, or reports the failure to the caller.
 
-Rule 1: a lease that admits no new holder is not transferred, because nobody would lead afterwards.
-Rule 2: a request is complete when a node that serves the holder has it. A holder may be between two nodes, so the
-        search is repeated as long as the caller waits.
-Rule 3: members of earlier versions do not report whom they serve. If one of them answers, all members are asked once,
-        as these versions expect.
-Rule 4: a successor that waits must answer first (S13). One that waits nowhere may be about to ask, and is passed on.
-Rule 5: a request is for one term: the one that it names, or else the first that this node finds.
+Rule 1: a lease that allows no new holder is not transferred, because it would be left without a leader.
+Rule 2: a request is complete when it reaches a node that serves the holder. The holder may be switching nodes, so the
+        lookup is retried for as long as the caller waits.
+Rule 3: members running older versions do not report which holders they serve. If such a member responds, the request is
+        broadcast once to all members, as those versions expect.
+Rule 4: a queued successor must first respond to a probe (S13). A successor that is not queued on any node may be about
+        to request the lease, so its name is forwarded without a probe.
+Rule 5: a request applies to a single term. If the request specifies no term, the first term that this node observes is
+        used.
 """
 
 from collections.abc import Callable
@@ -23,9 +25,9 @@ from leaderlease.paxos.messages import StepDown
 from leaderlease.wire.session import Spec, StepDownRequested
 
 LOOK_AGAIN_MS: Final = 250
-"""Pause between two searches for the node that serves a holder."""
+"""Delay between attempts to find the node that serves a holder."""
 DELIVERY_MAX_MS: Final = 10_000
-"""After this the caller hears that the outcome is unknown."""
+"""Timeout for delivering a step-down request, after which the outcome is reported as unknown."""
 
 
 class _Request(NamedTuple):
@@ -37,7 +39,7 @@ class _Request(NamedTuple):
 
 
 class Transfers:
-    """Handles the requests to step down that one node receives."""
+    """Routes step-down requests to lease holders."""
 
     def __init__(
         self, driver: Driver, reads: Reads, leases: Leases, presence: Presence, spec_of: Callable[[str], Spec | None]
@@ -49,7 +51,10 @@ class Transfers:
         self._spec_of = spec_of
 
     def ask(self, name: str, successor: str, on_end: OnEnd, term: int = 0) -> None:
-        """Ask the holder of ``term``, or with 0 the current one, to step down; ``successor`` may name the next."""
+        """Ask a lease's holder to step down, optionally in favor of ``successor``.
+
+        If ``term`` is 0, the current holder is asked. Otherwise the request applies only to the holder of that term.
+        """
         spec = self._spec_of(name)
         if spec is not None and spec.mode != "Active":
             on_end(0, "refused", f"{name} is {spec.mode}: it admits no new holder, so there would be no leader")
@@ -67,7 +72,7 @@ class Transfers:
             self._deliver(request)
 
     def _check_successor(self, request: _Request) -> None:
-        """Deliver a request, unless its successor waits and does not answer (rule 4)."""
+        """Deliver a step-down request, unless the named successor is queued but unresponsive (rule 4)."""
         key, successor = LEASE + request.name, request.successor
 
         def is_there(reading: Reading) -> bool:
@@ -128,17 +133,17 @@ class Transfers:
         self._reads.read(key, on_read, is_complete=True)
 
     def serves(self, key: str) -> bool:
-        """Return whether this node serves the holder."""
+        """Return whether the lease's holder renews the lease through this node."""
         return self._served(key) is not None
 
     def _served(self, key: str) -> tuple[str, int] | None:
-        """Return nonce and term of the holder that this node serves."""
+        """Return the holder's nonce and term, or None if the holder does not renew the lease through this node."""
         lease = self._leases.states.get(key)
         tenure = lease.tenure if lease is not None else None
         return (tenure.nonce, tenure.value.term) if tenure is not None else None
 
     def _tell(self, key: str, successor: str, term: int = 0) -> int:
-        """Pass the request on to a holder that this node serves; return its term, 0 if there is none here."""
+        """Send a step-down request to a locally connected holder. Return its term, or 0 if no such holder exists."""
         served = self._served(key)
         if served is None or term not in (0, served[1]):
             return 0
@@ -148,13 +153,16 @@ class Transfers:
         if session is None:
             return 0
         holder = lease.tenure.value.holder
-        # Older clients name no term, so their request may find the lease with its successor already.
+        # Older clients specify no term, so the successor may already hold the lease when their request arrives.
         if holder is None or holder.name != successor:
             session.push(StepDownRequested(key[len(LEASE) :], served[0], successor))
         return served[1]
 
     def on_step_down(self, origin: str, message: StepDown) -> None:
-        """Handle another node's request that the holder served here step down, or that its renewals stop."""
+        """Handle a peer's StepDown message by asking the local holder to step down.
+
+        If the message contains a nonce, stop renewing the lease for that nonce instead.
+        """
         if message.nonce:
             self._leases.end_for_others(message.key, message.nonce)
         else:

@@ -1,8 +1,8 @@
-"""Keeps ``ChosenValues`` in line with this member's registers, where no announcement does.
+"""Updates ``ChosenValues`` from this member's registers when no ``Chosen`` announcement is received.
 
-Rule 1: announcements are sent once, and can be lost. An accepted value that is not announced soon is read from a
-        majority, so that watchers here do not see the previous holder for a whole term.
-Rule 2: watchers learn of that value only if a majority has accepted it.
+Rule 1: announcements are sent only once and can be lost. If an accepted value is not announced promptly, it is read
+        from a majority. Otherwise this node's watchers could see the previous holder for a whole term.
+Rule 2: watchers are notified of such a value only if a majority has accepted it.
 """
 
 from functools import partial
@@ -15,14 +15,14 @@ from leaderlease.paxos.ballot import ZERO
 from leaderlease.paxos.register import Record, Register
 
 CHECK_MS: Final = 500
-"""An announcement counts as missed at the second check after its value was accepted."""
+"""Interval between checks for lost announcements. An accepted value must be announced by the second check."""
 KEYS_MAX: Final = 8_192
 READS_MAX: Final = 128
-"""Registers that one check compares, and reads that it starts. The next check continues."""
+"""Maximum number of registers compared, and of reads started, per check. The next check handles the rest."""
 
 
 class Views:
-    """Records the values that were stored before the start, copied, or accepted without an announcement."""
+    """Updates ``ChosenValues`` with values loaded at startup, copied in an epoch change, or never announced."""
 
     def __init__(self, driver: Driver, reads: Reads) -> None:
         self._driver = driver
@@ -52,7 +52,7 @@ class Views:
                 )
 
     def on_removed(self, key: str) -> None:
-        """Forget a lease that the copy for a new epoch lacks: a compaction has dropped it, or it was never chosen."""
+        """Remove a lease that is missing after an epoch change because it was compacted or never chosen."""
         chosen, name = self._driver.chosen, key[len(LEASE) :]
         if key.startswith(LEASE):
             chosen.forget(name)
@@ -60,7 +60,7 @@ class Views:
                 chosen.replace(name, ZERO, None)
 
     def on_accepted(self, record: Record) -> None:
-        """Expect the announcement of a value."""
+        """Schedule a check that this accepted value is announced as chosen."""
         self._expect(record.key)
 
     def _expect(self, key: str) -> None:

@@ -1,4 +1,4 @@
-"""One lease at one node, as a pure state machine without clock, network, disk or randomness.
+"""The per-lease state machine that runs on each node. It is pure, with no clock, network, disk or randomness.
 
-Read ``phases`` first: it has the state table. ``machine`` is the entry point, and lists the handler of each event.
+Start with ``phases``, which contains the state table. ``machine`` is the entry point, and maps events to handlers.
 """

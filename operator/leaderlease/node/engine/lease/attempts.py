@@ -1,7 +1,8 @@
-"""Attempts for a candidate: how they start, and how they end in a grant, a denial or a retry.
+"""Starts attempts to acquire a lease for a candidate, and turns each result into a grant, a denial or a retry.
 
-Rule 1: a candidate that names a term can only confirm that term. It never waits, and never gets a new term (H18).
-Rule 2: a candidate that has been silent must respond to a probe before the node proposes it.
+Rule 1: a candidate that specifies a held term can only resume that term. It never waits, and is never granted a new
+        term (H18).
+Rule 2: a candidate that has sent no recent message must respond to a probe before the node proposes it.
 """
 
 from typing import Final
@@ -55,16 +56,19 @@ from leaderlease.paxos.lease import Value
 from leaderlease.paxos.proposer import Acquire, Outcome
 
 PROBE_TIMEOUT_MS: Final = 300
-"""How long the node waits after phase 1 for a silent candidate to respond."""
+"""How long the node waits after phase 1 for a candidate to respond to a liveness probe."""
 SLOW_SHARE: Final = 4
-"""A grant that took its duration divided by this number, or longer, is renewed once before it is reported."""
+"""A grant that takes at least 1/``SLOW_SHARE`` of the lease duration is renewed before the client is notified."""
 ANOTHER_WAS_GRANTED: Final = "another request of this candidate was granted"
 
 # --- starting ----------------------------------------------------------------------------------------------------
 
 
 def start_attempt(step: Step, candidate: Candidate) -> None:
-    """Start a confirmation, a probe or a ballot for a candidate, or pause the queue if none is possible."""
+    """Start acquiring the lease for a candidate, or pause the queue if that is not currently possible.
+
+    Depending on the candidate, the first step is a renewal of its existing term, a liveness probe, or a new ballot.
+    """
     context, value = step.context, step.context.value
     own_value = value if value is not None and value.nonce == candidate.nonce else None
     if not context.is_connected:
@@ -83,7 +87,7 @@ def start_attempt(step: Step, candidate: Candidate) -> None:
     elif own_value is None:
         _start_probing(step, candidate)
     else:
-        # The ballot of a probe has no nonce, so the guard of this partly accepted candidate would block it.
+        # A probe's ballot has no nonce, so acceptors that have already accepted this candidate would reject it.
         _start_acquiring(step, candidate)
 
 
@@ -142,7 +146,7 @@ def finish_probe_ballot(step: Step, attempt: Probing, event: events.BallotFinish
 
 
 def on_session_responded(step: Step, event: events.SessionResponded) -> None:
-    """Stop skipping the candidates of a session, and continue an attempt that waits for its response."""
+    """Make a session's candidates eligible again once it responds, and resume any attempt that was probing it."""
     lease, attempt = step.lease, step.lease.attempt
     skipped = lease.queue.silent(event.session)
     lease.queue = lease.queue.updated(replace(candidate, is_silent=False) for candidate in skipped)
@@ -159,7 +163,7 @@ def on_session_responded(step: Step, event: events.SessionResponded) -> None:
 
 
 def skip_session(step: Step, session: int) -> None:
-    """Skip the candidates of a silent session until it responds. They keep their places in the queue."""
+    """Skip an unresponsive session's candidates until it responds. They keep their places in the queue."""
     queue = step.lease.queue
     skipped = (candidate for candidate in queue.of_session(session) if not candidate.held_term)
     step.lease.queue = queue.updated(replace(candidate, is_silent=True) for candidate in skipped)
@@ -192,7 +196,8 @@ def finish_acquiring(step: Step, attempt: Acquiring | Probing, event: events.Bal
         if event.outcome is Outcome.COMPLETED and value is not None:
             step.effects.append(AnnounceChosen(event.ballot, value, "acquired"))
         if event.seen is not None and event.seen.nonce == candidate.nonce:
-            # This candidate holds the lease, but the guards of other, unfinished attempts must expire first.
+            # This candidate holds the lease, but the acceptors' timers for other, unfinished attempts must expire
+            # first.
             _back_off(step)
         elif not pin_holder(step, event.seen):
             if candidate.held_term:
@@ -239,7 +244,7 @@ def on_confirmation_finished(step: Step, event: events.ConfirmationFinished) -> 
 def _handle_chosen(
     step: Step, attempt: CandidateAttempt, event: events.BallotFinished, *, value: Value, reason: ChosenReason
 ) -> None:
-    """Announce the value that a majority has accepted for a candidate, and grant it."""
+    """Announce that a candidate's value was chosen, and grant the lease to the candidate."""
     step.effects.append(AnnounceChosen(event.ballot, value, reason))
     if attempt.cancel or attempt.is_disconnected:
         _handle_abandoned_grant(step, attempt, ballot=event.ballot, value=value, is_new=event.seen != value)
@@ -253,7 +258,7 @@ def _handle_chosen(
 def _handle_abandoned_grant(
     step: Step, attempt: CandidateAttempt, *, ballot: Ballot, value: Value, is_new: bool
 ) -> None:
-    """Handle a lease that was won for a candidate that has cancelled or disconnected."""
+    """Handle a lease that was acquired for a candidate that has since cancelled its request or disconnected."""
     tenure = step.lease.tenure
     if tenure is not None and tenure.value == value:
         # The same holder has another connection here, which continues under the new ballot.
@@ -298,30 +303,30 @@ def _begin_tenure(step: Step, candidate: Candidate, *, ballot: Ballot, value: Va
 
 
 def pin_holder(step: Step, seen: Value | None) -> bool:
-    """Move the holder of this value to the head of the queue. Return False if it is not in the queue."""
+    """Move the holder recorded in ``seen`` to the front of the queue. Return False if that holder is not queued."""
     return seen is not None and bool(seen.nonce) and pin_first(step, step.lease.queue.with_nonce(seen.nonce))
 
 
 def pause_while_held(step: Step, remaining_ms: int | None) -> None:
-    """Pause the queue until the blocking guards have expired."""
+    """Pause the candidate queue until the current lease is due to expire, or until the next periodic recheck."""
     wait_ms = RECHECK_MS if remaining_ms is None else min(RECHECK_MS, max(1, remaining_ms))
     pause_queue(step, Pause.LEASE_HELD, wait_ms + step.context.yield_ms)
 
 
 def deny_non_waiting(step: Step, seen: Value | None, retry_after_ms: int | None) -> None:
-    """Deny the candidates that do not wait. The others stay in the queue."""
+    """Deny all non-blocking acquire requests. Blocking requests stay in the queue."""
     if step.lease.queue.has_non_waiting:
         step.effects += [DenyRequest(candidate, seen, retry_after_ms) for candidate in _remove_non_waiting(step)]
 
 
 def report_no_quorum(step: Step, missing: str) -> None:
-    """Fail the requests of the candidates that do not wait, and pause the queue for the others."""
+    """Fail all non-blocking acquire requests with a quorum error, and pause the queue before retrying the rest."""
     step.effects += [FailRequest(candidate, "quorum", missing) for candidate in _remove_non_waiting(step)]
     pause_queue(step, Pause.BACKOFF, BACKOFF_MAX_MS)
 
 
 def _remove_non_waiting(step: Step) -> list[Candidate]:
-    """Remove and return the candidates that do not wait, except the one that the current attempt will answer."""
+    """Remove and return the candidates with non-blocking requests, except one whose attempt is in progress."""
     lease, attempt = step.lease, step.lease.attempt
     in_progress = request_key(attempt.candidate) if isinstance(attempt, CandidateAttempt) else None
     removed = [candidate for candidate in lease.queue.non_waiting() if request_key(candidate) != in_progress]
@@ -343,7 +348,8 @@ def _handle_timeout(step: Step, candidate: Candidate, *, seen: Value | None, mis
         return
     if not candidate.is_waiting:
         _answer_if_queued(step, FailRequest(candidate, "unknown", f"{missing}; try again with the same identity"))
-    # While members are missing, a holder's guards make the ballots of others time out. So the holder goes first.
+    # While members are down, the acceptors' timers for the holder make other candidates' ballots time out, so the
+    # holder is tried first.
     pin_holder(step, seen)
     _back_off(step)
 

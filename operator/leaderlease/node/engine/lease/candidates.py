@@ -1,9 +1,10 @@
-"""The queue of one lease: its candidates in their order, as an immutable value.
+"""An immutable, ordered queue of the candidates for a lease.
 
-Rule 1: candidates moved by ``led_by`` come first. The others follow by rank, and equal ones keep their order.
-Rule 2: no operation walks the queue to find a candidate. Its cost depends on the candidates that it changes (S10).
-Rule 3: a ReplicaSet is as old as its oldest candidate. While it has more than ``REPLICAS_MAX`` here, its age is fixed:
-        otherwise each arrival could move all of them.
+Rule 1: candidates moved by ``led_by`` come first. The others are sorted by rank, and ties preserve their order.
+Rule 2: no operation scans the queue to find a candidate. An operation's cost depends on the number of candidates that
+        it changes (S10).
+Rule 3: a ReplicaSet's age is that of its oldest candidate. The age is not recomputed while more than ``REPLICAS_MAX``
+        of its candidates are queued, because each new arrival could otherwise reorder all of them.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -20,25 +21,27 @@ from leaderlease.paxos.messages import CandidateInfo
 
 REPLICAS_MAX: Final = 32
 FIRST_MAX: Final = 16
-"""Maximum number of candidates that one step moves from the head of the queue back to their rank."""
+"""Maximum number of candidates per step that are returned from the front of the queue to their ranked position."""
 
 _FIRST: Final = (False, 0, 0)
 _ALL, _REQUEST, _NONCE, _NAME, _ELIGIBLE, _SILENT, _NON_WAITING, _REPLICA = range(8)
-"""The indexes. Each is a range of the one sorted collection, with items (index, value, place, entry)."""
+"""IDs of the queue's indexes, which share one sorted collection of (index, value, place, entry) tuples."""
 
 
 class Candidate(Struct, frozen=True, gc=False):
-    """A request for the lease that is neither granted nor refused yet.
+    """A pending request to acquire a lease.
 
     Attributes:
-        session: Number of the requesting session.
-        is_waiting: It stays in the queue until it is granted. Others are answered at once.
-        held_term: The term that it already holds through another node; 0 if it wants a new one.
-        info: Its own description, for leases with a preference.
-        renew_deadline_ms: As declared; sent with the grant, like ``retry_period_ms``.
-        is_silent: It did not answer in its turn. It keeps its place, and is skipped until it sends something.
-        says_unready: It has asked to rank as unready, whatever an operator reports.
-        is_barred: It wants a permanent lock in an era that is not confirmed, so it gets no new term (F8).
+        session: The ID of the requesting session.
+        is_waiting: Whether the request stays queued until it is granted. If false, the request is non-blocking.
+        held_term: The term that the client already holds through another node, or 0 to request a new term.
+        info: The self-reported attributes used to rank the candidate if the lease has a preference.
+        renew_deadline_ms: The declared renew deadline, which is sent with the grant along with ``retry_period_ms``.
+        is_silent: Whether the client was unresponsive when its turn came. The candidate keeps its place, but is skipped
+            until the client sends a message.
+        says_unready: Whether the client has asked to be ranked as unready, regardless of the operator's reports.
+        is_barred: Whether the request is for a permanent lock while such locks are blocked after a recovery. If so, no
+            new term is granted (F8).
     """
 
     session: int
@@ -67,7 +70,7 @@ def request_key(candidate: Candidate) -> tuple[int, int]:
 
 
 class _Entry(Struct, frozen=True, eq=False, gc=False):
-    """A candidate and its sort keys. Lower tickets come first."""
+    """A queued candidate and its sort keys. Among candidates of equal rank, the lower ``ticket`` comes first."""
 
     candidate: Candidate
     ticket: int
@@ -112,15 +115,15 @@ class Candidates:
     # --- reading ---------------------------------------------------------------------------------------------
 
     def get(self, session: int, request: int) -> Candidate | None:
-        """Return the candidate of a request."""
+        """Return the candidate with the given session and request IDs, or None if it is not queued."""
         return self._candidate(_REQUEST, (session, request))
 
     def eligible(self) -> Iterator[Candidate]:
-        """Yield, in order, the candidates that are neither silent nor barred from a new term."""
+        """Yield the candidates that are responsive and not blocked from receiving a new term, in queue order."""
         return (entry.candidate for entry in self._entries(_ELIGIBLE, 0))
 
     def non_waiting(self) -> Iterator[Candidate]:
-        """Yield, in order, the candidates that do not wait."""
+        """Yield the candidates with non-blocking requests, in queue order."""
         return (entry.candidate for entry in self._entries(_NON_WAITING, 0))
 
     def with_nonce(self, nonce: str) -> Iterator[Candidate]:
@@ -132,18 +135,18 @@ class Candidates:
         return (entry.candidate for entry in self._entries(_NAME, name))
 
     def silent(self, session: int) -> Iterator[Candidate]:
-        """Yield the candidates of a session that are skipped because it was silent."""
+        """Yield a session's candidates that are being skipped because the session was unresponsive."""
         return (entry.candidate for entry in self._entries(_SILENT, session))
 
     def of_session(self, session: int) -> Iterator[Candidate]:
-        """Yield the candidates of a session."""
+        """Yield the candidates that belong to ``session``."""
         for index, value, _, entry in starting_at(self._items, (_REQUEST, (session,))):
             if index != _REQUEST or value[0] != session:
                 return
             yield entry.candidate
 
     def has_other_than(self, nonce: str) -> bool:
-        """Return whether a candidate has another nonce."""
+        """Return whether any queued candidate has a nonce other than ``nonce``."""
         after = find(self._items, (_NONCE, nonce + "\0"))
         first = find(self._items, (_NONCE,))
         return first is not None and (first[1] != nonce or (after is not None and after[0] == _NONCE))
@@ -168,28 +171,28 @@ class Candidates:
         return entry.candidate if entry is not None else None
 
     def _pair_with_entries(self, candidates: Iterable[Candidate]) -> list[tuple[_Entry, Candidate]]:
-        """Pair each of these candidates with the entry of its request, if the queue has one."""
+        """Pair each candidate with its queue entry, omitting candidates that are not queued."""
         requests = {(candidate.session, candidate.request): candidate for candidate in candidates}
         return [(entry, candidate) for key, candidate in requests.items() if (entry := self._entry(_REQUEST, key))]
 
     # --- changing --------------------------------------------------------------------------------------------
 
     def joined(self, candidate: Candidate) -> "Candidates":
-        """Return the queue with a new candidate, behind all candidates of a better or equal rank."""
+        """Return a new queue with ``candidate`` inserted after all candidates of better or equal rank."""
         group = self._replica_set(candidate)
         sibling = self._entry(_REPLICA, group) if group is not None else None
         entry = _Entry(candidate, self._tickets + 1, age_ms=sibling.age_ms if sibling is not None else 0)
         return self._replace_entries((), (entry,))._with_updated_ages((candidate,))
 
     def led_by(self, candidate: Candidate) -> "Candidates":
-        """Return the queue with this candidate, which may be new, before all others."""
+        """Return a new queue with ``candidate`` at the front, adding it if it is not yet queued."""
         entry = self._entry(_REQUEST, (candidate.session, candidate.request))
         if entry is None:
             return self.joined(candidate).led_by(candidate)
         return self._replace_entries((entry,), (replace(entry, ticket=-self._tickets - 1, is_first=True),))
 
     def without(self, leaving: Iterable[Candidate]) -> "Candidates":
-        """Return the queue without the requests of these candidates."""
+        """Return a new queue without the candidates in ``leaving``."""
         found = self._pair_with_entries(leaving)
         if len(found) == self.size:
             return EMPTY_QUEUE
@@ -201,7 +204,10 @@ class Candidates:
         return EMPTY_QUEUE if self.size == 1 and candidate is self.next else self.without((candidate,))
 
     def updated(self, candidates: Iterable[Candidate]) -> "Candidates":
-        """Return the queue with new descriptions. A candidate whose rank has changed moves as little as possible."""
+        """Return a new queue in which the given candidates replace their queued versions.
+
+        A candidate whose rank has changed moves as few positions as possible.
+        """
         found = [
             (entry, candidate)
             for entry, candidate in self._pair_with_entries(candidates)
@@ -218,7 +224,10 @@ class Candidates:
         return self._replace_entries([entry for entry, _ in found], added)
 
     def ranked(self, preference: str, pinned: str) -> "Candidates":
-        """Return the queue in the order of a preference. Only holders and the nonce ``pinned`` stay first."""
+        """Return the queue sorted according to ``preference``.
+
+        Only candidates that already hold a term, or whose nonce is ``pinned``, keep their place at the front.
+        """
         queue = self if preference == self._preference else self._sorted(preference)
         if not queue.size or not (pinned or queue._head().is_first):
             return queue
@@ -246,7 +255,7 @@ class Candidates:
         return queue._replace_entries((), added)
 
     def _with_updated_ages(self, moved: Iterable[Candidate]) -> "Candidates":
-        """Return the queue with the current age of the ReplicaSets that these candidates have joined or left."""
+        """Return the queue with ages recomputed for the ReplicaSets of the added or removed candidates in ``moved``."""
         if self._preference not in BY_AGE:
             return self
         removed, added = [], []

@@ -1,6 +1,7 @@
-"""An immutable sorted collection of tuples, for states that a pure step copies.
+"""An immutable sorted collection of tuples that is cheap to update, for use in the lease state machine.
 
-The items are kept in short runs. A change copies one run and the list of runs, and shares all other runs.
+The items are stored in short sorted chunks called runs. An update copies only the affected run and the list of runs.
+All other runs are shared with the original collection.
 """
 
 from bisect import bisect_left
@@ -22,7 +23,7 @@ _last = itemgetter(-1)
 
 
 def starting_at(runs: Runs, first: Item) -> Iterator[Item]:
-    """Return the items from ``first`` on, in order."""
+    """Return the items that are greater than or equal to ``first``, in ascending order."""
     at = bisect_left(runs, first, key=_last)
     if at == len(runs):
         return iter(())
@@ -30,13 +31,16 @@ def starting_at(runs: Runs, first: Item) -> Iterator[Item]:
 
 
 def find(runs: Runs, first: Item) -> Item | None:
-    """Return the first item that is not below ``first``."""
+    """Return the smallest item that is greater than or equal to ``first``, or None if there is no such item."""
     at = bisect_left(runs, first, key=_last)
     return runs[at][bisect_left(runs[at], first)] if at < len(runs) else None
 
 
 def changed(runs: Runs, removed: Collection[Item], added: Collection[Item]) -> Runs:
-    """Return the collection without ``removed``, all of which it must hold, and with ``added``."""
+    """Return a new collection with the ``removed`` items deleted and the ``added`` items inserted.
+
+    Every item in ``removed`` must be present in ``runs``.
+    """
     if len(runs) <= 1 or (len(removed) + len(added)) * REBUILD_SHARE > len(runs) * RUN_ITEMS:
         gone = set(removed)
         items = list(filterfalse(gone.__contains__, chain.from_iterable(runs)))

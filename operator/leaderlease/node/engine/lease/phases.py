@@ -26,7 +26,10 @@ from leaderlease.node.engine.lease.state import (
 
 
 class Phase(Enum):
-    """What a node is doing for a lease. Renewals and reads continue during an attempt."""
+    """The activity that a node is currently performing for a lease.
+
+    Renewals and reads continue while a ballot is in progress.
+    """
 
     IDLE = "has no holder and no candidates"
     WAITING = "has candidates, but no holder"

@@ -1,4 +1,4 @@
-"""Ranks the candidates of a lease that has a preference (``Spec.preference``). Pure functions.
+"""Pure functions that rank the candidates for a lease by its declared preference (``Spec.preference``).
 
 Nodes trust what candidates report about themselves. A false claim only changes which admitted candidate wins.
 """
@@ -12,7 +12,7 @@ from leaderlease.paxos.messages import CandidateInfo
 
 ORDINAL_NONE: Final = 1 << 31
 BY_AGE: Final = ("Priority", "NewestReplicaSet")
-"""The preferences under which the age of a ReplicaSet counts."""
+"""The preference policies that take the age of a ReplicaSet into account."""
 
 Rank = tuple[bool, int, int]
 """Rank of a candidate: readiness, then the declared preference, then the newest rollout; smaller is better."""
@@ -34,7 +34,10 @@ def ranking(preference: str, candidates: Iterable[CandidateInfo]) -> Callable[[C
 
 
 def rank_of(preference: str, info: CandidateInfo, age_ms: int) -> Rank:
-    """Return the rank of a candidate whose ReplicaSet began at the wall clock time ``age_ms``; 0 is unknown."""
+    """Return a candidate's sort key under the given preference policy.
+
+    ``age_ms`` is the wall-clock start time of the candidate's ReplicaSet, or 0 if the time is unknown.
+    """
     match preference:
         case "Priority":
             return info.is_unready, -info.priority, -age_ms
@@ -47,9 +50,9 @@ def rank_of(preference: str, info: CandidateInfo, age_ms: int) -> Rank:
 
 
 def better_than(preference: str, present: CandidateInfo, candidates: Iterable[CandidateInfo]) -> CandidateInfo | None:
-    """Return the best of these candidates if the declaration prefers it to ``present``, otherwise None.
+    """Return the best of ``candidates`` if it outranks the current holder, ``present``. Otherwise return None.
 
-    A holder counts as ready. The operator limits the time for which it may be unready.
+    The holder is always treated as ready, because the operator separately limits how long a holder may stay unready.
     """
     present = replace(present, is_unready=False)
     found = [info for info in candidates if info.name != present.name]
@@ -64,6 +67,9 @@ def _ordinal(pod: str) -> int:
 
 
 def replica_set(pod: str) -> tuple[str, str] | None:
-    """Return the workload and the template hash in the name of a pod; None if it has another form."""
+    """Parse a pod name of the form ``app-<hash>-<suffix>`` into the workload name and the template hash.
+
+    Return None if the name does not have this form.
+    """
     parts = pod.rsplit("-", 2)
     return (parts[0], parts[1]) if len(parts) == 3 else None

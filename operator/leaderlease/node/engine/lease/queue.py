@@ -1,7 +1,9 @@
-"""How candidates enter and leave the queue, and when the first one gets an attempt.
+"""Event handlers that add and remove waiting candidates, and decide when to acquire the lease for the next candidate.
 
-Rule 1: this node's own acceptor can avoid needless ballots, but only a majority denies a candidate (H8).
-Rule 2: after a final cancel, any lease that is won for the candidate is released. After a lost connection, it expires.
+Rule 1: the local acceptor's state is used to skip unnecessary ballots, but a candidate is denied the lease only on the
+        basis of responses from a majority (H8).
+Rule 2: if a client cancels its request permanently, any lease acquired for that request is released. If the client only
+        loses its connection, the lease is left to expire.
 """
 
 from typing import Final
@@ -25,11 +27,14 @@ from leaderlease.node.engine.lease.step import (
 from leaderlease.paxos.messages import CandidateInfo
 
 DEFER_MS: Final = 500
-"""How long a node leaves a vacancy to a better candidate of another node."""
+"""How long a node waits for a higher-ranked candidate at another node to acquire a vacant lease."""
 
 
 def on_acquire_requested(step: Step, event: events.AcquireRequested) -> None:
-    """Queue a candidate: first if it already holds the lease, otherwise by rank or at the end."""
+    """Add a candidate to the queue.
+
+    A candidate that already holds the lease goes to the front. Other candidates are ordered by rank, then by arrival.
+    """
     lease, context, candidate = step.lease, step.context, event.candidate
     if lease.queue.size >= WAITERS_MAX:
         text = f"{WAITERS_MAX} candidates are already waiting at this node; use another node"
@@ -51,7 +56,10 @@ def on_acquire_requested(step: Step, event: events.AcquireRequested) -> None:
 
 
 def on_acquire_cancelled(step: Step, event: events.AcquireCancelled) -> None:
-    """Remove a candidate, and release a grant that is in progress or was just made for it (rule 2)."""
+    """Remove a cancelled request from the queue.
+
+    If the cancellation is final, also release any lease that has been or is being granted for the request (rule 2).
+    """
     lease, tenure, attempt = step.lease, step.lease.tenure, step.lease.attempt
     cancelled = (event.session, event.request)
     candidate = lease.queue.get(event.session, event.request)
@@ -67,7 +75,7 @@ def on_acquire_cancelled(step: Step, event: events.AcquireCancelled) -> None:
 
 
 def on_session_closed(step: Step, event: events.SessionClosed) -> None:
-    """Remove the candidates of a session, and stop its renewals. Its lease stays until it expires."""
+    """Remove a closed session's candidates from the queue. If the session holds the lease, let the lease expire."""
     lease, attempt = step.lease, step.lease.attempt
     lease.queue = lease.queue.without(lease.queue.of_session(event.session))
     if isinstance(attempt, CandidateAttempt) and attempt.candidate.session == event.session:
@@ -77,7 +85,7 @@ def on_session_closed(step: Step, event: events.SessionClosed) -> None:
 
 
 def on_candidates_changed(step: Step, event: events.CandidatesChanged) -> None:
-    """Update the waiting candidates, and reject those that the declaration no longer admits."""
+    """Update the waiting candidates, and reject any that are no longer eligible under the lease declaration."""
     lease, attempt = step.lease, step.lease.attempt
     refused = [candidate for candidate, _ in event.refused]
     if attempt is None and any(candidate.is_barred for candidate in lease.queue):
@@ -90,7 +98,7 @@ def on_candidates_changed(step: Step, event: events.CandidatesChanged) -> None:
 
 
 def serve(step: Step, candidate: Candidate) -> None:
-    """Start an attempt for the next candidate, unless it must wait or a read must come first."""
+    """Start acquiring the lease for the next candidate, unless the candidate must wait or a quorum read is needed."""
     lease, context = step.lease, step.context
     is_accepted = context.value is not None and context.value.nonce == candidate.nonce
     is_guarded = context.remaining_ms != 0
@@ -113,7 +121,7 @@ def serve(step: Step, candidate: Candidate) -> None:
 
 
 def _schedule_guard_check(step: Step) -> None:
-    """Schedule a check in case this node misses an event. Normally ``LeaseExpired`` or a release wakes the queue."""
+    """Schedule a fallback check of a held lease, in case this node misses its expiry or release."""
     remaining_ms = step.context.remaining_ms
     if remaining_ms is not None:
         schedule_check(step, min(RECHECK_MS, 1 + remaining_ms + step.context.yield_ms))
@@ -123,13 +131,17 @@ def _schedule_guard_check(step: Step) -> None:
 
 
 def start_read(step: Step, *, is_complete: bool) -> None:
-    """Read the lease from a majority, or with ``is_complete`` from all reachable members."""
+    """Start reading the lease from a majority, or from all reachable members if ``is_complete`` is true."""
     step.lease.is_reading = True
     step.effects.append(StartRead(is_complete))
 
 
 def on_read_finished(step: Step, event: events.ReadFinished) -> None:
-    """Serve the next candidate if the lease is vacant or its holder is in this queue. Otherwise pause the queue."""
+    """Handle the result of a quorum read.
+
+    If the lease is vacant or its holder is queued at this node, try to acquire the lease for the next candidate.
+    Otherwise pause the queue.
+    """
     lease = step.lease
     lease.is_reading = False
     if not event.is_available:
@@ -152,7 +164,7 @@ def on_read_finished(step: Step, event: events.ReadFinished) -> None:
 
 
 def _is_outranked(step: Step, candidate: Candidate, elsewhere: tuple[CandidateInfo, ...]) -> bool:
-    """Return whether a candidate of another node should get the lease before this one."""
+    """Return whether a candidate waiting at another node ranks higher than ``candidate``."""
     preference = step.context.preference
     if not (preference or candidate.info.is_unready) or candidate.nonce == step.lease.pinned:
         return False

@@ -1,7 +1,11 @@
-"""Releases and revocations: they stop the timers, transfer the lease, or write a vacancy to disk.
+"""Event handlers for releasing and revoking a lease.
 
-Rule 1: only the holder can end a timed lease early. If another client releases it, renewals stop and it expires (H23).
-Rule 2: only a durable write ends a permanent lock. Otherwise a restart would restore it.
+A release either stops the acceptors' expiry timers, transfers the lease to a successor, or durably marks the lease as
+vacant.
+
+Rule 1: only the holder can free a timed lease before it expires. If another client requests the release, renewals stop
+        and the lease expires normally (H23).
+Rule 2: the release of a permanent lock must be written to disk. Otherwise a restart would restore the lock.
 """
 
 from typing import Final
@@ -37,11 +41,11 @@ PENDING_RELEASES_MAX: Final = 64
 VACATE_RETRIES_MAX: Final = 8
 """Maximum number of retries of a durable release. After that, the node reports that the outcome is unknown."""
 VACATE_PAUSE_MS: Final = 50
-"""The longest random pause between two retries."""
+"""Maximum random delay between retries of a durable release."""
 
 
 def on_release_requested(step: Step, event: events.ReleaseRequested) -> None:
-    """End the tenure of a nonce, and cancel an attempt that is in progress for it."""
+    """Release the lease held under ``event.nonce``, and cancel any acquisition in progress for that nonce."""
     lease, tenure, attempt = step.lease, step.lease.tenure, step.lease.attempt
     if isinstance(attempt, CandidateAttempt) and attempt.candidate.nonce == event.nonce:
         lease.attempt = with_cancel(attempt, is_final=event.is_holder)
@@ -70,7 +74,10 @@ def on_release_requested(step: Step, event: events.ReleaseRequested) -> None:
 def release_value(
     step: Step, value: Value, ballots: frozenset[Ballot], *, successor: str = "", caller: int = 0
 ) -> None:
-    """Release a value that was accepted under these ballots. Transfer the lease if the successor waits here."""
+    """Release the lease value that was accepted under ``ballots``.
+
+    If ``successor`` is queued at this node and no ballot is in progress, transfer the lease directly to the successor.
+    """
     candidate = _find_successor(step, successor) if successor else None
     if candidate is not None and step.lease.attempt is None:
         # Write {successor, term + 1} directly, so that no other candidate can win in between.
@@ -96,7 +103,10 @@ def _find_successor(step: Step, name: str) -> Candidate | None:
 
 
 def release_partial_lock(step: Step, nonce: str) -> None:
-    """Release a permanent lock that some members accepted for a cancelled request. It would block all candidates."""
+    """Release a permanent lock that some members accepted for a request that has since been cancelled.
+
+    Otherwise the partially accepted lock would block all candidates.
+    """
     value = step.context.value
     if value is not None and value.is_permanent and value.nonce == nonce:
         queue_release(step, PendingRelease(nonce, ReleaseKind.RELEASED))
@@ -111,7 +121,7 @@ def on_release_queued(step: Step, event: events.ReleaseQueued) -> None:
 
 
 def queue_release(step: Step, release: PendingRelease) -> None:
-    """Queue a release for a ballot, or fail it if too many are waiting."""
+    """Queue a release to be written by a ballot. Reject the release if the queue is full."""
     if len(step.lease.pending_releases) < PENDING_RELEASES_MAX:
         step.lease.pending_releases += (release,)
     else:
@@ -119,7 +129,7 @@ def queue_release(step: Step, release: PendingRelease) -> None:
 
 
 def next_due(step: Step) -> PendingRelease | None:
-    """Return the release to write now, if one is due."""
+    """Return the next pending release that is due to be written, or None if no release is due."""
     due = [release for release in step.lease.pending_releases if release.due_ms <= step.now_ms]
     if not due:
         return None
@@ -135,7 +145,7 @@ def start_vacating(step: Step, release: PendingRelease) -> None:
 
 
 def finish_vacating(step: Step, release: PendingRelease, event: events.BallotFinished) -> None:
-    """Answer the caller of a release, or schedule a retry."""
+    """Handle the outcome of a release ballot by responding to the caller or scheduling a retry."""
     lease, tenure = step.lease, step.lease.tenure
     outcome, seen, value = event.outcome, event.seen, event.value
     was_written = release.tries > 0 and seen is not None and seen.holder is None

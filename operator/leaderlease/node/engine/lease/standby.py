@@ -1,13 +1,16 @@
-"""Standby: a node with a waiting candidate does phase 1 while the lease is held, so a handover takes one round trip.
+"""Runs Paxos phase 1 in advance while a lease is still held, so that a handover takes only one round trip.
 
-The ballot names the holder's nonce, so the guards let it pass (R1) and the renewals continue (S2).
+One node with a waiting candidate, the standby node, runs this phase 1. Its ballot carries the current holder's nonce,
+so acceptors do not reject the ballot (R1) and renewals continue (S2).
 
-Rule 1: these promises do not prove that the holder has stopped. The ballot proposes only after the release of exactly
-        the ballot that its phase 1 found, and never after an expiry (S7).
-Rule 2: the nodes take turns in the order of the members, starting after the holder's node. The promise of a node's
-        own acceptor shows which node is the standby. A node replaces only a standby that comes later in the order.
-Rule 3: the candidate is chosen after the release, in the same way as without a standby.
-Rule 4: nothing waits for this phase 1. Any other ballot of the lease replaces it, and it is not repeated if it fails.
+Rule 1: the promises do not prove that the holder has stopped. The standby node proposes a value only after the exact
+        ballot reported in phase 1 has been released, and never after an expiry (S7).
+Rule 2: nodes take turns in member order, starting after the holder's node. Each node identifies the standby node from
+        the ballot that its own acceptor has promised. A node takes over only from a standby node that is later in the
+        order.
+Rule 3: the candidate is selected after the release, exactly as it would be without a standby node.
+Rule 4: the early phase 1 never blocks other work. It is superseded by any other ballot for the lease, and is not
+        retried if it fails.
 """
 
 from typing import Final
@@ -27,7 +30,7 @@ STAND_BY_AGAIN_MS: Final = 1_000
 
 
 def plan_or_start(step: Step) -> None:
-    """Plan phase 1 for the next candidate of this node, or start it when it is due."""
+    """Schedule an early phase 1 for this node's next candidate, or start the scheduled phase 1 if it is due."""
     lease, context = step.lease, step.context
     candidate, standby, order, value = lease.queue.next, lease.standby, context.order, context.value
     if candidate is None or order is None or value is None or not (order.is_steady and _may_stand_by(step, candidate)):
@@ -55,21 +58,21 @@ def _may_stand_by(step: Step, candidate: Candidate) -> bool:
 
 
 def on_standby_prepared(step: Step, event: events.StandbyPrepared) -> None:
-    """Keep the promises if they report the ballot whose release the standby waits for."""
+    """Store the promises from an early phase 1, provided that they report the holder's expected ballot."""
     standby = step.lease.standby
     if standby is not None and standby.accepted == event.accepted == event.prepared.accepted:
         step.lease.standby = replace(standby, prepared=event.prepared)
 
 
 def record_release(step: Step, ballot: Ballot) -> None:
-    """Allow the standby to propose, if it waits for the release of this ballot."""
+    """Record that ``ballot`` was released, so that a handover prepared for that release can proceed."""
     standby = step.lease.standby
     if standby is not None and standby.accepted == ballot:
         step.lease.standby = replace(standby, is_released=True)
 
 
 def usable_promises(step: Step) -> Prepared | None:
-    """Return the promises of the standby if it may propose the next holder now (rule 1)."""
+    """Return the promises collected in advance if they can now be used to propose the next holder (rule 1)."""
     standby = step.lease.standby
     if standby is None or standby.prepared is None or not standby.is_released:
         return None

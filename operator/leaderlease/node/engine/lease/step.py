@@ -1,4 +1,4 @@
-"""The working data of one step, and the operations that several handlers share."""
+"""The working state of one state machine transition, and helpers shared by the event handlers."""
 
 from collections.abc import Iterable
 from typing import Final
@@ -13,19 +13,19 @@ from leaderlease.paxos.ballot import Ballot
 
 BACKOFF_FIRST_MS: Final = 2
 BACKOFF_MAX_MS: Final = 250
-"""Bounds of the random pause after a ballot was preempted or timed out. The pause doubles with each failure."""
+"""Bounds of the random delay after a ballot is preempted or times out. The delay doubles with each failure."""
 RECHECK_MS: Final = 10_000
 """How often a node with candidates reads from a majority, in case it missed a release."""
 HAS_RELEASED: Final = "this nonce has already released the lease; use a new nonce"
 
 
 class Step(Struct):
-    """The handling of one event.
+    """The working state used while the state machine handles one event.
 
     Attributes:
-        lease: A copy of the state. Handlers change it in place.
-        now_ms: The time of the context, or the due time of a wake timer that fired early.
-        effects: The effects so far, in order.
+        lease: A copy of the lease state, which handlers modify in place.
+        now_ms: The current time from ``context``, or the timer's due time if a wake-up timer fired early.
+        effects: The effects produced so far, in order.
     """
 
     lease: Lease
@@ -50,7 +50,7 @@ def schedule_check(step: Step, delay_ms: float) -> None:
 
 
 def pause_queue(step: Step, reason: Pause, delay_ms: float) -> None:
-    """Pause the queue until the next check."""
+    """Pause the candidate queue, and schedule a check that resumes it after ``delay_ms``."""
     step.lease.pause = reason
     schedule_check(step, delay_ms)
 
@@ -66,7 +66,7 @@ def pin_first(step: Step, candidates: Iterable[Candidate]) -> bool:
 
 
 def reject_released_nonce(step: Step, nonce: str) -> None:
-    """Reject the queued requests of a nonce that has held and released the lease since it sent them."""
+    """Reject queued requests that use ``nonce``, because their client has since acquired and released the lease."""
     lease = step.lease
     if lease.queue.size and (stale := list(lease.queue.with_nonce(nonce))):
         lease.queue = lease.queue.without(stale)
@@ -74,7 +74,7 @@ def reject_released_nonce(step: Step, nonce: str) -> None:
 
 
 def update_tenure(step: Step, tenure: Tenure, ballot: Ballot, seq: int = 0) -> None:
-    """Renew the tenure under a new ballot from now on."""
+    """Switch future renewals of the held lease to a new ballot."""
     step.lease.tenure = replace(tenure, ballot=ballot, item=renew_item(step.lease.key, ballot, tenure.value))
     step.effects.append(UpdateTenure(step.lease.tenure, seq))
 

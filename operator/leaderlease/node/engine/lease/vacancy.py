@@ -1,4 +1,4 @@
-"""When a node starts its next ballot after the lease has become vacant. Nodes take turns, so ballots rarely collide."""
+"""Schedules a node's next ballot after a lease becomes vacant. Nodes take turns to avoid competing ballots."""
 
 from typing import Final
 
@@ -30,7 +30,10 @@ STANDBY_GRACE_STEPS: Final = 4
 
 
 def on_timers_stopped(step: Step, event: events.TimersStopped) -> None:
-    """Handle a release that stopped the timers here. The named successor is next, or else the first candidate."""
+    """Handle a release that stopped the local lease timer, and schedule the handover.
+
+    The named successor, if any, takes precedence over the first candidate in the queue.
+    """
     lease = step.lease
     if lease.tenure is not None and lease.tenure.value == event.value:
         end_tenure(step, "it was released")
@@ -45,7 +48,11 @@ def on_timers_stopped(step: Step, event: events.TimersStopped) -> None:
 
 
 def _schedule_handover(step: Step, *, is_local: bool) -> None:
-    """Let the standby node propose immediately. The other nodes follow later, in case its candidate has left."""
+    """Schedule this node's ballot for the next holder after a release.
+
+    The node that ran phase 1 in advance proposes immediately. The other nodes try after a delay, in case that node's
+    candidate has left.
+    """
     order = step.context.order
     if order is None or not order.promised_place or not step.lease.queue.size:
         schedule_next_ballot(step, is_local=is_local)
@@ -56,9 +63,10 @@ def _schedule_handover(step: Step, *, is_local: bool) -> None:
 
 
 def schedule_next_ballot(step: Step, *, is_local: bool) -> None:
-    """Serve a candidate now or in this node's turn. Without candidates, schedule phase 1 in advance.
+    """Schedule the ballot for the next candidate, either immediately or after other nodes have had their turn.
 
-    ``is_local`` means that the lease was released through this node.
+    ``is_local`` means that the lease was released through this node. In that case, if no candidate is waiting, phase 1
+    is scheduled in advance instead.
     """
     lease, context = step.lease, step.context
     if not lease.queue.size:
@@ -72,7 +80,10 @@ def schedule_next_ballot(step: Step, *, is_local: bool) -> None:
 
 
 def on_lease_expired(step: Step, event: events.LeaseExpired) -> None:
-    """Serve a candidate in this node's turn. Without candidates, the holder's node schedules phase 1 in advance."""
+    """Schedule a ballot for the next candidate after the lease has expired.
+
+    If no candidate is waiting and the previous holder used this node, schedule phase 1 in advance instead.
+    """
     if step.lease.queue.size:
         pause_queue(step, Pause.YIELDING, SETTLE_MS + step.context.yield_ms)
     elif event.is_local:

@@ -1,1 +1,1 @@
-"""Changes the members of the quorum, and copies registers between them."""
+"""Quorum membership changes, and replication of Paxos registers between members."""

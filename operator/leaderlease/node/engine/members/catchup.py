@@ -1,11 +1,13 @@
-"""Catch-up: a member that was unavailable copies what the others have accepted (protocol, section 5).
+"""Lets a member that was unavailable catch up by copying the values that its peers accepted (protocol, section 5).
 
-Rule 1: a copy is a late duplicate of the proposer's own Accept, with the same ballot and value, so accepting it is
-        always safe. It raises the promise and starts a full timer, as any Accept does (R4, R5). A restarted member has
-        to refuse most copies; ``read_repair`` stores those.
-Rule 2: nothing waits for it. It makes the member useful for majorities again, and its own view current.
-Rule 3: members compare digests regularly. If these differ for long, the pages are read again, with growing pauses.
-Rule 4: pages come in the order of last change, so after a reconnect only the changes since are read.
+Rule 1: a copied value is equivalent to a delayed duplicate of the proposer's Accept, so accepting it is always safe.
+        Like any Accept, it increases the promised ballot and starts the lease timer at its full duration (R4, R5). A
+        restarted member has to reject most copied values, which ``read_repair`` stores instead.
+Rule 2: catch-up never blocks other work. It lets the member contribute to majorities again, and refreshes the member's
+        view of the leases.
+Rule 3: members periodically compare digests of their accepted values. If the digests keep differing, the peer's values
+        are fetched again, with backoff.
+Rule 4: values are fetched in pages ordered by last change, so only new changes are fetched after a reconnect.
 """
 
 from typing import Final
@@ -21,13 +23,13 @@ DIGEST_PERIOD_MS: Final = 10_000
 MISMATCHES_BEFORE_SYNC: Final = 2
 """Consecutive digest mismatches before pages are read. Normal traffic causes occasional ones."""
 MISMATCHES_MAX: Final = 256
-"""Upper bound of that number, which doubles after each read until the digests agree."""
+"""Upper bound for the mismatch threshold, which doubles after each resync until the digests match."""
 PAGE_TIMEOUT_MS: Final = 2_000
 """Timeout after which a page is requested again."""
 
 
 class CatchUp:
-    """Copies from each peer once when it comes up, and again where digests keep differing."""
+    """Copies accepted values from each peer when the peer connects, and again if their digests keep differing."""
 
     def __init__(self, driver: Driver) -> None:
         self._driver = driver
@@ -38,16 +40,16 @@ class CatchUp:
         self._patience: dict[str, int] = {}
         self._cursors: dict[str, int] = {}
         self._goals: dict[str, int] = {}
-        """The latest change of each member at its first page: under load, the pages may never end."""
+        """Each member's latest change when it sent its first page. Under load, there may never be a last page."""
         self.copied = 0
         driver.ports.call_later(DIGEST_PERIOD_MS, self._compare)
 
     def is_caught_up(self) -> bool:
-        """Return whether this member has copied what a majority, itself included, had accepted at its start."""
+        """Return whether this member has caught up with a majority of the members, counting itself, since startup."""
         return self._driver.quorum.is_met(self._driver.quorum.members - self._behind)
 
     def begin(self) -> None:
-        """Begin a new epoch, for which this member has already copied everything it needs."""
+        """Reset the catch-up state for a new epoch. This member has already copied all the data that it needs."""
         self._behind.clear()
         self._waiting.clear()
         self._mismatches.clear()
@@ -57,7 +59,7 @@ class CatchUp:
         self._cursors = {member: cursor for member, cursor in self._cursors.items() if member in members}
 
     def on_peer_change(self, member: str, is_up: bool) -> None:
-        """Ask a member that has reconnected for its data."""
+        """Request a member's accepted values when that member connects."""
         if is_up and member in self._driver.quorum.members:
             self._ask(member, "")
 
@@ -78,7 +80,7 @@ class CatchUp:
             self._ask(member, after)
 
     def on_page(self, origin: str, message: SyncPage) -> None:
-        """Copy a page of what another member accepted."""
+        """Apply one page of a peer's accepted values, and request the next page if there is one."""
         waiting = self._waiting.pop(message.request, None)
         if waiting is None or waiting[0] != origin:
             return
@@ -110,7 +112,7 @@ class CatchUp:
         driver.ports.call_later(DIGEST_PERIOD_MS, self._compare)
 
     def on_digest(self, origin: str, message: DigestReply) -> None:
-        """Compare this member's digest with that of another one."""
+        """Compare a peer's digest with the local digest, and resync from the peer after repeated mismatches."""
         if message.digest == self._driver.acceptor.digest:
             self._mismatches.pop(origin, None)
             self._patience.pop(origin, None)

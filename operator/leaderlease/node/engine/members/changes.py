@@ -1,11 +1,12 @@
-"""Changes of the members on request: checks and prepares them, has them chosen, and reports their progress.
+"""Validates, prepares and proposes requested membership changes, and reports their progress.
 
-Rule 1: a chosen configuration cannot be undone, so everything is checked before.
-Rule 2: a repeated request is the same change. Of two different changes at the same time, one wins (K1).
-Rule 3: nothing of this is stored. A client that repeats its request, at any node, learns the outcome.
-Rule 4: removed members are the source of the copy. Until a majority of the next members reports that it has opened, no
-        node calls the change done, and no removed node ends.
-Rule 5: a majority of the next members must reach each other. A node that reports nothing counts as connected (F11).
+Rule 1: a chosen configuration cannot be undone, so all checks run before it is proposed.
+Rule 2: requests are idempotent. If two different changes run concurrently, only one succeeds (K1).
+Rule 3: the progress of a change is not persisted. A client learns the outcome by repeating its request at any node.
+Rule 4: the new members may need to copy registers from removed members. A change is therefore reported as complete, and
+        removed nodes exit, only after a majority of the new configuration has entered the new epoch.
+Rule 5: a majority of the new configuration must be connected to each other. A node that does not report its connections
+        is assumed to be connected (F11).
 """
 
 import logging
@@ -33,35 +34,38 @@ WATCH_MS: Final = 1_000
 PREPARE_MAX_MS: Final = 600_000
 """How long a change waits for a node to catch up."""
 RECONNECT_MAX_MS: Final = 1_000
-"""How long a change waits for missing connections between the next members."""
+"""How long a membership change waits for the members of the new configuration to connect to each other."""
 INTRODUCE_MAX_MS: Final = 5_000
-"""The same if it adds several learners, which connect to each other only now."""
+"""The connection timeout for a change that adds several learners, which must first connect to each other."""
 CHOOSE_MAX_MS: Final = 10_000
-"""After this the outcome of a proposal is reported as unknown."""
+"""Timeout after which the outcome of a proposed configuration is reported as unknown."""
 OPEN_MAX_MS: Final = 60_000
-"""After this time, the client learns that the next members have not begun yet."""
+"""Timeout after which the client is notified that a majority has not yet entered the new epoch."""
 REMEMBER_MS: Final = 60_000
-"""How long clients that repeat a request learn that its change has ended."""
+"""How long the outcome of a change is kept for clients that repeat their request."""
 LEARNERS_MAX: Final = 16
-"""Nodes that wait to become members."""
+"""Maximum number of nodes waiting to become members."""
 LINKS_SHOWN: Final = 6
-"""Missing connections that an error names."""
+"""Maximum number of missing connections listed in an error message."""
 
 logger = logging.getLogger("leaderlease.members")
 
 
 class Wanted(msgspec.Struct, frozen=True):
-    """A change: the nodes to add and to remove, by uuid or name; or the epoch to end with a compaction."""
+    """A requested membership change or compaction.
+
+    ``add`` and ``remove`` identify nodes by UUID or name. For a compaction, ``compact`` is the epoch to be compacted.
+    """
 
     add: tuple[str, ...] = ()
     remove: tuple[str, ...] = ()
     compact: int = 0
     above: int = 0
-    """The lowest floor that the compaction may have."""
+    """Lower bound for the minimum term (``Configuration.floor``) that the compaction sets."""
 
 
 class Learner:
-    """A node that is not a member, and its last report."""
+    """A node that is waiting to join the quorum, together with its latest progress report."""
 
     __slots__ = ("member", "state")
 
@@ -71,10 +75,10 @@ class Learner:
 
 
 def next_members(known: Configuration, learners: dict[str, Member], wanted: Wanted) -> Configuration | None:
-    """Return the configuration that a change leads to; None where it is the present one. Pure.
+    """Return the configuration that results from a membership change, or None if the members would not change.
 
     Raises:
-        ConfigError: It cannot work; the text says why.
+        ConfigError: The change is invalid; the message gives the reason.
     """
     names = ", ".join(member.name for member in known.members)
     members = {member.uuid: member for member in known.members}
@@ -107,11 +111,11 @@ def next_members(known: Configuration, learners: dict[str, Member], wanted: Want
 
 
 def next_compaction(known: Configuration, wanted: Wanted, term_max: int) -> Configuration:
-    """Return the configuration that a compaction leads to, or has led to. Pure.
+    """Return the configuration that results from a compaction, or ``known`` if the compaction has already happened.
 
     Raises:
-        ConfigError: The request also changes members, names an epoch that has not begun, or too high a floor.
-        LeaseRefused: Another change has ended that epoch.
+        ConfigError: The request also changes members, specifies an invalid epoch, or sets the minimum term too high.
+        LeaseRefused: A different change has already superseded the requested epoch.
     """
     if wanted.add or wanted.remove:
         raise ConfigError("compact: a compaction cannot change the members; add or remove them in a separate request")
@@ -126,11 +130,11 @@ def next_compaction(known: Configuration, wanted: Wanted, term_max: int) -> Conf
 
 
 def why_divided(target: Configuration, alive: Collection[str], reaches: Mapping[str, Collection[str] | None]) -> str:
-    """Return why no majority of these members could work together; empty if one can (rule 5). Pure.
+    """Return an error message if ``target`` has no mutually connected majority, else an empty string (rule 5).
 
     Args:
-        alive: The nodes that answer.
-        reaches: The nodes that each one reaches; None or missing if it reports nothing.
+        alive: UUIDs of the nodes that are responding.
+        reaches: The peers that each node can reach. The entry is None or missing if the node has not reported them.
     """
     members = sorted((one for one in target.members if one.uuid in alive), key=lambda one: one.name)
     broken = [
@@ -161,7 +165,7 @@ def _is_uuid(name: str) -> bool:
 
 
 class _Change:
-    """One change under way."""
+    """The state of a membership change that is in progress."""
 
     def __init__(self, wanted: Wanted, target: Configuration, now_ms: int) -> None:
         self.wanted = wanted
@@ -169,19 +173,19 @@ class _Change:
         self.step: Literal["copying", "changing", "opening", "dropping"] = "copying"
         self.since_ms = now_ms
         self.divided_ms: int | None = None
-        """Since when no majority of the next members reach each other."""
+        """When the next members were first found to lack a mutually connected majority."""
         self.is_proposed = False
         self.progress = (0, 0)
         self.states: dict[str, Following] = {}
 
 
 class MemberChanges:
-    """The changes that were asked for at one node.
+    """Carries out the membership changes that clients request at this node.
 
     Attributes:
-        learners: Nodes that wait to become members, by uuid.
-        on_dismissed: Called once, when this node is removed and nobody needs its registers any more.
-        address_of: Returns the address to show for a node.
+        learners: Nodes that are waiting to become members, by UUID.
+        on_dismissed: Called once, when this node has been removed and no member needs to copy its registers.
+        address_of: Returns the address to display for a node.
     """
 
     def __init__(self, driver: Driver, membership: Membership) -> None:
@@ -191,25 +195,25 @@ class MemberChanges:
         self.on_dismissed: list[Callable[[], None]] = []
         self.address_of: Callable[[Member], str] = lambda member: member.address
         self._old: set[str] = set()
-        """Members whose last answer showed no support for member changes."""
+        """Members whose last response indicated that they do not support membership changes."""
         self._opened: dict[str, int] = {}
         self._change: _Change | None = None
         self._request = driver.proposer.incarnation << PER_BOOT_BITS
         self._missed_since_ms: dict[str, int] = {}
         self._ended: tuple[Wanted, LeaderLeaseError | None, int] | None = None
         self.replace_after_ms = 0
-        """A member that is unreachable this long is replaced by the learner with its name. 0 disables that."""
+        """How long a member must be unreachable before a learner of the same name replaces it. 0 means never."""
         driver.ports.call_later(WATCH_MS, self._watch)
 
     # --- learners --------------------------------------------------------------------------------------------
 
     def introduce(self, learner: Member) -> None:
-        """Record a node that is not a member and wants to copy the registers."""
+        """Register a joining node as a learner, unless the limit on learners has been reached."""
         if len(self.learners) < LEARNERS_MAX or learner.uuid in self.learners:
             self.learners[learner.uuid] = Learner(learner)
 
     def on_following(self, origin: str, message: Following) -> None:
-        """Handle the report of a node about its copy."""
+        """Record a node's report of its progress in copying the registers."""
         if origin in self.learners:
             self.learners[origin].state = message
         if self._change is not None:
@@ -243,7 +247,7 @@ class MemberChanges:
         driver.ports.call_later(WATCH_MS, self._watch)
 
     def _wait_until_dismissed(self) -> None:
-        """Ask the next members whether they still need this removed node (rule 4)."""
+        """Poll the new members, and run ``on_dismissed`` once they no longer need this removed node's data (rule 4)."""
         known = self._membership.known
         is_source = self._driver.epoch == known.epoch - 1
         opened = [member for member, epoch in self._opened.items() if epoch >= known.epoch]
@@ -255,7 +259,10 @@ class MemberChanges:
             self.on_dismissed.pop()()
 
     def _replace_lost(self, now_ms: int) -> None:
-        """Replace a lost member with the learner of the same name. Only the first reachable member does this."""
+        """Replace a member that has been unreachable for too long with the learner of the same name.
+
+        Only the connected member with the lowest UUID starts the replacement.
+        """
         driver, known = self._driver, self._membership.known
         if self._change is not None or driver.member != min(driver.connected) or not driver.is_quorum_connected():
             return
@@ -279,12 +286,12 @@ class MemberChanges:
     # --- changes ---------------------------------------------------------------------------------------------
 
     def check(self, wanted: Wanted) -> Configuration | None:
-        """Return the configuration after a change; None if nothing is left to do.
+        """Validate a change and return the resulting configuration, or None if the members would not change.
 
         Raises:
             ConfigError: The change is invalid.
-            LeaseRefused: The change is not possible now: a node is too old, or another change is in progress.
-            QuorumUnavailable: Too few nodes answer, before or after it.
+            LeaseRefused: A node's software version is too old, or another change is in progress.
+            QuorumUnavailable: Too few nodes of the current or the resulting configuration are responding.
         """
         driver, known = self._driver, self._membership.known
         target = (
@@ -304,7 +311,7 @@ class MemberChanges:
         return target
 
     def _check_nodes(self, target: Configuration) -> None:
-        """Check that all members can take part, and that a majority of the next ones and every new one answers."""
+        """Check that all members support changes, and that every new member and a majority of ``target`` respond."""
         driver, known = self._driver, self._membership.known
         for member in (*target.members, *known.members):
             # An old member that is down can be removed. If it stayed, it could not vote when it returns.
@@ -319,7 +326,7 @@ class MemberChanges:
                 raise QuorumUnavailable(f"the learner {member.name} does not answer; nothing was changed")
 
     def _check_caught_up(self, target: Configuration) -> None:
-        """Refuse a dry run if the change would have to wait for a learner."""
+        """Fail a dry run if a learner that would be added has not caught up yet."""
         for member in target.members:
             state = self.learners[member.uuid].state if member.uuid in self.learners else None
             if state is not None and not state.is_close and member not in target.before:
@@ -329,7 +336,10 @@ class MemberChanges:
                 )
 
     def _check_connected(self, target: Configuration) -> None:
-        """Refuse a dry run by the answers to the last pings. Learners connect to each other only in a real change."""
+        """Fail a dry run if the latest pings show that ``target`` would have no mutually connected majority.
+
+        Learners are assumed to reach each other, because they connect only during a real change.
+        """
         driver, added = self._driver, [one.uuid for one in _added(target)]
         reaches = {
             uuid: (*reached, *added) if reached is not None and uuid in added else reached
@@ -345,10 +355,10 @@ class MemberChanges:
         return why_divided(target, driver.reachable | {driver.member}, {**reaches, driver.member: driver.reachable})
 
     def change(self, wanted: Wanted, *, is_dry_run: bool = False) -> _Change | None:
-        """Begin a change, or return its progress; None if nothing is left to do.
+        """Start a change unless it is already running, and return its state. Return None if there is nothing to do.
 
         Raises:
-            LeaderLeaseError: As ``check``, or the change has failed since it was requested.
+            LeaderLeaseError: ``check`` rejected the change, or the change has failed since it was first requested.
         """
         change, now_ms = self._change, self._driver.ports.now_ms()
         if change is not None and change.wanted == wanted:
@@ -394,7 +404,10 @@ class MemberChanges:
             driver.ports.call_later(STEP_MS, self._step)
 
     def _prepare(self, change: _Change, now_ms: int) -> None:
-        """Let all nodes copy in advance, so that the change itself is short; then propose it."""
+        """Ask the target members to copy the registers, and propose the change once they have caught up.
+
+        Copying in advance keeps the switch to the new configuration short.
+        """
         driver = self._driver
         awaited = {member.uuid for member in change.target.members} & (driver.reachable | {driver.member})
         try:
@@ -432,7 +445,10 @@ class MemberChanges:
         self._propose(change, now_ms + CHOOSE_MAX_MS)
 
     def _waits_for_connections(self, change: _Change, now_ms: int) -> bool:
-        """Return whether the next members cannot work together yet. End the change if that lasts (rule 5)."""
+        """Return whether the target configuration still lacks a mutually connected majority (rule 5).
+
+        If the connections are not established within the timeout, also fail the change.
+        """
         text = self._why_divided(change.target, {uuid: state.reaches for uuid, state in change.states.items()})
         if not text:
             return False
@@ -458,7 +474,7 @@ class MemberChanges:
             self._membership.propose(encode_configuration(change.target), on_end)
 
     def _wait_until_open(self, change: _Change, now_ms: int) -> None:
-        """Wait until a majority of the next members has opened the chosen configuration."""
+        """Poll the members of the chosen configuration, and proceed once a majority has entered the new epoch."""
         if change.step not in ("opening", "dropping"):
             change.step, change.since_ms, change.progress = "opening", now_ms, (0, 0)
             change.states.clear()
@@ -472,7 +488,7 @@ class MemberChanges:
             self._end(QuorumUnavailable(f"the members were changed, but no lease is granted yet: {missing}"))
 
     def _wait_until_dropped(self, change: _Change) -> None:
-        """End the change when no reachable member is dropping registers."""
+        """Complete the change once all reachable members have finished deleting compacted registers."""
         reports = [state for member, state in change.states.items() if member in self._driver.connected]
         left = max((state.to_check or 0 for state in reports), default=0)
         if not left:
@@ -489,7 +505,10 @@ class MemberChanges:
             self._ended = (change.wanted, error, self._driver.ports.now_ms() + REMEMBER_MS)
 
     def on_request(self, session: Session, message: MembersRequest) -> None:
-        """Answer a client. A removed node sends it away once it has the outcome of its change."""
+        """Respond to a request to list or change the members.
+
+        If the change has removed this node, send the outcome and then redirect the client to another node.
+        """
         answer: Members | Failed
         try:
             answer = self.answer(message)
@@ -502,10 +521,10 @@ class MemberChanges:
                 session.push(GoAway("this node is no longer a member"))
 
     def answer(self, message: MembersRequest) -> Members:
-        """Return the members, once the requested change has taken effect.
+        """Start the requested change, if any, and return the current members along with the change's progress.
 
         Raises:
-            LeaderLeaseError: As ``change``.
+            LeaderLeaseError: The change was rejected or has failed. See ``change``.
         """
         driver, known = self._driver, self._membership.known
         wanted = Wanted(

@@ -1,6 +1,7 @@
-"""Drops vacant leases after a compaction has opened its epoch, a few at a time, while the node answers (K9).
+"""Deletes the registers of vacant leases after a compaction, in small batches so that the node keeps serving (K9).
 
-A member may keep any register. So nothing waits for this, and the next compaction drops what a crash leaves over.
+Keeping a register is always safe, so lease operations do not wait for the deletion. If a crash interrupts the deletion,
+the next compaction removes the remaining registers.
 """
 
 from typing import Final
@@ -9,18 +10,21 @@ from leaderlease.node.engine.core.driver import Driver
 from leaderlease.paxos.register import LEASE, Garbage
 
 DROP_AFTER_MS: Final = 500
-"""Time for the other members to open: they have less to copy from a member that has dropped nothing yet."""
+"""Delay before deletion starts, to give the other members time to enter the new epoch.
+
+They have less to copy from a member that has not deleted any registers yet.
+"""
 DROPS_PER_TURN: Final = 1_024
-"""Registers in one turn of the event loop, and in one write."""
+"""Maximum number of registers dropped per event loop iteration, and per write."""
 FREES_PER_TURN: Final = 1_024
-"""Objects that are freed in one turn of the event loop."""
+"""Number of objects freed per event loop iteration."""
 REST_MIN_MS: Final = 20
 REST_MAX_MS: Final = 200
-"""Between two turns the node rests for as long as the last write took, so that keepalives are answered in time."""
+"""Between batches, the node pauses for as long as the last write took, so that keepalives are answered in time."""
 
 
 class Compaction:
-    """The background work of a compaction at one node."""
+    """Deletes the registers of vacant leases in the background after a compaction."""
 
     def __init__(self, driver: Driver) -> None:
         self._driver = driver
@@ -28,12 +32,12 @@ class Compaction:
 
     @property
     def to_check(self) -> int:
-        """The number of registers left to look at; 0 only if no compaction is in progress."""
+        """The number of registers that remain to be checked. The count is 0 only if no compaction is in progress."""
         acceptor = self._driver.acceptor
         return 0 if acceptor.spared is None else max(1, len(self._keys))
 
     def begin(self) -> None:
-        """Start to drop registers, if the epoch that has just opened allows it."""
+        """Schedule the deletion of unused registers if the new epoch was created by a compaction."""
         driver = self._driver
         self._keys = keys = [] if driver.acceptor.spared is None else list(driver.acceptor.registers)
         if driver.acceptor.spared is not None:
@@ -62,7 +66,7 @@ class Compaction:
             rest()
 
     def free(self, garbage: Garbage) -> None:
-        """Empty large containers over many turns of the event loop, after the pause of the change."""
+        """Empty large containers gradually, after the epoch change, so that freeing them does not block the loop."""
         if any(len(container) > FREES_PER_TURN for container in garbage):
             self._driver.ports.call_later(DROP_AFTER_MS, lambda: self._free(garbage))
 

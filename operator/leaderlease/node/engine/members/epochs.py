@@ -1,12 +1,17 @@
-"""From one epoch to the next: this node seals, copies and opens (protocol, section 6; K2 to K5, K8).
+"""Moves a node from one membership epoch to the next (protocol, section 6; K2 to K5, K8).
 
-Rule 1: only a chosen configuration ends an epoch. This node learns of it from its proposer, a majority, or a former
-        member.
-Rule 2: a copy continues where it stopped, so a copy made before the change makes the change short.
-Rule 3: no wait is unbounded: a late member copies from those that have opened.
+The node stops voting in the old epoch ("seals" it), copies the registers from its peers, and then starts voting in the
+new epoch ("opens" it).
+
+Rule 1: an epoch ends only when a new configuration is chosen. A node learns of the new configuration from the proposer,
+        from a majority read, or from a former member.
+Rule 2: copying is incremental, so copying in advance shortens the switch between epochs.
+Rule 3: no member waits indefinitely. A lagging member copies from the members that have already opened the epoch.
 Rule 4: any message about a change may be lost, so connected nodes compare their epochs regularly.
-Rule 5: a copy in advance rests between pages, longer on a busy node, so that keepalives are answered in time.
-Rule 6: if the sources disagree on a timer, a node waits briefly for the other members, whose time may be shorter.
+Rule 5: when copying in advance, a node waits between pages of registers so that keepalives are answered in time. The
+        delay is longer on a busy node.
+Rule 6: if the source members disagree about a lease's remaining time, the node waits briefly for the other members,
+        which may report a shorter time.
 """
 
 from collections.abc import Callable
@@ -35,27 +40,30 @@ from leaderlease.paxos.proposer import Attempt, Write
 from leaderlease.paxos.reconfiguration import DISPUTE_MS, Copy, Plan, copy_page, own_state, plan, sources, to_write
 
 LOOK_MS: Final = 100
-"""How often a node asks for changes while it follows."""
+"""How often a node polls for changes while it keeps its copy up to date."""
 PAGE_TIMEOUT_MS: Final = 1_000
 """Timeout after which a page is requested again."""
 FOLLOW_MS: Final = 10_000
-"""How long a member keeps copying after the last request to follow."""
+"""How long a member keeps copying registers after the last ``FollowRequest``."""
 CLOSE_MS: Final = 1_000
-"""A node counts as caught up if its copy was complete within this time."""
+"""A node counts as caught up if it had a complete copy of the registers at most this long ago."""
 LEARNER_REST_FACTOR: Final = 20
 MEMBER_REST_FACTOR: Final = 2
-"""A node rests this many times as long as a page took (rule 5). Members copy only while a caller waits for a change."""
+"""Delay after each page of registers, as a multiple of the time taken to fetch the page (rule 5).
+
+Members copy registers only while a client is waiting for a membership change.
+"""
 REST_MAX_MS: Final = 100
 POSTPONED_MAX: Final = 4_096
-"""Messages of the next epoch that wait until this member opens it."""
+"""Maximum number of messages for the next epoch that are queued until this member opens it."""
 COMPARED_PER_TURN: Final = 8_192
-"""Own registers that are compared with a copy in one turn of the event loop."""
+"""Number of local registers compared with a copy per event loop iteration."""
 CHECK_MS: Final = 2_000
 """How often a member checks whether it has missed the choice of the next configuration (K2)."""
 
 
 class _Followed:
-    """The copy from one node, and the last request to it."""
+    """The registers copied so far from one peer, and the state of the latest request to that peer."""
 
     __slots__ = ("asked_ms", "copy", "ended_ms", "is_compared", "request", "timer")
 
@@ -68,12 +76,12 @@ class _Followed:
 
 
 class Membership:
-    """The latest configuration that this node knows, and the steps to open it.
+    """Tracks the latest known configuration, and moves this node into that configuration's epoch.
 
     Attributes:
         known: The latest chosen configuration.
-        on_known: Called with each new configuration, to connect to its members.
-        on_opened: Called with each configuration in which this node begins to answer.
+        on_known: Called with each new configuration, so that the node can connect to its members.
+        on_opened: Called with a configuration when this node starts voting in it.
     """
 
     def __init__(self, driver: Driver, reads: Reads) -> None:
@@ -94,12 +102,12 @@ class Membership:
         driver.ports.call_later(CHECK_MS, self._check)
         if self.is_behind or self.is_learner:
             driver.ports.call_soon(self._follow)
-            # The only member copies from itself: no page will prompt it.
+            # A sole member copies from itself, so no incoming page would trigger this call.
             driver.ports.call_soon(self._try_to_open)
 
     @property
     def is_learner(self) -> bool:
-        """Return whether this node has never had a vote."""
+        """Return whether this node is still joining and has never been a voting member."""
         return self._driver.acceptor.epoch == 0
 
     @property
@@ -109,13 +117,13 @@ class Membership:
 
     @property
     def is_behind(self) -> bool:
-        """Return whether this node still has to open the latest configuration."""
+        """Return whether this node belongs to the latest configuration but has not started voting in it yet."""
         return self.is_member and self.known.epoch > self._driver.acceptor.epoch
 
     # --- sealing ---------------------------------------------------------------------------------------------
 
     def learn(self, configuration: Configuration) -> None:
-        """Handle a chosen configuration, which ends the previous one (K2)."""
+        """Record a newly chosen configuration, stop voting in the previous epoch, and notify the peers (K2)."""
         driver = self._driver
         if configuration.cluster != self.known.cluster or configuration.epoch <= self.known.epoch:
             return
@@ -127,24 +135,27 @@ class Membership:
         self._follow()
 
     def on_moved(self, origin: str, message: Moved) -> None:
-        """Record that another node knows a configuration: once it has sealed or opened, it can be copied from."""
+        """Handle a peer's announcement of a new configuration, and request the peer's registers if they are needed.
+
+        A peer is a valid source of registers once it has stopped voting in the old epoch or entered the new epoch.
+        """
         self.learn(message.configuration)
         if self.is_behind and message.configuration.epoch == self.known.epoch:
             self._ask(origin)
 
     def on_sealed(self) -> None:
-        """Let others copy this member's registers, which no longer change."""
+        """Notify the peers that this member has stopped voting in the old epoch, so its registers can be copied."""
         self._tell_all()
         self._try_to_open()
 
     def on_behind(self, origin: str) -> None:
-        """Notify a node once that the epoch of its request has ended (K8)."""
+        """Send the latest configuration, once, to a node that made a request in an outdated epoch (K8)."""
         if origin and self._told.get(origin, 0) < self.known.epoch:
             self._told[origin] = self.known.epoch
             self._driver.reply(origin, Moved(self.known))
 
     def on_peer_change(self, member: str, is_up: bool) -> None:
-        """Handle a change of connectivity: after a reconnect, either node may have missed an epoch."""
+        """Handle a peer connecting or disconnecting. Either node may have missed an epoch while disconnected."""
         self._told.pop(member, None)
         if is_up and (self.is_behind or self.is_learner):
             self._ask(member)
@@ -154,7 +165,10 @@ class Membership:
             self._driver.send(member, Moved(self.known))
 
     def _check(self) -> None:
-        """Look for a chosen configuration whose proposer died: its acceptors may not know that it was chosen."""
+        """Periodically check whether a new configuration was chosen without this node being notified.
+
+        If the proposer crashed, the acceptors may not know that its proposal was chosen.
+        """
         driver = self._driver
         if driver.is_stopped:
             return
@@ -166,7 +180,7 @@ class Membership:
         driver.ports.call_later(CHECK_MS, self._check)
 
     def _compare_epochs(self) -> None:
-        """Tell the nodes that are behind, and ask those that are ahead (rule 4)."""
+        """Send the configuration to nodes in an earlier epoch, and query nodes in a later one (rule 4)."""
         self._told.clear()
         for node, epoch in self._driver.epochs.items():
             if epoch > self.known.epoch:
@@ -205,14 +219,14 @@ class Membership:
     # --- copying ---------------------------------------------------------------------------------------------
 
     def on_follow(self, origin: str, message: FollowRequest) -> None:
-        """Copy in advance of a member change, and report the progress."""
+        """Start copying registers ahead of a membership change, if requested, and reply with the current progress."""
         driver = self._driver
         if message.is_report_only and driver.acceptor.next is not None:
             # The sender's epoch has ended, and must not be mistaken for the current one.
             self.on_behind(origin)
             return
         to_check = self.compaction.to_check
-        # The next change waits for a compaction: its end would make every copy start again.
+        # The next change waits for a running compaction, because finishing it would restart every copy.
         if not message.is_report_only and not to_check:
             self._follow_until_ms = driver.ports.now_ms() + FOLLOW_MS
             self._follow()
@@ -231,13 +245,13 @@ class Membership:
         driver.reply(origin, following)
 
     def progress(self) -> tuple[int, int]:
-        """Return how many registers this node has copied, and how many the most complete member has."""
+        """Return the number of registers copied and the total to copy, for the peer that has the most registers."""
         followed = [one.copy for one in self._followed.values()]
         most = max(followed, key=lambda copy: copy.registers, default=None)
         return (len(most.entries), most.registers) if most is not None else (0, 0)
 
     def is_close(self) -> bool:
-        """Return whether this node recently had a complete copy from a majority."""
+        """Return whether this node was fully caught up with a majority within the last ``CLOSE_MS``."""
         driver = self._driver
         since_ms = driver.ports.now_ms() - CLOSE_MS
         close = {member for member, one in self._followed.items() if one.ended_ms >= since_ms}
@@ -247,14 +261,17 @@ class Membership:
         return self.is_behind or self.is_learner or self._driver.ports.now_ms() < self._follow_until_ms
 
     def _follow(self) -> None:
-        """Ask all nodes from which this node can copy, now or soon."""
+        """If this node is copying registers, request updates from the current and the previous members."""
         if self._is_following():
             for member in (*self.known.members, *self.known.before):
                 if member.uuid != self._driver.member:
                     self._ask(member.uuid, is_hasty=False)
 
     def _ask(self, member: str, *, is_hasty: bool = True) -> None:
-        """Ask one node for its changes. While an answer is due, ask again only if it is urgent."""
+        """Request the next page of changed registers from ``member``.
+
+        If ``is_hasty`` is false, do nothing when a request is already pending or scheduled.
+        """
         driver = self._driver
         followed = self._followed.setdefault(member, _Followed())
         if (followed.timer is not None and not is_hasty) or driver.is_stopped:
@@ -289,7 +306,7 @@ class Membership:
         self.on_behind(origin)
 
     def on_page(self, origin: str, message: CopyPage) -> None:
-        """Handle a page of another node, and open the epoch if the copy is complete."""
+        """Store a page of registers received from a peer, and enter the new epoch if copying is complete."""
         followed = self._followed.get(origin)
         if followed is None or followed.request != message.request:
             return
@@ -313,7 +330,10 @@ class Membership:
     # --- opening ---------------------------------------------------------------------------------------------
 
     def postpone(self, origin: str, message: Any) -> bool:
-        """Keep a message from a member that has opened earlier; after a refusal it would wait for a timeout."""
+        """Queue a message for an epoch that this node is about to enter. Return whether the message was queued.
+
+        Rejecting the message instead would make its sender wait for a timeout.
+        """
         is_early = (
             type(message) in (Prepare, Accept, Peek, Renew, Release, Chosen) and message.epoch == self.known.epoch
         )
@@ -332,11 +352,11 @@ class Membership:
                 self._driver.stats.protocol_errors["peer"] += 1
 
     def _try_to_open(self) -> None:
-        """Store the complete copy for the next epoch (K3), and then that this node is in that epoch (K4)."""
+        """If copying is complete, persist the copied registers (K3) and then the new configuration (K4)."""
         driver, target = self._driver, self.known
         if not self.is_behind or self._opening is not None or not (driver.acceptor.is_sealed or self.is_learner):
             return
-        # A copy that is not compared yet would be compared during the pause.
+        # Skip copies that have not been compared yet: comparing them now would lengthen the pause.
         copies = {member: one.copy for member, one in self._followed.items() if one.is_compared}
         copies[driver.member] = own_state(driver.acceptor)
         chosen = sources(target, copies)
@@ -349,18 +369,19 @@ class Membership:
         self._opening = target
         for record in to_write(driver.acceptor, planned.copies):
             driver.storage.append(record, lambda: None)
-        # K9: in one transaction. A member that is still sealed after a crash is a source, and must lack nothing.
+        # K9: use one transaction. A member that is still sealed after a crash is a copy source, so it must still have
+        # every register.
         dropped = [key for key, copied in planned.copies.items() if copied.value is None]
         driver.storage.configure(target, lambda: self._open(target, planned), dropped)
 
     def _waits_for_more(self, chosen: tuple[str, ...]) -> bool:
-        """Return whether another source is reachable and still has time to answer (rule 6)."""
+        """Return whether to keep waiting for registers from a reachable member that is not in ``chosen`` (rule 6)."""
         driver, target = self._driver, self.known
         if not any(member.uuid in driver.reachable and member.uuid not in chosen for member in target.before):
             return False
         if self._disputed[0] != target.epoch:
             self._disputed = (target.epoch, driver.ports.now_ms() + DISPUTE_MS)
-        # Each source is asked again every LOOK_MS, and its answer leads here again.
+        # Each source is polled every LOOK_MS, and each reply repeats this check.
         return driver.ports.now_ms() < self._disputed[1]
 
     def _open(self, target: Configuration, planned: Plan) -> None:
@@ -375,7 +396,7 @@ class Membership:
         self._follow_until_ms = 0
         for member in list(self._followed):
             self._unfollow(member)
-        # A later one may have been chosen meanwhile.
+        # A later configuration may have been chosen meanwhile.
         driver.seal(self.known)
         self._tell_all()
         self._follow()

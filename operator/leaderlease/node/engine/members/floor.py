@@ -1,4 +1,4 @@
-"""The floor that an administrator asks for, which raises the next term of every lease (K9). Pure."""
+"""Validates the minimum term requested by an administrator. The minimum applies to every lease's next grant (K9)."""
 
 from typing import Final
 
@@ -6,14 +6,16 @@ from leaderlease.errors import ConfigError
 from leaderlease.paxos.membership import ERA_BITS, ERA_MAX
 
 RAISE_MAX: Final = 1 << (ERA_BITS - 1)
-"""How far above the start of its era a floor may be raised. The other half of the era's terms is left for grants."""
+"""Maximum offset of the minimum term from the start of its era. Half of the era's terms are reserved for grants."""
 
 
 def check_raise(above: int, era: int) -> None:
-    """Refuse a floor under which terms could reach the next era: a recovery would then repeat them.
+    """Check that the requested minimum term, ``above``, is not too close to the next era's range of terms.
+
+    Otherwise terms could grow into that range, and a later disaster recovery would reuse them.
 
     Raises:
-        ConfigError: The text names the era that has such terms.
+        ConfigError: ``above`` is too high. The message names an era whose terms are high enough.
     """
     most = (era << ERA_BITS) + RAISE_MAX
     if above <= most:

@@ -1,4 +1,4 @@
-"""Admission: checks a request for a lease against the declaration, and passes the candidate to the lease."""
+"""Checks acquire requests against the lease declaration, and queues the eligible clients as candidates."""
 
 from functools import partial
 from typing import Final
@@ -57,7 +57,7 @@ class Admission:
         self._preferences = preferences
 
     def on_acquire(self, session: Session, message: AcquireRequest) -> None:
-        """Admit or refuse a candidate.
+        """Validate an acquire request, then either queue the client as a candidate or reject the request.
 
         Raises:
             ConfigError: The request is invalid, or the session has too many leases or requests.
@@ -160,7 +160,10 @@ class Admission:
         self._leases.take(LEASE + message.name, AcquireRequested(self._readiness.marked(who), is_known, has_released))
 
     def _admit_lock(self, session: Session, message: AcquireRequest, missing: str) -> None:
-        """Answer a request for a permanent lock, now that a majority has said whether the era is confirmed (F8)."""
+        """Continue processing a request for a permanent lock after reading from the quorum (F8).
+
+        The read determines whether permanent locks have been re-enabled since the last disaster recovery.
+        """
         if missing:
             self._refuse_without_quorum(session, message, missing)
         elif self._locks.may_be_granted:
@@ -170,14 +173,14 @@ class Admission:
             self._refuse(session, message, "refused", self._locks.refusal(message.name))
 
     def admit_again(self, name: str) -> None:
-        """Check the candidates of a lease against its changed declaration, and update or refuse each one."""
+        """Recheck a lease's candidates after its declaration changes, and reject any that are no longer eligible."""
         lease, spec = self._leases.states.get(LEASE + name), self._declarations.declared.get(name)
         if lease is None or (spec is None and self._declarations.is_automatic):
             return
         waiting = {request_key(who): who for who in lease.queue}
         if isinstance(lease.attempt, CandidateAttempt):
             waiting.setdefault(request_key(lease.attempt.candidate), lease.attempt.candidate)
-        # Refusals and bars hold at once, so that no lease is granted against the declaration.
+        # Reject and bar candidates immediately, so that no grant violates the declaration.
         is_barred = spec is not None and spec.duration_ms is None and not self._locks.may_be_granted
         admitted, refused = [], []
         for who in waiting.values():
@@ -203,7 +206,7 @@ class Admission:
             self._preferences.look_for_better(LEASE + name)
 
     def _apply_declaration(self, name: str, candidates: list[Candidate]) -> tuple[Candidate, ...]:
-        """Return these candidates with the times of the present declaration."""
+        """Return copies of the candidates, updated with the timing settings from the current lease declaration."""
         spec = self._declarations.declared.get(name)
         if spec is None:
             return ()
@@ -229,7 +232,7 @@ class Admission:
 
 
 def _refusal_reason(principal: Principal, name: str, holder: Holder, spec: Spec | None) -> str:
-    """Return why this candidate is not admitted; empty if it is."""
+    """Return the reason why the candidate may not acquire the lease, or an empty string if it is eligible."""
     if spec is None:
         return f"{name} {NOT_DECLARED}; declare it first: leaderlease declare {name} --duration 3s"
     if spec.mode != "Active":

@@ -1,14 +1,15 @@
-"""Authentication and authorization of clients: projected ServiceAccount tokens, verified offline (``--auth tokens``).
+"""Authenticates and authorizes clients by verifying projected ServiceAccount tokens offline (``--auth tokens``).
 
-Rule 1: every client with a certificate of the members' CA is an administrator, for example the operator.
-Rule 2: all others need a token for our audience. Nodes verify it with the cluster's keys, which the operator writes to
-        a register. So they need no API server, and a node that was unavailable learns new keys like everything else.
-Rule 3: a pod can only use leases of its own namespace, under its own name (``permissions``). The declaration of a
-        lease says which service accounts and pods it admits.
-Rule 4: every refusal has a reason in one sentence, and is counted.
-Rule 5: nobody sees the nonce of another client, because the nonce is the only proof of a holder (H19).
-Rule 6: when the issuer changes, pods keep their tokens until the kubelet renews them. So the previous issuer stays
-        valid for ``ISSUER_OVERLAP_S``, with the current keys only.
+Rule 1: a client whose certificate was issued by the members' CA, such as the operator, is an administrator.
+Rule 2: every other client needs a token with the expected audience. Nodes verify tokens with the cluster's public keys,
+        which the operator writes to a register. Nodes therefore do not need the API server, and a node that was
+        unavailable receives new keys through normal replication.
+Rule 3: a pod can use only leases in its own namespace, and only under its own identity (``permissions``). The lease
+        declaration specifies which service accounts and pods are eligible.
+Rule 4: every rejection is counted and includes a one-sentence reason.
+Rule 5: a client's nonce is hidden from other clients, because the nonce is the only proof of holding a lease (H19).
+Rule 6: when the issuer changes, pods keep their old tokens until the kubelet renews them. The previous issuer is
+        therefore accepted for ``ISSUER_OVERLAP_S``, but only with the current keys.
 """
 
 from collections.abc import Callable
@@ -24,15 +25,15 @@ from leaderlease.paxos.lease import Value
 from leaderlease.wire import session as wire
 
 KEYS_KEY: Final = "a/keys"
-"""The register that holds the keys."""
+"""Name of the register that stores the token verification keys."""
 KEYS_BYTES_MAX: Final = 256 << 10
 TOKEN_BYTES_MAX: Final = 16 << 10
 LEEWAY_S: Final = 60
-"""How far a node's wall clock may be off when the times of a token are compared."""
+"""Clock skew tolerated when checking a token's validity period."""
 ISSUER_OVERLAP_S: Final = 86_400
 """How long a previous issuer is accepted: the longest lifetime of a sidecar's token."""
 ISSUERS_MAX: Final = 4
-"""Previous issuers that are remembered."""
+"""Maximum number of previous issuers to keep."""
 ALGORITHMS: Final = {
     "RSA": ("RS256", "RS384", "RS512"),
     "EC": ("ES256", "ES384", "ES512"),
@@ -42,11 +43,11 @@ ALGORITHMS: Final = {
 
 
 class Principal(msgspec.Struct, frozen=True):
-    """The authenticated client of a connection.
+    """The authenticated identity of a connected client.
 
     Attributes:
-        is_admin: May do everything.
-        namespace: The pod's namespace. It and the next three fields come from the token.
+        is_admin: Whether the client is allowed to send any request.
+        namespace: The pod's namespace. Like the service account, pod name and pod UID, it is read from the token.
     """
 
     is_admin: bool
@@ -88,12 +89,12 @@ _decode = msgspec.json.Decoder(Keys).decode
 
 
 class Authenticator:
-    """Verifies tokens with the keys of the register, as this node knows it.
+    """Verifies client tokens using the public keys stored on this node.
 
     Args:
-        driver: Its registers hold the keys.
-        mode: ``open`` makes everybody an administrator.
-        wall_s: The wall clock in seconds, for the times in tokens.
+        driver: Provides access to the register that stores the keys.
+        mode: The authentication mode. In ``open`` mode, every client is an administrator.
+        wall_s: Returns the wall-clock time in seconds, which is used to check a token's validity period.
     """
 
     def __init__(self, driver: Driver, mode: str, wall_s: Callable[[], float]) -> None:
@@ -107,7 +108,10 @@ class Authenticator:
         self.begin()
 
     def begin(self) -> None:
-        """Use the keys of the register, at the start and in each new epoch. Any newer ones here were never chosen."""
+        """Load the verification keys from their register. Called at startup and in each new epoch.
+
+        Cached keys that are newer than the register were never chosen, so they are discarded.
+        """
         register = self._driver.acceptor.registers.get(KEYS_KEY)
         if register is None or register.value is None:
             self._ballot, self._keys, self._public = ZERO, None, {}
@@ -116,7 +120,7 @@ class Authenticator:
             self._store_keys(register.accepted, register.value)
 
     def identify(self, hello: wire.Hello, has_certificate: bool) -> Principal | str:
-        """Return the client that sent a hello, or one sentence that says why it may not connect."""
+        """Authenticate the sender of a hello. Return its principal, or a one-sentence reason for rejecting it."""
         if self.mode == "open" or has_certificate:
             return ADMIN
         if not hello.token:
@@ -161,12 +165,12 @@ class Authenticator:
         return _principal_from_claims(claims)
 
     def on_accepted(self, record: Record) -> None:
-        """Use the keys that this member has accepted."""
+        """Update the cached verification keys when the local acceptor accepts a new key set."""
         if record.key == KEYS_KEY and record.value is not None:
             self._store_keys(record.accepted, record.value)
 
     def on_learned(self, key: str, ballot: Ballot, value: Value) -> None:
-        """Use the keys that others hold and this member had to refuse."""
+        """Cache verification keys that other members accepted but that the local acceptor had to reject."""
         if key == KEYS_KEY:
             self._store_keys(ballot, value)
 
@@ -188,10 +192,10 @@ class Authenticator:
 
 
 def encode_keys(issuer: str, audience: str, jwks: bytes) -> bytes:
-    """Return the content of the register.
+    """Validate the token verification keys and encode them for storage in the key register.
 
     Raises:
-        ConfigError: The value is not a set of public keys, or is too large.
+        ConfigError: ``issuer`` or ``audience`` is empty, or ``jwks`` is invalid or too large.
     """
     import jwt
 
@@ -210,7 +214,7 @@ def encode_keys(issuer: str, audience: str, jwks: bytes) -> bytes:
 
 
 def with_previous_issuers(body: bytes, before: Value | None, now_s: float) -> bytes:
-    """Return new content of the register, with the issuers that stay valid after it replaces ``before`` (rule 6)."""
+    """Return the encoded key set ``body``, extended with the still-valid issuers from ``before`` (rule 6)."""
     if before is None:
         return body
     keys, old = _decode(body), _decode(before.body)
@@ -220,7 +224,7 @@ def with_previous_issuers(body: bytes, before: Value | None, now_s: float) -> by
 
 
 def admission_refusal(principal: Principal, name: str, spec: wire.Spec) -> str:
-    """Return why the declaration does not admit this pod; empty if it does."""
+    """Return the reason why the lease declaration excludes this pod, or an empty string if the pod is eligible."""
     if principal.is_admin:
         return ""
     if spec.service_accounts and principal.service_account not in spec.service_accounts:

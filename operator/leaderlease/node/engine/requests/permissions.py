@@ -1,7 +1,7 @@
-"""What a pod may ask of a node. Administrators may send every request.
+"""Authorizes requests from pods. Administrators may send any request.
 
-Each function is a permission: it returns why the pod may not send the request, or an empty string if it may.
-``Sessions.routes`` names the permission of each kind of request. A kind that it does not list is denied to everybody.
+Each permission function returns the reason for denying a request, or an empty string to allow the request.
+``Sessions.routes`` maps each request type to its permission function. Unlisted request types are denied to all clients.
 """
 
 from collections.abc import Callable
@@ -20,32 +20,39 @@ def own_session(pod: Principal, message: wire.KeepAlive | wire.CancelRequest | w
 
 
 def administrators(pod: Principal, message: object) -> str:
-    """Allow no pod."""
+    """Deny a pod's request because the operation is reserved for administrators."""
     return f"only an administrator may do this, and {pod} is not one"
 
 
 def status_without_report(pod: Principal, message: wire.StatusRequest) -> str:
-    """Allow reading the status. Only administrators report which pods are not ready."""
+    """Allow a status request unless it includes a list of unready pods, which only administrators may submit."""
     return "" if message.unready is None else administrators(pod, message)
 
 
 def own_release(pod: Principal, message: wire.ReleaseRequest) -> str:
-    """Allow a release in the pod's namespace. The nonce of carried locks is public, so it proves nothing (F8)."""
+    """Allow a pod to release a lease in its own namespace.
+
+    Only administrators may release a lock that was preserved through a disaster recovery. Such locks have a well-known
+    nonce, which does not prove ownership (F8).
+    """
     return administrators(pod, message) if message.nonce == CARRIED_NONCE else _check_namespace(pod, message.name)
 
 
 def own_lease(pod: Principal, message: wire.StepDownRequest | wire.GetRequest | wire.VerifyRequest) -> str:
-    """Allow a request about a lease of the pod's namespace."""
+    """Allow the request only if the lease is in the pod's namespace."""
     return _check_namespace(pod, message.name)
 
 
 def own_prefix(pod: Principal, message: wire.ListRequest | wire.WatchRequest) -> str:
-    """Allow a request whose prefix matches only leases of the pod's namespace."""
+    """Allow a list or watch request only if its prefix is confined to the pod's namespace."""
     return _check_namespace(pod, message.prefix)
 
 
 def own_pod(pod: Principal, message: wire.AcquireRequest) -> str:
-    """Allow a pod to ask, under its own uid, for a lease of its namespace. The declaration must admit it, too."""
+    """Allow a pod to request a lease only in its own namespace and under its own UID.
+
+    Eligibility under the lease declaration is checked separately.
+    """
     if text := _check_namespace(pod, message.name):
         return text
     if message.holder.pod_uid != pod.pod_uid:
@@ -54,7 +61,10 @@ def own_pod(pod: Principal, message: wire.AcquireRequest) -> str:
 
 
 def own_leases(pod: Principal, message: wire.ResumeRequest) -> str:
-    """Allow a request about leases of the pod's namespace. Only those that this pod holds are renewed."""
+    """Allow a resume request only if all the listed leases are in the pod's namespace.
+
+    The request renews only the leases that the pod actually holds.
+    """
     return next(filter(None, (_check_namespace(pod, name) for name, _, _ in message.leases)), "")
 
 

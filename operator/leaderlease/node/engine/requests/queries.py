@@ -1,4 +1,4 @@
-"""The requests that only read: get, list, watch and verify leases, and read declarations."""
+"""Handlers for the read-only requests that get, list, watch and verify leases, and that read declarations."""
 
 from collections.abc import Callable, Mapping
 from functools import partial
@@ -41,18 +41,18 @@ WATCHES_MAX: Final = 64
 PAGE_MAX: Final = 1_000
 """Maximum number of leases on one page of a list."""
 VERIFY_READS_MAX: Final = 3
-"""Reads for one verification while a lease is in transition."""
+"""Maximum number of reads for one verification while a lease is in transition."""
 VERIFY_PAUSE_MS: Final = 20
-"""Pause between two such reads."""
+"""Delay between the reads of one verification."""
 
 WithHolder = TypeVar("WithHolder", LeaseInfo, Transition)
 
 
 class Queries:
-    """Answers the read requests of sessions and of the HTTP API.
+    """Handles read-only requests from client sessions and the HTTP API.
 
     Args:
-        open_sessions: For each session, a function that returns whether its client is behind with reading.
+        open_sessions: Maps each session to a function that returns whether the client is reading too slowly.
     """
 
     def __init__(
@@ -73,7 +73,7 @@ class Queries:
         self._open_sessions = open_sessions
 
     def on_get(self, session: Session, message: GetRequest) -> None:
-        """Answer with one lease, read from a majority."""
+        """Read one lease from a majority and send the result to the client."""
         parse_name(message.name)
 
         def on_read(reading: Reading) -> None:
@@ -91,7 +91,7 @@ class Queries:
         self._reads.read(LEASE + name, on_read)
 
     def info_from(self, name: str, reading: Reading) -> LeaseInfo | None:
-        """Describe a lease from the answers of a majority; None if nobody has ever held it."""
+        """Build a ``LeaseInfo`` from the result of a quorum read. Return None if the lease has never been held."""
         value = reading.value
         if value is None:
             return None
@@ -120,7 +120,10 @@ class Queries:
         )
 
     def local_view(self, prefix: str = "", after: str = "", limit: int = 0) -> list[LeaseInfo]:
-        """Return the leases after ``after`` that this node's own acceptor knows, by name; limit 0 returns all."""
+        """Return the leases known to the local acceptor that match ``prefix``, sorted by name.
+
+        Only names that sort after ``after`` are included. A ``limit`` of 0 means no limit.
+        """
         registers = self._driver.acceptor.registers
         now_ms = self._driver.ports.now_ms()
         first = LEASE + prefix
@@ -137,7 +140,7 @@ class Queries:
         return found
 
     def on_list(self, session: Session, message: ListRequest) -> None:
-        """Answer with one page of the leases that this node knows."""
+        """Respond with one page of the leases known to this node."""
         limit = max(1, min(message.limit, PAGE_MAX))
         found = self.local_view(message.prefix, message.after, limit + 1)
         after = found[limit - 1].name if len(found) > limit else ""
@@ -145,7 +148,7 @@ class Queries:
         session.push(LeasesAnswer(message.request, page, after))
 
     def on_specs(self, session: Session, message: SpecsRequest) -> None:
-        """Answer with one page of the declarations that this node knows, or with one read from a majority."""
+        """Respond with a page of locally known declarations. For an exact name, read from a majority instead."""
         if message.is_exact:
             self._read_declaration(session, message.request, message.prefix)
             return
@@ -191,13 +194,13 @@ class Queries:
             self._driver.background.run(chosen.replay(watch, message.since, self._open_sessions[session]))
 
     def on_unwatch(self, session: Session, message: UnwatchRequest) -> None:
-        """End a watch."""
+        """Cancel the session's watch that has the given request ID."""
         watch = session.watches.pop(message.request, None)
         if watch is not None:
             self._driver.chosen.unsubscribe(watch)
 
     def on_verify(self, session: Session, message: VerifyRequest) -> None:
-        """Answer whether a majority confirms that the term is current."""
+        """Check with a majority whether the given term is still current, and send the result to the client."""
         parse_name(message.name)
         self._verify(session, message, VERIFY_READS_MAX - 1)
 

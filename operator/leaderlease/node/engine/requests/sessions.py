@@ -1,9 +1,11 @@
-"""Client sessions: checks each request, and passes it to the part of the node that answers it.
+"""Manages client sessions, authorizes each request, and dispatches the request to its handler.
 
-Rule 1: a request gets exactly one answer: the result, ``Denied``, or ``Failed`` with a code and a sentence.
-Rule 2: invalid input is refused before it costs a ballot. The text names the field, the value and what is allowed.
-Rule 3: the open requests of one session are bounded. More are refused, never queued.
-Rule 4: requests are denied by default. One table gives each kind its handler and its permission.
+Rule 1: every request gets exactly one response, which is the result, ``Denied``, or ``Failed`` with an error code and
+        message.
+Rule 2: invalid input is rejected before a ballot is started. The error message gives the field, its value and the
+        allowed values.
+Rule 3: the number of outstanding requests per session is limited. Excess requests are rejected rather than queued.
+Rule 4: requests are denied by default. A single table maps each request type to its handler and its permission check.
 """
 
 from collections.abc import Callable
@@ -58,18 +60,18 @@ from leaderlease.wire.session.members import MembersRequest
 from leaderlease.wire.spec import check_spec
 
 OPEN_MAX: Final = 512
-"""Open reads and ballots above which a flood of requests waits."""
+"""With this many reads and ballots in progress, the node throttles connections that flood it with requests."""
 
 
 class Route(NamedTuple):
-    """Who answers one kind of request, and which pods may send it."""
+    """The handler for one kind of request, and the permission that a pod needs to send it."""
 
     handler: Callable[[Session, Any], None]
     permission: permissions.Permission
 
 
 class Sessions:
-    """Every client of this node."""
+    """Manages this node's client sessions, and dispatches their requests."""
 
     def __init__(
         self,
@@ -100,7 +102,7 @@ class Sessions:
         self.name = name
         self.version = version
         self.open_sessions: dict[Session, Callable[[], bool]] = {}
-        """Each with its ``is_congested``."""
+        """The ``is_congested`` callback of each open session."""
         self.count_learners: Callable[[], int] = lambda: 0
         self._last_session = 0
         self.admission = Admission(
@@ -151,12 +153,12 @@ class Sessions:
         level: int = 0,
         is_congested: Callable[[], bool] = lambda: False,
     ) -> Session:
-        """Begin a session.
+        """Open a session.
 
         Args:
-            name: For display.
-            level: That of the client's hello.
-            is_congested: Returns whether the client is behind with reading.
+            name: The client's name, for display.
+            level: The protocol level from the client's hello.
+            is_congested: Returns whether the client is reading too slowly.
         """
         name = plain_name(name)
         self._last_session += 1
@@ -167,11 +169,11 @@ class Sessions:
         return session
 
     def is_busy(self) -> bool:
-        """Return whether so many reads and ballots are open that further ones would only time out."""
+        """Return whether so many reads and ballots are in progress that additional requests would time out."""
         return len(self.reads) + len(self.driver.attempts) >= OPEN_MAX
 
     def status(self) -> NodeStatus:
-        """Describe this node and how it sees its peers."""
+        """Return this node's status, including its view of its peers' health."""
         return node_status(
             self.driver,
             self.declarations,
@@ -184,17 +186,17 @@ class Sessions:
         )
 
     def close(self, session: Session) -> None:
-        """Handle a closed connection: its leases stay until they expire, and its watches end."""
+        """Clean up after a session's connection closes. Its watches are cancelled and its leases are left to expire."""
         self.open_sessions.pop(session, None)
         for watch in session.watches.values():
             self.driver.chosen.unsubscribe(watch)
         self.leases.close(session)
 
     def receive(self, session: Session, message: Any) -> None:
-        """Handle one message of a client.
+        """Authorize a client message and dispatch it to its handler.
 
         Raises:
-            RemoteProtocolError: Clients do not send this message.
+            RemoteProtocolError: The message is not a valid type of client request.
         """
         route = self.routes.get(type(message))
         if route is None:

@@ -1,4 +1,4 @@
-"""The status message of this node, for ``leaderlease status``, ``/v1/quorum`` and the metrics."""
+"""Builds the node status used by ``leaderlease status``, ``/v1/quorum`` and the metrics."""
 
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.grants.declarations import Declarations
@@ -16,7 +16,7 @@ def node_status(
     learners: int,
     locks_wait: bool,
 ) -> NodeStatus:
-    """Describe this node and how it sees its peers."""
+    """Return this node's status, including its view of its peers' health."""
     driver.stats.committed(driver.storage.fsync_seconds())
     identity = driver.storage.identity
     quorum = driver.quorum
