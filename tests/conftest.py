@@ -1,4 +1,4 @@
-"""Levels, markers and the lines at the end of a run that say what was not tested."""
+"""Test levels, markers, and the summary of what a run did not test."""
 
 import contextlib
 import logging
@@ -12,14 +12,14 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
-# A busy machine is no failure.
+# A busy machine must not cause test failures.
 settings.register_profile("patient", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("patient")
 
 TESTS = Path(__file__).parent
 SCRATCH = TESTS.parent / "build" / "tmp"
 
-# Whatever a test or a process below it writes, and however they end: nothing is left in the machine's own folder.
+# Keep the files of tests and their subprocesses out of the system's temporary directory, even after a crash.
 SCRATCH.mkdir(parents=True, exist_ok=True)
 os.environ["TMPDIR"] = tempfile.tempdir = str(SCRATCH)
 
@@ -35,7 +35,7 @@ _ran: Counter[str] = Counter()
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Name the markers, refuse a misspelt level before anything runs, and let every process hear signals."""
+    """Register markers, reject misspelt levels before any test runs, and make sure processes receive signals."""
     hears = contextlib.ExitStack()
     hears.enter_context(signals.heard())
     config.add_cleanup(hears.close)
@@ -54,7 +54,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Mark the tests of no level, so that `-m fast` selects them."""
+    """Mark tests without a level as fast, so that `-m fast` selects them."""
     for item in items:
         if levels.level_of(item) == levels.FAST:
             item.add_marker(levels.FAST)
@@ -62,7 +62,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Write the level into the report, which may cross processes; a skip in a required level is a failure."""
+    """Store the level in the report, which may cross processes. Turn a skip in a required level into a failure."""
     report = yield
     report.level = level = levels.level_of(item)
     if report.skipped and not hasattr(report, "wasxfail") and level in levels.required_levels():
@@ -74,7 +74,7 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
 
 
 def pytest_runtest_logreport(report: pytest.TestReport) -> None:
-    """Count what ran; under xdist this is called where the summary is printed."""
+    """Count passed tests. Under xdist, this hook runs in the process that prints the summary."""
     if report.when == "call" and report.passed:
         _ran[report.level] += 1
 
@@ -86,7 +86,7 @@ def _reason(report: pytest.TestReport) -> str:
 
 
 def _missed(config: pytest.Config) -> list[str]:
-    """Return the required levels of which no test ran to the end.
+    """Return the required levels in which no test passed.
 
     Only a run of all folders can miss one: `pytest tests/rules` leaves the others out on purpose.
     """
@@ -97,8 +97,8 @@ def _missed(config: pytest.Config) -> list[str]:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
-    """A run that missed a required level has failed."""
-    # A worker of xdist has run a part only.
+    """Fail the run if a required level has no passing test."""
+    # An xdist worker runs only some of the tests.
     if exitstatus in (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED) and not hasattr(
         session.config, "workerinput"
     ):
@@ -106,7 +106,7 @@ def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
-    """Print one line per level that did not run or was skipped, and per other reason, with how to run it."""
+    """List the levels and tests that were skipped or not run, and how to run each level."""
     by_level: dict[str, Counter[str]] = {}
     others: Counter[str] = Counter()
     for report in terminalreporter.getreports("skipped"):
@@ -142,14 +142,14 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: p
 
 @pytest.fixture
 def caplog(caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> pytest.LogCaptureFixture:
-    """Let the SDK wait for the thread of its log, as it does on a machine that is not busy."""
+    """Make the SDK wait for its logging thread, so that records are captured even on a busy machine."""
     monkeypatch.setattr("leaderlease.background.worker.allowance_s", lambda *_: 60.0)
     return caplog
 
 
 @pytest.fixture(autouse=True)
 def own_log() -> Generator[None]:
-    """The log of a command that runs in this process does not outlive its test, whose streams are then closed."""
+    """Restore the root logger after each test, because in-process commands log to streams that pytest closes."""
     root = logging.getLogger()
     before, level = root.handlers[:], root.level
     yield

@@ -1,4 +1,4 @@
-"""Print the lowest version of each dependency that pyproject.toml admits, as constraints for pip: ``make lowest``."""
+"""Print the lowest dependency versions that pyproject.toml allows, as pip constraints for ``make lowest``."""
 
 import re
 import tomllib
@@ -8,7 +8,7 @@ PROJECT = Path(__file__).parents[1] / "pyproject.toml"
 
 
 def floors() -> list[str]:
-    """Return ``name==version`` for what users install; tools for development are not held back."""
+    """Return ``name==version`` for each runtime dependency. Development tools are not pinned."""
     project = tomllib.loads(PROJECT.read_text())["project"]
     found = [
         re.match(r"([\w.-]+)(?:\[\w+\])?>=([\d.]+)", one)

@@ -1,4 +1,4 @@
-"""The table of ``make bench-peers``: with which system LeaderLease is compared, and how figures are shown."""
+"""The report of ``make bench-peers``: the choice of the baseline system, and number formatting."""
 
 import pytest
 
@@ -11,20 +11,19 @@ RUNS = {"LeaderLease": [1.0, 2.0, 90.0], "etcd": [4.0], "ZooKeeper": [8.0]}
     ("unit", "redis", "expected"),
     [("ms", 0.1, ("etcd", 0.5)), ("MiB", 0.1, ("etcd", 0.5)), ("per s", 99, ("ZooKeeper", 0.25))],
 )
-def test_the_ratio_is_to_the_best_system_with_a_quorum(unit: str, redis: float, expected: tuple[str, float]) -> None:
-    """Redis is the best in each case, and does not count."""
+def test_ratio_compares_with_best_quorum_based_system(unit: str, redis: float, expected: tuple[str, float]) -> None:
+    """Redis has the best result in each case, but is excluded because it has no quorum."""
     row = compare("Work", unit, {**RUNS, "Redis": [redis]})
     assert (row.best_peer, row.ratio) == expected
 
 
 @pytest.mark.parametrize("name", RUNS)
-def test_one_system_alone_has_no_ratio(name: str) -> None:
-    """A ratio needs LeaderLease and a peer."""
+def test_ratio_is_omitted_when_only_one_system_was_measured(name: str) -> None:
     assert compare("Work", "ms", {name: RUNS[name]}).ratio is None
 
 
-def test_the_table_shows_median_spread_and_gaps() -> None:
-    """Figures have three digits, and a system that cannot do the work has none."""
+def test_table_shows_median_range_and_missing_results() -> None:
+    """Results are rounded to three significant digits. A system without a result is shown as "n/a"."""
     row = compare("Work", "per s", {"LeaderLease": [0.1234, 5678.0, 1_234_567.0], "etcd": [2000.0]})
     line = table([row], ["LeaderLease", "etcd", "Redis"]).splitlines()[-1]
     cells = [cell.strip() for cell in line.strip("|").split("|")]

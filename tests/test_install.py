@@ -44,7 +44,7 @@ class Installation:
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=str)
-def test_pip_upgrades_an_earlier_release_from_git_and_the_demo_runs(release: Release, tmp_path: Path) -> None:
+def test_demo_runs_after_pip_upgrade_from_earlier_release(release: Release, tmp_path: Path) -> None:
     installation = Installation(tmp_path)
     installation.run("pip", "install", f"{CLONE}@{release.commit}")
     assert installation.version() == release.reported_version

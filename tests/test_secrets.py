@@ -65,7 +65,7 @@ async def node() -> AsyncIterator[FakeNode]:
     ],
     ids=lambda arguments: next(iter(arguments)),
 )
-def test_a_refused_argument_of_connect_shows_no_secret(arguments: dict[str, Any]) -> None:
+def test_error_for_invalid_connect_argument_does_not_leak_secret(arguments: dict[str, Any]) -> None:
     with raises(ConfigError, next(iter(arguments)).removesuffix("s")) as caught:
         leaderlease.connect(**arguments)
     assert SECRET not in everything_in(caught.value)
@@ -86,7 +86,7 @@ def _raise(error: Exception) -> str:
         Path(SECRET).read_text,
     ],
 )
-async def test_a_token_function_that_fails_shows_no_secret(
+async def test_failing_token_callback_does_not_leak_secret(
     node: FakeNode, caplog: pytest.LogCaptureFixture, token: Callable[[], Any]
 ) -> None:
     caplog.set_level(logging.DEBUG, "leaderlease")
@@ -95,7 +95,7 @@ async def test_a_token_function_that_fails_shows_no_secret(
     assert SECRET not in everything_in(caught.value) + caplog.text
 
 
-async def test_refused_keys_are_not_shown(node: FakeNode) -> None:
+async def test_error_for_invalid_jwks_does_not_leak_keys(node: FakeNode) -> None:
     """A key set can contain private keys by mistake."""
     async with leaderlease.connect(node.endpoint) as client:
         with raises(ConfigError, "jwks") as caught:
@@ -104,7 +104,7 @@ async def test_refused_keys_are_not_shown(node: FakeNode) -> None:
 
 
 @pytest.mark.parametrize("text", IN_PLACE_OF_A_PATH, ids=lambda text: text[:12])
-def test_a_secret_in_place_of_a_path_is_not_shown(text: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_secret_passed_instead_of_path_is_not_leaked(text: str, capsys: pytest.CaptureFixture[str]) -> None:
     with raises(ConfigError, "--tls-key") as key:
         read_text(Path(text), "--tls-key", 100)
     with raises(OSError) as token:
@@ -115,13 +115,13 @@ def test_a_secret_in_place_of_a_path_is_not_shown(text: str, capsys: pytest.Capt
     assert SECRET not in everything_in(key.value) + everything_in(token.value) + error
 
 
-def test_the_path_of_a_missing_secret_is_shown(tmp_path: Path) -> None:
+def test_error_for_missing_secret_file_includes_its_path(tmp_path: Path) -> None:
     for path in (tmp_path / "token", tmp_path / "volume" / "token", Path("missing.key"), Path("/missing/key")):
         with raises(ConfigError, str(path)):
             read_text(path, "--tls-key", 100)
 
 
-def test_a_file_in_another_encoding_is_not_quoted(tmp_path: Path) -> None:
+def test_encoding_error_does_not_leak_file_contents(tmp_path: Path) -> None:
     (tmp_path / "file").write_bytes(SECRET.encode() + b"\xff")
     with raises(ConfigError, "line 1") as caught:
         read_text(tmp_path / "file", "--config", 100)
@@ -148,7 +148,7 @@ def test_a_file_in_another_encoding_is_not_quoted(tmp_path: Path) -> None:
     ],
     ids=lambda words: " ".join(words)[:50],
 )
-def test_a_refused_command_shows_no_secret(
+def test_cli_usage_error_does_not_leak_secret(
     words: tuple[str, ...], capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("LEADERLEASE_ENDPOINTS", "127.0.0.1:9")
@@ -162,7 +162,7 @@ def test_a_refused_command_shows_no_secret(
     [f"tls-key = ['{SECRET}']", f"tls-key = {SECRET}", f"tls_key.text = '{SECRET}'", f"token = '{SECRET}'", PEM, JWT],
     ids=lambda text: text[:12],
 )
-def test_a_refused_settings_file_shows_no_secret(
+def test_error_for_invalid_config_file_does_not_leak_secret(
     content: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     (tmp_path / "node.toml").write_text(content)
@@ -170,8 +170,8 @@ def test_a_refused_settings_file_shows_no_secret(
     assert SECRET not in capsys.readouterr().err
 
 
-def test_the_log_of_a_command_shows_no_secret(capsys: pytest.CaptureFixture[str]) -> None:
-    """Libraries log what they were given."""
+def test_cli_log_output_redacts_secrets(capsys: pytest.CaptureFixture[str]) -> None:
+    """Third-party libraries may log the URLs and tokens that are passed to them."""
     log_to_stderr("info")
     logging.getLogger("library").error("%s", URLS[0], exc_info=ValueError(f"{JWT} Authorization: Bearer {SECRET}"))
     error = capsys.readouterr().err
@@ -179,7 +179,7 @@ def test_the_log_of_a_command_shows_no_secret(capsys: pytest.CaptureFixture[str]
     assert SECRET not in error
 
 
-def test_connection_settings_do_not_show_their_token() -> None:
+def test_repr_of_connection_settings_hides_token() -> None:
     assert SECRET not in repr(Connection(("127.0.0.1:9",), None, 1.0, SECRET))
 
 
@@ -187,7 +187,7 @@ def test_connection_settings_do_not_show_their_token() -> None:
     "text",
     ["http://127.0.0.1:8080/healthz?full=1", "agent:1@sha256:abc", "/etc/keyJsonWebKeys/a", "a Bearer token", "a@b"],
 )
-def test_a_text_without_a_secret_is_shown_whole(text: str) -> None:
+def test_text_without_secret_is_not_redacted(text: str) -> None:
     assert conceal(text) == text
     assert str(pickle.loads(pickle.dumps(ConfigError(text)))) == text
 

@@ -16,14 +16,14 @@ def test_every_copy_of_the_version_is_current() -> None:
     assert list(outputs()) == [], "run make manifests"
 
 
-def test_chart_and_its_images_have_the_version_of_the_package() -> None:
+def test_chart_and_image_versions_match_package_version() -> None:
     chart = yaml.safe_load((ROOT / "charts" / "leaderlease" / "Chart.yaml").read_text())
     assert (chart["version"], chart["appVersion"]) == (__version__, __version__)
     manifest = (ROOT / "manifests" / "install.yaml").read_text()
     assert set(re.findall(r"leaderlease/(?:agent|operator):([\w.]+)", manifest)) == {__version__}
 
 
-def test_raising_the_version_leaves_no_copy_of_the_old_one() -> None:
+def test_version_bump_replaces_every_copy_of_old_version() -> None:
     raised = outputs("99.0.0")
     for name in (
         "README.md",
@@ -36,5 +36,5 @@ def test_raising_the_version_leaves_no_copy_of_the_old_one() -> None:
         assert __version__ not in raised[ROOT / name], name
 
 
-def test_changelog_starts_with_the_version_of_the_package() -> None:
+def test_first_changelog_entry_matches_package_version() -> None:
     assert re.findall(r"^## (.*)", (ROOT / "CHANGELOG.md").read_text(), re.MULTILINE)[0] == __version__

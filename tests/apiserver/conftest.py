@@ -1,4 +1,4 @@
-"""One control plane for all tests of this level; every test works in a namespace of its own."""
+"""Fixtures for the API server tests. All tests share one control plane, and each gets its own namespace."""
 
 from collections.abc import Iterator
 from itertools import count
@@ -24,7 +24,7 @@ _numbers = count(1)
 
 @pytest.fixture(scope="session")
 def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServer]:
-    """A running API server that knows our resources."""
+    """A running API server with the CRDs installed."""
     missing = [name for name in ("kube-apiserver", "etcd") if binary(name) is None]
     require("apiserver", not missing, f"no {' and no '.join(missing)}")
     server = ApiServer(tmp_path_factory.mktemp("apiserver"))
@@ -55,7 +55,7 @@ def install_crds(server: ApiServer) -> None:
 
 @pytest.fixture(scope="module", autouse=True)
 def no_quorum_is_left(api: ApiServer) -> Iterator[None]:
-    """Delete the LeaderQuorums of a module: operators of later modules would dial their made-up endpoints."""
+    """Delete the module's LeaderQuorums, so that operators in later modules do not dial their fake endpoints."""
     yield
     api.request("DELETE", "/apis/leaderlease.dev/v1alpha1/leaderquorums")
 
@@ -70,7 +70,7 @@ def namespace(api: ApiServer) -> str:
 
 @pytest.fixture(scope="module")
 def quorum(tmp_path_factory: pytest.TempPathFactory, api: ApiServer) -> Iterator[LocalQuorum]:
-    """Three nodes, and the LeaderQuorum that tells of them."""
+    """Three running nodes and their LeaderQuorum object."""
     with serving(LocalQuorum(tmp_path_factory.mktemp("quorum"), auto_declare=False), api, QUORUM) as nodes:
         yield nodes
 
@@ -87,7 +87,7 @@ def replicas(api: ApiServer, quorum: LocalQuorum, tmp_path: Path) -> Iterator[li
 
 @pytest.fixture
 def operator(api: ApiServer, replicas: list[Replica], tmp_path: Path) -> Replica:
-    """One replica that writes."""
+    """An active operator replica."""
     replica = start(api, replicas, tmp_path)
     until("it writes", lambda: replica.is_active)
     return replica

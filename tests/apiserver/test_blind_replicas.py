@@ -1,4 +1,4 @@
-"""Replicas of the operator that reach no node: one writes, and only a real outage is reported."""
+"""Operator replicas that cannot reach any node: only one replica writes, and only real outages are reported."""
 
 import contextlib
 import time
@@ -42,7 +42,7 @@ class Scene:
         return str(annotations.get("reporter.leaderlease.dev/leaderlease-system", ""))
 
     def writes(self, *replicas: Replica) -> Counter[str]:
-        """Count the successful writes about this scene: ``claim``, or the path."""
+        """Count the successful writes to this scene's objects by path. Claims are counted under ``claim``."""
         paths = [
             path.partition("?")[0]
             for one in replicas or self.replicas
@@ -57,14 +57,14 @@ class Scene:
         return [one for one in self.replicas if "reports that the quorum" in one.http("/readyz?verbose")]
 
     def wait_rejected(self, replica: Replica, claims: int) -> None:
-        """Wait until so many claims of a replica were rejected."""
+        """Wait until the given number of the replica's claims have been rejected."""
         until("it has claimed", lambda: self.writes(replica)["claim"] >= claims, poll_s=0.5)
         until("the claim was rejected", lambda: not self.annotation())
 
 
 @contextlib.contextmanager
 def staged(api: ApiServer, namespace: str, home: Path, replicas: int) -> Iterator[Scene]:
-    """Yield a scene whose first replica is active, and in which nothing is left to write."""
+    """Yield a scene whose first replica is active and has no pending writes."""
     with contextlib.ExitStack() as stack:
         nodes = stack.enter_context(serving(LocalQuorum(home / "quorum", auto_declare=False), api, QUORUM))
         scene = Scene(api, World(api, namespace, QUORUM), nodes)
@@ -95,7 +95,7 @@ def staged(api: ApiServer, namespace: str, home: Path, replicas: int) -> Iterato
         pytest.param(3, [0, 2], 4, id="two of three, for a long time", marks=pytest.mark.nightly),
     ],
 )
-def test_a_replica_that_is_cut_off_reports_nothing(
+def test_partitioned_replica_does_not_report_an_outage(
     api: ApiServer, namespace: str, tmp_path: Path, replicas: int, blind: list[int], claims: int
 ) -> None:
     with staged(api, namespace, tmp_path, replicas) as scene:
@@ -106,7 +106,7 @@ def test_a_replica_that_is_cut_off_reports_nothing(
             scene.wait_rejected(one, claims)
         for one in cut:
             scene.relays[one].mend()
-        # The replica that was blind takes over at once, while its view is still that of an outage.
+        # The partitioned replica takes over immediately, while its view of the quorum still shows an outage.
         for one in scene.replicas:
             if one not in cut:
                 one.stop()
@@ -147,7 +147,7 @@ def test_one_of_three_replicas_reports_an_outage_and_another_takes_over(
 
 @pytest.mark.nightly
 @pytest.mark.parametrize("has_object", [True, False], ids=["the annotation is refused", "there is no LeaderQuorum"])
-def test_an_outage_is_reported_even_if_no_claim_can_be_written(
+def test_outage_is_reported_even_if_claim_cannot_be_written(
     api: ApiServer, namespace: str, tmp_path: Path, has_object: bool
 ) -> None:
     world, endpoint = World(api, namespace, namespace), f"127.0.0.1:{free_ports(1)[0]}"

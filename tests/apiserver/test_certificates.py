@@ -1,4 +1,4 @@
-"""`leaderlease certificates` at a real API server: an authority is replaced step by step, and nothing is left over."""
+"""CA rotation by `leaderlease certificates` against a real API server."""
 
 import base64
 import subprocess
@@ -29,18 +29,18 @@ class Secrets:
         ]
 
     def run(self) -> str:
-        """Run it; return what it says."""
+        """Run the command and return its stderr."""
         done = subprocess.run(self._command, capture_output=True, text=True, timeout=120, check=False)
         assert done.returncode == 0, done.stderr
         return done.stderr
 
     def certificates(self, name: str, key: str = "tls.crt") -> list[x509.Certificate]:
-        """Return what an entry of a Secret holds."""
+        """Return the certificates stored under a key of a Secret."""
         text = base64.b64decode(self._api.get(f"{self._path}/{name}")["data"][key])
         return x509.load_pem_x509_certificates(text)
 
     def keys(self, name: str) -> set[str]:
-        """Return the entries of a Secret."""
+        """Return the data keys of a Secret."""
         return set(self._api.get(f"{self._path}/{name}")["data"])
 
     def annotate(self, name: str, key: str, value: str) -> None:
@@ -49,12 +49,12 @@ class Secrets:
         self._api.request("PATCH", f"{self._path}/{name}", body, content=MERGE)
 
     def let_overlap_pass(self) -> None:
-        """Have the overlap begin earlier."""
+        """Backdate the start of the overlap period so that it has elapsed."""
         self.annotate("ll-node-ca", "since", str(int(time.time()) - OVERLAP_S - 1))
 
 
-def test_an_authority_is_replaced_by_runs_of_the_job(api: ApiServer, namespace: str) -> None:
-    """Asked for by an annotation, done once, in three steps; the old private key is gone after the second."""
+def test_annotation_triggers_one_ca_rotation_in_three_steps(api: ApiServer, namespace: str) -> None:
+    """Each run of the job performs one step. The second step deletes the old private key."""
     secrets = Secrets(api, namespace)
     assert secrets.run().count(said.WRITTEN) == 4
     assert said.NOTHING_TO_DO in secrets.run()

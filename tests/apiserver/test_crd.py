@@ -1,4 +1,4 @@
-"""What the API server itself refuses, fills in and prints for our resources."""
+"""Validation, defaults and printer columns of the CRDs on a real API server."""
 
 import copy
 import os
@@ -21,7 +21,7 @@ UUID = "0b5f1b0e-7f0a-4d5e-8a57-2f6f5c1f9a11"
 
 
 def lease(spec: Any, name: str = "billing") -> dict[str, Any]:
-    """Return a LeaderLease of this spec."""
+    """Return a LeaderLease with the given spec."""
     return {
         "apiVersion": "leaderlease.dev/v1alpha1",
         "kind": "LeaderLease",
@@ -31,7 +31,7 @@ def lease(spec: Any, name: str = "billing") -> dict[str, Any]:
 
 
 def quorum(spec: Any, name: str = "default") -> dict[str, Any]:
-    """Return a LeaderQuorum of this spec."""
+    """Return a LeaderQuorum with the given spec."""
     return {
         "apiVersion": "leaderlease.dev/v1alpha1",
         "kind": "LeaderQuorum",
@@ -41,17 +41,17 @@ def quorum(spec: Any, name: str = "default") -> dict[str, Any]:
 
 
 def service(**changes: Any) -> dict[str, Any]:
-    """Return a spec whose leaderService differs from a good one."""
+    """Return a valid spec with the given changes applied to its leaderService."""
     return {"leaderService": {**SERVICE, **changes}}
 
 
 def port(**changes: Any) -> dict[str, Any]:
-    """Return a spec whose only port differs from a good one."""
+    """Return a valid spec with the given changes applied to its only port."""
     return service(ports=[{"name": "http", "port": 80, **changes}])
 
 
 def expression(**requirement: Any) -> dict[str, Any]:
-    """Return a spec with one requirement on labels."""
+    """Return a spec whose podSelector has one match expression."""
     return {"candidates": {"podSelector": {"matchExpressions": [requirement]}}}
 
 
@@ -142,46 +142,47 @@ BAD_QUORUMS: list[tuple[Any, str | tuple[str, ...]]] = [
 
 
 def refusal(api: ApiServer, path: str, body: dict[str, Any]) -> ApiError:
-    """Return how the API server refuses an object; fail if it takes it."""
+    """Try to create an object and return the API server's error. Fail if the object is accepted."""
     with pytest.raises(ApiError) as caught:
         api.request("POST", f"{path}?fieldValidation=Strict", body)
     return caught.value
 
 
 @pytest.mark.parametrize(("spec", "text"), BAD_LEASES, ids=lambda value: str(value)[:60])
-def test_bad_lease_is_refused_with_a_sentence(
+def test_invalid_lease_spec_is_rejected_with_helpful_message(
     api: ApiServer, namespace: str, spec: Any, text: str | tuple[str, ...]
 ) -> None:
-    """The API server names the field, the value and the way out."""
+    """The message names the field and the value, and explains how to correct it."""
     refused(refusal(api, f"{GROUP}/namespaces/{namespace}/leaderleases", lease(spec)), 422, text)
 
 
 @pytest.mark.parametrize(("name", "text"), BAD_NAMES, ids=lambda value: str(value)[:30])
-def test_bad_lease_name_is_refused(api: ApiServer, namespace: str, name: str, text: str | tuple[str, ...]) -> None:
-    """Names that the quorum or child objects could not carry are refused at once."""
+def test_invalid_lease_name_is_rejected(api: ApiServer, namespace: str, name: str, text: str | tuple[str, ...]) -> None:
+    """The name must also be valid in the quorum and in the names of child objects."""
     refused(refusal(api, f"{GROUP}/namespaces/{namespace}/leaderleases", lease({}, name)), 422, text)
 
 
 @pytest.mark.parametrize(("spec", "text"), BAD_QUORUMS, ids=lambda value: str(value)[:60])
-def test_bad_quorum_is_refused_with_a_sentence(api: ApiServer, spec: Any, text: str | tuple[str, ...]) -> None:
-    """As for leases."""
+def test_invalid_quorum_spec_is_rejected_with_helpful_message(
+    api: ApiServer, spec: Any, text: str | tuple[str, ...]
+) -> None:
     refused(refusal(api, QUORUMS, quorum(spec, "bad")), 422, text)
 
 
-def test_quorum_name_with_a_dot_is_refused(api: ApiServer) -> None:
-    """LeaderLeases could not name it."""
+def test_quorum_name_with_a_dot_is_rejected(api: ApiServer) -> None:
+    """A LeaderLease could not refer to a quorum with such a name."""
     refused(refusal(api, QUORUMS, quorum({"endpoints": ENDPOINTS}, "a.b")), 422, ("metadata.name", '"a.b"'))
 
 
-def test_unknown_field_is_refused(api: ApiServer, namespace: str) -> None:
-    """A typing error is not dropped silently when validation is strict, as kubectl asks for."""
+def test_unknown_field_is_rejected(api: ApiServer, namespace: str) -> None:
+    """The request uses strict field validation, as kubectl does, so that a typo is not silently dropped."""
     path = f"{GROUP}/namespaces/{namespace}/leaderleases?fieldValidation=Strict"
     with pytest.raises(ApiError, match=r'unknown field "spec.leaseDurationSeconds"'):
         api.request("POST", path, lease({"leaseDurationSeconds": 3}))
 
 
 def changed(api: ApiServer, path: str, body: dict[str, Any], **spec: Any) -> dict[str, Any]:
-    """Create an object; return it with a changed spec, to be put back."""
+    """Create an object and return a copy with a modified spec, ready for a PUT request."""
     found = api.request("POST", path, body)
     found = copy.deepcopy(found)
     found["spec"].update(spec)
@@ -189,15 +190,13 @@ def changed(api: ApiServer, path: str, body: dict[str, Any], **spec: Any) -> dic
 
 
 def test_quorum_of_a_lease_is_immutable(api: ApiServer, namespace: str) -> None:
-    """The message says why, and what to do instead."""
     path = f"{GROUP}/namespaces/{namespace}/leaderleases"
     body = changed(api, path, lease({}), quorum="other")
     with pytest.raises(ApiError, match='"default" to "other"'):
         api.request("PUT", f"{path}/billing", body)
 
 
-def test_cluster_of_a_quorum_is_immutable(api: ApiServer) -> None:
-    """A quorum with other disks is another quorum; the uuid can be added later, but not changed or taken away."""
+def test_cluster_uid_can_be_added_but_not_changed_or_removed(api: ApiServer) -> None:
     body = changed(api, QUORUMS, quorum({"endpoints": ENDPOINTS}, "fixed"), clusterUID=UUID)
     body = api.request("PUT", f"{QUORUMS}/fixed", body)
     with pytest.raises(ApiError, match="clusterUID"):
@@ -208,7 +207,7 @@ def test_cluster_of_a_quorum_is_immutable(api: ApiServer) -> None:
 
 @pytest.mark.parametrize("spec", [{}, None], ids=["empty", "missing"])
 def test_empty_spec_gets_every_default(api: ApiServer, namespace: str, spec: Any) -> None:
-    """Defaults are in the schema, so that everybody sees them; what follows leaseDuration has none."""
+    """Defaults are in the schema, so every client sees them. Fields derived from leaseDuration have no default."""
     found = api.request("POST", f"{GROUP}/namespaces/{namespace}/leaderleases", lease(spec))
     assert found["spec"] == {
         "quorum": "default",
@@ -221,14 +220,14 @@ def test_empty_spec_gets_every_default(api: ApiServer, namespace: str, spec: Any
     }
 
 
-def test_items_of_lists_stay_as_they_were_written(api: ApiServer, namespace: str) -> None:
-    """GitOps tools compare them with the repository, and would report a default as a difference for ever."""
+def test_defaults_are_not_added_to_list_items(api: ApiServer, namespace: str) -> None:
+    """GitOps tools compare list items with the repository, and would report an added default as permanent drift."""
     found = api.request("POST", f"{GROUP}/namespaces/{namespace}/leaderleases", lease({"leaderService": SERVICE}))
     assert found["spec"]["leaderService"] == SERVICE
 
 
 def test_lease_named_false_is_accepted(api: ApiServer, namespace: str) -> None:
-    """The label cannot name it, but the annotation and the SDK can."""
+    """The inject label cannot refer to a lease named "false", but the annotation and the SDK can."""
     found = api.request("POST", f"{GROUP}/namespaces/{namespace}/leaderleases", lease({}, "false"))
     assert found["metadata"]["name"] == "false"
 
@@ -266,21 +265,19 @@ GOOD = [
 
 
 @pytest.mark.parametrize("spec", GOOD, ids=str)
-def test_good_lease_is_taken(api: ApiServer, namespace: str, spec: Any) -> None:
-    """A rule that refuses good objects would be in everybody's way; what is taken is kept as it was written."""
+def test_valid_lease_spec_is_stored_unchanged(api: ApiServer, namespace: str, spec: Any) -> None:
     found = api.request("POST", f"{GROUP}/namespaces/{namespace}/leaderleases", lease(spec))
     assert {key: found["spec"].get(key) for key in spec} == spec
 
 
 @pytest.mark.parametrize("endpoint", ["10.0.0.1:7400", "[fd00::1]:7400", "leaderlease-0.leaderlease.x.svc:7400"])
-def test_good_endpoint_is_taken(api: ApiServer, endpoint: str) -> None:
-    """Names and addresses, with a port."""
+def test_endpoint_accepts_hostname_or_ip_address_with_port(api: ApiServer, endpoint: str) -> None:
     found = api.request("POST", f"{QUORUMS}?dryRun=All", quorum({"endpoints": [endpoint]}, "good"))
     assert found["spec"]["endpoints"] == [endpoint]
 
 
-def test_a_quorum_is_scaled_to_odd_sizes_only(api: ApiServer) -> None:
-    """`kubectl scale` sets spec.replicas, under the same rule as any other change."""
+def test_quorum_can_only_be_scaled_to_odd_sizes_up_to_nine(api: ApiServer) -> None:
+    """`kubectl scale` uses the scale subresource, which must validate spec.replicas like any other update."""
     api.request("POST", QUORUMS, quorum({"endpoints": ["a:1"]}, "scaled"))
     path, merge = f"{QUORUMS}/scaled", "application/merge-patch+json"
     try:
@@ -299,8 +296,8 @@ def columns(api: ApiServer, path: str) -> list[tuple[str, int]]:
     return [(column["name"], column["priority"]) for column in table["columnDefinitions"]]
 
 
-def test_columns(api: ApiServer, namespace: str) -> None:
-    """`kubectl get ll` shows who leads, under which term, since when; `-o wide` says why."""
+def test_both_resources_have_expected_printer_columns(api: ApiServer, namespace: str) -> None:
+    """Columns with priority 1 appear only with `kubectl get -o wide`."""
     assert columns(api, f"{GROUP}/namespaces/{namespace}/leaderleases") == [
         *(("Name", 0), ("Holder", 0), ("Term", 0), ("Ready", 0), ("Since", 0), ("Age", 0), ("Reason", 1), ("Quorum", 1))
     ]
@@ -310,8 +307,8 @@ def test_columns(api: ApiServer, namespace: str) -> None:
     ]
 
 
-def test_columns_show_the_status(api: ApiServer, namespace: str) -> None:
-    """A row reads the mirror that the operator wrote. From Kubernetes 1.31, a list can be narrowed to one quorum."""
+def test_printer_columns_show_status_fields(api: ApiServer, namespace: str) -> None:
+    """On Kubernetes 1.31 and later, this also checks the field selector for spec.quorum."""
     path = f"{GROUP}/namespaces/{namespace}/leaderleases"
     api.request("POST", path, lease({"quorum": "eu"}))
     now = "2026-01-01T00:00:00Z"
@@ -334,11 +331,8 @@ def test_columns_show_the_status(api: ApiServer, namespace: str) -> None:
             assert len(api.request("GET", f"{path}?fieldSelector=spec.quorum%3D{quorum}")["items"]) == count
 
 
-def test_short_names_and_category(api: ApiServer) -> None:
-    """ll, lq, `kubectl get leadership` for both; nothing is added to the category `all`.
-
-    A category must not be the name of a resource: `kubectl get leaderlease billing` would be refused.
-    """
+def test_resources_have_short_names_and_leadership_category(api: ApiServer) -> None:
+    """The category must not share a name with a resource, or `kubectl get leaderlease billing` would fail."""
     found = {r["name"]: r for r in api.request("GET", GROUP)["resources"] if "/" not in r["name"]}
     assert {name: (r["shortNames"], r["categories"], r["namespaced"]) for name, r in found.items()} == {
         "leaderleases": (["ll"], ["leadership"], True),
@@ -355,8 +349,7 @@ def test_short_names_and_category(api: ApiServer) -> None:
         ("leaderquorum.spec.endpoints", "nodes"),
     ],
 )
-def test_explain_reads_well(api: ApiServer, field: str, text: str) -> None:
-    """`kubectl explain` says what a field means."""
+def test_kubectl_explain_prints_field_description(api: ApiServer, field: str, text: str) -> None:
     kubectl = binary("kubectl")
     require("apiserver", kubectl, "no kubectl")
     assert kubectl is not None
@@ -366,8 +359,7 @@ def test_explain_reads_well(api: ApiServer, field: str, text: str) -> None:
     assert text in " ".join(result.stdout.split())
 
 
-def test_every_field_is_explained(api: ApiServer) -> None:
-    """No field of either resource is without a description."""
+def test_every_field_has_a_description(api: ApiServer) -> None:
     found = api.request("GET", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions")["items"]
 
     def bare(path: str, schema: dict[str, Any]) -> list[str]:

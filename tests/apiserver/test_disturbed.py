@@ -1,6 +1,6 @@
-"""The operator behind a proxy that disturbs it: expired watches, conflicts, throttling, an API server that goes away.
+"""The operator behind a fault-injecting proxy: expired watches, conflicts, throttling and API server outages.
 
-After each disturbance the mirror is right again, without hands, without a storm of writes, and the metrics tell of it.
+After each fault, the operator repairs its objects with a bounded number of writes, and its metrics record the fault.
 """
 
 import re
@@ -32,9 +32,9 @@ from support.operators import Replica, condition
 from support.waiting import PATIENCE_S, until
 
 WRITES_MAX = 30
-"""Of a change of one lease and its return: status, mirror, slice, labels, Events, each a few times."""
+"""The write budget for one fault and recovery: a few each for status, Lease, EndpointSlice, labels and Events."""
 THROTTLED = 20
-"""LeaderLeases that all want to be written while the API server refuses."""
+"""The number of LeaderLeases that need a write while the API server is throttling."""
 PAUSE_S = 2
 FOR_LONG = 1_000_000
 
@@ -42,22 +42,22 @@ pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(400)]
 
 
 def is_write(method: str, path: str) -> bool:
-    """It is no read."""
+    """Return whether the request is a write."""
     return method != "GET"
 
 
 def patches(world: World, part: str) -> Any:
-    """Return what wants patches of paths with this part, in one namespace."""
+    """Return a predicate that matches PATCH requests in the namespace whose path contains ``part``."""
     return lambda method, path: method == "PATCH" and f"/{world.namespace}/" in path and part in path
 
 
 def written(proxy: ApiProxy, world: World, since: int) -> list[Seen]:
-    """Return the writes in one namespace; what earlier tests left in theirs may be told once more."""
+    """Return the writes in this test's namespace. The operator may also write to those of earlier tests."""
     return [one for one in proxy.seen[since:] if one.is_write and f"/{world.namespace}/" in one.path]
 
 
 def led(world: World, client: Client, **spec: Any) -> Any:
-    """Have billing-0 lead, and wait until the mirror says so."""
+    """Acquire the lease as billing-0 and wait until the Kubernetes objects reflect it."""
     world.pod("billing-0", "10.0.0.10")
     world.apply(leaderService=SERVICE, **spec)
     until("declared", lambda: declared(world))
@@ -67,26 +67,26 @@ def led(world: World, client: Client, **spec: Any) -> Any:
 
 
 def is_told(world: World, name: str, address: str) -> bool:
-    """Everything says that this pod leads."""
+    """Return whether the status, Lease, role label and EndpointSlice all show this pod as leader."""
     told = (holder(world), world.mirror().get("holderIdentity", ""), world.role(name), world.addresses())
     return told == (name, name, "leader", [address])
 
 
 def counted(operator: Replica, code: str) -> float:
-    """Return how many requests of the operator ended with a code, by its metrics."""
+    """Return the operator's count of API requests with the given status code."""
     lines = re.findall(rf'^leaderlease_api_requests_total{{code="{code}",.*}} (\S+)$', operator.http("/metrics"), re.M)
     return sum(map(float, lines))
 
 
 def gaps(operator: Replica) -> float:
-    """Return how often it listed everything because a watch may have missed something."""
+    """Return how many times the operator relisted because a watch may have missed events."""
     return series(operator.http("/metrics"), "leaderlease_reconcile_gaps_total")
 
 
-def test_watches_that_are_too_old_begin_anew(
+def test_operator_relists_and_restarts_watches_after_410_gone(
     world: World, api: ApiServer, proxied: Replica, proxy: ApiProxy, client: Client
 ) -> None:
-    """410 Gone: what happened while no watch passed is found by listing, a deletion and a creation too."""
+    """The relist must detect the objects that were created, changed or deleted while the watches were down."""
     lease = led(world, client)
     world.apply("gone")
     until("declared", lambda: declared(world, "gone"))
@@ -108,17 +108,16 @@ def test_watches_that_are_too_old_begin_anew(
     until("the slice again", lambda: is_told(world, "billing-0", "10.0.0.10"))
     until("counted", lambda: gaps(proxied) > before)
     assert len(written(proxy, world, since)) < WRITES_MAX, written(proxy, world, since)
-    # The watches live: the next change arrives by them, for the next resync is a day away.
+    # The next resync is a day away, so only a working watch can deliver this change.
     world.apply("later")
     until("declared", lambda: declared(world, "later"))
     assert proxied.process.poll() is None
     lease.release()
 
 
-def test_a_watch_that_ends_in_an_error_begins_anew(
+def test_operator_restarts_watch_after_server_error(
     world: World, proxied: Replica, proxy: ApiProxy, client: Client
 ) -> None:
-    """An API server that cannot go on with a watch ends it with another code than 410; the operator lives on."""
     lease = led(world, client)
     proxy.send_error(500)
     world.apply("late")
@@ -131,7 +130,7 @@ def test_a_watch_that_ends_in_an_error_begins_anew(
 def test_operator_stays_ready_while_its_watches_wait_for_the_api_server(
     world: World, proxied: Replica, proxy: ApiProxy
 ) -> None:
-    """Otherwise the webhook has no endpoints when the API server returns, and the first pods get no sidecar."""
+    """If it became unready, the webhook would have no endpoints after the outage and pods would miss injection."""
     world.apply()
     until("declared", lambda: declared(world))
     refusal = proxy.refuse(FOR_LONG, 503, lambda method, path: method == "GET")
@@ -143,8 +142,7 @@ def test_operator_stays_ready_while_its_watches_wait_for_the_api_server(
     until("the new one is declared", lambda: declared(world, "late"))
 
 
-def test_a_conflict_is_tried_again(world: World, proxied: Replica, proxy: ApiProxy, client: Client) -> None:
-    """409 because somebody wrote the same object at the same time: the write is repeated, with pauses."""
+def test_write_is_retried_after_409_conflict(world: World, proxied: Replica, proxy: ApiProxy, client: Client) -> None:
     world.pod("billing-0", "10.0.0.10")
     world.apply(leaderService=SERVICE)
     until("declared", lambda: declared(world))
@@ -160,10 +158,10 @@ def test_a_conflict_is_tried_again(world: World, proxied: Replica, proxy: ApiPro
     lease.release()
 
 
-def test_an_object_that_is_made_anew_meanwhile_gets_its_own_status(
+def test_lease_recreated_during_reconcile_gets_its_own_status(
     world: World, proxied: Replica, proxy: ApiProxy, client: Client
 ) -> None:
-    """Between the look and the write the LeaderLease is deleted and created again: the API server answers 409."""
+    """The LeaderLease is recreated between the operator's read and its write, so the write fails with 409."""
     world.apply()
     until("declared", lambda: declared(world))
     old = world.lease()["metadata"]["uid"]
@@ -182,12 +180,12 @@ def test_an_object_that_is_made_anew_meanwhile_gets_its_own_status(
     lease.release()
 
 
-def test_a_pod_that_is_made_anew_meanwhile_gets_its_own_role(
+def test_pod_recreated_during_reconcile_gets_its_own_role_label(
     world: World, api: ApiServer, proxied: Replica, proxy: ApiProxy, client: Client
 ) -> None:
-    """A pod of a StatefulSet comes back under its name: the role of the one before is not written to it.
+    """A StatefulSet pod that is recreated with the same name must not receive its predecessor's role.
 
-    The API server calls another uid invalid. That is no error, and nothing is tried again for it.
+    The API server rejects the stale UID as invalid. The operator neither counts this as an error nor retries the write.
     """
     world.apply()
     until("declared", lambda: declared(world))
@@ -210,10 +208,10 @@ def test_a_pod_that_is_made_anew_meanwhile_gets_its_own_role(
     assert proxied.process.poll() is None
 
 
-def test_fields_that_another_writer_takes_are_taken_back(
+def test_operator_restores_fields_overwritten_by_another_field_manager(
     world: World, api: ApiServer, proxied: Replica, proxy: ApiProxy, client: Client
 ) -> None:
-    """Traffic goes where the quorum says, whoever writes the slice; one repair for each such write."""
+    """Traffic must reach the elected leader even if another client edits the EndpointSlice."""
     lease = led(world, client)
     slices, leases = SLICES.format(world.namespace), LEASES.format(world.namespace)
     since = len(proxy.seen)
@@ -235,10 +233,13 @@ def test_fields_that_another_writer_takes_are_taken_back(
 APPLY = "application/apply-patch+yaml"
 
 
-def test_throttling_is_obeyed(world: World, proxied: Replica, proxy: ApiProxy, client: Client) -> None:
-    """429 with Retry-After: in each pause one plan of each worker at most, however much there is to write.
+def test_writes_honor_retry_after_when_throttled(
+    world: World, proxied: Replica, proxy: ApiProxy, client: Client
+) -> None:
+    """Each worker runs at most one reconcile per Retry-After interval, regardless of the backlog.
 
-    Each write fails alone, so a worker finishes its plan. A plan has one write of the mirror.
+    Writes fail independently, so a worker finishes its reconcile. Each reconcile writes the mirror Lease once, so the
+    test counts those writes.
     """
     names = [f"lease-{i}" for i in range(THROTTLED)]
     for name in names:
@@ -258,13 +259,14 @@ def test_throttling_is_obeyed(world: World, proxied: Replica, proxy: ApiProxy, c
     until("all is told", lambda: all(holder(world, name) == "billing-0" for name in names))
     assert counted(proxied, "429") >= refused
     writes = [one for one in written(proxy, world, since) if one.status != 429]
-    assert len(writes) <= 6 * THROTTLED, "mirror, Event and status of each; for its refusals, 2 Events and a status"
+    assert len(writes) <= 6 * THROTTLED, "per lease: Lease, Event and status, plus 2 Events and a status for 429s"
     for lease in leases:
         lease.release()
 
 
-def test_throttled_watches_and_lists_come_back(world: World, proxied: Replica, proxy: ApiProxy, client: Client) -> None:
-    """429 for reads: the watches, which were cut, wait as long as they are told, and all is listed again."""
+def test_watches_and_lists_recover_after_throttling(
+    world: World, proxied: Replica, proxy: ApiProxy, client: Client
+) -> None:
     lease = led(world, client)
     proxy.cut_watches()
     world.delete()
@@ -278,10 +280,10 @@ def test_throttled_watches_and_lists_come_back(world: World, proxied: Replica, p
     lease.release()
 
 
-def test_what_was_deleted_while_the_operator_was_down(
+def test_operator_reconciles_deletions_made_while_it_was_down(
     world: World, api: ApiServer, replicas: list[Replica], tmp_path: Path, client: Client
 ) -> None:
-    """No event ever tells of it: a LeaderLease, a child, a pod, and the label of a role."""
+    """The new operator gets no watch events for the deleted LeaderLease, child objects, pod and role label."""
     first = start(api, replicas, tmp_path)
     until("it writes", lambda: first.is_active)
     lease = led(world, client, candidates={"podSelector": {"matchLabels": {"app": "billing"}}})
@@ -307,10 +309,9 @@ def test_what_was_deleted_while_the_operator_was_down(
     lease.release()
 
 
-def test_an_api_server_that_is_away_is_not_stormed(
+def test_request_rate_stays_bounded_during_and_after_api_server_outage(
     world: World, api: ApiServer, proxied: Replica, proxy: ApiProxy, client: Client
 ) -> None:
-    """Requests without an answer are counted; after its return one list of each kind and few writes make all right."""
     lease = led(world, client)
     before = gaps(proxied)
     api.kill_api()
@@ -325,7 +326,7 @@ def test_an_api_server_that_is_away_is_not_stormed(
         unanswered, took_s = counted(proxied, "none"), time.monotonic() - began
     finally:
         api.start_api()
-    # A probe a second, and of the one lease that has changed a try after each pause, which doubles.
+    # Allow one probe per second, plus retries with exponential backoff for the one lease that changed.
     assert unanswered <= 20 + 4 * took_s, f"{unanswered} in {took_s:.1f} s"
     since = len(proxy.seen)
     until("the latest term", lambda: world.status().get("term") == lease.term)

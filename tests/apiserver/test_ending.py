@@ -1,4 +1,4 @@
-"""A namespace that is being deleted: nothing is made in it, however much is left to tell."""
+"""The operator stops creating objects in a terminating namespace."""
 
 import pytest
 
@@ -13,15 +13,15 @@ from support.waiting import until
 LEASES = 24
 FORBIDDEN = 403
 REFUSALS_MAX = 10
-"""Of one lease in a namespace that goes: the end of the namespace, the declaration, and what its quorum tells."""
+"""The bound on rejected reconciles per lease in a terminating namespace: deletion, declaration and quorum events."""
 
 pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(300)]
 
 
-def test_a_namespace_that_goes_is_left_alone(
+def test_operator_stops_writing_to_terminating_namespace(
     world: World, api: ApiServer, operator: Replica, quorum: LocalQuorum
 ) -> None:
-    """The first refusals tell all workers; of other leases there is no write at all."""
+    """The first 403 response stops all workers, so each worker has at most one write rejected."""
     names = [f"lease-{i}" for i in range(LEASES)]
     for name in names:
         world.apply(name)

@@ -1,4 +1,4 @@
-"""Pods that have missed their sidecar, at a real API server. The tests play the controllers that own the pods."""
+"""Eviction of pods that missed sidecar injection. The tests stand in for the controllers that own the pods."""
 
 import base64
 import copy
@@ -50,7 +50,7 @@ def configuration(port: int, authority: trustme.CA) -> dict[str, Any]:
 
 @pytest.fixture(scope="module")
 def webhook(api: ApiServer, tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Any]]:
-    """Run an operator that evicts; yield the configuration of its webhook."""
+    """Run an operator with ``--evict-missed`` and yield its webhook configuration."""
     home: Path = tmp_path_factory.mktemp("evictions")
     authority, (port,) = trustme.CA(), free_ports(1)
     cert, key, _ = issue_files(authority, home)
@@ -72,11 +72,11 @@ class Shop(World):
 
     @property
     def path(self) -> str:
-        """The path of its pods."""
+        """The API path of the namespace's pods."""
         return f"/api/v1/namespaces/{self.namespace}/pods"
 
     def create(self, name: str, kind: str = "ReplicaSet", query: str = "", **annotations: str) -> dict[str, Any]:
-        """Create a pod. Pods whose names differ only after a dash have one owner."""
+        """Create a pod. Pods with the same name prefix before the first dash share an owner."""
         workload = name.partition("-")[0]
         api_version = "batch/v1" if kind == "Job" else "apps/v1"
         uid = f"{self.namespace}-{workload}"
@@ -102,7 +102,7 @@ class Shop(World):
         return "initContainers" in self.create("probe", query="?dryRun=All")["spec"]
 
     def names(self) -> set[str]:
-        """Return its pods."""
+        """Return the names of the namespace's pods."""
         return {one["metadata"]["name"] for one in self.api.get(self.path)["items"]}
 
     def notes(self, reason: str) -> dict[str, str]:
@@ -112,11 +112,11 @@ class Shop(World):
         return {one["regarding"]["name"]: one["note"] for one in found if one["reason"] == reason}
 
     def requests(self, path: str, since: int = 0) -> int:
-        """Count the requests for a path below its pods."""
+        """Count the audited requests for a path relative to ``self.path``."""
         return sum(one["requestURI"] == f"{self.path}/{path}" for one in self.api.audit()[since:])
 
     def wait_skipped(self, name: str, why: str) -> None:
-        """Wait until the operator says why a pod stays."""
+        """Wait for an EvictionSkipped Event that contains ``why``, and check that the pod still exists."""
         until(f"{name} stays: {why}", lambda: why in self.notes("EvictionSkipped").get(name, ""), poll_s=0.2)
         assert name in self.names()
 
@@ -126,7 +126,7 @@ def shop(api: ApiServer, namespace: str, webhook: dict[str, Any]) -> Shop:
     return Shop(api, namespace, QUORUM)
 
 
-def test_missed_pods_are_evicted_one_at_a_time_and_others_stay(shop: Shop) -> None:
+def test_only_eligible_pods_without_sidecar_are_evicted_one_at_a_time(shop: Shop) -> None:
     for name, kind in (("web-0", "ReplicaSet"), ("web-1", "ReplicaSet"), ("job", "Job"), ("bare", "")):
         shop.create(name, kind)
     shop.create("invalid", port="none")
@@ -148,7 +148,7 @@ def test_missed_pods_are_evicted_one_at_a_time_and_others_stay(shop: Shop) -> No
     assert shop.names() == {"web-2", "job", "bare", "invalid"}
 
 
-def test_a_pod_stays_until_the_webhook_selects_its_namespace(shop: Shop) -> None:
+def test_pod_is_not_evicted_until_webhook_selects_its_namespace(shop: Shop) -> None:
     shop.apply()
     shop.create("web-0")
     shop.wait_skipped("web-0", "does not call the webhook")
@@ -157,7 +157,7 @@ def test_a_pod_stays_until_the_webhook_selects_its_namespace(shop: Shop) -> None
 
 
 @pytest.mark.nightly
-def test_a_pod_stays_while_the_api_server_cannot_use_the_webhook(shop: Shop, webhook: dict[str, Any]) -> None:
+def test_pod_is_not_evicted_while_api_server_cannot_call_webhook(shop: Shop, webhook: dict[str, Any]) -> None:
     shop.select()
     shop.apply()
     broken = copy.deepcopy(webhook)
@@ -173,7 +173,7 @@ def test_a_pod_stays_while_the_api_server_cannot_use_the_webhook(shop: Shop, web
 
 
 @pytest.mark.nightly
-def test_a_pod_of_another_installation_stays(shop: Shop) -> None:
+def test_pod_of_another_installation_is_not_evicted(shop: Shop) -> None:
     metadata = {"name": "theirs", "labels": {"leaderlease.dev/operator": "elsewhere"}}
     body = {"apiVersion": "leaderlease.dev/v1alpha1", "kind": "LeaderQuorum", "metadata": metadata}
     shop.api.apply({**body, "spec": {"endpoints": ["127.0.0.1:1"]}}, f"{GROUP}/leaderquorums")
@@ -185,7 +185,7 @@ def test_a_pod_of_another_installation_stays(shop: Shop) -> None:
 
 
 @pytest.mark.nightly
-def test_a_workload_that_was_repaired_is_repaired_each_time(shop: Shop) -> None:
+def test_evictions_continue_as_long_as_replacement_pods_get_a_sidecar(shop: Shop) -> None:
     shop.apply()
     for _ in range(4):
         shop.select(is_selected=False)
@@ -199,7 +199,7 @@ def test_a_workload_that_was_repaired_is_repaired_each_time(shop: Shop) -> None:
 
 
 @pytest.mark.nightly
-def test_evictions_end_if_the_replacements_never_have_a_sidecar(shop: Shop) -> None:
+def test_evictions_stop_if_replacement_pods_never_get_a_sidecar(shop: Shop) -> None:
     """The replacements look as if another webhook had removed every trace of the injection."""
     shop.apply()
     for number in range(4):

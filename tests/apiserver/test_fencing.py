@@ -1,4 +1,4 @@
-"""What the manual says to do so that a former leader changes no object."""
+"""The recipe in docs/fencing.md that stops a former leader from modifying Kubernetes objects."""
 
 import os
 import shutil
@@ -13,8 +13,7 @@ from support.manual import block
 pytestmark = pytest.mark.apiserver
 
 
-def test_objects_refuse_former_leaders(api: ApiServer, namespace: str) -> None:
-    """The function of the page writes under the latest term, and under no earlier one."""
+def test_documented_fencing_function_rejects_writes_with_stale_term(api: ApiServer, namespace: str) -> None:
     require("apiserver", shutil.which("kubectl"), "no kubectl")
     function = block("fencing.md", "sh", "resourceVersion").replace("kubectl", f"kubectl -n {namespace}")
     environment = {**os.environ, "KUBECONFIG": str(api.kubeconfig)}
@@ -27,5 +26,5 @@ def test_objects_refuse_former_leaders(api: ApiServer, namespace: str) -> None:
     assert run("write 7 20") != 0
     label = f"kubectl -n {namespace} label configmap till by=another"
     between = f'read() {{ builtin read "$@"; {label}; }}'
-    assert run(f"{between}\nwrite 9 20") != 0, "somebody changed it in between"
+    assert run(f"{between}\nwrite 9 20") != 0, "the write must fail after a concurrent update"
     assert [run(f"write {2**53 - below} 30") == 0 for below in (1, 2)] == [True, False]

@@ -1,4 +1,4 @@
-"""The lease follows the application: a holder is asked to step down because of its pod, and labels stay true."""
+"""Step-down requests, role labels and Service endpoints in response to pod changes."""
 
 from pathlib import Path
 from typing import Any
@@ -20,13 +20,14 @@ UNREADY = {"conditions": [{"type": "Ready", "status": "False"}]}
 
 
 def patch(world: World, pod: str, **body: Any) -> None:
-    """Change a pod, or with ``pod/status`` its status."""
+    """Patch a pod. Pass ``pod/status`` as the name to patch its status."""
     path = f"/api/v1/namespaces/{world.namespace}/pods/{pod}"
     world.api.request("PATCH", path, body, content="application/merge-patch+json")
 
 
-def test_an_unready_holder_is_asked(world: World, operator: Replica, quorum: LocalQuorum) -> None:
-    """By the quorum, in favour of the pod that serves; the status follows."""
+def test_unready_holder_is_asked_to_hand_over_to_ready_pod(
+    world: World, operator: Replica, quorum: LocalQuorum
+) -> None:
     uids = [world.pod(name, ip) for name, ip in (("billing-0", "10.0.0.10"), ("billing-1", "10.0.0.11"))]
     world.apply()
     until("declared", lambda: declared(world))
@@ -45,10 +46,10 @@ def test_an_unready_holder_is_asked(world: World, operator: Replica, quorum: Loc
 
 
 @pytest.mark.parametrize(("labels", "role"), [({"app": "quarantine"}, "standby"), ({INJECT: None}, "")], ids=str)
-def test_a_holder_that_is_no_longer_selected_is_asked(
+def test_holder_is_asked_to_step_down_when_selector_no_longer_matches(
     world: World, operator: Replica, quorum: LocalQuorum, labels: Any, role: str
 ) -> None:
-    """Even without a successor. It loses the Service and its label."""
+    """The request is sent even without a successor. The pod then loses its leader label and Service endpoint."""
     uid = world.pod("billing-0", "10.0.0.10")
     world.apply(candidates=SELECTED, leaderService=SERVICE)
     until("declared", lambda: declared(world))
@@ -62,10 +63,13 @@ def test_a_holder_that_is_no_longer_selected_is_asked(
         until("label and Service follow", lambda: (world.role("billing-0"), world.addresses()) == (role, []))
 
 
-def test_a_pod_that_no_lease_looks_after_loses_its_role(
+def test_role_label_is_removed_when_pod_no_longer_belongs_to_a_lease(
     world: World, api: ApiServer, operator: Replica, replicas: list[Replica], tmp_path: Path
 ) -> None:
-    """It leaves the watch or the selector, ends, or loses its LeaderLease; also while no operator runs."""
+    """Pods lose the inject label, stop matching the selector or terminate, with and without a running operator.
+
+    The last pod loses its role label when the LeaderLease is deleted.
+    """
     changes: dict[str, Any] = {
         "unwatched": lambda pod: patch(world, pod, metadata={"labels": {INJECT: None}}),
         "unselected": lambda pod: patch(world, pod, metadata={"labels": {"app": "other"}}),
@@ -92,8 +96,10 @@ def test_a_pod_that_no_lease_looks_after_loses_its_role(
     until("the last one has lost it", lambda: not labelled())
 
 
-def test_the_service_follows_a_holder_that_is_not_watched(world: World, operator: Replica, quorum: LocalQuorum) -> None:
-    """Without a podSelector it may lead, and the operator must ask for its readiness."""
+def test_service_endpoint_tracks_readiness_of_unwatched_holder_pod(
+    world: World, operator: Replica, quorum: LocalQuorum
+) -> None:
+    """Without a podSelector, a pod that the operator does not watch can lead, so its readiness must be polled."""
     uid = world.pod("billing-0", "10.0.0.10")
     patch(world, "billing-0", metadata={"labels": {INJECT: None}})
     world.apply(leaderService=SERVICE)

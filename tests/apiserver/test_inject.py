@@ -33,14 +33,14 @@ QUORUM = "injectors"
 POD_RESOURCES_SINCE = (1, 34)
 """Earlier API servers drop ``spec.resources`` of a pod."""
 TAKEN_S = 30.0
-"""Bound of the wait until a new webhook configuration is in use by the API server, and a new certificate by us."""
+"""The longest wait for the API server to apply new configuration, or for the operator to load a new certificate."""
 
 pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(180)]
 _numbers = count()
 
 
 class Injector:
-    """An operator with its webhook, and what the API server is told about it."""
+    """An operator that serves the injection webhook, and the webhook's registration with the API server."""
 
     def __init__(self, api: ApiServer, home: Path) -> None:
         self.api = api
@@ -64,7 +64,7 @@ class Injector:
         return ("--lease-quorum", QUORUM, *listen, *files, "--inject-image", "agent:1", "--resync", "5")
 
     def issue(self, **options: Any) -> bytes:
-        """Write a certificate of the present authority as a renewed Secret would come; return it."""
+        """Issue a certificate from the current CA, replace the files as a Secret update would, and return it."""
         issued = self.authority.issue_cert("127.0.0.1", **options)
         for name, blob in (("tls.crt", issued.cert_chain_pems[0]), ("tls.key", issued.private_key_pem)):
             blob.write_to_path(self.home / f"{name}.new")
@@ -72,7 +72,7 @@ class Injector:
         return issued.cert_chain_pems[0].bytes()
 
     def register(self) -> None:
-        """Tell the API server of the webhook, as the chart does."""
+        """Register the webhook with the API server, as the chart does."""
         webhook = {
             "name": "inject.leaderlease.dev",
             "admissionReviewVersions": ["v1"],
@@ -99,7 +99,7 @@ class Injector:
         self.api.apply(body, WEBHOOKS)
 
     def served(self) -> bytes:
-        """Return the certificate that the webhook shows now."""
+        """Return the certificate that the webhook currently serves."""
         return ssl.get_server_certificate(("127.0.0.1", self.port), timeout=5).encode()
 
     def post(self, body: bytes) -> tuple[int, str]:
@@ -153,7 +153,7 @@ def shop(api: ApiServer, injector: Injector) -> str:
 
 
 def pod(label: str | None = "billing", **annotations: str) -> dict[str, Any]:
-    """Return a pod that the level `restricted` admits, as a Deployment makes it."""
+    """Return a Deployment-style pod that meets the `restricted` Pod Security level."""
     context = {
         "allowPrivilegeEscalation": False,
         "runAsNonRoot": True,
@@ -174,13 +174,13 @@ def pod(label: str | None = "billing", **annotations: str) -> dict[str, Any]:
             "labels": {"app": "billing", **({"leaderlease.dev/inject": label} if label is not None else {})},
             "annotations": {f"leaderlease.dev/{key.replace('_', '-')}": text for key, text in annotations.items()},
         },
-        # The API servers of these tests fill in no service account.
+        # The test API server does not set a default service account.
         "spec": {"serviceAccountName": "default", "containers": [app]},
     }
 
 
 def create(api: ApiServer, namespace: str, body: dict[str, Any], query: str = "") -> dict[str, Any]:
-    """Create a pod and return it as the API server has it."""
+    """Create a pod and return the stored object."""
     return dict(api.request("POST", f"/api/v1/namespaces/{namespace}/pods{query}", body))
 
 
@@ -201,11 +201,11 @@ def reasons(api: ApiServer, namespace: str) -> dict[str, str]:
     return {event["reason"]: event["note"] for event in found if event["regarding"]["kind"] == "Pod"}
 
 
-# --- what the API server makes of it -------------------------------------------------------------------------
+# --- admission ---
 
 
-def test_pod_is_injected_and_passes_restricted(api: ApiServer, shop: str, injector: Injector) -> None:
-    """The sidecar comes first, stays while the application runs, and knows the nodes of the lease's quorum."""
+def test_injected_pod_passes_restricted_pod_security_level(api: ApiServer, shop: str, injector: Injector) -> None:
+    """The sidecar is a restartable init container, configured with the endpoints of the lease's quorum."""
     declare(api, shop)
     found = create(api, shop, pod())
     [first] = found["spec"]["initContainers"]
@@ -217,8 +217,8 @@ def test_pod_is_injected_and_passes_restricted(api: ApiServer, shop: str, inject
     assert env["LEADERLEASE_URL"] == "http://127.0.0.1:4040"
 
 
-def test_level_is_really_enforced(api: ApiServer, shop: str) -> None:
-    """The namespace refuses an application that is not restricted, so the test before says something."""
+def test_fixture_namespace_enforces_restricted_pod_security_level(api: ApiServer, shop: str) -> None:
+    """Without enforcement, the tests that create injected pods in this namespace would not prove compliance."""
     body = pod()
     del body["spec"]["containers"][0]["securityContext"]
     with pytest.raises(ApiError, match="violates PodSecurity") as error:
@@ -235,14 +235,12 @@ def test_level_is_really_enforced(api: ApiServer, shop: str) -> None:
         {"lease": "reports,carts", "port": "5050", "token_seconds": "600", "image_pull_policy": "Never"},
     ],
 )
-def test_parameters_make_valid_pods(api: ApiServer, shop: str, annotations: dict[str, str]) -> None:
-    """Whatever parameters may say, the API server takes the pod."""
+def test_pod_with_valid_sidecar_annotations_is_admitted(api: ApiServer, shop: str, annotations: dict[str, str]) -> None:
     found = create(api, shop, pod(**annotations))
     assert found["spec"]["initContainers"][0]["name"] == "leaderlease"
 
 
-def test_user_of_the_pod_is_admitted(api: ApiServer, shop: str) -> None:
-    """With `run-as-user: pod` the sidecar runs as what the pod says."""
+def test_sidecar_inherits_pod_user_when_run_as_user_is_pod(api: ApiServer, shop: str) -> None:
     body = pod(run_as_user="pod")
     body["spec"]["securityContext"] = {"runAsUser": 4242}
     first = create(api, shop, body)["spec"]["initContainers"][0]
@@ -258,18 +256,18 @@ def test_user_of_the_pod_is_admitted(api: ApiServer, shop: str) -> None:
         (pod(quorum="nowhere"), ("leaderlease.dev/quorum", "'nowhere'")),
     ],
 )
-def test_refusal_reaches_whoever_creates_the_pod(
+def test_invalid_label_or_annotation_rejects_pod_with_one_line_message(
     api: ApiServer, shop: str, body: dict[str, Any], what: str | tuple[str, ...]
 ) -> None:
-    """With field, value and what is allowed; Ignore is for a webhook that fails, and not for a pod that is wrong."""
+    """`failurePolicy: Ignore` applies only to webhook failures, so an invalid pod is still rejected."""
     with pytest.raises(ApiError) as error:
         create(api, shop, body)
     refused(error.value, error.value.status, what)
     assert "\n" not in error.value.message
 
 
-def test_leases_of_different_quorums_are_refused(api: ApiServer, shop: str, injector: Injector) -> None:
-    """One sidecar asks one quorum; and an annotation that contradicts the LeaderLease is a mistake."""
+def test_pod_that_refers_to_two_quorums_is_rejected(api: ApiServer, shop: str, injector: Injector) -> None:
+    """A sidecar connects to one quorum, so all of the pod's leases and its quorum annotation must agree."""
     declare(api, shop)
     other = {
         "apiVersion": "leaderlease.dev/v1alpha1",
@@ -287,8 +285,7 @@ def test_leases_of_different_quorums_are_refused(api: ApiServer, shop: str, inje
         api.request("DELETE", f"{GROUP}/leaderquorums/second")
 
 
-def test_output_of_the_command_is_left_as_it_is(api: ApiServer, shop: str, tmp_path: Path) -> None:
-    """`leaderlease inject` makes what the API server takes and the webhook does not touch again."""
+def test_webhook_does_not_reinject_output_of_inject_command(api: ApiServer, shop: str, tmp_path: Path) -> None:
     body = pod()
     body["metadata"]["name"] = body["metadata"].pop("generateName").rstrip("-")
     file = tmp_path / "pod.yaml"
@@ -309,8 +306,8 @@ def test_output_of_the_command_is_left_as_it_is(api: ApiServer, shop: str, tmp_p
         (("labels", "annotations"), "metadata.labels['leaderlease.dev/inject']"),
     ],
 )
-def test_copy_for_debugging_is_admitted(api: ApiServer, shop: str, kept: tuple[str, ...], label: str) -> None:
-    """Its sidecar reads the copy's own label, unless the copy has the label but not the CA."""
+def test_debug_copy_of_injected_pod_is_admitted(api: ApiServer, shop: str, kept: tuple[str, ...], label: str) -> None:
+    """The sidecar reads the copy's inject label, but gets "false" if the copy kept the label and lost the CA."""
     original = inject(pod(), INJECTION)
     metadata = {"name": "copy", **{part: original["metadata"][part] for part in kept}}
     found = create(api, shop, {**original, "metadata": metadata})
@@ -331,7 +328,7 @@ KEEP_GUARANTEED = {
 
 
 def sized(app: Any = SIZED, whole: Any = None, **annotations: str) -> dict[str, Any]:
-    """Return a pod with the resources of its application and of the pod as a whole."""
+    """Return a pod with container resources ``app`` and pod-level resources ``whole``."""
     body = pod(**annotations)
     body["spec"]["containers"][0]["resources"] = app
     if whole:
@@ -369,12 +366,12 @@ def refusal_of(api: ApiServer, namespace: str, body: dict[str, Any]) -> str:
 
 
 def outcome(found: dict[str, Any]) -> tuple[Any, str, str]:
-    """Return the resources of a pod's sidecar, the pod's class, and the warning."""
+    """Return the sidecar's resources, the pod's QoS class and its warning annotation."""
     warning = found["metadata"]["annotations"].get("leaderlease.dev/warning", "")
     return found["spec"]["initContainers"][0]["resources"], found["status"]["qosClass"], warning
 
 
-def test_guaranteed_pod_is_told_how_to_keep_its_class(api: ApiServer, shop: str) -> None:
+def test_warning_explains_how_to_keep_guaranteed_qos_class(api: ApiServer, shop: str) -> None:
     resources, quality, warning = outcome(create(api, shop, sized()))
     assert (resources, quality) == (DEFAULT, "Burstable")
     assert all(key.replace("_", "-") in warning for key in KEEP_GUARANTEED)
@@ -382,7 +379,7 @@ def test_guaranteed_pod_is_told_how_to_keep_its_class(api: ApiServer, shop: str)
     assert outcome(create(api, shop, sized(**KEEP_GUARANTEED)))[1:] == ("Guaranteed", "")
 
 
-def test_best_effort_pod_gets_a_sidecar_that_does_not_starve(api: ApiServer, shop: str) -> None:
+def test_sidecar_of_best_effort_pod_gets_resource_requests_by_default(api: ApiServer, shop: str) -> None:
     assert outcome(create(api, shop, pod())) == (DEFAULT, "Burstable", "")
     assert outcome(create(api, shop, pod(resources_requests_cpu="0", resources_limits_memory="0")))[1] == "BestEffort"
 
@@ -397,7 +394,7 @@ def test_best_effort_pod_gets_a_sidecar_that_does_not_starve(api: ApiServer, sho
         ({}, {"limits": {**SIZE, "memory": "60Mi"}, "requests": {**SIZE, "memory": "60Mi"}}, None),
     ],
 )
-def test_pod_with_resources_of_its_own_is_admitted_and_keeps_its_class(
+def test_pod_with_pod_level_resources_keeps_guaranteed_qos_class(
     api: ApiServer, shop: str, app: Any, whole: Any, requests: Any
 ) -> None:
     found = create(api, shop, sized(app, whole))
@@ -410,8 +407,8 @@ def test_pod_with_resources_of_its_own_is_admitted_and_keeps_its_class(
     assert ("spec.resources" in warning) == (resources["requests"]["cpu"] == "0")
 
 
-def test_pod_with_only_limits_of_its_own_keeps_its_class_or_is_told(api: ApiServer, shop: str) -> None:
-    """It depends on the version whether the API server fills in the pod's requests before it calls the webhook."""
+def test_pod_with_only_pod_level_limits_keeps_qos_class_or_gets_warning(api: ApiServer, shop: str) -> None:
+    """Only some Kubernetes versions default the pod-level requests before calling the webhook."""
     found = create(api, shop, sized({}, {"limits": SIZE}))
     if api.version < POD_RESOURCES_SINCE:
         assert ("resources" in found["spec"], outcome(found)[0]) == (False, DEFAULT)
@@ -430,7 +427,9 @@ def test_pod_with_only_limits_of_its_own_keeps_its_class_or_is_told(api: ApiServ
         ({"type": "Pod", "max": {"memory": "312Mi"}}, ("10m", "32Mi"), (None, "56Mi")),
     ],
 )
-def test_sidecar_is_fitted_to_a_limit_range(api: ApiServer, shop: str, item: Any, requests: Any, limits: Any) -> None:
+def test_sidecar_resources_are_adjusted_to_fit_limit_range(
+    api: ApiServer, shop: str, item: Any, requests: Any, limits: Any
+) -> None:
     limit_range(api, shop, item)
     resources = outcome(create(api, shop, sized()))[0]
     found = [(resources[kind].get("cpu"), resources[kind]["memory"]) for kind in ("requests", "limits")]
@@ -445,13 +444,15 @@ def test_sidecar_is_fitted_to_a_limit_range(api: ApiServer, shop: str, item: Any
         ({"type": "Pod", "max": {"cpu": "9", "memory": "256Mi"}}, sized(), ("resources-limits-memory", "at most 0")),
     ],
 )
-def test_sidecar_that_cannot_fit_is_named(api: ApiServer, shop: str, item: Any, body: Any, what: Any) -> None:
+def test_pod_is_rejected_with_explanation_if_sidecar_cannot_fit_limit_range(
+    api: ApiServer, shop: str, item: Any, body: Any, what: Any
+) -> None:
     limit_range(api, shop, item)
     message = refusal_of(api, shop, body)
     assert [part for part in ("sidecar", *what) if part not in message] == []
 
 
-def test_cpu_limit_that_starves_the_sidecar_is_told(api: ApiServer, shop: str) -> None:
+def test_low_default_cpu_limit_for_sidecar_causes_warning(api: ApiServer, shop: str) -> None:
     limit_range(api, shop, {"default": {"cpu": "10m"}, "max": {"cpu": "1"}})
     resources, _, warning = outcome(create(api, shop, pod()))
     assert resources["limits"]["cpu"] == "10m"
@@ -464,17 +465,17 @@ def test_sidecar_gets_a_cpu_limit_if_a_quota_demands_it(api: ApiServer, shop: st
     assert outcome(create(api, shop, sized()))[0]["limits"].get("cpu") == limit
 
 
-def test_pod_that_a_quota_admits_only_as_best_effort_stays_so(api: ApiServer, shop: str) -> None:
+def test_pod_stays_best_effort_if_quota_would_otherwise_reject_it(api: ApiServer, shop: str) -> None:
     quota(api, shop, scopes=["NotBestEffort"])
     resources, quality, warning = outcome(create(api, shop, pod()))
     assert (resources, quality, "ResourceQuota" in warning) == ({}, "BestEffort", True)
 
 
-# --- who hears of it -----------------------------------------------------------------------------------------
+# --- Events ---
 
 
-def test_unknown_lease_is_told_by_an_event(api: ApiServer, shop: str) -> None:
-    """The pod is injected all the same: its LeaderLease may come later, and then all is well."""
+def test_pod_with_unknown_lease_gets_lease_not_found_event(api: ApiServer, shop: str) -> None:
+    """The sidecar is still injected, because the LeaderLease may be created later."""
     declare(api, shop)
     create(api, shop, pod("billing"))
     waiting = create(api, shop, pod("carts"))
@@ -484,8 +485,7 @@ def test_unknown_lease_is_told_by_an_event(api: ApiServer, shop: str) -> None:
     assert "billing," not in note
 
 
-def test_deleted_lease_is_told_by_an_event(api: ApiServer, shop: str) -> None:
-    """Its pods wait for something that does not exist any more."""
+def test_pod_gets_lease_not_found_event_when_its_lease_is_deleted(api: ApiServer, shop: str) -> None:
     declare(api, shop)
     create(api, shop, pod())
     path = f"{GROUP}/namespaces/{shop}/leaderleases/billing"
@@ -494,8 +494,10 @@ def test_deleted_lease_is_told_by_an_event(api: ApiServer, shop: str) -> None:
     assert f"{shop}/billing" in until("LeaseNotFound", lambda: reasons(api, shop).get("LeaseNotFound"))
 
 
-def test_pods_start_without_the_webhook_and_the_operator_tells(api: ApiServer, shop: str, injector: Injector) -> None:
-    """failurePolicy Ignore: while nothing answers, pods come as they are; afterwards an Event says which."""
+def test_pod_created_while_webhook_is_down_gets_injection_missed_event(
+    api: ApiServer, shop: str, injector: Injector
+) -> None:
+    """With `failurePolicy: Ignore`, the API server admits the pod without a sidecar."""
     declare(api, shop)
     assert injector.replica is not None
     injector.replica.stop()
@@ -515,7 +517,7 @@ def test_pods_start_without_the_webhook_and_the_operator_tells(api: ApiServer, s
 
 
 def test_renewed_certificate_is_served_without_a_restart(api: ApiServer, shop: str, injector: Injector) -> None:
-    """Another certificate, then another authority: pods are injected all the while."""
+    """The test first renews the certificate, then replaces the CA. Injection must work after each step."""
     assert injector.replica is not None
     process = injector.replica.process.pid
     renewed = injector.issue()
@@ -535,8 +537,10 @@ def _same(one: bytes, other: bytes) -> bool:
     return b"".join(one.split()) == b"".join(other.split())
 
 
-def test_certificate_that_ran_out_is_told_by_readiness(api: ApiServer, injector: Injector, tmp_path: Path) -> None:
-    """The API server says only that a webhook failed, so the operator says why: in its log and by /readyz."""
+def test_expired_webhook_certificate_is_reported_in_readyz_and_log(
+    api: ApiServer, injector: Injector, tmp_path: Path
+) -> None:
+    """The API server reports only that the webhook failed, so the operator must report the cause."""
     other = Injector(api, tmp_path)
     other.issue(not_after=datetime(2020, 1, 1, tzinfo=UTC))
     replica = Replica(api, tmp_path, "ran-out", other.options())
@@ -548,11 +552,10 @@ def test_certificate_that_ran_out_is_told_by_readiness(api: ApiServer, injector:
         replica.stop()
 
 
-# --- what may come in ----------------------------------------------------------------------------------------
+# --- webhook requests ---
 
 
-def test_webhook_bounds_what_it_reads(injector: Injector) -> None:
-    """No review, half a review, too much: a status for each, and the next pod is injected."""
+def test_webhook_rejects_malformed_and_oversized_requests(injector: Injector) -> None:
     assert injector.post(b"")[0] == 400
     assert injector.post(b"[]")[0] == 400
     assert injector.post(b'{"request": "\xd4"}')[0] == 400
@@ -562,16 +565,17 @@ def test_webhook_bounds_what_it_reads(injector: Injector) -> None:
     assert (status, "larger than" in text) == (413, True)
 
 
-def test_results_are_counted(api: ApiServer, shop: str, injector: Injector) -> None:
-    """By result, for an alert."""
+def test_injections_are_counted_in_metrics_by_result(api: ApiServer, shop: str, injector: Injector) -> None:
     assert injector.replica is not None
     create(api, shop, pod())
     assert 'leaderlease_injections_total{result="injected"}' in injector.replica.http("/metrics")
 
 
 @pytest.mark.parametrize(("asked", "patch"), [(5, []), (3, [{"op": "replace", "path": "/spec/replicas", "value": 5}])])
-def test_an_update_of_the_nodes_keeps_their_replicas(injector: Injector, asked: int, patch: list[Any]) -> None:
-    """A manifest with another number is accepted with a warning, and takes no pods away."""
+def test_webhook_preserves_replica_count_when_node_statefulset_is_updated(
+    injector: Injector, asked: int, patch: list[Any]
+) -> None:
+    """An update with a different replica count is accepted with a warning, and no pods are removed."""
     objects = {"oldObject": {"spec": {"replicas": 5}}, "object": {"spec": {"replicas": asked}}}
     _, text = injector.post(json.dumps({"request": {"uid": "1", "kind": {"kind": "StatefulSet"}, **objects}}).encode())
     answer = json.loads(text)["response"]

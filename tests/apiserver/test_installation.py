@@ -1,4 +1,4 @@
-"""The operator manages its own nodes while writes are refused, and while others touch its objects."""
+"""Node management by the operator when its writes are rejected or other clients modify its objects."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -25,7 +25,7 @@ pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(300)]
 
 
 class Site:
-    """An installation whose quorum, namespace, ClusterRole and user have one name."""
+    """An installation whose quorum, namespace, ClusterRole and user share the same name."""
 
     def __init__(self, api: ApiServer, name: str, home: Path, endpoints: list[str]) -> None:
         self.api, self.name, self._home, self._endpoints = api, name, home, endpoints
@@ -90,7 +90,7 @@ class Site:
         return [(one["verb"], one.get("objectRef", {}).get("resource", "")) for one in entries]
 
     def check_again(self) -> None:
-        """Trigger a check through a foreign annotation, and wait until that check has begun."""
+        """Trigger a check by changing an unrelated annotation, and wait until the check starts."""
         since = len(self.api.audit())
         self.patch(self.quorum, {"metadata": {"annotations": {"example.com/seen": str(since)}}})
         until("a check has begun", lambda: ("get", "statefulsets") in self.requests(since))
@@ -126,7 +126,7 @@ def site_without_nodes(api: ApiServer, namespace: str, tmp_path: Path) -> Iterat
     yield from run(Site(api, namespace, tmp_path, endpoints))
 
 
-def test_restored_objects_are_adopted_and_then_left_alone(api: ApiServer, site: Site) -> None:
+def test_restored_objects_are_adopted_without_repeated_writes(api: ApiServer, site: Site) -> None:
     site.make_resizable(3)
     stale = {"ownerReferences": [{**site.owner, "uid": "stale"}], "labels": {"restored": "yes"}}
     api.apply(site.wanted(**stale), f"{GROUP}/leaderquorums", "backup")
@@ -146,7 +146,7 @@ def test_restored_objects_are_adopted_and_then_left_alone(api: ApiServer, site: 
     assert api.get(site.quorum)["metadata"]["labels"] == {"restored": "yes"}
 
 
-def test_refused_eviction_and_event_block_neither_records_nor_scaling(api: ApiServer, site: Site) -> None:
+def test_forbidden_evictions_and_events_do_not_block_configmaps_or_scaling(api: ApiServer, site: Site) -> None:
     site.refuse("pods/eviction", "events")
     site.make_resizable(3)
     site.controller.revision = "two"
@@ -164,7 +164,7 @@ def test_refused_eviction_and_event_block_neither_records_nor_scaling(api: ApiSe
     until("the update completes", lambda: site.controller.revisions() == ["two"] * 3)
 
 
-def test_refused_config_maps_and_spec_block_neither_status_nor_shrinking(api: ApiServer, site: Site) -> None:
+def test_forbidden_configmap_and_spec_writes_do_not_block_status_or_scale_down(api: ApiServer, site: Site) -> None:
     api.apply(site.wanted(), f"{GROUP}/leaderquorums")
     site.refuse("configmaps", "leaderquorums")
     site.make_resizable(3)
@@ -175,7 +175,7 @@ def test_refused_config_maps_and_spec_block_neither_status_nor_shrinking(api: Ap
     assert not site.is_adopted(site.quorum)
 
 
-def test_server_side_apply_of_other_replicas_has_no_conflict_with_the_operator(api: ApiServer, site: Site) -> None:
+def test_server_side_apply_of_replicas_does_not_conflict_after_operator_scales(api: ApiServer, site: Site) -> None:
     site.make_resizable(3)
     site.start()
     until("the peers are recorded", lambda: api.get(f"{site.maps}/node-peers"))
@@ -186,10 +186,10 @@ def test_server_side_apply_of_other_replicas_has_no_conflict_with_the_operator(a
         return found["spec"]["replicas"] == 5 and "'subresource': 'scale'" not in str(found["metadata"])
 
     until("the operator has scaled it", is_scaled_and_released)
-    site.make_resizable(3)  # raises at a conflict
+    site.make_resizable(3)  # raises on conflict
 
 
-def test_node_with_a_movable_volume_leaves_a_shared_host_when_another_is_uncordoned(api: ApiServer, site: Site) -> None:
+def test_node_with_movable_volume_is_rebalanced_when_free_host_is_uncordoned(api: ApiServer, site: Site) -> None:
     def spread() -> str:
         return find((api.get(site.quorum) or {}).get("status") or {}, "Spread").get("message", "")
 
@@ -218,7 +218,7 @@ def test_node_with_a_movable_volume_leaves_a_shared_host_when_another_is_uncordo
     api.request("DELETE", free)
 
 
-def test_unwritable_volume_is_reported_although_no_quorum_ever_ran(api: ApiServer, site_without_nodes: Site) -> None:
+def test_unwritable_volume_is_reported_even_if_quorum_never_started(api: ApiServer, site_without_nodes: Site) -> None:
     site = site_without_nodes
     ended = {"exitCode": 74, "message": "leaderlease: /data: cannot be used: Permission denied. Mount it"}
     container = {"name": "node", "image": "node", "imageID": "", "restartCount": 1, "ready": False}
@@ -229,7 +229,7 @@ def test_unwritable_volume_is_reported_although_no_quorum_ever_ran(api: ApiServe
     assert "clusterUID" not in api.get(site.quorum)["spec"]
 
 
-def test_give_up_of_a_working_quorum_is_refused_in_a_record_that_has_no_owner(api: ApiServer, site: Site) -> None:
+def test_give_up_annotation_on_healthy_quorum_is_rejected_and_recorded(api: ApiServer, site: Site) -> None:
     site.start()
     cluster = until("it works", lambda: ((api.get(site.quorum) or {}).get("status") or {}).get("clusterUID"))
     site.patch(site.quorum, {"metadata": {"annotations": {"leaderlease.dev/give-up": cluster}}})
@@ -248,8 +248,8 @@ def test_give_up_of_a_working_quorum_is_refused_in_a_record_that_has_no_owner(ap
     until("the condition is gone", lambda: not find(api.get(site.quorum)["status"], "GiveUpRefused"))
 
 
-def test_record_is_not_written_over_a_version_that_was_not_read(api: ApiServer, namespace: str) -> None:
-    """Two replicas may both act while there is no majority."""
+def test_record_update_based_on_stale_version_is_rejected(api: ApiServer, namespace: str) -> None:
+    """Two operator replicas can write concurrently while the quorum has no majority."""
     names = {"origin": "11111111-2222-4333-8444-555555555555", "quorum": namespace, "nodes": f"{namespace}/node"}
     empty = plan_store(None, Record(), **names)
     assert isinstance(empty, Apply)

@@ -1,4 +1,4 @@
-"""A cluster whose Services have IPv6 addresses: the leader's Service leads somewhere."""
+"""The leader Service in a cluster with IPv6 Service addresses."""
 
 from pathlib import Path
 
@@ -21,8 +21,8 @@ LEADER = pod(ip="2001:db8::1", ips=("2001:db8::1", "10.0.0.1"))
 pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(180)]
 
 
-async def test_the_leader_service_has_endpoints(api: ApiServer, tmp_path: Path) -> None:
-    """The slice is made before there is a leader, and its address type can never be changed."""
+async def test_leader_service_gets_ipv6_endpoint_in_ipv6_cluster(api: ApiServer, tmp_path: Path) -> None:
+    """The EndpointSlice is created before there is a leader, and its address type is immutable."""
     server = ApiServer(tmp_path, SERVICES)
     client = None
     try:

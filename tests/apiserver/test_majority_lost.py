@@ -1,4 +1,4 @@
-"""Two of three nodes go while two replicas of the operator watch: one of them tells it, once, of everything."""
+"""When two of three nodes fail, exactly one of two operator replicas reports the outage."""
 
 import re
 import time
@@ -26,9 +26,9 @@ pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(300)]
 
 
 def written(api: ApiServer, replicas: list[Replica], since: int, namespace: str) -> Counter[str]:
-    """Count the writes of all replicas by what they are about; refused ones, too.
+    """Count the writes of all replicas by verb and object, including rejected writes.
 
-    What earlier tests left in their namespaces may be told once more.
+    The namespaces of earlier tests are ignored, because a new replica may write to them again.
     """
     found: Counter[str] = Counter()
     for replica in replicas:
@@ -40,8 +40,8 @@ def written(api: ApiServer, replicas: list[Replica], since: int, namespace: str)
     return found
 
 
-def test_a_lost_majority_is_told_once(api: ApiServer, namespace: str, tmp_path: Path) -> None:
-    """Not ready, no role, one write of each object, one Event; and the way back."""
+def test_loss_of_majority_is_reported_exactly_once(api: ApiServer, namespace: str, tmp_path: Path) -> None:
+    """Each LeaderLease, the LeaderQuorum and the pod are patched once, and one Event is posted."""
     world = World(api, namespace, QUORUM)
     quorum = f"{GROUP}/leaderquorums/{QUORUM}"
     replicas: list[Replica] = []
@@ -67,7 +67,7 @@ def test_a_lost_majority_is_told_once(api: ApiServer, namespace: str, tmp_path: 
                 until("no role", lambda: world.role("billing-0") == "unknown")
                 until("and of the quorum", lambda: condition(api.get(quorum), "Available") == NO_MAJORITY)
                 print(f"told after {time.monotonic() - began:.1f} s")
-                assert world.addresses() == ["10.0.0.10"], "who led may well lead on"
+                assert world.addresses() == ["10.0.0.10"], "the last holder may still be leading"
                 assert [one.http("/readyz") for one in replicas] == ["ok\n"] * 2, "new pods need their webhook"
                 until("both have nothing left to do", lambda: all(is_idle(one) for one in replicas))
                 assert sum(reports(one) for one in replicas) == 1
@@ -87,15 +87,15 @@ def test_a_lost_majority_is_told_once(api: ApiServer, namespace: str, tmp_path: 
 
 
 def ready(world: World) -> set[tuple[str, str]]:
-    """Return what the leases say."""
+    """Return the distinct Ready conditions of the leases."""
     return {condition(world.lease(name), "Ready") for name in LEASES}
 
 
 def is_idle(replica: Replica) -> bool:
-    """Return whether its queue is empty."""
+    """Return whether the replica's reconcile queue is empty."""
     return "leaderlease_reconcile_queue_depth 0.0" in replica.http("/metrics")
 
 
 def reports(replica: Replica) -> bool:
-    """Return whether it is the one that reports the outage."""
+    """Return whether this replica reports the outage."""
     return "reports that the quorum is unavailable" in replica.http("/readyz?verbose")

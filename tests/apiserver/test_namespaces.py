@@ -74,14 +74,14 @@ def tenants(api: ApiServer, replicas: list[Replica], tmp_path: Path, namespace: 
 
 
 def reported(api: ApiServer) -> str:
-    """Return the message of the condition; empty without it."""
+    """Return the message of the ``UNREADABLE`` condition, or an empty string if it is not set."""
     conditions = (api.get(f"{GROUP}/leaderquorums/{QUORUM}").get("status") or {}).get("conditions") or ()
     return next((one["message"] for one in conditions if one["type"] == UNREADABLE and one["status"] == "True"), "")
 
 
 @contextlib.contextmanager
 def served(world: World, client: Client) -> Iterator[None]:
-    """Check that a new LeaderLease and its pod are followed, and that the release after the block is, too."""
+    """Check that the operator reports a new lease's holder before the block, and its release afterwards."""
     world.pod("billing-0", "10.0.0.10")
     world.apply(leaderService=SERVICE)
     until("declared", lambda: declared(world))
@@ -92,7 +92,7 @@ def served(world: World, client: Client) -> Iterator[None]:
     until("the release is reported", lambda: not holder(world) and not world.addresses())
 
 
-def test_namespace_that_is_missing_at_the_start_stops_no_other_and_is_served_later(
+def test_missing_namespace_does_not_block_others_and_is_served_once_created(
     tenants: Tenants, api: ApiServer, client: Client
 ) -> None:
     operator = tenants.start()
@@ -111,10 +111,10 @@ def test_namespace_that_is_missing_at_the_start_stops_no_other_and_is_served_lat
     assert operator.is_running
 
 
-def test_forbidden_namespace_keeps_its_declarations_also_after_a_restart(
+def test_declarations_of_forbidden_namespace_survive_operator_restart(
     tenants: Tenants, api: ApiServer, client: Client
 ) -> None:
-    """Without the list of its pods, the operator would admit none of them, and the leader would lose its lease."""
+    """Redeclaring the lease without being able to list pods would exclude every pod, including the leader."""
     preview = tenants.preview
     tenants.grant(preview)
     first = tenants.start()
@@ -142,7 +142,9 @@ def test_forbidden_namespace_keeps_its_declarations_also_after_a_restart(
 
 
 @pytest.mark.nightly
-def test_namespace_that_is_no_longer_watched_is_left_alone(tenants: Tenants, api: ApiServer, client: Client) -> None:
+def test_namespace_removed_from_watch_list_is_ignored_and_keeps_declarations(
+    tenants: Tenants, api: ApiServer, client: Client
+) -> None:
     preview = tenants.preview
     tenants.grant(preview)
     first = tenants.start()
@@ -166,7 +168,9 @@ def test_operator_is_ready_without_any_readable_namespace(tenants: Tenants, api:
 
 
 @pytest.mark.nightly
-def test_outage_of_the_api_server_is_blamed_on_no_namespace(tenants: Tenants, api: ApiServer, client: Client) -> None:
+def test_api_server_outage_does_not_mark_namespaces_as_unreadable(
+    tenants: Tenants, api: ApiServer, client: Client
+) -> None:
     tenants.grant(tenants.preview)
     operator = tenants.start()
     api.kill_api()
@@ -182,10 +186,10 @@ def test_outage_of_the_api_server_is_blamed_on_no_namespace(tenants: Tenants, ap
 
 @pytest.mark.nightly
 @pytest.mark.parametrize("status", [500, 504])
-def test_namespace_whose_list_fails_stops_no_other(
+def test_list_error_in_one_namespace_does_not_block_others(
     tenants: Tenants, api: ApiServer, replicas: list[Replica], tmp_path: Path, client: Client, status: int
 ) -> None:
-    """As if the API server could not decode one of its pods."""
+    """This simulates an API server that cannot decode one of the namespace's pods."""
     main, preview = tenants.main, tenants.preview
     proxy = ApiProxy(api, tmp_path / "proxy", "failing")
     try:
@@ -200,7 +204,7 @@ def test_namespace_whose_list_fails_stops_no_other(
 
 
 @pytest.mark.nightly
-def test_namespace_whose_list_gets_no_answer_stops_no_other(
+def test_list_timeout_in_one_namespace_does_not_block_others(
     tenants: Tenants, api: ApiServer, replicas: list[Replica], tmp_path: Path, client: Client
 ) -> None:
     main, preview, may_answer = tenants.main, tenants.preview, threading.Event()

@@ -1,4 +1,4 @@
-"""The operator restarts the nodes of its own quorum at a real API server; a small controller stands for the others."""
+"""Rolling restarts and compaction of the operator's quorum, with a fake StatefulSet controller."""
 
 import asyncio
 from collections.abc import Iterator
@@ -21,7 +21,7 @@ pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(300)]
 
 @pytest.fixture
 def controller(api: ApiServer, namespace: str) -> Iterator[Controller]:
-    """Pods of revision ``one``."""
+    """A fake StatefulSet controller whose pods are at revision ``one``."""
     found = Controller(api, namespace)
     found.start()
     yield found
@@ -30,7 +30,7 @@ def controller(api: ApiServer, namespace: str) -> Iterator[Controller]:
 
 @pytest.fixture
 def nodes(api: ApiServer, namespace: str, controller: Controller, tmp_path: Path) -> Iterator[LocalQuorum]:
-    """The quorum, and the operator that looks after it."""
+    """A quorum that is managed by a running operator."""
     replicas: list[Replica] = []
     with serving(LocalQuorum(tmp_path / "quorum", auto_declare=False), api, QUORUM) as found:
         try:
@@ -44,12 +44,14 @@ def nodes(api: ApiServer, namespace: str, controller: Controller, tmp_path: Path
 
 
 def updated(api: ApiServer) -> tuple[str, str]:
-    """Return what the LeaderQuorum says of the update."""
+    """Return the NodesUpdated condition of the LeaderQuorum."""
     return condition(api.get(f"{GROUP}/leaderquorums/{QUORUM}"), "NodesUpdated")
 
 
-def test_nodes_restart_in_turn(api: ApiServer, namespace: str, controller: Controller, nodes: LocalQuorum) -> None:
-    """The highest first; none while one that has restarted does not run; and the one that does not run, before all."""
+def test_nodes_restart_one_at_a_time_from_highest_ordinal(
+    api: ApiServer, namespace: str, controller: Controller, nodes: LocalQuorum
+) -> None:
+    """The rollout pauses while a restarted node fails to start. The next rollout restarts that node first."""
     clusters = f"/api/v1/namespaces/{namespace}/configmaps/node-clusters"
     known = until("the cluster is remembered", lambda: api.get(clusters))
     quorum = f"{GROUP}/leaderquorums/{QUORUM}"
@@ -69,8 +71,10 @@ def test_nodes_restart_in_turn(api: ApiServer, namespace: str, controller: Contr
     until("it is told", lambda: updated(api) == ("True", "AsWanted"))
 
 
-def test_no_restart_costs_the_majority(api: ApiServer, controller: Controller, nodes: LocalQuorum) -> None:
-    """One member is away, though its pod looks well: no other restarts before it is back."""
+def test_rolling_restart_waits_if_it_would_lose_the_majority(
+    api: ApiServer, controller: Controller, nodes: LocalQuorum
+) -> None:
+    """One member is down although its pod looks healthy. No other node may restart until it is back."""
     until("all is told", lambda: updated(api) == ("True", "AsWanted"))
     away = nodes.nodes[0]
     nodes.kill(away)
@@ -79,15 +83,14 @@ def test_no_restart_costs_the_majority(api: ApiServer, controller: Controller, n
     controller.order.clear()
     controller.roll_out("two")
     until("the others wait", lambda: updated(api) == ("False", "Waiting"))
-    assert controller.order == ["node-0"], "it took no part, so it was free to restart"
+    assert controller.order == ["node-0"], "node-0 was already down, so restarting it was safe"
     nodes.start_node(away)
     nodes.wait_ready()
     until("all have restarted", lambda: controller.revisions() == ["two"] * 3)
     assert controller.order == ["node-0", "node-2", "node-1"]
 
 
-def test_vacant_leases_are_compacted(api: ApiServer, nodes: LocalQuorum) -> None:
-    """At the threshold, the operator has them dropped and posts an Event."""
+def test_operator_compacts_vacant_leases_at_threshold_and_posts_event(api: ApiServer, nodes: LocalQuorum) -> None:
     endpoints = api.get(f"{GROUP}/leaderquorums/{QUORUM}")["spec"]["endpoints"]
     events = "/api/v1/namespaces/default/events?fieldSelector=reason%3DQuorumCompacted"
 

@@ -1,4 +1,8 @@
-"""Each write for a LeaderLease meets each obstacle: the rest follows the leader, the status says why, all converges."""
+"""The operator's writes for a LeaderLease under quotas, admission policies, competing writers, deletion and restore.
+
+The unaffected objects must follow the leader, the status must explain the failure, and all objects must converge
+afterwards.
+"""
 
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
@@ -51,7 +55,7 @@ def admission(api: ApiServer) -> Iterator[Admission]:
 
 @pytest.fixture(scope="module")
 def operator(api: ApiServer, quorum: LocalQuorum, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Replica]:
-    """One replica for all tests: no obstacle may leave a trace in it."""
+    """One replica shared by all tests, so that lasting effects of a fault are detected."""
     for kind in (f"{GROUP}/%sleaderleases", "/api/v1/%spods"):  # those of earlier modules would cause writes
         for space in {one["metadata"]["namespace"] for one in api.get(kind % "")["items"]}:
             api.request("DELETE", kind % f"namespaces/{space}/" + "?gracePeriodSeconds=0")
@@ -73,7 +77,7 @@ def tenant(api: ApiServer, namespace: str, quorum: LocalQuorum, operator: Replic
 
 @pytest.fixture
 def led(tenant: Tenant) -> Tenant:
-    """The LeaderLease has a leader, and every copy follows it."""
+    """A tenant whose LeaderLease has a leader and whose objects are all up to date."""
     tenant.create()
     tenant.elect()
     tenant.until_followed(timeout_s=PATIENCE_S)
@@ -81,7 +85,7 @@ def led(tenant: Tenant) -> Tenant:
 
 
 def writes_of(world: World, *copies: str) -> Callable[[Request], bool]:
-    """Match the writes of these rows in one namespace."""
+    """Return a predicate that matches the writes of the given ``TENANT`` entries in one namespace."""
     resources = {TENANT[copy].resource for copy in copies}
     return lambda request: request.get("namespace") == world.namespace and resource_of(request) in resources
 
@@ -110,7 +114,9 @@ def refuses_a_secret(world: World) -> bool:
 
 
 @pytest.mark.parametrize("copy", meeting(TENANT, QUOTA))
-def test_quota_is_used_up(tenant: Tenant, operator: Replica, copy: str) -> None:
+def test_exhausted_quota_is_reported_and_does_not_block_other_writes(
+    tenant: Tenant, operator: Replica, copy: str
+) -> None:
     """The test writes the quota's status, as its controller would."""
     quotas, none = f"/api/v1/namespaces/{tenant.namespace}/resourcequotas", {COUNTED[copy]: "0", "secrets": "0"}
     tenant.api.request("POST", quotas, {"metadata": {"name": "tenant"}, "spec": {"hard": none}})
@@ -127,8 +133,10 @@ def test_quota_is_used_up(tenant: Tenant, operator: Replica, copy: str) -> None:
 
 
 @pytest.mark.parametrize("copy", meeting(TENANT, POLICY))
-def test_policy_refuses(led: Tenant, operator: Replica, admission: Admission, copy: str) -> None:
-    """Refused Events are posted later, although the status has moved on."""
+def test_write_denied_by_policy_is_reported_and_retried(
+    led: Tenant, operator: Replica, admission: Admission, copy: str
+) -> None:
+    """Denied Events must be posted later, even though the status has already been updated."""
     with admission.applying(refuse, writes_of(led, copy)):
         if copy == "service":
             led.delete_copy(copy)  # a new leader does not change it
@@ -140,8 +148,10 @@ def test_policy_refuses(led: Tenant, operator: Replica, admission: Admission, co
 
 
 @pytest.mark.parametrize("copy", meeting(TENANT, MUTATION))
-def test_policy_changes_our_field(led: Tenant, operator: Replica, admission: Admission, copy: str) -> None:
-    """An Event is never compared, so a changed one is no problem."""
+def test_field_mutated_by_policy_is_reported_and_later_restored(
+    led: Tenant, operator: Replica, admission: Admission, copy: str
+) -> None:
+    """Mutated Events are not reported, because the operator does not compare Events with what it wrote."""
     path, value = MUTATIONS[copy]
     with admission.applying(change({"op": "add", "path": path, "value": value}), writes_of(led, copy)) as changed:
         if copy == "service":
@@ -156,8 +166,8 @@ def test_policy_changes_our_field(led: Tenant, operator: Replica, admission: Adm
 
 
 @pytest.mark.parametrize("copy", meeting(TENANT, MANAGER))
-def test_another_manager_changes_our_field(led: Tenant, operator: Replica, copy: str) -> None:
-    """It is set back, and nothing of the other's value remains when the lease is vacant."""
+def test_field_changed_by_another_manager_is_restored(led: Tenant, operator: Replica, copy: str) -> None:
+    """None of the other manager's values may remain after the lease is released."""
     led.patch(copy, EDITS[copy])
     led.until_followed()
     led.elect()
@@ -170,8 +180,8 @@ def test_another_manager_changes_our_field(led: Tenant, operator: Replica, copy:
 
 
 @pytest.mark.parametrize("copy", meeting(TENANT, DELETION))
-def test_object_is_deleted(led: Tenant, operator: Replica, copy: str) -> None:
-    """A child is created again. Events expire, so they are not."""
+def test_deleted_child_object_is_recreated(led: Tenant, operator: Replica, copy: str) -> None:
+    """Deleted Events are not recreated, because Events expire anyway."""
     if copy == "events":
         led.api.request("DELETE", f"/apis/events.k8s.io/v1/namespaces/{led.namespace}/events")
     else:
@@ -183,8 +193,10 @@ def test_object_is_deleted(led: Tenant, operator: Replica, copy: str) -> None:
 
 @pytest.mark.parametrize("owner_uid", ["", "0" * 32], ids=["without its owner", "with an earlier owner"])
 @pytest.mark.parametrize("copy", meeting(TENANT, RESTORE))
-def test_object_is_restored(led: Tenant, operator: Replica, copy: str, owner_uid: str) -> None:
-    """It is adopted, not replaced. The restore tool now shares each field, and old values must go nevertheless."""
+def test_object_restored_from_backup_is_adopted_without_being_replaced(
+    led: Tenant, operator: Replica, copy: str, owner_uid: str
+) -> None:
+    """The restore tool becomes a co-owner of every field, but the operator must still remove outdated values."""
     restored = CHILDREN if copy == "status" else (copy,)
     backups, status = {one: led.api.get(led.path(one)) for one in restored}, led.status()
     led.release()
@@ -215,8 +227,9 @@ def service_ports(tenant: Tenant) -> list[int]:
 
 
 @pytest.mark.parametrize("copy", meeting(STRAYS, POLICY))
-def test_policy_refuses_a_deletion(led: Tenant, operator: Replica, admission: Admission, copy: str) -> None:
-    """An object that is no longer wanted stays, and the LeaderLease stays ready."""
+def test_lease_stays_ready_when_policy_denies_deletion_of_obsolete_object(
+    led: Tenant, operator: Replica, admission: Admission, copy: str
+) -> None:
     stray = led.api.get(led.path(copy))
     stray["metadata"]["name"] = "earlier"
     is_write = writes_of(led, copy)
@@ -230,8 +243,10 @@ def test_policy_refuses_a_deletion(led: Tenant, operator: Replica, admission: Ad
     assert led.api.get(f"{led.path(copy).rpartition('/')[0]}/earlier") is None
 
 
-def test_fields_of_others_are_kept_and_cause_no_write(led: Tenant, operator: Replica, admission: Admission) -> None:
-    """A label, an owner, a port, a field of the Lease and a condition, from other managers and from a policy."""
+def test_fields_added_by_other_managers_are_kept_and_cause_no_writes(
+    led: Tenant, operator: Replica, admission: Admission
+) -> None:
+    """Another manager adds an owner, a port, a Lease field and a condition, and a policy adds a label."""
     owner = {"apiVersion": "v1", "kind": "ConfigMap", "name": "inventory", "uid": "1"}
     for copy in CHILDREN:
         owners = led.api.get(led.path(copy))["metadata"]["ownerReferences"]
@@ -252,7 +267,7 @@ def test_fields_of_others_are_kept_and_cause_no_write(led: Tenant, operator: Rep
 
 
 def test_manager_that_keeps_undoing_a_write_is_reported(led: Tenant, operator: Replica) -> None:
-    """The operator slows down instead of fighting, and the other copies follow the leader."""
+    """The operator backs off from the contested Lease and keeps updating the other objects."""
 
     def is_reported() -> bool:
         if led.mirror().get("holderIdentity") != "thief":
@@ -264,8 +279,8 @@ def test_manager_that_keeps_undoing_a_write_is_reported(led: Tenant, operator: R
     led.until_followed()
 
 
-def test_unready_leader_is_replaced_while_every_write_is_refused(led: Tenant, admission: Admission) -> None:
-    """A handover needs no write."""
+def test_unready_leader_is_asked_to_step_down_while_all_writes_are_denied(led: Tenant, admission: Admission) -> None:
+    """A handover does not need any write to the API server."""
     with admission.applying(refuse, writes_of(led, *TENANT)):
         led.delete_copy("service")
         exited = {"name": "app", "image": "app", "imageID": "", "restartCount": 1, "ready": False}
@@ -274,10 +289,10 @@ def test_unready_leader_is_replaced_while_every_write_is_refused(led: Tenant, ad
         until("it is asked to step down", led.held.step_down_requested.is_set)
 
 
-def test_webhook_that_hangs_delays_neither_the_status_nor_another_tenant(
+def test_hanging_webhook_does_not_block_status_or_other_tenants(
     led: Tenant, operator: Replica, admission: Admission, quorum: LocalQuorum
 ) -> None:
-    """The tenant has more leases than the operator has workers, and the API server holds each of their writes."""
+    """The tenant has more leases than the operator has workers, and the webhook stalls writes for all of them."""
     led.api.request("POST", "/api/v1/namespaces", {"metadata": {"name": f"{led.namespace}-other"}})
     with ExitStack() as stack:
         other = stack.enter_context(Tenant(led.api, f"{led.namespace}-other").running(quorum.endpoints))
@@ -295,8 +310,8 @@ def test_webhook_that_hangs_delays_neither_the_status_nor_another_tenant(
         led.until_converged(operator)
 
 
-def test_webhook_that_asks_for_a_pause_pauses_nothing_else(led: Tenant, admission: Admission) -> None:
-    """The API server passes its Retry-After on, as if it were overloaded itself."""
+def test_retry_after_from_webhook_does_not_delay_other_writes(led: Tenant, admission: Admission) -> None:
+    """The API server forwards the webhook's Retry-After, so the response looks like API server throttling."""
     status = {"code": 429, "message": REFUSAL, "details": {"retryAfterSeconds": 60}}
     with admission.applying(lambda _: {"allowed": False, "status": status}, writes_of(led, "mirror")):
         for _ in range(2):

@@ -1,4 +1,7 @@
-"""Each write for the installation meets each obstacle: leases follow, a status says why, and all converges."""
+"""The operator's writes for its installation under quotas, policies, competing writers, deletion and restore.
+
+Leases must still be reconciled, a status must explain the failure, and all objects must converge afterwards.
+"""
 
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
@@ -26,7 +29,7 @@ from support.writes import DELETION, INSTALLATION, MANAGER, MUTATION, POLICY, QU
 pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(300)]
 
 NAME = "obstructed"
-"""Of the LeaderQuorum, the operator's namespace and its ClusterRole."""
+"""The name of the LeaderQuorum, the operator's namespace and its ClusterRole."""
 QUORUM = f"{GROUP}/leaderquorums/{NAME}"
 NODES = f"/apis/apps/v1/namespaces/{NAME}/statefulsets/node"
 CLUSTERS = f"/api/v1/namespaces/{NAME}/configmaps/node-clusters"
@@ -58,9 +61,9 @@ class Scene:
         self.api.request("PATCH", f"{path}?fieldManager=another", body, content=MERGE)
 
     def disturb(self, row: str) -> None:
-        """Change something as another field manager, so that the operator needs the write of a row."""
+        """Modify an object as another field manager, so that the operator must make the write named by ``row``."""
         if row in ("eviction", "restart"):
-            # A node that does not run is deleted, and one that votes is evicted.
+            # The operator deletes a node that is not running, and evicts one that is voting.
             if row == "restart":
                 self.patch(f"/api/v1/namespaces/{NAME}/pods/node-2/status", {"status": {"containerStatuses": []}})
             self.controller.revision = f"revision-{next(_numbers)}"
@@ -80,7 +83,7 @@ class Scene:
         self.patch(path, body)
 
     def is_right(self, row: str) -> bool:
-        """Return whether the write of a row has taken effect."""
+        """Return whether the write named by ``row`` has taken effect."""
         quorum, nodes, clusters = self.api.get(QUORUM), self.api.get(NODES), self.api.get(CLUSTERS)
         if quorum is None or clusters is None or "status" not in quorum:
             return False
@@ -99,14 +102,14 @@ class Scene:
         return bool(checks[row]())
 
     def problem(self, row: str) -> str:
-        """Return what the status that shows a row's failures says about them."""
+        """Return the failure that the operator reports for the write named by ``row``."""
         if row == "quorum status":  # it cannot be written
             events = self.api.get("/apis/events.k8s.io/v1/namespaces/default/events")["items"]
             return " ".join(one["note"] for one in events if one["regarding"]["name"] == NAME)
         return self.tenant.problem() if row == "authorities" else write_failure(self.api.get(QUORUM) or {})
 
     def until(self, what: str, look: Callable[[], Any]) -> None:
-        """Wait for something. A changed annotation spares the 10 s between two checks of the nodes."""
+        """Wait for a condition. Each poll changes an annotation to skip the 10 s between checks of the nodes."""
 
         def woken() -> Any:
             if not (found := look()) and self.api.get(QUORUM) is not None:
@@ -116,12 +119,12 @@ class Scene:
         until(what, woken, poll_s=POLL_S)
 
     def change_leader(self) -> None:
-        """Let the other pod lead, and check that everything follows."""
+        """Elect the other pod, and wait until all objects reflect the change."""
         self.tenant.elect()
         self.tenant.until_followed()
 
     def until_converged(self, row: str) -> None:
-        """Wait until the write of a row has taken effect, and no condition reports a failure."""
+        """Wait until the write named by ``row`` has taken effect and no condition reports a failure."""
         self.until(f"{row} is right", lambda: self.is_right(row))
         self.until("no problem is left", lambda: not self.problem("quorum") and not self.tenant.problem())
 
@@ -190,7 +193,7 @@ def scene(api: ApiServer, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
 
 
 def writes_of(row: str) -> Callable[[Request], bool]:
-    """Match the writes of a row, and not the role labels of pods."""
+    """Return a predicate that matches the write named by ``row``, excluding role label updates."""
 
     def matches(request: Request) -> bool:
         is_role = resource_of(request) == "pods" and request["name"].startswith("billing-")
@@ -200,8 +203,7 @@ def writes_of(row: str) -> Callable[[Request], bool]:
 
 
 @pytest.mark.parametrize("row", meeting(INSTALLATION, POLICY))
-def test_policy_refuses(scene: Scene, admission: Admission, row: str) -> None:
-    """The refusal is quoted."""
+def test_write_denied_by_policy_is_reported_and_retried(scene: Scene, admission: Admission, row: str) -> None:
     with admission.applying(refuse, writes_of(row)):
         scene.disturb(row)
         scene.until("the refusal is quoted", lambda: REFUSAL in scene.problem(row))
@@ -210,16 +212,15 @@ def test_policy_refuses(scene: Scene, admission: Admission, row: str) -> None:
 
 
 @pytest.mark.parametrize("row", meeting(INSTALLATION, MANAGER))
-def test_another_manager_changes_our_field(scene: Scene, row: str) -> None:
-    """It is set back."""
+def test_field_changed_by_another_manager_is_restored(scene: Scene, row: str) -> None:
     scene.disturb(row)
     scene.change_leader()
     scene.until_converged(row)
 
 
 @pytest.mark.parametrize("row", meeting(INSTALLATION, MUTATION))
-def test_policy_changes_our_field(scene: Scene, admission: Admission, row: str) -> None:
-    """The answer to a scale request is not compared, so the operator notices only that it has to repeat it."""
+def test_field_mutated_by_policy_is_reported_and_later_restored(scene: Scene, admission: Admission, row: str) -> None:
+    """The operator does not check the response to a scale request, so it reports only that the value keeps changing."""
     path, value = MUTATIONS[row]
     words = "keeps overwriting" if row == "scale" else "an admission policy or webhook changes"
     with admission.applying(change({"op": "add", "path": path, "value": value}), writes_of(row)):
@@ -230,16 +231,15 @@ def test_policy_changes_our_field(scene: Scene, admission: Admission, row: str) 
 
 
 @pytest.mark.parametrize("row", meeting(INSTALLATION, DELETION))
-def test_object_is_deleted(scene: Scene, row: str) -> None:
-    """It is created again."""
+def test_deleted_object_is_recreated(scene: Scene, row: str) -> None:
     scene.api.request("DELETE", PATHS[row])
     scene.change_leader()
     scene.until_converged(row)
 
 
 @pytest.mark.parametrize("row", meeting(INSTALLATION, RESTORE))
-def test_object_is_restored_without_its_owner(scene: Scene, admission: Admission, row: str) -> None:
-    """It is adopted. The policy only keeps the operator from creating it first."""
+def test_object_restored_without_owner_reference_is_adopted(scene: Scene, admission: Admission, row: str) -> None:
+    """The admission policy only stops the operator from recreating the object before the test restores it."""
     backup = scene.api.get(PATHS[row])
     backup["metadata"] = {key: value for key, value in backup["metadata"].items() if key in ("name", "labels")}
     with admission.applying(refuse, writes_of(row)):
@@ -251,7 +251,7 @@ def test_object_is_restored_without_its_owner(scene: Scene, admission: Admission
 
 
 @pytest.mark.parametrize("row", meeting(INSTALLATION, QUOTA))
-def test_quota_is_used_up(scene: Scene, row: str) -> None:
+def test_write_blocked_by_quota_is_reported_and_retried(scene: Scene, row: str) -> None:
     """The test writes the quota's status, as its controller would."""
     quotas, none = f"/api/v1/namespaces/{NAME}/resourcequotas", {INSTALLATION[row].resource: "0"}
     scene.api.request("POST", quotas, {"metadata": {"name": "platform"}, "spec": {"hard": none}})

@@ -27,16 +27,16 @@ from support.refusals import names
 from support.waiting import until
 
 SETTLE, ROUNDS = 10, 60
-"""Renewals that go by without a write: before a stretch counts as idle, and in that stretch (about 15 s)."""
+"""Renewals that must pass without a write: SETTLE before the measurement, and ROUNDS (about 15 s) during it."""
 LOOKS = 3
-"""How often everything is looked at again in a stretch, at least."""
+"""The minimum number of reconciles per lease in each measured interval."""
 STRETCH_MAX_S = 90.0
 
 pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(180)]
 
 
-def test_everything_follows_the_leader(world: World, operator: Replica, quorum: LocalQuorum) -> None:
-    """Status, mirror Lease, Service, EndpointSlice, role labels and Events tell of an election and of its end."""
+def test_kubernetes_objects_reflect_election_and_release(world: World, operator: Replica, quorum: LocalQuorum) -> None:
+    """This covers the status, the mirror Lease, the Service's EndpointSlice, the role labels and the Events."""
     uids = {name: world.pod(name, ip) for name, ip in (("billing-0", "10.0.0.10"), ("billing-1", "10.0.0.11"))}
     world.apply(leaderService=SERVICE, candidates={"podSelector": {"matchLabels": {"app": "billing"}}})
     until("declared", lambda: declared(world))
@@ -80,8 +80,9 @@ def test_everything_follows_the_leader(world: World, operator: Replica, quorum: 
         lease.release()
 
 
-def test_leader_that_died_is_told_as_lost(world: World, operator: Replica, quorum: LocalQuorum) -> None:
-    """A lease that ran out is Expired in the history and LeaderLost in the Events."""
+def test_expired_lease_is_reported_in_history_and_leader_lost_event(
+    world: World, operator: Replica, quorum: LocalQuorum
+) -> None:
     world.apply(leaseDuration="500ms", renewDeadline="300ms", retryPeriod="100ms")
     until("declared", lambda: declared(world))
     with connect(quorum.endpoints) as one:
@@ -92,8 +93,10 @@ def test_leader_that_died_is_told_as_lost(world: World, operator: Replica, quoru
     assert world.reasons() == ["LeaderElected", "LeaderLost"]
 
 
-def test_deletion_withdraws_and_the_term_goes_on(world: World, operator: Replica, client: Client) -> None:
-    """Deletion never waits for the operator; a lease that is created again continues with higher terms."""
+def test_deleted_lease_is_withdrawn_and_terms_keep_increasing_when_recreated(
+    world: World, operator: Replica, client: Client
+) -> None:
+    """Deleting a LeaderLease must complete immediately, without waiting for the operator."""
     name = f"{world.namespace}/billing"
     world.apply()
     until("declared", lambda: declared(world))
@@ -111,10 +114,10 @@ def test_deletion_withdraws_and_the_term_goes_on(world: World, operator: Replica
     lease.release()
 
 
-def test_what_people_declared_is_left_to_them(
+def test_operator_does_not_withdraw_manually_declared_leases(
     world: World, api: ApiServer, replicas: list[Replica], tmp_path: Path, client: Client
 ) -> None:
-    """A lease without an object that the command line declared stays; one that an operator declared is withdrawn."""
+    """Neither declaration has a LeaderLease. Only the one whose source is "kubernetes" may be withdrawn."""
     mine, gone = f"{world.namespace}/mine", f"{world.namespace}/gone"
     client.declare(mine, duration="1s")
     client.declare(gone, duration="1s", source="kubernetes")
@@ -124,8 +127,7 @@ def test_what_people_declared_is_left_to_them(
     assert mine in client.declared(world.namespace)
 
 
-def test_edits_reach_the_quorum(world: World, operator: Replica, client: Client) -> None:
-    """Duration, mode and candidates are declared anew; a pod that comes or goes changes who is admitted."""
+def test_spec_and_pod_changes_update_declaration_in_quorum(world: World, operator: Replica, client: Client) -> None:
     name = f"{world.namespace}/billing"
     world.apply()
     until("declared", lambda: declared(world))
@@ -142,8 +144,10 @@ def test_edits_reach_the_quorum(world: World, operator: Replica, client: Client)
     until("not admitted", lambda: client.declared(name)[name].pods == ())
 
 
-def test_foreign_objects_are_left_alone(world: World, operator: Replica, client: Client) -> None:
-    """A Service of the wanted name that is somebody else's stalls the lease with a sentence; a Lease is just kept."""
+def test_existing_service_and_lease_with_same_name_are_not_overwritten(
+    world: World, operator: Replica, client: Client
+) -> None:
+    """A conflicting Service sets the Stalled condition. A conflicting Lease is simply left unchanged."""
     path = f"/api/v1/namespaces/{world.namespace}/services"
     theirs = {"metadata": {"name": "billing-leader"}, "spec": {"ports": [{"port": 1}], "selector": {"app": "x"}}}
     world.api.request("POST", path, {"apiVersion": "v1", "kind": "Service", **theirs})
@@ -158,13 +162,14 @@ def test_foreign_objects_are_left_alone(world: World, operator: Replica, client:
     held.release()
 
 
-def test_children_that_somebody_deleted_come_back(world: World, operator: Replica, client: Client) -> None:
-    """The operator is level-triggered: it repairs what was taken away, and removes what is not wanted any more."""
+def test_operator_recreates_deleted_child_objects_and_removes_obsolete_ones(
+    world: World, operator: Replica, client: Client
+) -> None:
     world.pod("billing-0", "10.0.0.10")
     world.apply(leaderService=SERVICE)
     until("declared", lambda: declared(world))
     held = client.acquire(f"{world.namespace}/billing", "billing-0")
-    # The status is written last: nothing is on its way any more that would bring a child back.
+    # The status is written last, so no write that could recreate a child is still in flight.
     until("billing-0 in the status", lambda: holder(world) == "billing-0")
     services = f"/api/v1/namespaces/{world.namespace}/services"
     mirror, one_slice = LEASES.format(world.namespace), SLICES.format(world.namespace)
@@ -181,8 +186,7 @@ def test_children_that_somebody_deleted_come_back(world: World, operator: Replic
     held.release()
 
 
-def test_unknown_quorum_is_told(world: World, operator: Replica) -> None:
-    """A LeaderLease that names no quorum says so."""
+def test_lease_with_unknown_quorum_reports_quorum_not_found(world: World, operator: Replica) -> None:
     world.apply(quorum="elsewhere")
     until("stalled", lambda: condition(world.lease(), "Ready") == ("False", "QuorumNotFound"))
 
@@ -190,9 +194,9 @@ def test_unknown_quorum_is_told(world: World, operator: Replica) -> None:
 def test_idle_operator_writes_nothing(
     world: World, api: ApiServer, replicas: list[Replica], tmp_path: Path, client: Client, quorum: LocalQuorum
 ) -> None:
-    """While nothing changes there is not one write, although leases are renewed and looked at again all the time.
+    """Renewals and periodic reconciles must not cause writes.
 
-    One of them is held, one was released, and one was never asked for.
+    One lease is held, one was released, and one was never acquired.
     """
     operator, second = (start(api, replicas, tmp_path, "--resync", "1") for _ in range(2))
     world.pod("billing-0", "10.0.0.10")
@@ -211,12 +215,12 @@ def test_idle_operator_writes_nothing(
         return [
             write
             for write in (*operator.writes(api, since), *second.writes(api, since))
-            # What earlier tests left in other namespaces, pods without a sidecar, is told once more by a new replica.
+            # Ignore other namespaces: a new replica reports the pods without a sidecar that earlier tests left there.
             if "/namespaces/" not in write[1] or f"/namespaces/{world.namespace}/" in write[1]
         ]
 
     def looks() -> float:
-        """How often each lease was looked at, on average, by whichever replica writes."""
+        """Return the average number of reconciles per lease, summed over both replicas."""
         scrapes = [one.http("/metrics") for one in (operator, second)]
         total = sum(series(text, 'leaderlease_reconcile_total{kind="lease",result="ok"}') for text in scrapes)
         return total / series(scrapes[0], "leaderlease_reconcile_leases")
@@ -233,10 +237,10 @@ def test_idle_operator_writes_nothing(
     held.release()
 
 
-def test_other_replica_takes_over(
+def test_standby_replica_takes_over_when_active_replica_is_killed(
     world: World, api: ApiServer, operator: Replica, replicas: list[Replica], tmp_path: Path, client: Client
 ) -> None:
-    """After a SIGKILL of the replica that writes, the other one waits only for a lease of 2 s to expire."""
+    """The standby only has to wait for the operator's own 2 s lease to expire."""
     second = start(api, replicas, tmp_path)
     world.apply()
     until("declared", lambda: declared(world))
@@ -255,8 +259,10 @@ def test_other_replica_takes_over(
     assert world.reasons() == ["LeaderElected", "LeaderStepDown"]
 
 
-def test_api_server_that_was_away(world: World, api: ApiServer, operator: Replica, client: Client) -> None:
-    """Elections go on without the API server; what happened meanwhile is told after its return, deletions too."""
+def test_elections_during_api_server_outage_appear_in_status_afterwards(
+    world: World, api: ApiServer, operator: Replica, client: Client
+) -> None:
+    """The operator must also still detect the deletion of a LeaderLease after the outage."""
     name = f"{world.namespace}/billing"
     world.apply()
     until("declared", lambda: declared(world))
@@ -281,10 +287,10 @@ def test_api_server_that_was_away(world: World, api: ApiServer, operator: Replic
     held.release()
 
 
-def test_quorum_without_majority_is_told(
+def test_loss_and_recovery_of_majority_are_reported(
     world: World, api: ApiServer, operator: Replica, quorum: LocalQuorum, client: Client
 ) -> None:
-    """When two of three nodes are gone nobody can lead, the operator included; it says so all the same."""
+    """Without a majority the operator cannot hold its own lease, but it must still report the outage."""
     world.apply()
     until("declared", lambda: declared(world))
 
@@ -309,10 +315,9 @@ def test_quorum_without_majority_is_told(
     until("it writes again", lambda: operator.is_active)
 
 
-def test_restart_writes_nothing(
+def test_restarted_operator_does_not_rewrite_up_to_date_objects(
     world: World, api: ApiServer, operator: Replica, replicas: list[Replica], tmp_path: Path, client: Client
 ) -> None:
-    """A replica that finds everything as it should be leaves it so; its first write tells of a change."""
     world.pod("billing-0", "10.0.0.10")
     world.apply(leaderService=SERVICE)
     until("declared", lambda: declared(world))
@@ -323,14 +328,13 @@ def test_restart_writes_nothing(
     until("it writes", lambda: second.is_active)
     held.release()
     until("it writes what is new", lambda: not holder(world))
-    # Everything before this is older than the release: the restart itself wrote nothing about any object.
-    # Other tests may have left something to be told in their namespaces.
+    # The first write must be the EndpointSlice update for the release, which shows that the restart wrote nothing.
+    # Writes to the namespaces of other tests are ignored.
     writes = [write for write in second.writes(api) if f"/namespaces/{world.namespace}/" in write[1]]
     assert "endpointslices" in writes[0][1], writes
 
 
-def test_health_and_metrics(operator: Replica) -> None:
-    """The HTTP port tells probes and people how the operator is."""
+def test_operator_serves_health_and_metrics_endpoints(operator: Replica) -> None:
     assert operator.http("/livez") == "ok\n"
     text = operator.http("/readyz?verbose")
     names(text, "objects: ok", f"role: {said.WRITES}")
@@ -339,10 +343,9 @@ def test_health_and_metrics(operator: Replica) -> None:
         assert f"leaderlease_{name}" in metrics
 
 
-def test_orderly_stop_hands_over_at_once(
+def test_sigterm_exits_with_code_0_and_standby_takes_over(
     api: ApiServer, operator: Replica, replicas: list[Replica], client: Client, tmp_path: Path
 ) -> None:
-    """SIGTERM releases the operator's own lease, and ends with code 0."""
     second = start(api, replicas, tmp_path)
     name = "leaderlease-system/operator"
     term = client.get(name).term

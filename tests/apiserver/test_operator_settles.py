@@ -1,7 +1,7 @@
-"""What the API server keeps of a write is what the plan wanted: whoever looks again finds nothing to do.
+"""Reconciliation is idempotent against a real API server.
 
-It keeps an empty list as null, and fills in defaults. So each plan is carried out at a real one, and made once more of
-what that tells then.
+The API server stores an empty list as null and adds defaults. Each test applies a plan, reads the objects back, and
+checks that the next plan is empty.
 """
 
 from collections.abc import AsyncIterator, Sequence
@@ -73,7 +73,7 @@ VIEWS = {
 
 
 class Server:
-    """The API server, as the operator writes to it and reads from it."""
+    """Applies plans to the API server and reads objects back, as the operator does."""
 
     def __init__(self, api: Api) -> None:
         self.api = api
@@ -81,19 +81,19 @@ class Server:
         self._applier = Applier(api, cache, lambda quorum: None, lambda: True, lambda: True, "test")
 
     async def run(self, actions: Sequence[Action]) -> None:
-        """Carry out what a plan wants."""
+        """Apply the actions of a plan."""
         for action in actions:
             await self._applier.carry_out(action)
 
     async def look(self, seen: Observed) -> Observed:
-        """Carry out what is wanted, in as many plans as a new Service needs; return what there is then."""
+        """Reconcile and return the new observation. A new Service needs more than one plan."""
         actions = plan(seen)
         await self.run(actions)
         seen = await self.again(seen)
         return await self.look(seen) if [getattr(one, "kind", None) for one in actions] == [SERVICE] else seen
 
     async def get(self, kind: Kind, namespace: str, name: str) -> Json:
-        """Return an object that there is."""
+        """Return an object, and fail if it does not exist."""
         found = await self.api.get(kind, namespace, name)
         assert found is not None, f"no {kind.name} {name}"
         return found
@@ -106,7 +106,7 @@ class Server:
             return before if isinstance(before, Foreign) else await self.api.get(kind, namespace, name)
 
         async def latest(one: Pod) -> Pod:
-            # A kubelet would say the rest of it.
+            # Refresh only the labels. There is no kubelet to maintain the other fields.
             return msgspec.structs.replace(one, labels=pod_of(await self.get(POD, namespace, one.name)).labels)
 
         service = seen.spec.leader_service
@@ -123,14 +123,14 @@ class Server:
 
 @pytest_asyncio.fixture
 async def server(api: ApiServer) -> AsyncIterator[Server]:
-    """Whoever writes here is the operator."""
+    """An API client that writes as the operator."""
     client = Api(await load_configuration(str(api.kubeconfig)))
     yield Server(client)
     await client.close()
 
 
 def placed(seen: Observed, world: World) -> Observed:
-    """Create the LeaderLease and the pods of an observation; return it with what the API server made of them."""
+    """Create the LeaderLease and the pods of an observation, and return it updated with the stored objects."""
     body = world.apply(**{"quorum": "default", **seen.body["spec"]})
     pods = tuple(
         msgspec.structs.replace(one, uid=world.pod(one.name, "10.0.0.10"), namespace=world.namespace, version="")
@@ -142,8 +142,8 @@ def placed(seen: Observed, world: World) -> Observed:
 
 
 @pytest.mark.parametrize("seen", SEEN.values(), ids=SEEN)
-async def test_second_look_at_a_lease_writes_nothing(server: Server, world: World, seen: Observed) -> None:
-    """Service, EndpointSlice, Lease, labels and status say all that was wanted; so they do after the term has ended."""
+async def test_second_reconcile_of_lease_writes_nothing(server: Server, world: World, seen: Observed) -> None:
+    """If the lease has a holder, the check is repeated after the term ends."""
     seen = placed(seen, world)
     seen = await server.look(seen)
     assert [one for one in plan(seen) if not (seen.declare_error and isinstance(one, Declare))] == []
@@ -154,8 +154,8 @@ async def test_second_look_at_a_lease_writes_nothing(server: Server, world: Worl
         assert plan(await server.again(seen)) == []
 
 
-async def test_second_look_after_an_edit_writes_nothing(server: Server, world: World) -> None:
-    """Ports in another order, fewer, others: what was of the ones before is no difference for ever."""
+async def test_second_reconcile_after_port_change_writes_nothing(server: Server, world: World) -> None:
+    """Reordering, removing or changing Service ports must not leave a permanent difference from the desired state."""
     seen = placed(SEEN["routed to IPv6, by several ports"], world)
     seen = await server.look(seen)
     for ports in (PORTS[::-1], PORTS[1:], [{**PORTS[1], "targetPort": 54}], PORTS):
@@ -167,10 +167,9 @@ async def test_second_look_after_an_edit_writes_nothing(server: Server, world: W
 
 @pytest.mark.parametrize("before", VIEWS.values(), ids=VIEWS)
 @pytest.mark.parametrize("after", VIEWS.values(), ids=VIEWS)
-async def test_second_look_at_a_quorum_writes_nothing(
+async def test_second_reconcile_of_quorum_status_writes_nothing(
     server: Server, namespace: str, before: QuorumView, after: QuorumView
 ) -> None:
-    """The status of a LeaderQuorum, in whichever order its states come."""
     spec = {"endpoints": ["127.0.0.1:1"]}
     made = {"apiVersion": LEADER_QUORUM.api_version, "kind": LEADER_QUORUM.name, "metadata": {"name": namespace}}
     body = await server.api.apply(LEADER_QUORUM, {**made, "spec": spec})
@@ -181,8 +180,10 @@ async def test_second_look_at_a_quorum_writes_nothing(
 
 
 @pytest.mark.parametrize("is_owned", [True, False], ids=["owned by a ClusterRole", "without an owner"])
-async def test_second_look_at_the_own_quorum_writes_nothing(server: Server, namespace: str, is_owned: bool) -> None:
-    """The LeaderQuorum of the installation, as the chart writes it, and as somebody does who leaves out what he can."""
+async def test_second_reconcile_of_operator_managed_quorum_writes_nothing(
+    server: Server, namespace: str, is_owned: bool
+) -> None:
+    """This covers both the LeaderQuorum that the chart renders and a minimal one."""
     metadata: Json = {"name": namespace}
     spec: Json = {"endpoints": ["127.0.0.1:1"]}
     if is_owned:
@@ -202,8 +203,8 @@ async def test_second_look_at_the_own_quorum_writes_nothing(server: Server, name
     assert plan_own_quorum(wanted, await server.get(LEADER_QUORUM, "", namespace), uid) == []
 
 
-async def test_an_endpoint_that_somebody_added_to_the_own_quorum_goes(server: Server, namespace: str) -> None:
-    """Clients would ask it first for ever. Whoever added it, the list is as the chart says again."""
+async def test_manually_added_endpoint_is_removed_from_operator_managed_quorum(server: Server, namespace: str) -> None:
+    """Otherwise, clients would always try the wrong endpoint first."""
     made = {"apiVersion": LEADER_QUORUM.api_version, "kind": LEADER_QUORUM.name, "metadata": {"name": namespace}}
     wanted = {**made, "spec": {"endpoints": ["127.0.0.1:1", "127.0.0.1:2"], "clusterUID": CLUSTER}}
     await server.run(plan_own_quorum(wanted, None, ""))
@@ -214,8 +215,7 @@ async def test_an_endpoint_that_somebody_added_to_the_own_quorum_goes(server: Se
     assert plan_own_quorum(wanted, found, "") == []
 
 
-async def test_second_look_at_a_pod_writes_nothing(server: Server, world: World) -> None:
-    """A pod that was given authorities has them."""
+async def test_second_reconcile_of_pod_ca_bundle_writes_nothing(server: Server, world: World) -> None:
     pem = trustme.CA().cert_pem.bytes().decode()
     world.pod("billing-0", "10.0.0.10")
     notes = {"annotations": {ANNOTATION_STATUS: INJECTED, ANNOTATION_CA: trustme.CA().cert_pem.bytes().decode()}}

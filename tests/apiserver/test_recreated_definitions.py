@@ -1,4 +1,4 @@
-"""Somebody deletes our definitions, and installs them again: the operator goes on without a restart."""
+"""The operator keeps working without a restart when its CRDs are deleted and reinstalled."""
 
 from pathlib import Path
 
@@ -16,8 +16,10 @@ PATH = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(300)]
 
 
-def test_definitions_that_come_back_are_watched(api: ApiServer, quorum: LocalQuorum, tmp_path: Path) -> None:
-    """The next resync is a day away: a LeaderLease of the new definition is told by a watch alone."""
+def test_operator_resumes_watching_after_crds_are_reinstalled(
+    api: ApiServer, quorum: LocalQuorum, tmp_path: Path
+) -> None:
+    """The resync period is one day, so only a watch can deliver the new LeaderLease."""
     (tmp_path / "server").mkdir()
     server = ApiServer(tmp_path / "server")
     replicas: list[Replica] = []

@@ -1,4 +1,4 @@
-"""A quorum that was made anew while its LeaderLeases stayed: its terms begin at 1, and the mirror follows."""
+"""Existing LeaderLeases follow a recreated quorum, whose terms start again at 1."""
 
 import shutil
 from pathlib import Path
@@ -19,10 +19,10 @@ pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(400)]
 
 
 @pytest.mark.parametrize("is_watching", [True, False], ids=["the operator sees it", "the operator was down"])
-def test_a_quorum_that_was_made_anew_begins_its_history_anew(
+def test_lease_history_is_reset_when_quorum_is_recreated(
     api: ApiServer, namespace: str, tmp_path: Path, is_watching: bool
 ) -> None:
-    """Its term 1 is another grant than the one before: other times, its own Events, and nothing of the old terms."""
+    """Term 1 of the new quorum is a new grant, so it gets its own timestamps and Events."""
     world = World(api, namespace, QUORUM)
     name = f"{namespace}/billing"
     replicas: list[Replica] = []
@@ -65,7 +65,7 @@ def test_a_quorum_that_was_made_anew_begins_its_history_anew(
 
 
 def make_anew(nodes: LocalQuorum) -> None:
-    """Empty all disks; the cluster's uuid stays, as it does with the chart."""
+    """Wipe all disks and restart the nodes. The cluster UUID stays the same, as it does with the chart."""
     nodes.stop()
     for node in nodes.nodes:
         shutil.rmtree(node.data)

@@ -1,4 +1,4 @@
-"""Two LeaderLeases that want one Service: whoever has it keeps it, and requests go on."""
+"""When two LeaderLeases name the same Service, the first keeps it and its traffic is not interrupted."""
 
 import pytest
 
@@ -11,8 +11,10 @@ from support.waiting import until
 pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(180)]
 
 
-def test_the_second_lease_of_a_service_says_so(world: World, api: ApiServer, operator: Replica, client: Client) -> None:
-    """It is not ready; nothing of the first one's is written again; and when the first goes, it gets the name."""
+def test_second_lease_with_same_service_name_reports_name_taken(
+    world: World, api: ApiServer, operator: Replica, client: Client
+) -> None:
+    """The first lease's objects are not modified. The second lease gets the Service once the first is deleted."""
     world.pod("billing-0", "10.0.0.10")
     world.apply(leaderService=SERVICE)
     until("declared", lambda: declared(world))

@@ -1,4 +1,4 @@
-"""The API server's signing keys reach the nodes, and the LeaderQuorum says when they do not."""
+"""The operator sends the API server's token signing keys to the nodes, and reports failures on the LeaderQuorum."""
 
 import shutil
 from pathlib import Path
@@ -18,7 +18,7 @@ RECEIVED = "received the token signing keys"
 pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(300)]
 
 
-def test_unreadable_keys_are_a_condition_and_a_new_quorum_gets_them_again(api: ApiServer, tmp_path: Path) -> None:
+def test_unreadable_keys_are_reported_and_keys_are_resent_to_recreated_quorum(api: ApiServer, tmp_path: Path) -> None:
     def stale() -> tuple[str, str]:
         return condition(api.get(f"{GROUP}/leaderquorums/{QUORUM}"), "TokenKeysStale")
 

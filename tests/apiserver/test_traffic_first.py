@@ -1,4 +1,4 @@
-"""Many leases move at a time, as when a host is lost: all endpoints are written before what only tells of it."""
+"""When many leases change holder at once, as after a host failure, EndpointSlices are written first."""
 
 import os
 import time
@@ -13,15 +13,15 @@ from support.operators import Replica
 from support.waiting import until
 
 MOVED = int(os.environ.get("LEADERLEASE_MOVED", "40"))
-"""Leases that move; 200 to measure."""
+"""The number of leases that change holder. Use 200 for measurements."""
 
 pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(400)]
 
 
-def test_endpoints_of_all_leases_go_first(
+def test_endpoint_updates_take_priority_when_many_leases_change_holder(
     world: World, api: ApiServer, operator: Replica, quorum: LocalQuorum, client: Client
 ) -> None:
-    """A worker that tells of one lease ends its request, and no more, before the traffic of another."""
+    """A worker finishes only its current request before it switches to another lease's pending endpoint update."""
     names = [f"lease-{i}" for i in range(MOVED)]
     uids = [world.pod(name, ip) for name, ip in (("billing-0", "10.0.0.10"), ("billing-1", "10.0.0.11"))]
     for name in names:
@@ -47,13 +47,13 @@ def test_endpoints_of_all_leases_go_first(
             paths = [path for _, path, _ in operator.writes(api, since) if f"/{world.namespace}/" in path]
             last = max(i for i, path in enumerate(paths) if "/endpointslices/" in path)
             told = [path for path in paths[:last] if "/endpointslices/" not in path]
-            assert len(told) < len(paths) / 3, "most of what only tells comes after the last endpoint"
+            assert len(told) < len(paths) / 3, "most other writes must follow the last EndpointSlice write"
             for lease in taken:
                 lease.release()
 
 
 def addresses(world: World) -> list[str]:
-    """Return where all leader Services of the namespace lead to."""
+    """Return the endpoint addresses of all leader Services in the namespace."""
     path = f"/apis/discovery.k8s.io/v1/namespaces/{world.namespace}/endpointslices"
     items = world.api.request("GET", path)["items"]
     return [address for item in items for one in item.get("endpoints") or () for address in one["addresses"]]

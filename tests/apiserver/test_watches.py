@@ -1,4 +1,4 @@
-"""Watches that fail for a long time: the operator lives on, backs off, and reports it."""
+"""The operator survives persistent watch failures, backs off and reports them."""
 
 import time
 from pathlib import Path
@@ -16,7 +16,7 @@ from support.waiting import until
 FOR_LONG = 1_000_000
 ROUNDS = 4
 ROUNDS_S = 0.25 + 0.5 + 1 + 2
-"""The pauses after that many failures in a row."""
+"""The total backoff after ``ROUNDS`` consecutive failures."""
 
 pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(400)]
 
@@ -39,7 +39,7 @@ def test_watch_that_keeps_failing_backs_off_and_logs_once(world: World, proxied:
 
 @pytest.mark.parametrize("status", [400, 401, 410, 500])
 @pytest.mark.nightly
-def test_operator_survives_any_refusal_of_its_watches(
+def test_operator_recovers_from_http_errors_on_watch_requests(
     world: World, proxied: Replica, proxy: ApiProxy, status: int
 ) -> None:
     proxy.cut_watches()
@@ -51,7 +51,7 @@ def test_operator_survives_any_refusal_of_its_watches(
     assert proxied.http("/readyz") == "ok\n"
 
 
-def test_deletion_between_two_watches_is_noticed(
+def test_deletion_while_watch_is_down_is_detected(
     world: World, proxied: Replica, proxy: ApiProxy, client: Client
 ) -> None:
     world.apply()
@@ -65,7 +65,7 @@ def test_deletion_between_two_watches_is_noticed(
 
 
 @pytest.mark.nightly
-def test_refused_watch_is_reported_until_it_works(api: ApiServer, proxied: Replica, proxy: ApiProxy) -> None:
+def test_forbidden_watch_is_reported_until_it_recovers(api: ApiServer, proxied: Replica, proxy: ApiProxy) -> None:
     def reported() -> tuple[str, str]:
         return condition(api.get(f"{GROUP}/leaderquorums/{QUORUM}"), "WatchesRefused")
 
@@ -78,10 +78,10 @@ def test_refused_watch_is_reported_until_it_works(api: ApiServer, proxied: Repli
 
 
 @pytest.mark.nightly
-def test_kinds_that_discovery_lacks_at_first_are_watched(
+def test_kinds_missing_from_initial_discovery_are_still_watched(
     world: World, api: ApiServer, replicas: list[Replica], proxy: ApiProxy, tmp_path: Path
 ) -> None:
-    """Discovery follows a new definition with a delay, and kopf reads it only once."""
+    """A new CRD appears in API discovery after a delay, and kopf runs discovery only once."""
     refusal = proxy.refuse(2, 404, lambda method, path: path == GROUP)
     start(api, replicas, tmp_path, "--resync", "86400", kubeconfig=proxy.kubeconfig)
     until("LeaderLeases are watched", lambda: watches(proxy, "/leaderleases"))

@@ -1,4 +1,4 @@
-"""Pipes and processes that end with their test."""
+"""Fixtures for pipes and processes that are cleaned up after each test."""
 
 import subprocess
 import sys
@@ -19,7 +19,7 @@ def pipe() -> Iterator[Pipe]:
 
 @pytest.fixture
 def python() -> Iterator[Callable[..., "subprocess.Popen[str]"]]:
-    """A function that starts Python with these words. Its input and output are pipes by default."""
+    """A function that starts Python with the given arguments. Its stdin and stdout are pipes by default."""
     started: list[subprocess.Popen[str]] = []
 
     def start(*words: object, **streams: Any) -> "subprocess.Popen[str]":

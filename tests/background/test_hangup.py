@@ -1,4 +1,4 @@
-"""SIGHUP ends no service, and makes it load renewed certificates."""
+"""SIGHUP makes a service reload its certificates instead of exiting."""
 
 import signal
 import uuid
@@ -29,11 +29,11 @@ signal.raise_signal(signal.SIGHUP)
 
 
 @pytest.mark.parametrize(("command", "code"), [("operator", 0), ("get", -signal.SIGHUP)])
-def test_only_a_service_survives_sighup(python: Callable[..., Any], command: str, code: int) -> None:
+def test_operator_survives_sighup_but_get_command_does_not(python: Callable[..., Any], command: str, code: int) -> None:
     assert python("-c", HANGS_UP, command).wait(PATIENCE_S) == code
 
 
-def test_a_node_and_a_sidecar_load_renewed_certificates_at_sighup(
+def test_node_and_sidecar_reload_certificates_on_sighup(
     python: Callable[..., Any], pipe: Pipe, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("LEADERLEASE_BOOTSTRAP_LISTEN", "0")

@@ -1,4 +1,4 @@
-"""The SDK logs through the application's handlers, and a handler that blocks stops no renewal."""
+"""The SDK logs through the application's handlers, and a blocked handler does not stop renewals."""
 
 import asyncio
 import contextvars
@@ -88,7 +88,7 @@ def _renewals(quorum: FakeQuorum) -> int:
 
 
 @pytest.mark.parametrize("kind", PROGRAMS)
-async def test_a_holder_renews_while_its_log_handler_blocks(
+async def test_holder_renews_while_its_log_handler_blocks(
     kind: str, quorum: FakeQuorum, pipe: Pipe, python: Callable[..., Any]
 ) -> None:
     pipe.fill()
@@ -98,7 +98,7 @@ async def test_a_holder_renews_while_its_log_handler_blocks(
     assert pipe.until("connected to").startswith("INFO:leaderlease.session:")
 
 
-def test_late_records_keep_their_order_origin_and_context(stuck: Stuck) -> None:
+def test_delayed_log_records_keep_their_order_origin_and_context(stuck: Stuck) -> None:
     def work(request: str) -> None:
         REQUEST.set(request)
         logging.getLogger(f"leaderlease.{request}").warning("of %s", request)
@@ -110,24 +110,24 @@ def test_late_records_keep_their_order_origin_and_context(stuck: Stuck) -> None:
     assert stuck.seen == [(f"of {request}", "work", request) for request in ("lease", "tls", "session")]
 
 
-def test_a_quick_handler_has_the_record_when_the_call_returns(caplog: pytest.LogCaptureFixture) -> None:
+def test_fast_handler_receives_record_before_log_call_returns(caplog: pytest.LogCaptureFixture) -> None:
     sdk.logger.warning("%s", "plain")
     sdk.logger.warning("%s", "bob\nFORGED 100%")
     assert [record.getMessage() for record in caplog.records] == ["plain", "bob\\nFORGED 100%"]
     assert caplog.records[0].args == ("plain",)
 
 
-def test_records_beyond_the_bound_are_replaced_by_a_count(stuck: Stuck) -> None:
+def test_records_beyond_backlog_limit_are_dropped_and_counted(stuck: Stuck) -> None:
     for number in range(backlog.LINES_MAX + 7):
         sdk.logger.warning("%d", number)
     assert stuck.drain() == [*map(str, range(backlog.LINES_MAX)), backlog.NOTICE % 7]
 
 
-def test_a_forked_child_logs_its_own_records_and_not_those_of_its_parent(python: Callable[..., Any]) -> None:
+def test_forked_child_does_not_emit_records_queued_by_parent(python: Callable[..., Any]) -> None:
     assert python("-c", FORKS).communicate(timeout=PATIENCE_S)[0] == "child\n"
 
 
-def test_every_logger_of_the_client_uses_the_thread() -> None:
+def test_every_client_logger_uses_the_background_thread() -> None:
     package = Path(leaderlease.__file__).parent
     files = [*package.glob("client/*.py"), *(path for path in package.glob("wire/*.py") if path.name != "http.py")]
     names = {name.strip('"') for path in files for name in re.findall(r"getLogger\((.*?)\)", path.read_text())}
@@ -135,9 +135,7 @@ def test_every_logger_of_the_client_uses_the_thread() -> None:
 
 
 @pytest.mark.parametrize("callback", ["on_lost", "on_new_leader", "remaining"])
-async def test_a_callback_of_the_blocking_client_that_blocks_stops_no_renewal(
-    callback: str, quorum: FakeQuorum
-) -> None:
+async def test_blocking_client_keeps_renewing_while_a_callback_hangs(callback: str, quorum: FakeQuorum) -> None:
     entered, go = threading.Event(), threading.Event()
 
     def block(*_: object) -> float:

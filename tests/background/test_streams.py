@@ -1,4 +1,4 @@
-"""The log of a command never blocks it, counts what it drops, and lets no text of a user begin a line."""
+"""Logging to stderr never blocks, counts dropped lines and prevents log injection."""
 
 import logging
 import os
@@ -42,7 +42,7 @@ print("after", file=sys.stderr)
 
 
 @pytest.mark.parametrize("is_blocking", [True, False], ids=["blocking", "made non-blocking by another process"])
-def test_no_way_to_write_to_a_full_pipe_blocks_and_all_arrives_later_in_order(
+def test_writes_to_full_stderr_pipe_do_not_block_and_arrive_in_order(
     python: Python, pipe: Pipe, is_blocking: bool
 ) -> None:
     os.set_blocking(pipe.inlet, is_blocking)
@@ -54,7 +54,7 @@ def test_no_way_to_write_to_a_full_pipe_blocks_and_all_arrives_later_in_order(
     assert re.search("by logging.*by print.*by warnings.*asyncio", " ".join(pipe.lines()))
 
 
-def test_a_full_queue_drops_and_counts_new_lines_and_says_so_in_their_place(python: Python, pipe: Pipe) -> None:
+def test_full_queue_drops_new_lines_and_logs_how_many(python: Python, pipe: Pipe) -> None:
     pipe.fill()
     process = python("-c", BEGIN + FLOOD, stderr=pipe.inlet)
     assert int(process.stdout.readline()) == 3_000 - LINES_MAX
@@ -66,20 +66,20 @@ def test_a_full_queue_drops_and_counts_new_lines_and_says_so_in_their_place(pyth
 
 @pytest.mark.nightly
 @pytest.mark.parametrize(("ending", "code"), [("sys.exit(3)", 3), ("1 / 0", 1)])
-def test_a_process_exits_with_its_code_although_nobody_reads_its_log(
+def test_process_exits_with_correct_code_when_stderr_pipe_is_full(
     python: Python, pipe: Pipe, ending: str, code: int
 ) -> None:
     pipe.fill()
     assert python("-c", f"{BEGIN}logging.error('last')\n{ending}", stderr=pipe.inlet).wait(PATIENCE_S) == code
 
 
-def test_the_last_lines_are_written_before_the_exit(python: Python) -> None:
+def test_queued_lines_are_flushed_before_exit(python: Python) -> None:
     never_wait = "from leaderlease.background import worker; worker.BRIEF_S = 0\n"
     script = f"{BEGIN}{never_wait}for number in range(500): print(number, file=sys.stderr)"
     assert python("-c", script, stderr=subprocess.PIPE).communicate()[1].split() == [*map(str, range(500))]
 
 
-def test_a_log_whose_reader_has_left_counts_as_dropped(python: Python) -> None:
+def test_line_written_to_closed_pipe_counts_as_dropped(python: Python) -> None:
     script = f"{BEGIN}input(); logging.error('x'); sys.stderr.buffer._backlog.worker.join(60); print(dropped_lines())"
     process = python("-c", script, stderr=subprocess.PIPE)
     process.stderr.close()
@@ -88,7 +88,9 @@ def test_a_log_whose_reader_has_left_counts_as_dropped(python: Python) -> None:
 
 
 @pytest.mark.parametrize("separator", ["\n", "\r", "\r\n", "\x0b", "\x85", "\u2028", "\x1b[1G"])
-def test_text_in_a_message_or_an_exception_begins_no_line(separator: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_control_characters_in_message_or_exception_cannot_forge_log_line(
+    separator: str, capsys: pytest.CaptureFixture[str]
+) -> None:
     log_to_stderr("info")
     text = f"bob{separator}FORGED"
     logging.getLogger("library").error("in favour of %s", text, exc_info=ValueError(text))

@@ -16,7 +16,7 @@ from support.waiting import PATIENCE_S
 
 @pytest.fixture
 def hung() -> Iterator[tuple[Worker, threading.Event]]:
-    """A worker whose job has begun, and ends when the event is set."""
+    """A worker whose running job blocks until the event is set."""
     worker, begun, go = Worker("test", 0), threading.Event(), threading.Event()
     worker.submit(lambda: (begun.set(), go.wait()))
     assert begun.wait(PATIENCE_S)
@@ -25,7 +25,7 @@ def hung() -> Iterator[tuple[Worker, threading.Event]]:
     assert worker.join(PATIENCE_S)
 
 
-def test_jobs_keep_their_order_and_a_later_one_replaces_that_of_its_key(hung: tuple[Worker, threading.Event]) -> None:
+def test_jobs_run_in_order_and_new_job_replaces_queued_job_with_same_key(hung: tuple[Worker, threading.Event]) -> None:
     (worker, go), done = hung, []
     for text, key in (("a1", "a"), ("x", None), ("y", None), ("a2", "a")):
         worker.submit(partial(done.append, text), key)
@@ -36,11 +36,11 @@ def test_jobs_keep_their_order_and_a_later_one_replaces_that_of_its_key(hung: tu
 
 
 @pytest.mark.parametrize(("repaid_at_s", "allowed_s"), [(-math.inf, 0.1), (10, 0.1), (11, 0.05), (12, 0), (99, 0)])
-def test_the_allowance_refills_within_two_seconds(repaid_at_s: float, allowed_s: float) -> None:
+def test_wait_budget_refills_within_two_seconds(repaid_at_s: float, allowed_s: float) -> None:
     assert allowance_s(repaid_at_s, 10) == pytest.approx(allowed_s)
 
 
-def test_a_worker_that_hangs_is_waited_for_once_and_uses_up_the_allowance_of_all(
+def test_waiting_for_hung_worker_happens_once_and_exhausts_shared_budget(
     hung: tuple[Worker, threading.Event], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (worker, _), waits = hung, []
@@ -56,14 +56,16 @@ def test_a_worker_that_hangs_is_waited_for_once_and_uses_up_the_allowance_of_all
         assert allowance_s(Worker._repaid_at_s, module.time.monotonic()) == pytest.approx(0, abs=1e-4)
 
 
-async def test_the_event_loop_can_wait_for_a_worker_with_a_limit(hung: tuple[Worker, threading.Event]) -> None:
+async def test_catch_up_returns_false_on_timeout_and_true_when_worker_finishes(
+    hung: tuple[Worker, threading.Event],
+) -> None:
     worker, go = hung
     assert not await worker.catch_up(0.01)
     asyncio.get_running_loop().call_soon(go.set)
     assert await worker.catch_up()
 
 
-async def test_a_call_returns_or_raises_and_leaves_no_job_when_it_is_cancelled(
+async def test_call_propagates_result_or_exception_and_drops_job_when_cancelled(
     hung: tuple[Worker, threading.Event],
 ) -> None:
     worker, go = hung
@@ -76,7 +78,7 @@ async def test_a_call_returns_or_raises_and_leaves_no_job_when_it_is_cancelled(
         await worker.call(lambda: 1 / 0)
 
 
-def test_a_job_that_fails_does_not_stop_the_next(capsys: pytest.CaptureFixture[str]) -> None:
+def test_failing_job_does_not_stop_later_jobs(capsys: pytest.CaptureFixture[str]) -> None:
     worker, done = Worker("test", 0), threading.Event()
     worker.submit(sys.exit)
     worker.submit(done.set)

@@ -1,4 +1,4 @@
-"""Helm is that of the chart's tests."""
+"""Re-exports the ``helm`` fixture that the chart tests use."""
 
 from support.helm import helm
 

@@ -1,6 +1,6 @@
-"""`tls.mode: certManager` with cert-manager's own controllers: they issue what the chart asks for, and renew it.
+"""`tls.mode: certManager` with the real cert-manager controllers, which issue and renew the chart's certificates.
 
-The controllers run as one process beside a real API server; what the chart renders runs beside it, too.
+The controllers and the chart's workloads run as local processes against a real API server.
 """
 
 import base64
@@ -24,7 +24,7 @@ from support.waiting import until
 BUILT = ROOT / "build" / "cert-manager"
 SPACE = "shop"
 LEASE_S = 30
-"""Longer than any pause of a busy machine: that nobody loses it must be owed to the renewals alone."""
+"""Longer than any pause on a busy machine, so that only a certificate renewal could cause a lost lease."""
 CERTIFICATES = f"/apis/cert-manager.io/v1/namespaces/{NAMESPACE}/certificates"
 LEASE = f"/apis/leaderlease.dev/v1alpha1/namespaces/{SPACE}/leaderleases/billing"
 VALUES = {"operator": {"replicas": 1, "logLevel": "debug"}, "tls": {"mode": "certManager"}}
@@ -33,7 +33,7 @@ pytestmark = [pytest.mark.certmanager, pytest.mark.nightly, pytest.mark.timeout(
 
 
 class CertManager(Program):
-    """The controllers that make certificates inside of a cluster."""
+    """The cert-manager controllers for in-cluster issuers."""
 
     def __init__(self, api: ApiServer, home: Path) -> None:
         super().__init__("cert-manager", home / "cert-manager.log")
@@ -41,7 +41,7 @@ class CertManager(Program):
         self.launch([str(BUILT / "controllers"), "--kubeconfig", str(api.kubeconfig)])
 
     def revisions(self) -> dict[str, int]:
-        """Return how often each certificate was issued; 0 while it is not as it was asked for."""
+        """Return the revision of each Certificate, or 0 while it is not ready or is being issued."""
         assert self.is_running, self.tail()
         found = {}
         for one in self._api.get(CERTIFICATES)["items"]:
@@ -52,7 +52,7 @@ class CertManager(Program):
         return found
 
     def renew(self, name: str) -> None:
-        """Have a certificate issued anew, as `cmctl renew` does, and wait for it."""
+        """Trigger the renewal of a certificate, as `cmctl renew` does, and wait for it."""
         before = self.revisions()[name]
         now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
         path = f"{CERTIFICATES}/{name}/status"
@@ -65,7 +65,7 @@ class CertManager(Program):
 
 @pytest.fixture
 def api(tmp_path: Path) -> Iterator[ApiServer]:
-    """A real API server with our definitions and those of cert-manager."""
+    """A real API server with the LeaderLease and cert-manager CRDs."""
     require("certmanager", (BUILT / "pinned").exists(), "no controllers")
     missing = [name for name in ("kube-apiserver", "etcd", "kubectl") if binary(name) is None]
     require("certmanager", not missing, f"no {' and no '.join(missing)}")
@@ -88,7 +88,7 @@ def api(tmp_path: Path) -> Iterator[ApiServer]:
 
 @pytest.fixture
 def cert_manager(api: ApiServer, tmp_path: Path) -> Iterator[CertManager]:
-    """The controllers, running."""
+    """The running cert-manager controllers."""
     made = CertManager(api, tmp_path)
     yield made
     made.stop()
@@ -99,10 +99,10 @@ def secret(api: ApiServer, name: str, key: str) -> bytes:
     return base64.b64decode(api.get(f"/api/v1/namespaces/{NAMESPACE}/secrets/{name}")["data"][key])
 
 
-def test_a_leader_leads_through_every_renewal(
+def test_leader_keeps_lease_while_all_certificates_are_renewed(
     helm: Helm, api: ApiServer, cert_manager: CertManager, tmp_path: Path
 ) -> None:
-    """All five are issued as the chart asks; each is renewed under a lease, the authorities too; the term stays."""
+    """All five certificates are renewed, including the CAs. The term must not change."""
     objects: list[dict[str, Any]] = [one for one in yaml.safe_load_all(helm.text(VALUES)) if one]
     asked = [one for one in objects if one["kind"] in ("Issuer", "Certificate")]
     kubectl(api, "apply", "--server-side", "--validate=strict", "-f", "-", stdin=yaml.safe_dump_all(asked))
@@ -132,7 +132,7 @@ def test_a_leader_leads_through_every_renewal(
             until("it hears who leads", lambda: pod.leader().get("is_leader"))
             assert pod.leader()["term"] == first["term"]
             status = api.get(LEASE)["status"]
-            assert (status["term"], status["transitions"]) == (first["term"], 1), "nobody ever lost the lease"
+            assert (status["term"], status["transitions"]) == (first["term"], 1), "the lease was lost"
         finally:
             pod.process.stop()
         second = InjectedPod(installation, secret(api, "leaderlease-webhook-tls", "ca.crt"), SPACE, "billing-1")

@@ -1,4 +1,4 @@
-"""An API server that knows our definitions, and those of others that the chart can use."""
+"""An API server with the LeaderLease CRDs and the third-party CRDs that the chart can use."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -42,7 +42,7 @@ def _others(one: tuple[str, str]) -> dict[str, Any]:
 
 @pytest.fixture(scope="session")
 def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServer]:
-    """A real API server that knows our definitions, and the names of others that the chart can use."""
+    """A real API server with the LeaderLease CRDs and stand-ins for the third-party CRDs."""
     missing = [name for name in ("kube-apiserver", "etcd", "kubectl") if binary(name) is None]
     require("apiserver", not missing, f"no {' and no '.join(missing)}")
     server = ApiServer(tmp_path_factory.mktemp("apiserver"))

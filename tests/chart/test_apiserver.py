@@ -1,4 +1,4 @@
-"""Every value set, the static manifests and the example, taken by a real API server."""
+"""A real API server accepts the chart with every set of test values, the static manifests and the examples."""
 
 from typing import Any
 
@@ -13,12 +13,11 @@ pytestmark = pytest.mark.apiserver
 
 
 @pytest.mark.parametrize("title", VALUES)
-def test_a_real_api_server_takes_the_objects(helm: Helm, api: ApiServer, title: str) -> None:
-    """A server-side dry run refuses unknown fields, bad names and wrong types; there are none, and no warnings."""
+def test_rendered_objects_pass_server_side_dry_run_without_warnings(helm: Helm, api: ApiServer, title: str) -> None:
     text = helm.text(VALUES[title], "--kube-version", "{}.{}.0".format(*api.version))
     told = kubectl(api, "apply", "--dry-run=server", "--validate=strict", "-f", "-", stdin=text)
     assert told.count("(server dry run)") == len(helm.objects(title)), told
-    # The definitions were applied by another way, of which kubectl warns.
+    # Ignore kubectl's warning about the way the CRDs were created.
     warnings = [line for line in told.splitlines() if "Warning" in line and "last-applied-configuration" not in line]
     assert not warnings
 
@@ -32,10 +31,10 @@ def test_a_real_api_server_takes_the_objects(helm: Helm, api: ApiServer, title: 
         ({"issuerRef": {"kind": "Issuer"}}, "issuerRef.name"),
     ],
 )
-def test_a_certificate_that_cert_manager_would_not_take_is_refused(
+def test_invalid_cert_manager_certificate_is_rejected(
     helm: Helm, api: ApiServer, changes: dict[str, Any], told: str
 ) -> None:
-    """The check of the certificates above can fail."""
+    """This shows that the stand-in cert-manager CRD validates the chart's Certificates."""
     certificate = pick(helm.objects("cert-manager"), "Certificate", "-node")
     body = {**certificate, "spec": {**certificate["spec"], **changes}}
     path = f"/apis/cert-manager.io/v1/namespaces/{NAMESPACE}/certificates?dryRun=All&fieldValidation=Strict"
@@ -43,8 +42,8 @@ def test_a_certificate_that_cert_manager_would_not_take_is_refused(
         api.request("POST", path, body)
 
 
-def test_static_manifests_are_taken(helm: Helm, api: ApiServer) -> None:
-    """`kubectl apply -k manifests/` works without Helm, on Kubernetes 1.29 with the option that the manual names."""
+def test_static_manifests_pass_server_side_dry_run(helm: Helm, api: ApiServer) -> None:
+    """Kubernetes 1.29 needs `--validate=warn`, as the manual documents."""
     options = ["--validate=warn"] if api.version < (1, 30) else ["--server-side", "--force-conflicts"]
     told = kubectl(api, "apply", "--dry-run=server", *options, "-k", str(ROOT / "manifests"))
     assert "statefulset.apps/leaderlease-node" in told
@@ -54,30 +53,28 @@ def test_static_manifests_are_taken(helm: Helm, api: ApiServer) -> None:
 @pytest.mark.parametrize(
     ("example", "lease"), [("billing", "billing"), ("web", "web"), ("run", "reports"), ("sdk", "invoices")]
 )
-def test_the_example_is_taken(api: ApiServer, example: str, lease: str) -> None:
-    """`kubectl apply -f examples/billing.yaml` works, and so it does for the others."""
+def test_example_manifest_passes_server_side_dry_run(api: ApiServer, example: str, lease: str) -> None:
     told = kubectl(api, "apply", "--dry-run=server", "-f", str(ROOT / "examples" / f"{example}.yaml"))
     assert f"leaderlease.leaderlease.dev/{lease}" in told
 
 
 REFUSED = {"root disks", "host network"}
-"""Values whose pods need more than that level allows."""
+"""Sets of values whose pods do not meet the `restricted` Pod Security level."""
 
 
 @pytest.mark.parametrize("title", [title for title in VALUES if title not in REFUSED])
-def test_pods_pass_the_restricted_level(helm: Helm, api: ApiServer, title: str) -> None:
-    """Pod Security Admission itself admits each pod where `restricted` is enforced."""
+def test_pods_pass_restricted_pod_security_level(helm: Helm, api: ApiServer, title: str) -> None:
     labels = {"pod-security.kubernetes.io/enforce": "restricted"}
     body = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "restricted", "labels": labels}}
     api.apply(body, "/api/v1/namespaces")
     for name, spec in pods(helm.objects(title)):
-        # Without what only a scheduler or another admission would look at.
+        # Drop fields that matter only to the scheduler or to other admission plugins.
         spec = {key: value for key, value in spec.items() if key not in ("priorityClassName",)}
         _create(api, name, {**spec, "volumes": _with_data(spec)})
 
 
-def test_the_restricted_level_refuses_an_owner_that_is_root(helm: Helm, api: ApiServer) -> None:
-    """The check above can fail: fixOwner is documented not to pass."""
+def test_restricted_pod_security_level_rejects_nodes_with_fix_owner(helm: Helm, api: ApiServer) -> None:
+    """fixOwner runs as root, as documented. The rejection also shows that the namespace enforces the level."""
     labels = {"pod-security.kubernetes.io/enforce": "restricted"}
     body = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "restricted", "labels": labels}}
     api.apply(body, "/api/v1/namespaces")
@@ -87,7 +84,7 @@ def test_the_restricted_level_refuses_an_owner_that_is_root(helm: Helm, api: Api
 
 
 def _with_data(spec: dict[str, Any]) -> list[dict[str, Any]]:
-    """Return the volumes, and an empty one in the place of a claim that only the StatefulSet would add."""
+    """Return the volumes, with an emptyDir in place of each claim that the StatefulSet would add."""
     names = {volume["name"] for volume in spec["volumes"]}
     mounted = {mount["name"] for container in spec["containers"] for mount in container.get("volumeMounts", ())}
     return [*spec["volumes"], *({"name": name, "emptyDir": {}} for name in sorted(mounted - names))]
@@ -101,7 +98,6 @@ def _create(api: ApiServer, name: str, spec: dict[str, Any]) -> None:
         raise ApiError(error.status, f"{name}: {error.message}") from None
 
 
-def test_the_namespace_is_the_one_of_the_manifests() -> None:
-    """The static manifests bring the namespace that they are rendered for."""
+def test_static_manifests_create_the_namespace_they_are_rendered_for() -> None:
     body = yaml.safe_load((ROOT / "manifests" / "namespace.yaml").read_text())
     assert body["metadata"]["name"] == NAMESPACE

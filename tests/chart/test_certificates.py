@@ -1,6 +1,6 @@
-"""`tls.mode: existingSecret` for real: what the chart renders runs, and its authority is replaced under a lease.
+"""The chart's workloads running with `tls.mode: existingSecret`, including CA rotation while a lease is held.
 
-The Secrets hold what mode `certManager` asks cert-manager for; cert-manager itself runs in tests/certmanager.
+The Secrets contain the certificates that mode `certManager` requests. tests/certmanager runs cert-manager itself.
 """
 
 import base64
@@ -23,7 +23,7 @@ from support.waiting import until
 
 SPACE = "shop"
 LEASE_S = 30
-"""Longer than any pause of a busy machine: that nobody loses it must be owed to the rotation alone."""
+"""Longer than any pause on a busy machine, so that only the rotation could cause a lost lease."""
 EXPIRES_SOON = "CertificateExpiresSoon"
 LEAVES = ("node", "operator", "webhook")
 LEASES = f"/apis/leaderlease.dev/v1alpha1/namespaces/{SPACE}/leaderleases"
@@ -32,7 +32,7 @@ pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(500)]
 
 
 def asked(helm: Helm) -> dict[str, dict[str, Any]]:
-    """Return what mode certManager asks for: leaf -> spec of its Certificate."""
+    """Return the Certificate spec that mode certManager renders for each leaf certificate."""
     found = {
         one["spec"]["secretName"]: one["spec"] for one in helm.objects("cert-manager") if one["kind"] == "Certificate"
     }
@@ -40,7 +40,7 @@ def asked(helm: Helm) -> dict[str, dict[str, Any]]:
 
 
 class Site:
-    """An installation whose certificates come from Secrets that somebody else makes."""
+    """An installation whose certificates come from externally managed Secrets."""
 
     def __init__(self, helm: Helm, api: ApiServer, home: Path) -> None:
         require("apiserver", can_have_hosts(), "no mount namespaces")
@@ -58,13 +58,13 @@ class Site:
         self.installation = Installation(api, self.objects, home / "site", NAMESPACE)
 
     def issue(self, signer: Authority, *trusted: Authority) -> None:
-        """Write all Secrets: new certificates of one authority, and those that are to be trusted."""
+        """Write new certificates to all Secrets. ``signer`` and ``trusted`` apply to the nodes and the operator."""
         for leaf in ("node", "operator"):
             self.write(leaf, self.specs[leaf], signer, *trusted)
         self.write("webhook", self.specs["webhook"], self.hook, self.hook)
 
     def trust(self, *trusted: Authority) -> None:
-        """Write other authorities to the Secrets of nodes and operator; the certificates stay."""
+        """Replace the trusted CAs in the node and operator Secrets, keeping their certificates."""
         for leaf in ("node", "operator"):
             path = f"/api/v1/namespaces/{NAMESPACE}/secrets/corporate-{leaf}"
             pem = base64.b64encode(b"".join(one.pem for one in trusted)).decode()
@@ -88,13 +88,16 @@ def running(site: Site) -> Iterator[None]:
 
 @pytest.fixture
 def account(api: ApiServer) -> None:
-    """The service account of the pods: nobody makes one by itself here."""
+    """Create the default ServiceAccount, because no controller manager is running."""
     path = f"/api/v1/namespaces/{SPACE}/serviceaccounts"
     api.apply({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default"}}, path)
 
 
-def test_an_authority_is_replaced_under_a_lease(helm: Helm, api: ApiServer, tmp_path: Path, account: None) -> None:
-    """Three steps, each brought to everybody; all nodes restart at the end of each; the leader keeps its term."""
+def test_leader_keeps_its_term_during_ca_rotation(helm: Helm, api: ApiServer, tmp_path: Path, account: None) -> None:
+    """The steps are: trust both CAs, reissue the certificates, and drop the old CA.
+
+    All nodes restart after the second and the third step.
+    """
     site = Site(helm, api, tmp_path)
     with running(site):
         spec = {"leaseDuration": f"{LEASE_S}s", "renewDeadline": "20s", "retryPeriod": "1s"}
@@ -110,7 +113,7 @@ def test_an_authority_is_replaced_under_a_lease(helm: Helm, api: ApiServer, tmp_
             after = pod.leader()
             assert (after["is_leader"], after["term"]) == (True, first["term"])
             status = api.get(f"{LEASES}/billing")["status"]
-            assert (status["term"], status["transitions"]) == (first["term"], 1), "nobody ever lost the lease"
+            assert (status["term"], status["transitions"]) == (first["term"], 1), "the lease was lost"
         finally:
             pod.process.stop()
     for node in site.installation.nodes:
@@ -118,7 +121,7 @@ def test_an_authority_is_replaced_under_a_lease(helm: Helm, api: ApiServer, tmp_
 
 
 def test_quorum_warns_about_each_certificate_that_was_not_renewed(helm: Helm, api: ApiServer, tmp_path: Path) -> None:
-    """The operator has no file of the nodes' certificate. Its own is new, and is not named."""
+    """The operator must detect the expiring node certificate without access to its file."""
 
     def warning() -> str:
         status = (api.get("/apis/leaderlease.dev/v1alpha1/leaderquorums/default") or {}).get("status") or {}
@@ -141,7 +144,7 @@ def test_quorum_warns_about_each_certificate_that_was_not_renewed(helm: Helm, ap
 
 
 def replace_authority(site: Site, pod: InjectedPod) -> None:
-    """Do what docs/certificates.md says, step by step."""
+    """Rotate the CA by following the steps in docs/certificates.md."""
     old, new = site.nodes, Authority("corporate nodes, the next ones")
     operator = site.installation.operator
 
@@ -184,10 +187,10 @@ def replace_authority(site: Site, pod: InjectedPod) -> None:
     ],
     ids=["node without server usage", "node with the wrong name", "operator without client usage"],
 )
-def test_what_the_certificates_must_have(
+def test_certificate_with_wrong_name_or_usage_causes_logged_tls_error(
     helm: Helm, api: ApiServer, tmp_path: Path, leaf: str, changes: dict[str, Any], told: str
 ) -> None:
-    """With other names or usages than the chart asks cert-manager for nothing works: all of them are needed."""
+    """This shows that the DNS names and key usages in the chart's Certificates are required."""
     site = Site(helm, api, tmp_path)
     site.write(leaf, {**site.specs[leaf], **changes}, site.nodes, site.nodes)
     site.installation.sync()
@@ -205,8 +208,7 @@ def test_what_the_certificates_must_have(
         site.installation.stop()
 
 
-def test_cert_manager_is_asked_for_what_the_pods_mount(helm: Helm) -> None:
-    """Each Secret that a workload mounts is written by one Certificate, and nothing else is asked for."""
+def test_cert_manager_certificates_match_secrets_used_by_pods_and_issuers(helm: Helm) -> None:
     objects = helm.objects("cert-manager")
     asked_for = {one["spec"]["secretName"] for one in objects if one["kind"] == "Certificate"}
     mounted = {
@@ -219,7 +221,7 @@ def test_cert_manager_is_asked_for_what_the_pods_mount(helm: Helm) -> None:
     issuers = [one for one in objects if one["kind"] == "Issuer"]
     signing = {one["spec"]["ca"]["secretName"] for one in issuers if "ca" in one["spec"]}
     assert asked_for == mounted | signing
-    assert signing.isdisjoint(mounted), "no pod has the key of an authority"
+    assert signing.isdisjoint(mounted), "no pod may mount a CA key"
     hooks = pick(objects, "MutatingWebhookConfiguration")
     certificate = pick(objects, "Certificate", "-webhook")
     where = hooks["metadata"]["annotations"]["cert-manager.io/inject-ca-from"]
@@ -228,8 +230,8 @@ def test_cert_manager_is_asked_for_what_the_pods_mount(helm: Helm) -> None:
 
 
 @pytest.mark.parametrize("title", ["cert-manager", "cert-manager of others"])
-def test_certificates_of_cert_manager_are_signed_by_whom_they_should(helm: Helm, title: str) -> None:
-    """Nodes and operator have one authority, the webhook another; with an issuer of others all have that one."""
+def test_cert_manager_certificates_have_expected_issuers(helm: Helm, title: str) -> None:
+    """The nodes and the operator share a CA, and the webhook has its own. An external issuer signs all three."""
     objects = helm.objects(title)
     issuers = {one["metadata"]["name"]: one["spec"] for one in objects if one["kind"] == "Issuer"}
     specs = {one["spec"]["secretName"]: one["spec"] for one in objects if one["kind"] == "Certificate"}

@@ -35,7 +35,7 @@ def render(helm: Helm, chart: Path, values: dict[str, Any]) -> list[dict[str, An
 
 
 def parent(home: Path, values: dict[str, Any], **dependency: Any) -> Path:
-    """Return a chart that has ours as a dependency."""
+    """Create a parent chart that depends on the LeaderLease chart, and return its path."""
     version = yaml.safe_load((CHART / "Chart.yaml").read_text())["version"]
     dependencies = [{"name": "leaderlease", "version": version, **dependency}]
     shutil.copytree(CHART, home / "charts" / "leaderlease")
@@ -53,7 +53,7 @@ def with_defaults(home: Path, values: str) -> Path:
 
 
 def assert_removed(objects: list[dict[str, Any]]) -> None:
-    """Everything in ``REMOVED`` is gone, and its neighbours are there."""
+    """Assert that the values in ``REMOVED`` are absent and that their sibling values remain."""
     nodes, operator = (pick(objects, kind)["spec"]["template"]["spec"] for kind in ("StatefulSet", "Deployment"))
     assert not any(spec["securityContext"] for _, spec in pods(objects))
     assert "seccompProfile" not in nodes["containers"][0]["securityContext"]
@@ -80,7 +80,7 @@ def test_tag_of_a_parent_chart_switches_the_chart_on_and_off(helm: Helm, tmp_pat
 
 
 @pytest.mark.parametrize(("alias", "name"), [("locks", "locks"), ("Leader_Lease", "leader-lease")])
-def test_alias_names_the_objects(helm: Helm, tmp_path: Path, alias: str, name: str) -> None:
+def test_subchart_alias_is_used_in_object_names(helm: Helm, tmp_path: Path, alias: str, name: str) -> None:
     chart = parent(tmp_path, {alias: {"enabled": True, "node": {"replicas": 5}}}, alias=alias)
     nodes = pick(render(helm, chart, {}), "StatefulSet")
     assert (nodes["metadata"]["name"], nodes["spec"]["replicas"]) == (f"shop-{name}-node", 5)
@@ -95,7 +95,7 @@ def test_null_removes_a_value_of_a_subchart(helm: Helm, tmp_path: Path) -> None:
 
 
 def test_every_value_can_be_null(helm: Helm) -> None:
-    """Switches are off then, and settings without which nothing works keep their default."""
+    """A null value disables an optional feature. Required settings fall back to their defaults."""
 
     def nulls(values: dict[str, Any]) -> Iterator[tuple[str, Any]]:
         for key, value in values.items():
@@ -110,7 +110,7 @@ def test_every_value_can_be_null(helm: Helm) -> None:
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=str)
-def test_reused_values_of_an_earlier_release_get_the_defaults_of_newer_values(
+def test_reuse_values_from_earlier_release_gets_defaults_for_new_values(
     helm: Helm, tmp_path: Path, release: Release
 ) -> None:
     """If this fails for a new value, add it to `$since` in _helpers.tpl."""
@@ -123,7 +123,7 @@ def test_reused_values_of_an_earlier_release_get_the_defaults_of_newer_values(
     assert pod["securityContext"] == DEFAULTS["podSecurityContext"]
 
 
-def test_renewal_time_of_each_mode_reaches_the_operator(helm: Helm) -> None:
+def test_renew_before_of_each_tls_mode_is_passed_to_operator(helm: Helm) -> None:
     def seconds(tls: dict[str, Any]) -> int:
         text = pick(render(helm, CHART, {"tls": tls}), "ConfigMap", "-operator")["data"]["quorum.yaml"]
         return int(yaml.safe_load(text)["metadata"]["annotations"]["leaderlease.dev/renew-before"])

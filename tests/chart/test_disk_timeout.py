@@ -17,8 +17,8 @@ START_S = 60
 
 
 @pytest.mark.parametrize("asked_s", [None, int(PROOF_MIN_S), int(PROOF_MAX_S)])
-def test_no_probe_or_deadline_ends_the_wait_after_a_power_loss(helm: Helm, asked_s: int | None) -> None:
-    """``/livez`` answers during the wait, which ``process/test_disk_timeout.py`` checks."""
+def test_probes_and_rollout_deadline_allow_for_wait_after_power_loss(helm: Helm, asked_s: int | None) -> None:
+    """``process/test_disk_timeout.py`` checks that ``/livez`` responds during this wait."""
     objects = read(helm.text({"node": {"diskTimeoutSeconds": asked_s}}))
     [node] = pick(objects, "StatefulSet")["spec"]["template"]["spec"]["containers"]
     [timeout_s] = [float(one["value"]) for one in node["env"] if one["name"] == "LEADERLEASE_DISK_TIMEOUT"]
@@ -29,14 +29,14 @@ def test_no_probe_or_deadline_ends_the_wait_after_a_power_loss(helm: Helm, asked
     assert rollout["spec"]["progressDeadlineSeconds"] > heir_wait_s(timeout_s) + START_S
 
 
-def test_helm_waits_long_enough_by_default_and_with_the_timeout_of_the_manual_for_any_value() -> None:
+def test_default_and_documented_helm_timeouts_cover_wait_after_power_loss() -> None:
     assert heir_wait_s(PROOF_S) + START_S < HELM_TIMEOUT_S
     minutes = re.search(r"helm upgrade .* --timeout (\d+)m", (ROOT / "docs" / "upgrade.md").read_text())
     assert minutes is not None
     assert heir_wait_s(PROOF_MAX_S) + START_S < 60 * int(minutes[1])
 
 
-def test_schema_has_the_bounds_of_the_node() -> None:
+def test_schema_limits_for_disk_timeout_match_node_limits() -> None:
     value = json.loads((CHART / "values.schema.json").read_text())["properties"]["node"]["properties"]
     assert (value["diskTimeoutSeconds"]["minimum"], value["diskTimeoutSeconds"]["maximum"]) == (
         PROOF_MIN_S,

@@ -1,4 +1,4 @@
-"""The oldest Kubernetes that the chart takes, and who may reach what."""
+"""Compatibility with the oldest supported Kubernetes version, listen addresses and NetworkPolicies."""
 
 import pytest
 import yaml
@@ -11,8 +11,8 @@ OLDEST = load(ROOT / "tests" / "chart" / "kubernetes-1.29.json")
 pytestmark = pytest.mark.chart
 
 
-def test_the_oldest_kubernetes_gets_no_field_that_it_does_not_know(helm: Helm) -> None:
-    """Selectable fields came with 1.30; strict clients refuse unknown ones."""
+def test_selectable_fields_are_omitted_before_kubernetes_1_30(helm: Helm) -> None:
+    """Clients that validate strictly reject unknown fields."""
     for version, is_there in (("1.29.0", False), ("1.30.0", True), ("v1.29.9-eks-1234567", False)):
         found = helm.run("template", "leaderlease", str(CHART), "--namespace", NAMESPACE, "--kube-version", version)
         assert found.returncode == 0, found.stderr
@@ -22,8 +22,8 @@ def test_the_oldest_kubernetes_gets_no_field_that_it_does_not_know(helm: Helm) -
         assert definition["additionalPrinterColumns"], version
 
 
-def test_the_oldest_kubernetes_knows_every_other_field(helm: Helm) -> None:
-    """Whatever values people choose. What a newer one takes, a real API server says in ``test_apiserver.py``."""
+def test_all_fields_except_selectable_fields_exist_in_kubernetes_1_29(helm: Helm) -> None:
+    """``test_apiserver.py`` checks newer versions against a real API server."""
     unknown, others = set(), set()
     for title in VALUES:
         for one in helm.objects(title):
@@ -35,8 +35,7 @@ def test_the_oldest_kubernetes_knows_every_other_field(helm: Helm) -> None:
     assert others == {"cert-manager.io", "leaderlease.dev", "monitoring.coreos.com"}
 
 
-def test_addresses_of_ipv6_are_taken_with_and_without_brackets(helm: Helm) -> None:
-    """Nodes and operator listen where they are told, whichever way people write it."""
+def test_ipv6_listen_address_is_accepted_with_or_without_brackets(helm: Helm) -> None:
     for kind in ("StatefulSet", "Deployment"):
         [container] = pick(helm.objects("IPv6"), kind)["spec"]["template"]["spec"]["containers"]
         told = [one["value"] for one in container["env"] if "_LISTEN" in one["name"]]
@@ -44,8 +43,8 @@ def test_addresses_of_ipv6_are_taken_with_and_without_brackets(helm: Helm) -> No
         assert all(value.startswith("[::]:") for value in told)
 
 
-def test_everybody_is_no_selector(helm: Helm) -> None:
-    """A selector of namespaces leaves out pods on their host's network and what is outside of the cluster."""
+def test_default_network_policy_allows_any_source_except_on_peer_port(helm: Helm) -> None:
+    """The open rules omit `from`, because a namespace selector excludes host-network pods and external clients."""
     for title, is_narrow in (("defaults", False), ("egress", True)):
         policy = pick(helm.objects(title), "NetworkPolicy", "-node")["spec"]
         for port in ("client", "http"):
@@ -53,4 +52,4 @@ def test_everybody_is_no_selector(helm: Helm) -> None:
             assert rules
             assert all(("from" in rule) is is_narrow for rule in rules)
         [peer] = [rule for rule in policy["ingress"] if rule["ports"] == [{"port": "peer"}]]
-        assert peer["from"], "nodes alone may reach the port for peers"
+        assert peer["from"], "only nodes may reach the peer port"

@@ -1,4 +1,4 @@
-"""What the chart renders to, over all value sets, and what it refuses."""
+"""The objects that the chart renders for each set of test values, and the values that it rejects."""
 
 import importlib.util
 import json
@@ -26,7 +26,7 @@ EVERY = pytest.mark.parametrize("title", VALUES)
 
 
 def pods(objects: list[dict[str, Any]]) -> list[tuple[str, dict[str, Any]]]:
-    """Return (name, spec) of every pod that the objects are or make."""
+    """Return (name, spec) for every Pod and pod template in the objects."""
     found = []
     for one in objects:
         spec = one.get("spec", {})
@@ -40,15 +40,13 @@ def pods(objects: list[dict[str, Any]]) -> list[tuple[str, dict[str, Any]]]:
 
 
 @EVERY
-def test_lint_finds_nothing(helm: Helm, title: str) -> None:
-    """helm lint has no errors and no warnings for any value set."""
+def test_strict_helm_lint_passes(helm: Helm, title: str) -> None:
     found = helm.run("lint", "--strict", str(CHART), "--kube-version", KUBE_VERSION, values=VALUES[title])
     assert found.returncode == 0, found.stdout
 
 
 @EVERY
-def test_every_pod_is_restricted_and_has_no_token_by_itself(helm: Helm, title: str) -> None:
-    """No pod mounts a token that it did not name, and all but the one that must be root meet `restricted`."""
+def test_pods_run_unprivileged_and_do_not_automount_tokens(helm: Helm, title: str) -> None:
     found = pods(helm.objects(title))
     assert found
     for name, spec in found:
@@ -63,8 +61,8 @@ def test_every_pod_is_restricted_and_has_no_token_by_itself(helm: Helm, title: s
 
 
 @EVERY
-def test_names_fit_their_places(helm: Helm, title: str) -> None:
-    """Whatever people call things: labels and the names of services have at most 63 characters, hashes included."""
+def test_names_and_labels_fit_kubernetes_length_limits(helm: Helm, title: str) -> None:
+    """StatefulSet and CronJob names are limited to 52 characters, to leave room for generated suffixes."""
     for one in helm.objects(title):
         name = one["metadata"]["name"]
         if not CLUSTER_WIDE.fullmatch(one["kind"]):
@@ -74,8 +72,8 @@ def test_names_fit_their_places(helm: Helm, title: str) -> None:
 
 
 @EVERY
-def test_every_object_is_labelled_and_in_the_namespace(helm: Helm, title: str) -> None:
-    """Selectors of people and of other tools find everything that belongs to a release."""
+def test_every_object_has_instance_label_and_expected_namespace(helm: Helm, title: str) -> None:
+    """Users and tools select the objects of a release by the instance label."""
     for one in helm.objects(title):
         labels = one["metadata"]["labels"]
         assert labels["app.kubernetes.io/instance"] == "leaderlease", one["metadata"]["name"]
@@ -83,8 +81,8 @@ def test_every_object_is_labelled_and_in_the_namespace(helm: Helm, title: str) -
             assert one["metadata"]["namespace"] in (NAMESPACE, "shop", "billing"), one["metadata"]["name"]
 
 
-def test_custom_labels_replace_no_label_of_a_selector(helm: Helm) -> None:
-    """Selectors find the pods, whatever is added; what is a number becomes the text that Kubernetes wants."""
+def test_custom_labels_do_not_override_selector_labels(helm: Helm) -> None:
+    """This also checks that numbers and booleans in nodeSelector are rendered as strings."""
     objects = helm.objects("labels of ours")
     for kind in ("StatefulSet", "Deployment"):
         spec = pick(objects, kind)["spec"]
@@ -98,8 +96,8 @@ def test_custom_labels_replace_no_label_of_a_selector(helm: Helm) -> None:
     }
 
 
-def test_openshift_chooses_the_users(helm: Helm) -> None:
-    """It refuses pods that ask for others than those of their namespace, sidecars included."""
+def test_default_user_and_group_ids_are_omitted_on_openshift(helm: Helm) -> None:
+    """OpenShift rejects pods, including their sidecars, that request IDs outside the namespace's range."""
     where = ("--api-versions", "security.openshift.io/v1")
     objects = read(helm.text({"tls": {"mode": "job"}, "node": {"persistence": {"fixOwner": False}}}, *where))
     for name, spec in pods(objects):
@@ -128,7 +126,7 @@ def test_null_removes_resources_constraints_and_delays(helm: Helm) -> None:
     assert "grafana_dashboard" not in pick(objects, "ConfigMap", "dashboard")["metadata"]["labels"]
 
 
-def test_labels_of_one_object_override_common_labels(helm: Helm) -> None:
+def test_object_specific_labels_override_common_labels(helm: Helm) -> None:
     """Prometheus and Grafana find their objects by these labels."""
     labels = {"release": "prometheus", "app.kubernetes.io/name": "x", "app.kubernetes.io/component": "y"}
     for monitor, kind in (("podMonitor", "PodMonitor"), ("serviceMonitor", "ServiceMonitor")):
@@ -140,7 +138,7 @@ def test_labels_of_one_object_override_common_labels(helm: Helm) -> None:
             assert labels.items() <= one["metadata"]["labels"].items()
 
 
-def test_custom_labels_and_annotations_override_those_that_nothing_selects(helm: Helm) -> None:
+def test_custom_values_override_non_selector_labels_and_annotations(helm: Helm) -> None:
     common = {"app.kubernetes.io/part-of": "platform", "app.kubernetes.io/version": "7"}
     annotations = {"kubectl.kubernetes.io/default-container": "proxy"}
     pod = {"podAnnotations": annotations}
@@ -152,8 +150,8 @@ def test_custom_labels_and_annotations_override_those_that_nothing_selects(helm:
         assert annotations.items() <= found["spec"]["template"]["metadata"]["annotations"].items()
 
 
-def test_every_pod_takes_annotations(helm: Helm) -> None:
-    """A Job or a test with the proxy of a mesh may never end."""
+def test_every_pod_supports_custom_annotations(helm: Helm) -> None:
+    """Users must be able to disable service mesh injection, or a Job or test pod may never complete."""
     pod = {"podAnnotations": {"sidecar.istio.io/inject": "false"}}
     objects = read(helm.text({"node": pod, "operator": pod, "tests": pod, "tls": {"mode": "job", "job": pod}}))
     templates = [pick(objects, kind)["spec"]["template"] for kind in ("StatefulSet", "Deployment", "Job")]
@@ -165,7 +163,7 @@ def test_every_pod_takes_annotations(helm: Helm) -> None:
 
 
 def test_node_selector_keeps_every_key(helm: Helm) -> None:
-    """Without one of them, the pods could run on more hosts."""
+    """Dropping a key would allow the pods to run on unintended hosts."""
     selector = {"app.kubernetes.io/component": "system"}
     objects = read(helm.text({"node": {"nodeSelector": selector}, "operator": {"nodeSelector": selector}}))
     for kind in ("StatefulSet", "Deployment"):
@@ -173,27 +171,27 @@ def test_node_selector_keeps_every_key(helm: Helm) -> None:
 
 
 @pytest.mark.parametrize("names", [[" "], [","], ["\n", " ; "]])
-def test_watch_namespaces_without_a_name_are_refused(helm: Helm, names: list[str]) -> None:
-    """The operator would read them as an empty list, and watch all namespaces."""
+def test_watch_namespaces_with_only_separators_is_rejected(helm: Helm, names: list[str]) -> None:
+    """The operator would parse such a value as an empty list and watch all namespaces."""
     assert "operator.watchNamespaces" in helm.error({"operator": {"watchNamespaces": names}})
 
 
-def test_every_container_says_what_it_needs(helm: Helm) -> None:
-    """Namespaces with a quota refuse pods of which one container does not."""
+def test_every_container_has_resource_requests_and_limits(helm: Helm) -> None:
+    """A ResourceQuota rejects a pod if any of its containers lacks requests or limits."""
     for title in ("root disks", "job certificates"):
         for name, spec in pods(helm.objects(title)):
             for container in (*spec.get("initContainers", ()), *spec["containers"]):
                 assert {"requests", "limits"} <= container["resources"].keys(), (name, container["name"])
 
 
-def test_renewal_passes_a_quota_that_the_operator_passes(helm: Helm) -> None:
+def test_certificate_cronjob_uses_operator_resource_limits(helm: Helm) -> None:
     objects = read(helm.text({"operator": {"resources": {"limits": {"cpu": 1}}}}))
     [container] = dict(pods(objects))["CronJob leaderlease-certificates"]["containers"]
     assert container["resources"]["limits"] == {"cpu": "1", "memory": "256Mi"}
 
 
-def test_the_job_of_gitops_stays(helm: Helm) -> None:
-    """Who compares what is there with what was rendered would run one that has gone again and again."""
+def test_certificate_job_has_no_ttl_when_keep_is_set(helm: Helm) -> None:
+    """A GitOps tool would recreate the Job each time its TTL expired."""
     assert "ttlSecondsAfterFinished" in pick(helm.objects("job certificates"), "Job")["spec"]
     kept = read(helm.text({"tls": {"mode": "job", "job": {"keep": True}}}))
     assert "ttlSecondsAfterFinished" not in pick(kept, "Job")["spec"]
@@ -201,8 +199,8 @@ def test_the_job_of_gitops_stays(helm: Helm) -> None:
 
 
 @pytest.mark.parametrize(("release", "version"), [("1st", "1.33.0"), ("team.leases", KUBE_VERSION)])
-def test_release_that_no_service_can_be_called_after_is_refused(helm: Helm, release: str, version: str) -> None:
-    """With the name, and the value that helps."""
+def test_release_name_that_is_not_a_valid_service_name_is_rejected(helm: Helm, release: str, version: str) -> None:
+    """The error quotes the release name and suggests fullnameOverride."""
     told = helm.run("template", release, str(CHART), "--kube-version", version).stderr
     assert release in told
     assert "fullnameOverride" in told
@@ -212,21 +210,20 @@ def test_release_that_no_service_can_be_called_after_is_refused(helm: Helm, rele
 
 
 @pytest.mark.parametrize(("replicas", "majority"), [(3, 2), (5, 3), (7, 4), (9, 5)])
-def test_a_drain_leaves_a_majority(helm: Helm, replicas: int, majority: int) -> None:
-    """minAvailable follows the number of nodes."""
+def test_disruption_budget_keeps_a_majority_of_nodes_available(helm: Helm, replicas: int, majority: int) -> None:
     objects = yaml.safe_load_all(helm.text({"node": {"replicas": replicas}}))
     budget = pick([one for one in objects if one], "PodDisruptionBudget", "-node")
     assert math.ceil(replicas * int(budget["spec"]["minAvailable"].removesuffix("%")) / 100) == majority
 
 
-def test_one_node_can_be_drained(helm: Helm) -> None:
-    """A budget for one node would block every drain."""
+def test_single_node_quorum_has_no_disruption_budget(helm: Helm) -> None:
+    """A PodDisruptionBudget for a single node would block every drain."""
     names = [one["metadata"]["name"] for one in helm.objects("one node") if one["kind"] == "PodDisruptionBudget"]
     assert names == ["leaderlease-operator"]
 
 
-def test_nodes_start_together_and_find_each_other_before_they_are_ready(helm: Helm) -> None:
-    """After a common crash one alone is never ready."""
+def test_nodes_start_in_parallel_and_publish_unready_addresses(helm: Helm) -> None:
+    """After all nodes crash, none can become ready until it reaches the others."""
     objects = helm.objects("defaults")
     nodes = pick(objects, "StatefulSet")["spec"]
     assert nodes["podManagementPolicy"] == "Parallel"
@@ -237,8 +234,7 @@ def test_nodes_start_together_and_find_each_other_before_they_are_ready(helm: He
     assert service["spec"]["clusterIP"] == "None"
 
 
-def test_definitions_are_the_source_and_are_kept(helm: Helm) -> None:
-    """The chart's definitions say what manifests/crd says, and survive an uninstallation unless told otherwise."""
+def test_chart_crds_match_manifests_and_are_kept_on_uninstall_by_default(helm: Helm) -> None:
     rendered = {one["metadata"]["name"]: one for one in helm.objects("defaults") if "Definition" in one["kind"]}
     for path in sorted((ROOT / "manifests" / "crd").glob("*.yaml")):
         source = yaml.safe_load(path.read_text())
@@ -251,8 +247,7 @@ def test_definitions_are_the_source_and_are_kept(helm: Helm) -> None:
     assert not any("annotations" in one["metadata"] for one in gone)
 
 
-def test_the_quorum_that_the_operator_applies_has_the_nodes_uuid(helm: Helm) -> None:
-    """Nodes and LeaderQuorum are told the same cluster, and it is the same in every rendering."""
+def test_nodes_and_leaderquorum_get_the_same_cluster_uid(helm: Helm) -> None:
     uuids = set()
     for _ in range(2):
         objects = [one for one in yaml.safe_load_all(helm.text({})) if one]
@@ -277,8 +272,8 @@ def test_the_quorum_that_the_operator_applies_has_the_nodes_uuid(helm: Helm) -> 
     ],
     ids=["default", "default of 0.1.0", "own"],
 )
-def test_an_alert_leads_to_a_runbook_that_people_can_open(helm: Helm, url: str, link: str | None) -> None:
-    """By a command for this very release, and by a link only where somebody said where the pages are."""
+def test_alert_has_runbook_command_and_optional_runbook_url(helm: Helm, url: str, link: str | None) -> None:
+    """The command names this release's operator. The link is added only if runbookURL is an absolute URL."""
     values = {
         "fullnameOverride": "elections",
         "metrics": {"prometheusRule": {"enabled": True, "runbookURL": url}},
@@ -290,8 +285,8 @@ def test_an_alert_leads_to_a_runbook_that_people_can_open(helm: Helm, url: str, 
     assert (found["runbook"], found.get("runbook_url")) == (command, link)
 
 
-def test_the_webhook_is_asked_about_labelled_pods_alone(helm: Helm) -> None:
-    """An operator that is down concerns nobody else, and never the nodes."""
+def test_injection_webhook_selects_only_labelled_pods(helm: Helm) -> None:
+    """An operator outage must not affect unrelated pods or the quorum's nodes."""
     [webhook, _, _] = pick(helm.objects("defaults"), "MutatingWebhookConfiguration")["webhooks"]
     assert webhook["objectSelector"] == {"matchExpressions": [{"key": "leaderlease.dev/inject", "operator": "Exists"}]}
     assert webhook["namespaceSelector"]["matchExpressions"][0]["values"] == ["kube-system", NAMESPACE]
@@ -300,16 +295,15 @@ def test_the_webhook_is_asked_about_labelled_pods_alone(helm: Helm) -> None:
     assert webhook["clientConfig"]["caBundle"]
 
 
-def test_the_webhooks_authority_is_not_the_nodes(helm: Helm) -> None:
-    """Whoever shows a certificate of the nodes' authority is an administrator."""
+def test_webhook_and_nodes_use_different_certificate_authorities(helm: Helm) -> None:
+    """Any certificate signed by the node CA grants administrator access."""
     objects = helm.objects("defaults")
     node, webhook = (pick(objects, "Secret", f"-{name}-tls")["data"]["ca.crt"] for name in ("node", "webhook"))
     assert node != webhook
     assert pick(objects, "Secret", "-operator-tls")["data"]["ca.crt"] == node
 
 
-def test_rights_are_given_in_watched_namespaces_only(helm: Helm) -> None:
-    """With watchNamespaces the ClusterRole holds what has no namespace."""
+def test_namespaced_permissions_are_granted_only_in_watched_namespaces(helm: Helm) -> None:
     objects = helm.objects("two namespaces")
     roles = [one for one in objects if one["kind"] == "Role" and one["metadata"]["namespace"] != NAMESPACE]
     assert [one["metadata"]["namespace"] for one in roles] == ["shop", "billing"]
@@ -356,14 +350,12 @@ REFUSED: dict[str, tuple[dict[str, Any], str]] = {
 
 
 @pytest.mark.parametrize("title", REFUSED)
-def test_values_that_cannot_work_are_refused(helm: Helm, title: str) -> None:
-    """Helm's error names the value, and says what is allowed."""
+def test_invalid_values_are_rejected_with_error_naming_the_key(helm: Helm, title: str) -> None:
     values, told = REFUSED[title]
     assert told in helm.error(values)
 
 
-def test_every_value_is_documented_and_known_to_the_schema() -> None:
-    """No value without a sentence, none that the schema does not know, none that nothing uses."""
+def test_every_value_is_documented() -> None:
     text = (CHART / "values.yaml").read_text()
     told = render.descriptions(text)
     templates = "".join(path.read_text() for path in (CHART / "templates").rglob("*") if path.is_file())
@@ -379,8 +371,8 @@ def test_every_value_is_documented_and_known_to_the_schema() -> None:
         assert re.search(rf"\.{used}\b", templates), f"{path} is not used"
 
 
-def test_the_schema_is_closed_everywhere() -> None:
-    """A misspelt key is refused at every depth; only maps that hold what people want are open."""
+def test_values_schema_forbids_unknown_keys_at_every_level() -> None:
+    """Only free-form maps and `global` accept arbitrary keys."""
 
     def look(schema: dict[str, Any], path: str) -> None:
         for key, below in schema.get("properties", {}).items():
@@ -391,14 +383,13 @@ def test_the_schema_is_closed_everywhere() -> None:
     look(json.loads((CHART / "values.schema.json").read_text()), "")
 
 
-def test_what_is_rendered_is_up_to_date(helm: Helm) -> None:
-    """`make manifests` would change nothing."""
+def test_generated_files_are_up_to_date(helm: Helm) -> None:
+    """If this test fails, run `make manifests`."""
     for path, text in render.outputs().items():
         assert path.read_text() == text, f"{path.relative_to(ROOT)}: run make manifests"
 
 
-def test_notes_end_in_a_first_lease(helm: Helm) -> None:
-    """The last thing that a person reads can be pasted, and is valid YAML."""
+def test_example_in_helm_notes_is_valid_yaml_with_matching_lease_label(helm: Helm) -> None:
     text = (CHART / "templates" / "NOTES.txt").read_text()
     pasted = text.partition("<<'YAML'\n")[2].partition("  YAML\n")[0]
     pasted = textwrap.dedent(re.sub(r"{{.*?}}", "x", pasted))
@@ -408,8 +399,7 @@ def test_notes_end_in_a_first_lease(helm: Helm) -> None:
     assert name == lease["metadata"]["name"]
 
 
-def test_the_example_elects_what_it_declares() -> None:
-    """The label names the lease, and the lease admits the pods and their service account."""
+def test_billing_example_pods_are_candidates_for_its_lease() -> None:
     objects = list(yaml.safe_load_all((ROOT / "examples" / "billing.yaml").read_text()))
     lease, template = pick(objects, "LeaderLease"), pick(objects, "Deployment")["spec"]["template"]
     labels = template["metadata"]["labels"]

@@ -1,4 +1,4 @@
-"""The CronJob, Helm and the webhook share the Secrets of a default installation, at a real API server."""
+"""Certificate renewal in a default installation, where the CronJob, Helm and the webhook all handle the Secrets."""
 
 import base64
 import datetime
@@ -32,7 +32,7 @@ pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(400)]
 
 
 class Site:
-    """A release with default certificates, in a namespace of its own. Nobody starts its pods."""
+    """A release with default certificates in its own namespace. Its pods are never started."""
 
     def __init__(self, helm: Helm, api: ApiServer, home: Path) -> None:
         self._helm, self._api, self._home = helm, api, home
@@ -50,7 +50,7 @@ class Site:
 
     def helm(self, verb: str, *arguments: str) -> str:
         """Run a command of Helm that takes no values. Return its error, or an empty string."""
-        command = ["helm", verb, "leaderlease", *arguments, *self._where, "--no-hooks"]  # nobody would run a Job
+        command = ["helm", verb, "leaderlease", *arguments, *self._where, "--no-hooks"]  # no Job controller is running
         environ = {"PATH": os.environ["PATH"], "HOME": str(self._home)}
         done = subprocess.run(command, capture_output=True, text=True, timeout=120, env=environ)
         return done.stderr if done.returncode else ""
@@ -81,19 +81,19 @@ class Site:
         return {one["clientConfig"]["caBundle"] for one in self._api.get(self._webhooks)["webhooks"]}
 
     def patch(self, name: str, body: dict[str, Any]) -> None:
-        """Change a Secret as if its owners had written that."""
+        """Patch a Secret without changing its field managers."""
         path, owners = f"{self._secrets}/leaderlease-{name}", self.secret(name)["metadata"]["managedFields"]
         self._api.request("PATCH", path, body, content=MERGE)
         self._api.request("PATCH", path, {"metadata": {"managedFields": owners}}, content=MERGE)
 
     def age(self, *, left_s: float) -> None:
-        """Let time pass for the three certificates."""
+        """Replace the three leaf certificates with ones that expire in ``left_s`` seconds."""
         for kind, ca in aging.LEAVES.items():
             name = f"{kind}-tls"
             self.patch(name, aging.aged(kind, self.secret(name), self.secret(f"{ca}-ca"), left_s=left_s))
 
     def ask_for_new_ca(self, kind: str) -> None:
-        """Annotate the Secret of a CA, as the manual says."""
+        """Request a CA rotation by annotating its Secret, as the manual describes."""
         kubectl(self._api, "annotate", "secret", f"leaderlease-{kind}-ca", "leaderlease.dev/rotate=1", *self._where[:2])
 
     def connect(self, url: str, bundle: bytes) -> None:
@@ -116,7 +116,7 @@ class Site:
             return False
 
     def assert_valid(self, *, days: int = 364) -> None:
-        """OpenSSL accepts each certificate under the CAs in its Secret, and the API server has those of the webhook."""
+        """Assert that OpenSSL verifies each certificate, and that the webhook's caBundle is current."""
         for kind in aging.LEAVES:
             secret = self.secret(f"{kind}-tls")
             assert aging.certificate(secret).not_valid_after_utc.timestamp() > time.time() + days * DAY_S
@@ -171,7 +171,7 @@ def test_renewed_certificates_survive_an_upgrade_and_a_rollback(site: Site, webh
 
 @pytest.mark.nightly
 @pytest.mark.parametrize("by", ["job job job", "helm job helm", "job helm helm"], ids=str)
-def test_helm_and_the_cron_job_take_turns_in_replacing_a_ca(site: Site, webhook: tuple[str, bytes], by: str) -> None:
+def test_ca_rotation_can_be_advanced_by_both_helm_and_cronjob(site: Site, webhook: tuple[str, bytes], by: str) -> None:
     site.upgrade()
     old = aging.certificate(site.secret("webhook-ca"))
     site.ask_for_new_ca("webhook")
@@ -199,7 +199,7 @@ def test_helm_and_the_cron_job_take_turns_in_replacing_a_ca(site: Site, webhook:
 
 @pytest.mark.nightly
 @pytest.mark.parametrize("writer", ["job", "helm"])
-def test_an_expired_ca_is_replaced_in_one_step(site: Site, writer: str) -> None:
+def test_expired_ca_is_replaced_in_one_step(site: Site, writer: str) -> None:
     site.upgrade()
     expired = new_ca("old", datetime.datetime.now(datetime.UTC) - datetime.timedelta(days=3), 2)
     for name in ("node-ca", "webhook-ca"):
@@ -210,7 +210,7 @@ def test_an_expired_ca_is_replaced_in_one_step(site: Site, writer: str) -> None:
 
 
 @pytest.mark.nightly
-def test_a_reinstallation_continues_with_the_ca_that_the_cron_job_wrote(site: Site, api: ApiServer) -> None:
+def test_reinstall_reuses_ca_written_by_cronjob(site: Site, api: ApiServer) -> None:
     site.upgrade()
     kubectl(api, "delete", "secret", "leaderlease-node-ca", "leaderlease-operator-tls", "-n", site.namespace)
     site.run_job()
@@ -227,7 +227,7 @@ def test_a_reinstallation_continues_with_the_ca_that_the_cron_job_wrote(site: Si
 
 @pytest.mark.nightly
 @pytest.mark.parametrize("release", RELEASES, ids=str)
-def test_a_rollback_to_an_earlier_chart_keeps_renewed_certificates(
+def test_rollback_to_earlier_chart_keeps_renewed_certificates(
     site: Site, webhook: tuple[str, bytes], release: Release
 ) -> None:
     earlier = unpack(release).root / "charts" / "leaderlease"

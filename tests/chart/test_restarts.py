@@ -1,4 +1,4 @@
-"""Who restarts nodes for a new template, and what keeps a cluster from starting twice."""
+"""The update strategy of the nodes, and the settings that prevent a cluster from bootstrapping twice."""
 
 from typing import Any
 
@@ -20,18 +20,18 @@ MARK = "leaderlease.dev/update-from"
         ("nodes only", {"type": "RollingUpdate", "rollingUpdate": {"partition": 0}}, None),
     ],
 )
-def test_the_operator_restarts_nodes_where_there_is_one(
+def test_nodes_use_on_delete_strategy_when_operator_is_deployed(
     helm: Helm, title: str, strategy: dict[str, Any], mark: str | None
 ) -> None:
-    """Kubernetes deletes the next pod of a parallel StatefulSet whatever the others are."""
+    """With a parallel StatefulSet, Kubernetes deletes the next pod regardless of the health of the others."""
     nodes = pick(helm.objects(title), "StatefulSet")
     assert nodes["spec"]["updateStrategy"] == strategy
     assert (nodes["metadata"].get("annotations") or {}).get(MARK) == mark
 
 
 @pytest.mark.parametrize("title", ["defaults", "two namespaces", "a long name"])
-def test_the_operator_may_do_what_it_must(helm: Helm, title: str) -> None:
-    """In its own namespace, whichever it watches: restart its nodes, and name their cluster where they look."""
+def test_operator_has_permission_to_restart_nodes_and_write_their_configmaps(helm: Helm, title: str) -> None:
+    """The operator needs these permissions in its own namespace, regardless of which namespaces it watches."""
     objects = helm.objects(title)
     nodes, rules = pick(objects, "StatefulSet"), pick(objects, "Role", "-nodes")["rules"]
     rights = {(resource, verb) for rule in rules for resource in rule["resources"] for verb in rule["verbs"]}
@@ -45,7 +45,7 @@ def test_the_operator_may_do_what_it_must(helm: Helm, title: str) -> None:
 
 
 @pytest.mark.parametrize("operators", [0, 1])
-def test_nodes_wait_for_a_permit_only_if_an_operator_can_give_one(helm: Helm, operators: int) -> None:
+def test_nodes_await_permit_only_when_operator_is_deployed(helm: Helm, operators: int) -> None:
     nodes = pick(read(helm.text({"operator": {"replicas": operators}})), "StatefulSet")
     environ = nodes["spec"]["template"]["spec"]["containers"][0]["env"]
     assert ({"name": "LEADERLEASE_AWAIT_PERMIT", "value": "true"} in environ) == bool(operators)

@@ -1,4 +1,4 @@
-"""What tools wait for in an update of the nodes, where the nodes are placed, and the remedy for static manifests."""
+"""The rollout pod that tools wait for during node updates, node placement, and the fix-owner patch."""
 
 import runpy
 from typing import Any
@@ -20,14 +20,14 @@ def pod_spec(objects: list[dict[str, Any]], kind: str = "StatefulSet", name: str
 
 
 def awaited(objects: list[dict[str, Any]]) -> str:
-    """Return the mark that the rollout pod waits for, which the StatefulSet must have."""
+    """Return the rollout ID that the rollout pod waits for, after checking that the StatefulSet has it."""
     [wait] = pod_spec(objects, "Deployment", "-rollout")["initContainers"]
     [mark] = [one["value"] for one in wait["env"] if one["name"] == "ROLLOUT"]
     assert mark == pick(objects, "StatefulSet")["metadata"]["annotations"][MARK]
     return str(mark)
 
 
-def test_rollout_pod_is_replaced_exactly_when_nodes_restart(helm: Helm) -> None:
+def test_rollout_pod_template_changes_only_when_nodes_must_restart(helm: Helm) -> None:
     usual = awaited(helm.objects("defaults"))
     assert awaited(helm.objects("seven nodes")) == usual
     assert awaited(helm.objects("root disks")) != usual
@@ -35,7 +35,7 @@ def test_rollout_pod_is_replaced_exactly_when_nodes_restart(helm: Helm) -> None:
 
 
 @pytest.mark.parametrize("title", ["nodes only", "on delete", "no policies"])
-def test_no_rollout_pod_waits_for_what_cannot_happen(helm: Helm, title: str) -> None:
+def test_rollout_pod_is_omitted_when_it_could_never_become_ready(helm: Helm, title: str) -> None:
     assert not [one for one in helm.objects(title) if one["metadata"]["name"].endswith("-rollout")]
 
 
@@ -54,7 +54,7 @@ def test_no_rollout_pod_waits_for_what_cannot_happen(helm: Helm, title: str) -> 
         ({"pods": ["new", "new", "old"], "first": "2"}, "node-2 has not restarted"),
     ],
 )
-def test_rollout_ends_when_its_nodes_are_updated_and_available(changes: dict[str, Any], expected: str) -> None:
+def test_rollout_completes_only_when_nodes_are_updated_and_available(changes: dict[str, Any], expected: str) -> None:
     given = {"mark": "now", "first": "0", "observed": 2, "available": 3, "pods": ["new"] * 3, **changes}
     annotations = {MARK: given["mark"], "leaderlease.dev/update-from": given["first"]}
     nodes = {
@@ -77,7 +77,7 @@ def test_rollout_ends_when_its_nodes_are_updated_and_available(changes: dict[str
     assert runpy.run_path(str(CHART / "files" / "rollout.py"))["missing"](nodes, "now", get_pod) == expected
 
 
-def test_nodes_prefer_their_own_host_in_addition_to_the_users_affinity(helm: Helm) -> None:
+def test_host_anti_affinity_is_merged_with_user_affinity(helm: Helm) -> None:
     nodes = pick(helm.objects("defaults"), "StatefulSet")
     term = {"topologyKey": "kubernetes.io/hostname", "labelSelector": nodes["spec"]["selector"]}
     ours = {"weight": 100, "podAffinityTerm": term}
@@ -94,7 +94,7 @@ def test_rebalancing_can_be_turned_off(helm: Helm, node: dict[str, Any]) -> None
         assert pick(objects, "StatefulSet")["metadata"]["annotations"]["leaderlease.dev/rebalance"] == expected
 
 
-def test_patch_for_static_manifests_adds_the_init_container_of_the_chart(helm: Helm) -> None:
+def test_fix_owner_patch_adds_same_init_container_as_chart(helm: Helm) -> None:
     patch = yaml.safe_load((ROOT / "manifests" / "fix-owner.yaml").read_text())
     assert patch["spec"]["template"]["spec"] == {
         "initContainers": pod_spec(helm.objects("root disks"))["initContainers"]

@@ -1,4 +1,7 @@
-"""A new authority by `helm upgrade`, at a real API server: trusted before it signs, and the old one as long after."""
+"""CA rotation by `helm upgrade` against a real API server.
+
+The new CA is trusted for one overlap period before it signs, and the old CA for one overlap period afterwards.
+"""
 
 import base64
 import json
@@ -19,18 +22,18 @@ pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(400)]
 
 
 class Release:
-    """One release, and what its Secrets hold."""
+    """A Helm release and the certificates in its Secrets."""
 
     def __init__(self, helm: Helm, api: ApiServer) -> None:
         self._helm = helm
         self._api = api
 
     def upgrade(self) -> str:
-        """Install it, or upgrade it; return what Helm says."""
+        """Install or upgrade the release, and return Helm's output."""
         return self._helm.upgrade(self._api, "leaderlease", NAMESPACE, VALUES)
 
     def certificates(self, secret: str, key: str) -> list[x509.Certificate]:
-        """Return the certificates in an entry of a Secret; none without it."""
+        """Return the certificates under a key of a Secret, or an empty list if the key is missing."""
         body = self._api.request("GET", f"/api/v1/namespaces/{NAMESPACE}/secrets/leaderlease-{secret}")
         text = base64.b64decode(body["data"].get(key, ""))
         return x509.load_pem_x509_certificates(text) if text else []
@@ -40,21 +43,21 @@ class Release:
         return {leaf: self.certificates(f"{leaf}-tls", "tls.crt")[0] for leaf in ("node", "operator", "webhook")}
 
     def trusted(self, leaf: str) -> list[x509.Certificate]:
-        """Return the authorities that the owner of a leaf is to trust."""
+        """Return the trusted CAs in the Secret of a leaf certificate."""
         return self.certificates(f"{leaf}-tls", "ca.crt")
 
     def bundle(self) -> list[x509.Certificate]:
-        """Return the authorities by which the API server knows the webhook."""
+        """Return the CAs in the webhook's caBundle."""
         path = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations/leaderlease-rotated"
         text = self._api.request("GET", path)["webhooks"][0]["clientConfig"]["caBundle"]
         return x509.load_pem_x509_certificates(base64.b64decode(text))
 
     def lose(self, kind: str) -> None:
-        """Delete the Secret of an authority."""
+        """Delete the Secret of a CA."""
         kubectl(self._api, "delete", "secret", "-n", NAMESPACE, f"leaderlease-{kind}-ca")
 
     def annotate(self, kind: str, name: str, value: str) -> None:
-        """Annotate the Secret of an authority."""
+        """Annotate the Secret of a CA."""
         what = (f"leaderlease-{kind}-ca", f"leaderlease.dev/{name}={value}")
         kubectl(self._api, "annotate", "secret", "-n", NAMESPACE, "--overwrite", *what)
 
@@ -67,15 +70,15 @@ class Release:
         kubectl(self._api, "patch", "secret", "-n", NAMESPACE, secret, "--type=merge", "-p", patch)
 
     def let_overlap_pass(self, kind: str) -> None:
-        """Have the overlap begin earlier."""
+        """Backdate the start of the overlap period so that it has elapsed."""
         self.forge(kind, "since", str(int(time.time()) - OVERLAP_S - 1))
 
 
 def is_signed(leaf: x509.Certificate, authority: x509.Certificate) -> bool:
-    """Tell whether an authority signed a certificate."""
+    """Return whether the CA signed the certificate."""
     try:
         leaf.verify_directly_issued_by(authority)
-    except Exception:  # whatever it is that does not fit
+    except Exception:  # any kind of mismatch
         return False
     return True
 
@@ -90,8 +93,8 @@ def release(helm: Helm, api: ApiServer) -> Release:
     return found
 
 
-def test_an_authority_is_replaced_with_an_overlap(release: Release) -> None:
-    """At each step everybody trusts whoever anybody shows a certificate of, and nothing is issued without need."""
+def test_old_and_new_ca_are_both_trusted_during_rotation(release: Release) -> None:
+    """Every certificate in use is trusted at each step, and certificates are reissued only when necessary."""
     first, [old] = release.leaves(), release.trusted("node")
     release.upgrade()
     assert release.leaves() == first, "an upgrade in between issues nothing"
@@ -102,7 +105,7 @@ def test_an_authority_is_replaced_with_an_overlap(release: Release) -> None:
     [kept, new] = release.trusted("node")
     assert (kept, release.trusted("operator")) == (old, [old, new])
     assert release.trusted("webhook") == release.bundle()
-    assert len(release.bundle()) == 1, "the webhook's authority is another"
+    assert len(release.bundle()) == 1, "the webhook CA must not be rotated"
     release.upgrade()
     assert (release.leaves(), release.trusted("node")) == (first, [old, new])
 
@@ -119,11 +122,11 @@ def test_an_authority_is_replaced_with_an_overlap(release: Release) -> None:
     release.upgrade()
     assert (release.leaves(), release.trusted("node"), release.trusted("operator")) == (second, [new], [new])
     release.upgrade()
-    assert (release.leaves(), release.trusted("node")) == (second, [new]), "what was asked for was done once"
+    assert (release.leaves(), release.trusted("node")) == (second, [new]), "the rotation must not repeat"
 
 
-def test_an_authority_that_ends_is_replaced_by_itself(release: Release) -> None:
-    """When it would end before what it signs; the API server trusts both authorities of the webhook meanwhile."""
+def test_expiring_ca_is_rotated_automatically(release: Release) -> None:
+    """Rotation starts when the CA would expire before a newly issued certificate."""
     [old], first = release.trusted("webhook"), release.leaves()
     release.forge("webhook", "ends-at", str(int(time.time()) + 300 * 86_400))
     release.upgrade()
@@ -136,8 +139,8 @@ def test_an_authority_that_ends_is_replaced_by_itself(release: Release) -> None:
 
 
 @pytest.mark.parametrize("kind", ["node", "webhook"])
-def test_a_lost_authority_is_trusted_on(release: Release, kind: str) -> None:
-    """Its Secret was deleted: what it signed stays in use until everybody trusts the next one, and Helm says so."""
+def test_ca_stays_trusted_after_its_secret_is_deleted(release: Release, kind: str) -> None:
+    """Helm reports the missing Secret. Existing certificates stay in use until the new CA is trusted everywhere."""
     first, old = release.leaves(), release.trusted(kind)[0]
     release.lose(kind)
     assert f"leaderlease-{kind}-ca was missing" in release.upgrade()

@@ -1,4 +1,4 @@
-"""What an upgrade cannot change is refused before anything is changed, with the value that helps."""
+"""The chart rejects unsupported upgrades before applying anything, and names the value to correct."""
 
 import json
 from typing import Any
@@ -37,8 +37,10 @@ def release(helm: Helm, api: ApiServer) -> None:
     ],
     ids=["quorum", "size", "no disks", "class", "nodes without an operator"],
 )
-def test_what_cannot_be_changed_is_refused(helm: Helm, api: ApiServer, changes: Any, told: tuple[str, ...]) -> None:
-    """Kubernetes would refuse it half-way, or the leases would be withdrawn."""
+def test_upgrade_that_changes_immutable_value_is_rejected(
+    helm: Helm, api: ApiServer, changes: Any, told: tuple[str, ...]
+) -> None:
+    """Otherwise, the upgrade would fail halfway or withdraw the leases."""
     where = ("--namespace", NAMESPACE, "--kubeconfig", str(api.kubeconfig))
     found = helm.run("upgrade", NAME, str(CHART), *where, values={**VALUES, **changes})
     assert found.returncode != 0
@@ -46,14 +48,13 @@ def test_what_cannot_be_changed_is_refused(helm: Helm, api: ApiServer, changes: 
 
 
 @pytest.mark.usefixtures("release")
-def test_the_same_size_in_other_words_is_no_change(helm: Helm, api: ApiServer) -> None:
-    """1024Mi are 1Gi."""
+def test_upgrade_accepts_same_volume_size_in_different_unit(helm: Helm, api: ApiServer) -> None:
     helm.upgrade(api, NAME, NAMESPACE, {**VALUES, "node": {"persistence": {"size": "1024Mi"}}})
 
 
 @pytest.mark.usefixtures("release")
-def test_a_second_release_is_told_what_it_needs(helm: Helm, api: ApiServer) -> None:
-    """Quorums have no namespace, and Helm gives the definitions to one release. With both values it is installed."""
+def test_second_release_requires_own_quorum_name_and_disabled_crds(helm: Helm, api: ApiServer) -> None:
+    """LeaderQuorums are cluster-scoped, and only one Helm release can own the CRDs."""
     kubectl(api, "create", "namespace", "second")
     where = ("--namespace", "second", "--kubeconfig", str(api.kubeconfig))
     found = helm.run("install", "second", str(CHART), *where, values={"quorum": {"name": NAME}})
@@ -63,8 +64,8 @@ def test_a_second_release_is_told_what_it_needs(helm: Helm, api: ApiServer) -> N
 
 
 @pytest.mark.usefixtures("release")
-def test_an_upgrade_leaves_the_size_to_the_operator(helm: Helm, api: ApiServer) -> None:
-    """Helm must neither stop members nor restart them; the operator gets the new number."""
+def test_upgrade_leaves_resizing_to_the_operator(helm: Helm, api: ApiServer) -> None:
+    """Helm must not stop or restart members. It only passes the new replica count to the operator."""
 
     def get(kind: str, part: str) -> Any:
         return yaml.safe_load(kubectl(api, "get", kind, f"{NAME}-leaderlease-{part}", "-n", NAMESPACE, "-o", "yaml"))
@@ -75,10 +76,8 @@ def test_an_upgrade_leaves_the_size_to_the_operator(helm: Helm, api: ApiServer) 
     assert yaml.safe_load(get("configmap", "operator")["data"]["quorum.yaml"])["spec"]["replicas"] == 1
 
 
-def test_release_name_that_begins_with_a_digit_is_installed_where_a_service_may_have_it(
-    helm: Helm, api: ApiServer
-) -> None:
-    """Kubernetes accepts such names since 1.36. Before that, the chart refuses them with the value that helps."""
+def test_release_name_may_start_with_digit_only_if_service_names_may(helm: Helm, api: ApiServer) -> None:
+    """Kubernetes accepts such Service names from 1.36. On older versions, the chart suggests fullnameOverride."""
     kubectl(api, "create", "namespace", "digit")
     values = {**VALUES, "quorum": {"name": "digit"}, "operator": {"replicas": 0}}
     service = {"metadata": {"name": "1st"}, "spec": {"ports": [{"port": 80}]}}
@@ -96,10 +95,10 @@ def test_release_name_that_begins_with_a_digit_is_installed_where_a_service_may_
     [(3, 2, True, False), (5, 3, False, False), (3, 2, False, True), (3, 0, False, True), (5, 4, True, True)],
     ids=["bare majority", "two are down", "the next to restart is down", "all are down", "one to spare"],
 )
-def test_upgrade_without_an_operator_is_refused_only_if_it_could_cost_the_majority(
+def test_upgrade_without_operator_is_rejected_only_if_it_risks_the_majority(
     helm: Helm, api: ApiServer, replicas: int, ready: int, is_last_ready: bool, is_accepted: bool
 ) -> None:
-    """An upgrade is also the way to repair nodes that do not start."""
+    """Other upgrades must be allowed, because users need them to repair nodes that fail to start."""
     name = f"alone-{replicas}-{ready}-{int(is_last_ready)}"
     values = {**VALUES, "fullnameOverride": "alone", "quorum": {"name": name}, "tls": {"mode": "job"}}
     values |= {"node": {"replicas": replicas}, "operator": {"replicas": 0}}

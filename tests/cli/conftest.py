@@ -1,4 +1,4 @@
-"""One quorum of real nodes for all tests of the command line, and the command line itself, run in this process."""
+"""Fixtures for the CLI tests: a shared quorum of real nodes, and an in-process command runner."""
 
 import os
 from collections.abc import Iterator
@@ -20,13 +20,13 @@ def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
 
 @pytest.fixture(scope="session")
 def endpoints(quorum: LocalQuorum) -> str:
-    """Where they serve clients, as ``--endpoints`` takes it."""
+    """The quorum's client endpoints, formatted for ``--endpoints``."""
     return ",".join(quorum.endpoints)
 
 
 @pytest.fixture(autouse=True)
 def no_settings(monkeypatch: pytest.MonkeyPatch) -> None:
-    """No variable of the machine reaches the commands."""
+    """Remove all inherited ``LEADERLEASE_`` environment variables."""
     for variable in list(os.environ):
         if variable.startswith("LEADERLEASE_"):
             monkeypatch.delenv(variable)
@@ -34,7 +34,7 @@ def no_settings(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture
 def cli(capsys: pytest.CaptureFixture[str]) -> Cli:
-    """Run a command in this process; whatever it printed before is forgotten."""
+    """Run a command in this process, discarding any earlier output."""
 
     def run(*arguments: str | Path) -> Ran:
         capsys.readouterr()
@@ -46,7 +46,7 @@ def cli(capsys: pytest.CaptureFixture[str]) -> Cli:
 
 @pytest.fixture
 def ask(cli: Cli, endpoints: str, monkeypatch: pytest.MonkeyPatch) -> Cli:
-    """Run a command that finds the quorum."""
+    """Run a command against the shared quorum."""
     monkeypatch.setenv("LEADERLEASE_ENDPOINTS", endpoints)
     return cli
 

@@ -1,4 +1,4 @@
-"""``leaderlease bench``: it runs, and every row of the table has a number. What the numbers are is for people."""
+"""``leaderlease bench`` runs and reports a number in every row. The tests do not judge performance."""
 
 import json
 import subprocess
@@ -18,8 +18,7 @@ def _bench(*arguments: str) -> "subprocess.CompletedProcess[str]":
 
 
 @pytest.mark.nightly
-def test_quick_run_fills_every_row(tmp_path: Path) -> None:
-    """All scenarios run against real nodes; each row has a median, and nothing that was measured had failed."""
+def test_quick_run_reports_every_measurement_without_failures(tmp_path: Path) -> None:
     path = tmp_path / "bench.json"
     ran = _bench("--quick", "--json", str(path))
     assert ran.returncode == 0, ran.stderr
@@ -32,44 +31,39 @@ def test_quick_run_fills_every_row(tmp_path: Path) -> None:
     assert all(row.text.strip() in ran.stdout for row in ROWS)
 
 
-def test_named_scenario_runs_alone() -> None:
-    """Naming a scenario leaves the others out, and JSON goes to standard output."""
+def test_only_the_named_scenario_runs() -> None:
     ran = _bench("--quick", "acquire", "-o", "json")
     assert ran.returncode == 0, ran.stderr
     assert {row["scenario"] for row in json.loads(ran.stdout)["rows"]} == {"acquire"}
 
 
-def test_unknown_scenario_is_one_line_that_names_those_there_are() -> None:
-    """A misspelt scenario is a usage error."""
+def test_unknown_scenario_is_usage_error_that_lists_valid_scenarios() -> None:
     ran = _bench("speed")
     assert ran.returncode == 2
     assert len(ran.stderr.strip().splitlines()) == 1
     assert "renewals" in ran.stderr
 
 
-def test_no_quorum_at_the_endpoints_is_one_line() -> None:
-    """A bench of nobody says that nobody answers."""
+def test_unreachable_endpoints_are_reported_without_traceback() -> None:
     ran = _bench("acquire", "--quick", "--endpoints", "127.0.0.1:9")
     assert ran.returncode != 0
     assert "could not connect to 127.0.0.1:9" in ran.stderr
     assert "Traceback" not in ran.stderr
 
 
-def test_every_row_is_fed_by_a_scenario() -> None:
-    """A row that no scenario fills would stay empty without a word."""
+def test_every_report_row_has_a_scenario() -> None:
+    """A row without a scenario would silently stay empty."""
     assert {row.scenario for row in ROWS} == set(SCENARIOS)
 
 
 @pytest.mark.parametrize(
     ("values", "share", "expected"), [([3, 1, 2], 0.5, 2), (range(1, 101), 0.99, 99), ([7], 0.99, 7), ([1, 2], 0.5, 1)]
 )
-def test_quantile_is_the_smallest_value_that_covers_its_share(values: list[int], share: float, expected: int) -> None:
-    """The nearest-rank quantile: always a value that was measured."""
+def test_quantile_uses_nearest_rank_method(values: list[int], share: float, expected: int) -> None:
     assert quantile(values, share) == expected
 
 
-def test_aim_is_a_ceiling_unless_it_is_a_floor() -> None:
-    """Throughputs are to be at least, times at most, what is aimed at."""
+def test_target_is_upper_bound_by_default_and_lower_bound_for_throughput() -> None:
     assert Row("a", "b", "c", "ms", 5.0).is_met(5.0)
     assert not Row("a", "b", "c", "ms", 5.0).is_met(5.1)
     assert Row("a", "b", "c", "/s", 5.0, is_at_least=True).is_met(6.0)

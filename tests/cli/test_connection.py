@@ -1,4 +1,4 @@
-"""Commands and nodes that cannot talk to each other, and what is said then; ``status``."""
+"""The ``status`` command, and the error messages for failed connections."""
 
 import json
 import socket
@@ -24,14 +24,14 @@ NOBODY = "127.0.0.1:9"
 
 
 class Files(NamedTuple):
-    """PEM files of one authority, and of a certificate that it signed for 127.0.0.1."""
+    """The PEM files of a CA and of a certificate that it signed for 127.0.0.1."""
 
     ca: Path
     cert: Path
     key: Path
 
     def flags(self) -> list[str]:
-        """Return the flags of nodes and clients alike."""
+        """Return the TLS flags, which are the same for nodes and clients."""
         return ["--tls-ca", str(self.ca), "--tls-cert", str(self.cert), "--tls-key", str(self.key)]
 
 
@@ -42,25 +42,24 @@ def _authority(folder: Path) -> Files:
 
 @pytest.fixture(scope="module")
 def files(tmp_path_factory: pytest.TempPathFactory) -> Files:
-    """Of the authority that the nodes trust."""
+    """TLS files from the CA that the nodes trust."""
     return _authority(tmp_path_factory.mktemp("tls") / "own")
 
 
 @pytest.fixture(scope="module")
 def secured(files: Files, tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    """The endpoint of a quorum of one that wants certificates from its clients."""
+    """The endpoint of a single-node quorum that requires client certificates."""
     options = (*files.flags(), "--tls-client-auth")
     with LocalQuorum(tmp_path_factory.mktemp("secured"), 1, options=options) as made:
         yield made.nodes[0].endpoint
-    # Handshakes that failed are no clients to wait for.
+    # At shutdown, the node must not wait for connections whose handshake failed.
     assert said.CLIENTS_STAY not in made.nodes[0].log_tail(100)
 
 
 # --- status --------------------------------------------------------------------------------------------------
 
 
-def test_status_tells_every_node_and_what_can_be_lost(ask: Cli, quorum: LocalQuorum) -> None:
-    """One row a node with what people look for, and the last line in words."""
+def test_status_lists_every_node_and_reports_fault_tolerance(ask: Cli, quorum: LocalQuorum) -> None:
     ran = ask("status")
     assert ran.code == 0
     heading, *rows, words = ran.out.splitlines()
@@ -71,8 +70,7 @@ def test_status_tells_every_node_and_what_can_be_lost(ask: Cli, quorum: LocalQuo
     names(words, "3 of 3 nodes", "1 more")
 
 
-def test_status_in_json_and_yaml(ask: Cli) -> None:
-    """Programs get the same, with the peers as each node sees them."""
+def test_status_supports_json_and_yaml_output(ask: Cli) -> None:
     found = json.loads(ask("status", "-o", "json").out)
     assert found["quorum"]["can_lose"] == 1
     assert found["quorum"]["is_available"] is True
@@ -84,8 +82,8 @@ def test_status_in_json_and_yaml(ask: Cli) -> None:
     assert yaml.safe_load(ask("status", "-o", "yaml").out)["quorum"] == found["quorum"]
 
 
-def test_status_of_an_unreachable_endpoint_has_the_reason(cli: Cli, quorum: LocalQuorum) -> None:
-    """Who does not answer is listed with why, and members that no endpoint names as the others see them."""
+def test_status_shows_why_an_endpoint_is_unreachable(cli: Cli, quorum: LocalQuorum) -> None:
+    """Members that are not in ``--endpoints`` are listed with the state that their peers report."""
     ran = cli("status", "--endpoints", f"{quorum.nodes[0].endpoint},{NOBODY}")
     assert ran.code == 0
     assert "unreachable" in ran.out
@@ -93,8 +91,8 @@ def test_status_of_an_unreachable_endpoint_has_the_reason(cli: Cli, quorum: Loca
     assert ran.out.count("seen by node-0") == 2
 
 
-def test_a_member_that_is_down_has_one_row() -> None:
-    """Its endpoint does not answer, and the others miss it: that is the same one."""
+def test_status_shows_unreachable_member_in_a_single_row() -> None:
+    """An unreachable endpoint and a missing peer are merged when they refer to the same member."""
     peer = {
         "name": "node-2",
         "member": "m",
@@ -113,8 +111,7 @@ def test_a_member_that_is_down_has_one_row() -> None:
     ]
 
 
-def test_status_without_a_majority_fails(cli: Cli, tmp_path: Path) -> None:
-    """One of two is left: in words what that means, and exit code 75. Nothing that is asked of it succeeds."""
+def test_status_and_other_commands_exit_75_without_a_majority(cli: Cli, tmp_path: Path) -> None:
     with LocalQuorum(tmp_path, 2) as quorum:
         quorum.kill(quorum.nodes[1])
         endpoints = ",".join(quorum.endpoints)
@@ -125,7 +122,7 @@ def test_status_without_a_majority_fails(cli: Cli, tmp_path: Path) -> None:
             refused(cli(*command, "--endpoints", endpoints), 75, ("1 of 2 nodes", "2 are needed"))
 
 
-# --- nobody answers ------------------------------------------------------------------------------------------
+# --- unreachable endpoints ---
 
 
 @pytest.mark.parametrize(
@@ -142,29 +139,25 @@ def test_status_without_a_majority_fails(cli: Cli, tmp_path: Path) -> None:
         ["status"],
     ],
 )
-def test_no_endpoint_answers(cli: Cli, command: list[str]) -> None:
-    """Which endpoints, why, and what to look at; the same for every command."""
+def test_command_reports_error_per_endpoint_when_all_are_unreachable(cli: Cli, command: list[str]) -> None:
     ran = cli(*command, "--endpoints", f"{NOBODY},no.such.host.invalid", "--timeout", "2")
     refused(ran, 69, (f"{NOBODY}: {said.REFUSED}", f"no.such.host.invalid:7400: {said.UNKNOWN_HOST}"))
     assert ran.out == ""
 
 
-def test_endpoint_that_says_nothing_costs_the_timeout(cli: Cli) -> None:
-    """A program that accepts and stays silent is given up."""
+def test_command_times_out_if_endpoint_accepts_but_never_responds(cli: Cli) -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
         ran = cli("get", "--endpoints", f"127.0.0.1:{silent.getsockname()[1]}", "--timeout", "200ms")
     refused(ran, 69, "0.2 s")
 
 
-def test_endpoint_of_another_service(cli: Cli, quorum: LocalQuorum) -> None:
-    """The HTTP port and the peer port of a node are no client ports, and it says so."""
+def test_connecting_to_peer_or_http_port_fails_and_names_the_port(cli: Cli, quorum: LocalQuorum) -> None:
     node = quorum.nodes[0]
     refused(cli("get", "--endpoints", f"127.0.0.1:{node.peer_port}"), 69, (str(node.peer_port), said.WRONG_PORT))
     refused(cli("get", "--endpoints", f"127.0.0.1:{node.http_port}"), 69, str(node.http_port))
 
 
-def test_newer_client_is_told_to_upgrade_the_nodes(ask: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Versions of both sides are in the sentence."""
+def test_protocol_mismatch_error_shows_client_and_node_versions(ask: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(greeting, "PROTOCOL_MIN", 98)
     monkeypatch.setattr(greeting, "PROTOCOL_MAX", 99)
     refused(ask("get"), 69, ("98 to 99", "1 to 1"))
@@ -173,15 +166,14 @@ def test_newer_client_is_told_to_upgrade_the_nodes(ask: Cli, monkeypatch: pytest
 # --- TLS -----------------------------------------------------------------------------------------------------
 
 
-def test_tls_client_is_served(cli: Cli, secured: str, files: Files) -> None:
-    """The flags that the nodes have serve the client as well."""
+def test_client_connects_with_same_tls_flags_as_node(cli: Cli, secured: str, files: Files) -> None:
     ran = cli("status", "--endpoints", secured, *files.flags())
     assert ran.code == 0, ran.err
     assert "1 node" in ran.out
 
 
 def test_status_without_a_certificate_shows_why_a_node_waits(cli: Cli, files: Files, tmp_path: Path) -> None:
-    """A node that waits cannot verify tokens, so it tells such a client only its reason."""
+    """A waiting node cannot verify tokens, so a client without a certificate gets only the reason for the wait."""
     quorum = LocalQuorum(tmp_path, 1, options=(*files.flags(), "--auth", "tokens", "--era", "1"))
     try:
         quorum.launch()
@@ -192,8 +184,10 @@ def test_status_without_a_certificate_shows_why_a_node_waits(cli: Cli, files: Fi
         quorum.stop()
 
 
-def test_tls_mismatches_are_one_sentence(cli: Cli, secured: str, files: Files, endpoints: str, tmp_path: Path) -> None:
-    """Plain against TLS, TLS against plain, a stranger's authority, and no certificate where one is wanted."""
+def test_each_tls_mismatch_has_its_own_error_message(
+    cli: Cli, secured: str, files: Files, endpoints: str, tmp_path: Path
+) -> None:
+    """The cases are a plaintext client, a plaintext node, an untrusted CA and a missing client certificate."""
     other = _authority(tmp_path / "other")
     cases = [
         ([secured], said.MAY_WANT_TLS),
@@ -205,8 +199,7 @@ def test_tls_mismatches_are_one_sentence(cli: Cli, secured: str, files: Files, e
         refused(cli("get", "--endpoints", endpoint, *flags), 69, text)
 
 
-def test_tls_files_that_do_not_fit(cli: Cli, files: Files, tmp_path: Path) -> None:
-    """Swapped and missing files are named with their flags, by clients and by nodes."""
+def test_swapped_or_missing_tls_files_are_reported_with_flag_name(cli: Cli, files: Files, tmp_path: Path) -> None:
     for flags, text in (
         (["--tls-ca", files.ca, "--tls-cert", files.key, "--tls-key", files.cert], f"--tls-cert {files.key}"),
         (["--tls-ca", files.ca, "--tls-cert", files.cert, "--tls-key", tmp_path / "no"], f"--tls-key {tmp_path}/no"),
@@ -216,8 +209,7 @@ def test_tls_files_that_do_not_fit(cli: Cli, files: Files, tmp_path: Path) -> No
             refused(cli(*command, *flags), 2, text)
 
 
-def test_members_of_which_one_has_no_tls(cli: Cli, quorum: LocalQuorum, files: Files, tmp_path: Path) -> None:
-    """A member with TLS that is to join plain ones says what it met."""
+def test_node_with_tls_reports_peer_without_tls(cli: Cli, quorum: LocalQuorum, files: Files, tmp_path: Path) -> None:
     peers = f"a=127.0.0.1:0,b=127.0.0.1:{quorum.nodes[0].peer_port},c={NOBODY}"
     free = ["--listen-client", "127.0.0.1:0", "--listen-peer", "127.0.0.1:0", "--listen-http", ""]
     more = ["--bootstrap-timeout", "0.5", "--log-level", "error", *free, *files.flags()]

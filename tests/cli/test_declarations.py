@@ -68,7 +68,9 @@ def test_export_is_read_from_standard_input_and_listed(ask: Cli, monkeypatch: py
         ({"name": "refused/x", "duration_ms": 1_000, "lock_delay_ms": 5}, "lock_delay"),
     ],
 )
-def test_file_with_an_invalid_item_changes_nothing(ask: Cli, tmp_path: Path, item: object, why: str) -> None:
+def test_file_with_an_invalid_item_is_rejected_without_applying_any_item(
+    ask: Cli, tmp_path: Path, item: object, why: str
+) -> None:
     file = tmp_path / "backup.json"
     file.write_text(json.dumps({"items": [GOOD, item]}))
     ran = ask("declarations", "--apply", file)
@@ -85,7 +87,7 @@ def test_file_that_is_not_an_export_is_refused(ask: Cli, tmp_path: Path, text: s
     assert (ran.code, "backup.yaml" in ran.err) == (2, True), ran.err
 
 
-def test_quorum_that_was_never_recovered_needs_no_confirmation(ask: Cli) -> None:
+def test_confirm_locks_accepts_only_era_0_if_quorum_was_never_recovered(ask: Cli) -> None:
     assert ask("quorum", "confirm-locks", "0").code == 0
     ran = ask("quorum", "confirm-locks", "1")
     assert (ran.code, "in era 0, not 1" in ran.err) == (2, True)

@@ -1,4 +1,4 @@
-"""What `leaderlease dev` draws in a terminal."""
+"""The lease table that `leaderlease dev` shows in a terminal."""
 
 import io
 
@@ -11,8 +11,7 @@ from leaderlease.wire.session import LeaseInfo
 
 
 @pytest.mark.parametrize("width", [80, 100, 200])
-def test_long_names_push_no_column_out(width: int) -> None:
-    """They are cut; term and time are what people look at."""
+def test_long_names_are_truncated_so_all_columns_stay_visible(width: int) -> None:
     holder = Holder("p" * 60, "", "0" * 32)
     info = LeaseInfo(f"{'n' * 63}/{'a' * 63}", "held", holder, 123_456, 3_000, 2_000, 0, ("q" * 60,))
     console = Console(width=width, file=io.StringIO())
@@ -24,7 +23,7 @@ def test_long_names_push_no_column_out(width: int) -> None:
     assert " 2.0 s " in row
 
 
-def test_shortened_pod_name_keeps_its_end_and_candidates_are_not_read_as_markup() -> None:
+def test_truncated_pod_name_keeps_suffix_and_candidates_are_not_parsed_as_markup() -> None:
     holder = Holder("billing-worker-7d9f8c6b5d-x2k40", "", "0" * 32)
     console = Console(width=80, file=io.StringIO())
     console.print(table_of([LeaseInfo("shop/billing", "held", holder, 1, 3_000, 2_000, 0, ("[/b]",))], 5, 80))

@@ -1,4 +1,4 @@
-"""Values that scripts and editors produce every day, in options, variables and the settings file."""
+"""Common input variations, such as stray whitespace, in options, environment variables and the settings file."""
 
 import json
 import math
@@ -21,7 +21,7 @@ NODE = ("node", "--name", "a", "--data", "d", "--peers", "a=127.0.0.1:1")
 
 @pytest.fixture
 def configs(monkeypatch: pytest.MonkeyPatch) -> list[NodeConfig]:
-    """The checked settings that nodes would have run with."""
+    """Collect the validated node configurations instead of starting nodes."""
     found: list[NodeConfig] = []
     monkeypatch.setattr(node_module, "run_node", lambda config: (check_config(config), found.append(config)))
     return found
@@ -41,7 +41,7 @@ def _choices(command: click.Command, context: click.Context) -> Iterator[tuple[c
             yield from _choices(below, click.Context(below, context, name))
 
 
-def test_every_choice_of_every_command_ignores_white_space_around_it() -> None:
+def test_every_choice_option_ignores_surrounding_whitespace() -> None:
     found = list(_choices(root, root.make_context("leaderlease", ["version"])))
     assert {"log_level", "auth", "output", "mode", "shell", "scenarios"} <= {one.name for one, _ in found}
     for parameter, context in found:
@@ -51,7 +51,7 @@ def test_every_choice_of_every_command_ignores_white_space_around_it() -> None:
 
 
 @pytest.mark.parametrize("place", ["option", "variable", "file"])
-def test_a_blank_after_a_log_level_is_accepted(
+def test_log_level_with_trailing_space_is_accepted(
     cli: Cli, configs: list[NodeConfig], tmp_path: Path, monkeypatch: pytest.MonkeyPatch, place: str
 ) -> None:
     levels: list[str] = []
@@ -63,7 +63,7 @@ def test_a_blank_after_a_log_level_is_accepted(
     assert levels == ["debug"]
 
 
-def test_a_sidecar_ignores_white_space_around_its_drain_and_health_check() -> None:
+def test_sidecar_ignores_whitespace_around_drain_and_health_options() -> None:
     assert _sidecar("--drain", "None ").drain == "none"
     config = _sidecar("--drain", " health\n", "--health", " tcp://127.0.0.1:1 ")
     assert config.drain == "health"
@@ -72,16 +72,16 @@ def test_a_sidecar_ignores_white_space_around_its_drain_and_health_check() -> No
     assert _sidecar("--health", "http://127.0.0.1:1/ready \n").gate.path == "/ready"  # type: ignore[union-attr]
 
 
-def test_a_sidecar_without_a_health_check_ignores_its_times() -> None:
+def test_sidecar_ignores_health_period_and_timeout_without_health_check() -> None:
     assert _sidecar("--health-period", "0", "--health-timeout", "-1").gate is None
 
 
-def test_the_identity_of_a_sidecar_can_end_with_a_line_break() -> None:
+def test_trailing_newline_is_stripped_from_sidecar_identity() -> None:
     assert _sidecar("--identity", "alice\n").identity == "alice"
 
 
 @pytest.mark.parametrize(("text", "seconds"), [("inf", math.inf), ("1e9", 1e9), ("0.0001", 0.0001), ("\uff13", 3)])
-def test_a_node_takes_any_positive_bootstrap_timeout(
+def test_node_accepts_any_positive_bootstrap_timeout(
     cli: Cli, configs: list[NodeConfig], text: str, seconds: float
 ) -> None:
     assert cli(*NODE, "--bootstrap-timeout", text).code == 0
@@ -89,40 +89,38 @@ def test_a_node_takes_any_positive_bootstrap_timeout(
 
 
 @pytest.mark.parametrize("name", ["rack 1", "rack;1"])
-def test_the_name_of_a_member_can_contain_a_separator(cli: Cli, configs: list[NodeConfig], name: str) -> None:
-    """Commas then separate the members."""
+def test_member_name_can_contain_space_or_semicolon(cli: Cli, configs: list[NodeConfig], name: str) -> None:
+    """The members in ``--peers`` must then be separated by commas."""
     assert cli(*NODE, "--peers", f"a=127.0.0.1:1, {name}=127.0.0.1:2").code == 0
     assert configs[0].peers == (("a", "127.0.0.1:1"), (name, "127.0.0.1:2"))
 
 
-def test_a_whole_number_needs_no_quotes_in_the_settings_file(
-    cli: Cli, configs: list[NodeConfig], tmp_path: Path
-) -> None:
+def test_settings_file_accepts_unquoted_integer(cli: Cli, configs: list[NodeConfig], tmp_path: Path) -> None:
     (tmp_path / "node.toml").write_text("era = 1\ncluster = 'c0c0c0c0-0000-4000-8000-000000000001'\n")
     assert cli(*NODE, "--config", tmp_path / "node.toml").code == 0
     assert configs[0].era == 1
 
 
-def test_an_empty_lock_delay_is_no_delay(ask: Cli) -> None:
+def test_empty_lock_delay_means_zero(ask: Cli) -> None:
     assert json.loads(ask("declare", "everyday/a", "--lock-delay", "", "-o", "json").out)["lock_delay"] == "0s"
 
 
-def test_a_declared_identity_is_written_as_its_holder_sends_it(ask: Cli) -> None:
+def test_control_character_in_declared_identity_is_escaped(ask: Cli) -> None:
     assert json.loads(ask("declare", "everyday/a", "--identity", "a\tb", "-o", "json").out)["identities"] == ["a\\tb"]
 
 
 @pytest.mark.parametrize("term", [str(2**53), str(2**63), "1_000"])
-def test_a_term_that_was_never_granted_is_not_current(ask: Cli, term: str) -> None:
+def test_verify_rejects_term_that_was_never_granted(ask: Cli, term: str) -> None:
     refused(ask("verify", "everyday/b", term), 76, str(int(term)))
 
 
-def test_a_token_file_can_hold_several_words(ask: Cli, tmp_path: Path) -> None:
-    """The node decides what a token is, and one without authentication does not read it."""
+def test_token_file_can_contain_spaces(ask: Cli, tmp_path: Path) -> None:
+    """Only the node validates the token, and a node without authentication ignores it."""
     (tmp_path / "token").write_text("not needed\n")
     assert ask("get", "--token-file", tmp_path / "token").code == 0
 
 
 @pytest.mark.parametrize("content", ["", "\n", "Zürich"])
-def test_a_command_refuses_a_token_file_without_a_token(ask: Cli, tmp_path: Path, content: str) -> None:
+def test_blank_or_non_ascii_token_file_is_rejected(ask: Cli, tmp_path: Path, content: str) -> None:
     (tmp_path / "token").write_text(content)
     refused(ask("get", "--token-file", tmp_path / "token"), 2, ("--token-file", str(tmp_path / "token")))

@@ -1,4 +1,4 @@
-"""Commands that need the extra `operator` say so where it is not installed."""
+"""Commands that need the `operator` extra report when it is not installed."""
 
 import subprocess
 import sys
@@ -23,7 +23,6 @@ sys.exit(main())
 
 
 @pytest.mark.parametrize("command", ["certificates", "operator"])
-def test_a_missing_extra_is_one_sentence(command: str) -> None:
-    """With what to install; no traceback."""
+def test_missing_operator_extra_is_reported_with_package_to_install(command: str) -> None:
     done = subprocess.run([sys.executable, "-c", WITHOUT, command], capture_output=True, text=True)
     refused(Ran(done.returncode, done.stdout, done.stderr), 2, "leaderlease[operator]")

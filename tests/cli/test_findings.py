@@ -72,7 +72,7 @@ GROWN = changed(changed(founded("a"), "ab"), "abc")
         pytest.param([replace(voter(*one), standing=None) for one in (("A", founded("A")), ("b", GROWN))], id="old"),
     ],
 )
-def test_two_quorums_with_one_uuid_fail_the_status(nodes: list[Seen]) -> None:
+def test_status_fails_if_two_quorums_share_a_uuid(nodes: list[Seen]) -> None:
     summary = summarize(nodes)
     assert not summary["is_available"]
     names(summary["summary"], "two quorums", ORIGIN, "A:7400")
@@ -92,34 +92,34 @@ def test_two_quorums_with_one_uuid_fail_the_status(nodes: list[Seen]) -> None:
         pytest.param([voter("a", founded("abc")), waiter("x", origin=OTHER, mark=3)], id="another cluster's mark"),
     ],
 )
-def test_one_history_is_not_reported_as_two(nodes: list[Seen]) -> None:
+def test_nodes_of_one_quorum_are_not_reported_as_two_quorums(nodes: list[Seen]) -> None:
     assert second_quorum(nodes) == ""
 
 
 @pytest.mark.parametrize("new", [voter("C", founded("CDE", 1)), waiter("C", mark=1)], ids=["votes", "waits"])
-def test_an_old_era_beside_a_new_one_fails_the_status(new: Seen) -> None:
+def test_status_fails_if_old_era_still_runs_alongside_new_era(new: Seen) -> None:
     summary = summarize([new, voter("a", founded("abc"))])
     assert not summary["is_available"]
     names(summary["summary"], "a:7400", "Stop every node of era 0")
 
 
-def test_unrelated_clusters_fail_the_status() -> None:
+def test_status_fails_if_endpoints_belong_to_different_clusters() -> None:
     summary = summarize([voter("a", founded("a")), voter("x", founded("x", 1, OTHER), origin=OTHER)])
     assert not summary["is_available"]
     names(summary["summary"], "2 clusters")
 
 
-def test_two_lost_disks_are_reported_with_the_command() -> None:
+def test_two_lost_disks_are_reported_with_recovery_command() -> None:
     summary = summarize([voter("a", founded("abc", 2), works=False), waiter("B"), waiter("C")])["summary"]
     names(summary, DISKS_LOST, "b, c of 3", RECOVER)
 
 
-def test_a_voter_reports_lost_disks_that_no_endpoint_leads_to() -> None:
+def test_status_includes_lost_disks_reported_by_another_member() -> None:
     reason = f"{DISKS_LOST}: b, c"
     assert summarize([voter("a", founded("abc"), works=False, reason=reason)])["summary"].endswith(reason)
 
 
-def test_a_silent_member_is_not_reported_as_lost() -> None:
+def test_unreachable_member_is_not_reported_as_lost_disk() -> None:
     summary = summarize([voter("a", founded("abc"), works=False), waiter("B"), SILENT])["summary"]
     assert DISKS_LOST not in summary
     names(summary, "If a majority", RECOVER)
@@ -132,27 +132,27 @@ def test_each_warning_is_shown_once() -> None:
 
 @pytest.mark.parametrize("cluster", [ORIGIN, cluster_of(ORIGIN, 2)], ids=["UUID from --cluster", "UUID of the era"])
 @pytest.mark.parametrize("record", ["mark", "listed"])
-def test_the_next_era_is_above_the_highest_mark_of_any_node(cluster: str, record: str) -> None:
+def test_next_era_exceeds_highest_era_recorded_by_any_node(cluster: str, record: str) -> None:
     nodes = [voter("a", founded("abc", 2), works=False), waiter("B", **{record: 4}), waiter("C", era=9), SILENT]
     assert next_era(cluster, nodes) == 5
 
 
-def test_a_node_of_an_earlier_release_knows_its_era() -> None:
+def test_next_era_can_be_derived_from_node_of_earlier_release() -> None:
     old = replace(voter("a", founded("abc", 1), works=False), standing=None)
     assert next_era(cluster_of(ORIGIN, 1), [old]) == 2
 
 
 @pytest.mark.parametrize("nodes", [[SILENT], [SILENT, waiter("B", era=1)]], ids=["silent", "blank"])
-def test_the_era_is_never_guessed(nodes: list[Seen]) -> None:
+def test_next_era_fails_if_no_reachable_node_has_a_recorded_era(nodes: list[Seen]) -> None:
     with raises(ConnectionFailed, "connection refused", "node inspect", str(1 << 40)):
         next_era(ORIGIN, nodes)
 
 
 @pytest.mark.parametrize("node", [voter("a", founded("abc"), works=False), waiter("a", mark=0)])
-def test_the_uuid_of_another_cluster_is_refused(node: Seen) -> None:
+def test_next_era_rejects_uuid_of_another_cluster(node: Seen) -> None:
     with raises(ConfigError, OTHER, ORIGIN):
         next_era(OTHER, [node])
 
 
-def test_the_mark_of_another_cluster_does_not_count() -> None:
+def test_next_era_ignores_era_recorded_by_another_cluster() -> None:
     assert next_era(ORIGIN, [waiter("a", mark=0), waiter("x", origin=OTHER, mark=7)]) == 1

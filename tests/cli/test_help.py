@@ -1,4 +1,4 @@
-"""``leaderlease help`` shows the pages of the manual to people who have the package only."""
+"""``leaderlease help`` shows the manual from the installed package."""
 
 import re
 from pathlib import Path
@@ -12,7 +12,7 @@ ROOT = Path(__file__).parents[2]
 
 
 def test_help_lists_every_page(cli) -> None:
-    """Each page has a line with its title; runbooks have an index of their own."""
+    """Runbooks are not listed individually, because they have their own index page."""
     ran = cli("help")
     assert ran.code == 0
     listed = re.findall(r"^  (\S+)  +\S", ran.out, re.MULTILINE)
@@ -20,39 +20,35 @@ def test_help_lists_every_page(cli) -> None:
 
 
 @pytest.mark.parametrize("topic", ["MemberDown", "LeaderLeaseMemberDown", "runbooks/MemberDown.md", "memberdown"])
-def test_help_finds_the_page_of_an_alert(cli, topic: str) -> None:
-    """Whoever is woken types what the alert says."""
+def test_help_finds_runbook_by_alert_name(cli, topic: str) -> None:
     ran = cli("help", topic)
     assert (ran.code, ran.out.splitlines()[0]) == (0, "# LeaderLeaseMemberDown")
 
 
-def test_links_name_topics(cli) -> None:
-    """Files are not at hand where only the package is."""
+def test_relative_links_are_rewritten_as_help_commands(cli) -> None:
+    """Users of the installed package cannot follow links to files in the repository."""
     for page in manual.pages():
         assert not re.search(r"\]\((?!https?:)", cli("help", page).out), page
     assert "(`leaderlease help disks`)" in cli("help", "MemberDown").out
 
 
-def test_a_runbook_brings_the_commands_that_it_begins_with(cli) -> None:
-    """Nobody has to open a second page to find the first commands, nor to learn how a page is opened."""
+def test_runbook_includes_first_commands_section(cli) -> None:
+    """The reader should not have to open a second page to start troubleshooting."""
     shown = cli("help", "LeaderLeaseQuorumLost").out
     assert "\n## First commands\n" in shown
     assert "-- leaderlease status " in shown
     assert "leaderlease help CertificateExpiresSoon" in shown
 
 
-def test_help_of_a_command_without_a_page_is_its_own(cli) -> None:
-    """``help COMMAND`` works, as in other programs."""
+def test_help_falls_back_to_command_usage_if_there_is_no_page(cli) -> None:
     assert cli("help", "transfer").out == cli("transfer", "--help").out
 
 
-def test_help_refuses_an_unknown_topic(cli) -> None:
-    """It suggests the nearest page."""
+def test_help_rejects_unknown_topic(cli) -> None:
     refused(cli("help", "sidcar"), 2, ("'sidcar'", "sidecar"))
 
 
-def test_every_page_that_the_program_names_exists() -> None:
-    """Errors, conditions and ``--help`` point to pages that ``leaderlease help`` has."""
+def test_every_help_topic_referenced_in_source_exists() -> None:
     package = ROOT / "operator" / "leaderlease"
     texts = {path: path.read_text() for path in package.rglob("*.py")}
     named = {

@@ -1,4 +1,4 @@
-"""`leaderlease inject`: manifests in, manifests out."""
+"""`leaderlease inject` adds the sidecar to manifests."""
 
 import json
 from pathlib import Path
@@ -28,8 +28,7 @@ def workload(kind: str) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("kind", ["Pod", *WORKLOADS, "CronJob"])
-def test_command_injects_every_workload(run_inject: Cli, kind: str) -> None:
-    """Pods, and the templates of whatever makes pods; a second run changes nothing."""
+def test_every_workload_kind_is_injected_idempotently(run_inject: Cli, kind: str) -> None:
     code, out, err = run_inject(yaml.safe_dump(workload(kind)))
     assert code == 0, err
     assert f"injected: {kind} default/" in err
@@ -37,8 +36,7 @@ def test_command_injects_every_workload(run_inject: Cli, kind: str) -> None:
     assert run_inject(out)[1] == out
 
 
-def test_command_leaves_the_rest_as_it_was(run_inject: Cli) -> None:
-    """To the letter: comments, order, anchors; and what looks like a date stays a text."""
+def test_inject_preserves_other_documents_and_date_like_strings(run_inject: Cli) -> None:
     other = "# who reads this\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: x}\ndata: {at: 2030-01-01}\n"
     body = "kind: Pod\nmetadata:\n  labels: {leaderlease.dev/inject: b}\nspec:\n  containers:\n"
     body += "  - name: app\n    args: [2030-01-01, 12:30, 'on']\n"
@@ -49,7 +47,7 @@ def test_command_leaves_the_rest_as_it_was(run_inject: Cli) -> None:
     assert load(middle, "the output")["spec"]["containers"][0]["args"] == ["2030-01-01", "12:30", "on"]
 
 
-def test_command_warns_if_a_pod_loses_its_class(run_inject: Cli) -> None:
+def test_inject_warns_if_pod_loses_guaranteed_qos_class(run_inject: Cli) -> None:
     body = workload("Pod")
     body["spec"]["containers"][0]["resources"] = {"limits": {"cpu": 1, "memory": "1Gi"}}
     code, _, err = run_inject(yaml.safe_dump(body))
@@ -57,8 +55,8 @@ def test_command_warns_if_a_pod_loses_its_class(run_inject: Cli) -> None:
     names(err, "Guaranteed", "leaderlease.dev/resources-requests-cpu")
 
 
-def test_command_injects_lists(run_inject: Cli) -> None:
-    """`kubectl get -o yaml` and kustomize write them."""
+def test_workloads_inside_a_list_object_are_injected(run_inject: Cli) -> None:
+    """`kubectl get -o yaml` and kustomize produce List objects."""
     both = yaml.safe_dump({"kind": "List", "items": [workload("Deployment"), {"kind": "Service"}]})
     code, out, _ = run_inject(both)
     assert code == 0
@@ -66,8 +64,7 @@ def test_command_injects_lists(run_inject: Cli) -> None:
     assert "restartPolicy: Always" in out
 
 
-def test_command_labels_on_request(run_inject: Cli) -> None:
-    """--lease is for manifests that know nothing of us."""
+def test_lease_option_adds_inject_label_to_unlabelled_workload(run_inject: Cli) -> None:
     body = workload("Deployment")
     del body["spec"]["template"]["metadata"]["labels"]
     names(run_inject(json.dumps(body)).err, "leaderlease.dev/inject")
@@ -77,8 +74,8 @@ def test_command_labels_on_request(run_inject: Cli) -> None:
     assert flags(template)["--lease"] == ["carts"]
 
 
-def test_command_takes_the_authority(run_inject: Cli, tmp_path: Path) -> None:
-    """As clients will take it. A damaged one is refused, and so is a key: the annotation is public."""
+def test_tls_ca_is_embedded_only_if_valid_and_free_of_private_keys(run_inject: Cli, tmp_path: Path) -> None:
+    """The file is decoded as clients decode it. Private keys are rejected because the annotation is public."""
     pem = trustme.CA().cert_pem.bytes().decode()
     text = yaml.safe_dump(workload("Deployment"))
     indented = "".join(f"    {line}\r\n" for line in pem.splitlines())
@@ -114,10 +111,10 @@ def test_command_takes_the_authority(run_inject: Cli, tmp_path: Path) -> None:
         (yaml.safe_dump({**workload("Job"), "spec": {"template": make(port="0")}}), "Job default/billing"),
     ],
 )
-def test_command_refuses_with_one_sentence_and_writes_nothing(
+def test_invalid_manifest_is_rejected_without_partial_output(
     run_inject: Cli, text: str, what: str | tuple[str, ...]
 ) -> None:
-    """A stream that is refused must not be applied by halves."""
+    """Partial output could be piped to kubectl and applied."""
     ran = run_inject(f"kind: ConfigMap\n---\n{text}")
     refused(ran, 2, what)
     assert ran.out == ""
@@ -131,16 +128,14 @@ def test_command_refuses_with_one_sentence_and_writes_nothing(
         '{\n\t"metadata": {"labels": {"leaderlease.dev/inject": "b"}},\n\t"spec": {"containers": [{"name": "a"}]}\n}\n',
     ],
 )
-def test_what_kubectl_takes_is_taken(run_inject: Cli, pod: str) -> None:
-    """An annotation that says nothing, tabs before comments, and JSON with tabs."""
+def test_empty_annotations_and_tabs_are_accepted_as_in_kubectl(run_inject: Cli, pod: str) -> None:
     text = pod.replace("{\n", '{\n"kind": "Pod",\n', 1) if pod.startswith("{") else f"kind: Pod\n{pod}"
     code, out, err = run_inject(text)
     assert code == 0, err
     assert yaml.safe_load(out.replace("\t", "  "))["spec"]["initContainers"]
 
 
-def test_a_number_where_a_text_belongs_is_named(run_inject: Cli) -> None:
-    """The key is what people look for."""
+def test_unquoted_number_in_annotation_is_reported_with_its_key(run_inject: Cli) -> None:
     refused(
         run_inject(
             "kind: Pod\nmetadata: {annotations: {leaderlease.dev/port: 5050}}\nspec: {containers: [{name: a}]}\n"

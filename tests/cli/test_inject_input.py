@@ -1,4 +1,4 @@
-"""`leaderlease inject` takes what kubectl takes, names the line of a fault, and names the workloads that it skips."""
+"""Input handling of `leaderlease inject`: kubectl compatibility, line numbers in errors, and skipped workloads."""
 
 import json
 import re
@@ -34,7 +34,7 @@ BARE_TEMPLATE = "{spec: {containers: [{name: app}]}}"
 
 
 def injected(ran: Ran, count: int = 1) -> str:
-    """Check that so many pods got a sidecar without a warning, and return the output."""
+    """Check that ``count`` pods got a sidecar without a warning, and return the output."""
     assert ran.code == 0, ran.err
     assert (ran.err.count("injected: "), ran.out.count("restartPolicy")) == (count, count), ran.err
     assert "warning" not in ran.err
@@ -42,7 +42,7 @@ def injected(ran: Ran, count: int = 1) -> str:
 
 
 def keeps_lines(text: str, out: str) -> bool:
-    """Tell whether all lines of the input are in the output, in their order."""
+    """Return whether all input lines appear in the output, in order."""
     rest = iter(out.splitlines())
     return all(line in rest for line in text.splitlines())
 
@@ -109,14 +109,14 @@ def test_consecutive_json_objects_stay_json(run_inject: Cli, between: str) -> No
     assert injected(run_inject(JSON_POD + between + JSON_POD), 2) == f"{single}{between}{single}\n"
 
 
-def test_json_keeps_empty_labels_and_unprintable_characters(run_inject: Cli) -> None:
+def test_json_keeps_null_annotations_and_unprintable_characters(run_inject: Cli) -> None:
     body = json.loads(JSON_POD)
     body["metadata"]["annotations"] = {"empty": None, "odd": "\x7f\x85\ud83d"}
     annotations = json.loads(injected(run_inject(json.dumps(body))))["metadata"]["annotations"]
     assert annotations.items() >= body["metadata"]["annotations"].items()
 
 
-def test_the_last_of_repeated_labels_and_annotations_wins(run_inject: Cli) -> None:
+def test_last_duplicate_label_or_annotation_wins(run_inject: Cli) -> None:
     more = "    leaderlease.dev/inject: carts\n  annotations: {leaderlease.dev/port: '1'}\n"
     more += "  annotations:\n    leaderlease.dev/port: '2'\n    leaderlease.dev/port: '5050'\n"
     text = POD.replace("spec:\n", f"{more}spec:\n")
@@ -134,12 +134,12 @@ def test_booleans_and_integers_are_accepted_in_all_spellings(run_inject: Cli, fi
 
 
 @pytest.mark.parametrize("label", ["a: y", "a: 08", "a: 1234e56", "1: a", "on: a"])
-def test_labels_that_programs_read_differently_stay_as_written(run_inject: Cli, label: str) -> None:
+def test_labels_with_ambiguous_yaml_types_are_preserved(run_inject: Cli, label: str) -> None:
     text = POD.replace("spec:\n", f"    {label}\nspec:\n")
     assert keeps_lines(text, injected(run_inject(text)))
 
 
-def test_a_copy_of_an_alias_keeps_the_types_that_kubectl_reads(run_inject: Cli) -> None:
+def test_expanded_yaml_alias_preserves_scalar_types(run_inject: Cli) -> None:
     text = POD.replace("- name: app", "- &app\n    name: app") + "    x: [y, 'y', 1e3, '1e3', {1: a}]\ncopy: *app\n"
     assert 'copy: {name: app, image: billing, x: [y, "y", 1e3, "1e3", {1: a}]}\n' in injected(run_inject(text))
 
@@ -157,14 +157,14 @@ SHAPES = {
 
 
 @pytest.mark.parametrize("spec", SHAPES.values(), ids=SHAPES)
-def test_every_shape_of_a_pod_gets_the_same_result_as_json(run_inject: Cli, spec: str) -> None:
+def test_every_yaml_style_gives_same_result_as_json(run_inject: Cli, spec: str) -> None:
     text = f"kind: Pod\nmetadata: {{labels: {{{LABEL}}}}}\nspec:\n  {spec}\n"
     out = injected(run_inject(text))
     assert yaml.safe_load(out) == json.loads(injected(run_inject(json.dumps(yaml.safe_load(text)))))
     assert re.findall("#.*", out) == re.findall("#.*", text)
 
 
-def test_the_label_of_lease_does_not_reach_a_selector_that_shares_the_labels(run_inject: Cli) -> None:
+def test_lease_option_does_not_modify_selector_that_aliases_pod_labels(run_inject: Cli) -> None:
     spec = "\n  selector: {matchLabels: *l}\n  template:\n    metadata:\n      labels: *l\n"
     text = workload(metadata="labels: &l {app: a}", spec=f"{spec}    spec: {{containers: [{{name: a}}]}}")
     body = yaml.safe_load(injected(run_inject(text, "--lease", "carts")))
@@ -172,7 +172,7 @@ def test_the_label_of_lease_does_not_reach_a_selector_that_shares_the_labels(run
     assert body["spec"]["template"]["metadata"]["labels"] == {"app": "a", "leaderlease.dev/inject": "carts"}
 
 
-def test_a_ca_does_not_swallow_the_comment_after_it(run_inject: Cli, tmp_path: Path) -> None:
+def test_ca_annotation_does_not_include_following_comment(run_inject: Cli, tmp_path: Path) -> None:
     pem = trustme.CA().cert_pem.bytes().decode()
     (tmp_path / "ca.crt").write_text(pem)
     text = POD.replace("spec:\n", "          # far right\nspec:\n")
@@ -180,7 +180,7 @@ def test_a_ca_does_not_swallow_the_comment_after_it(run_inject: Cli, tmp_path: P
     assert yaml.safe_load(out)["metadata"]["annotations"]["leaderlease.dev/ca"] == pem
 
 
-def test_the_remains_of_an_earlier_injection_are_replaced(run_inject: Cli) -> None:
+def test_partially_injected_pod_is_reinjected(run_inject: Cli) -> None:
     whole = yaml.safe_load(injected(run_inject(POD)))
     damaged = {**whole, "spec": {**whole["spec"], "initContainers": []}}
     assert yaml.safe_load(injected(run_inject(yaml.safe_dump(damaged)))) == whole
@@ -199,11 +199,11 @@ def test_nested_and_typed_lists_are_injected(run_inject: Cli, body: Any, dump: C
     injected(run_inject(dump(body)))
 
 
-def test_a_custom_kind_with_the_name_of_a_workload_passes(run_inject: Cli) -> None:
+def test_custom_resource_with_builtin_kind_name_is_ignored(run_inject: Cli) -> None:
     injected(run_inject(workload(kind="Job", version="batch.volcano.sh/v1alpha1", spec="{tasks: []}") + f"---\n{POD}"))
 
 
-def test_a_stream_of_more_than_16_mib_is_accepted(run_inject: Cli) -> None:
+def test_stream_larger_than_16_mib_is_accepted(run_inject: Cli) -> None:
     injected(run_inject(f"{OTHER}data: {'x' * (17 << 20)}\n---\n{POD}"))
 
 
@@ -262,19 +262,19 @@ FAULTS = {
 
 
 @pytest.mark.parametrize(("text", "line", "what"), FAULTS.values(), ids=FAULTS)
-def test_an_error_names_its_line_in_the_whole_input(run_inject: Cli, text: str, line: int, what: str) -> None:
+def test_error_line_number_is_relative_to_whole_input(run_inject: Cli, text: str, line: int, what: str) -> None:
     ran = run_inject(f"{POD}---\n" * 4 + f"{text}\n---\n{OTHER}")
     refused(ran, 2, what)
     assert re.findall(r"line (\d+)", ran.err) == [str(44 + line)], ran.err
     assert ran.out == ""
 
 
-def test_an_error_in_a_json_stream_names_its_line(run_inject: Cli) -> None:
+def test_error_in_json_stream_reports_line_number(run_inject: Cli) -> None:
     refused(run_inject(f'{JSON_POD}\n{JSON_POD}\n{{"a":\n]}}\n'), 2, "line 4:")
 
 
 @pytest.mark.parametrize("dump", [json.dumps, lambda body: f"# yaml\n{json.dumps(body)}"])
-def test_the_deepest_allowed_value_survives_in_a_container(run_inject: Cli, dump: Callable[[Any], str]) -> None:
+def test_value_at_maximum_nesting_depth_is_preserved(run_inject: Cli, dump: Callable[[Any], str]) -> None:
     deep = "[" * 496 + "]" * 496
     out = injected(run_inject(dump(json.loads(JSON_POD)).replace('"image"', f'"x": {deep}, "image"')))
     assert load(out, "the output")["spec"]["containers"][0]["x"] == json.loads(deep)
@@ -323,7 +323,7 @@ SKIPPED = {
 
 
 @pytest.mark.parametrize(("text", "what"), SKIPPED.values(), ids=SKIPPED)
-def test_a_skipped_workload_is_named_with_its_reason(run_inject: Cli, text: str, what: str) -> None:
+def test_skipped_workload_is_reported_with_reason(run_inject: Cli, text: str, what: str) -> None:
     ran = run_inject(f"{POD}---\n{text}")
     assert ran.code == 0, ran.err
     assert ran.out.endswith(f"---\n{text}")
@@ -331,18 +331,18 @@ def test_a_skipped_workload_is_named_with_its_reason(run_inject: Cli, text: str,
     names(warning, "/canary", "line 12:", what)
 
 
-def test_a_pod_that_has_its_sidecar_is_named(run_inject: Cli) -> None:
+def test_already_injected_pod_is_reported_and_left_unchanged(run_inject: Cli) -> None:
     out = injected(run_inject(POD))
     again = run_inject(out)
     assert (again.code, again.out) == (0, out)
     names(again.err, "Pod default/a", "already")
 
 
-def test_lease_names_an_unknown_kind_that_has_containers(run_inject: Cli) -> None:
+def test_lease_option_reports_unknown_kind_that_has_containers(run_inject: Cli) -> None:
     names(run_inject(workload(kind="Rollout", spec=f"{{template: {BARE_TEMPLATE}}}"), "--lease", "a").err, "Rollout")
 
 
-def test_objects_that_only_select_or_share_the_label_get_no_warning(run_inject: Cli) -> None:
+def test_inject_label_on_service_or_in_selector_causes_no_warning(run_inject: Cli) -> None:
     others = [
         workload(kind="Service", metadata=f"labels: {{{LABEL}}}", spec=f"{{selector: {{{LABEL}}}}}"),
         workload(kind="PodDisruptionBudget", spec=f"{{selector: {{matchLabels: {{{LABEL}}}}}}}"),

@@ -1,4 +1,4 @@
-"""Commands about leases, against real nodes."""
+"""The lease commands, run against real nodes."""
 
 import json
 import os
@@ -38,7 +38,7 @@ def holder(endpoints: str) -> Iterator[blocking.Client]:
 
 
 def test_get_lists_leases_in_plain_columns_when_piped(ask: Cli) -> None:
-    """No colour, no cut text: what awk can read."""
+    """Piped output has no colours or truncation, so that tools such as awk can parse it."""
     ran = ask("get", "--prefix", "shop/")
     assert ran.code == 0
     heading, first, second = ran.out.splitlines()
@@ -48,8 +48,7 @@ def test_get_lists_leases_in_plain_columns_when_piped(ask: Cli) -> None:
     assert "\x1b" not in ran.out
 
 
-def test_get_draws_a_table_in_a_terminal(ask: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A terminal gets the same cells, with colours."""
+def test_get_prints_coloured_table_in_a_terminal(ask: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("sys.stdout.isatty", lambda: True)
     monkeypatch.setenv("TERM", "xterm")
     monkeypatch.setenv("COLUMNS", "120")
@@ -59,8 +58,8 @@ def test_get_draws_a_table_in_a_terminal(ask: Cli, monkeypatch: pytest.MonkeyPat
     assert "alice" in ran.out
 
 
-def test_get_gives_json_and_yaml_of_the_same_content(ask: Cli) -> None:
-    """Both round-trip, with the field names that the HTTP port has."""
+def test_get_prints_same_content_in_json_and_yaml(ask: Cli) -> None:
+    """The field names match those of the node's HTTP API."""
     as_json = json.loads(ask("get", LOCK, "-o", "json").out)
     as_yaml = yaml.safe_load(ask("get", LOCK, "-o", "yaml").out)
     assert as_json == as_yaml
@@ -71,26 +70,23 @@ def test_get_gives_json_and_yaml_of_the_same_content(ask: Cli) -> None:
     assert set(as_json) >= {"state", "term", "remaining_ms", "acquired_at_ms", "candidates"}
 
 
-def test_get_list_in_json_has_items(ask: Cli) -> None:
-    """A list is an object with `items`, as `/v1/leases` has it."""
+def test_get_wraps_json_list_in_items_field(ask: Cli) -> None:
+    """The format matches that of `/v1/leases`."""
     items = json.loads(ask("get", "-o", "json", "--prefix", "shop/").out)["items"]
     assert [item["name"] for item in items] == [NAME, LOCK]
 
 
-def test_get_names_only(ask: Cli) -> None:
-    """`-o name` prints one name a line, for loops."""
+def test_get_with_output_name_prints_only_lease_names(ask: Cli) -> None:
     assert ask("get", "--prefix", "shop/", "-o", "name").out.split() == [NAME, LOCK]
 
 
-def test_get_of_nothing_is_said_on_standard_error(ask: Cli) -> None:
-    """An empty list is no error, and puts nothing into a pipe."""
+def test_get_without_matches_succeeds_with_notice_on_stderr(ask: Cli) -> None:
     ran = ask("get", "--prefix", "nowhere/")
     assert (ran.code, ran.out) == (0, "")
     assert "nowhere/" in ran.err
 
 
 def test_get_of_an_unknown_lease_fails(ask: Cli) -> None:
-    """A lease that was never held is one sentence and exit code 1."""
     refused(ask("get", "shop/none"), 1, ("shop/none", said.NEVER_HELD))
 
 
@@ -100,7 +96,7 @@ def _watching(endpoints: str, *arguments: str, stdout: int = subprocess.PIPE) ->
 
 
 def test_watch_shows_transitions_until_interrupted(endpoints: str) -> None:
-    """One JSON object a line, at once; Ctrl-C ends it with 130 and no traceback."""
+    """The watch prints one JSON object per line without buffering. Ctrl-C exits with 130 and no traceback."""
     with _watching(endpoints, "--prefix", "watch/", "-o", "json") as watching, blocking.connect(endpoints) as client:
         assert watching.stdout is not None
         assert watching.stderr is not None
@@ -117,8 +113,7 @@ def test_watch_shows_transitions_until_interrupted(endpoints: str) -> None:
         assert "Traceback" not in watching.stderr.read()
 
 
-def test_reader_that_leaves_ends_a_watch_without_noise(endpoints: str) -> None:
-    """A closed pipe ends the command as it ends every other tool."""
+def test_watch_exits_quietly_when_output_pipe_is_closed(endpoints: str) -> None:
     reading, writing = os.pipe()
     os.close(reading)
     with _watching(endpoints, NAME, stdout=writing) as watching:
@@ -131,20 +126,17 @@ def test_reader_that_leaves_ends_a_watch_without_noise(endpoints: str) -> None:
 # --- verify --------------------------------------------------------------------------------------------------
 
 
-def test_verify_tells_by_its_exit_code(ask: Cli) -> None:
-    """0 where the term is current; 76 and a sentence with the latest one where it is not."""
+def test_verify_exits_0_for_current_term_and_76_otherwise(ask: Cli) -> None:
     assert ask("verify", NAME, "1").code == 0
     refused(ask("verify", NAME, "7"), 76, (NAME, "7", "1"))
 
 
-def test_verify_of_an_ended_term_says_so(ask: Cli, holder: blocking.Client) -> None:
-    """Nobody holds: the latest term is not current any more."""
+def test_verify_reports_that_released_term_has_ended(ask: Cli, holder: blocking.Client) -> None:
     holder.acquire("shop2/ended", "alice", duration="2s").release()
     refused(ask("verify", "shop2/ended", "1"), 76, ("shop2/ended", "1", said.ENDED))
 
 
-def test_verify_in_json_answers_both_ways(ask: Cli) -> None:
-    """Programs get the answer on standard output whatever the exit code."""
+def test_verify_prints_json_whether_or_not_term_is_current(ask: Cli) -> None:
     assert json.loads(ask("verify", NAME, "1", "-o", "json").out)["is_current"] is True
     no = json.loads(ask("verify", NAME, "7", "-o", "json").out)
     assert no == {"name": NAME, "term": 7, "is_current": False, "current_term": 1}
@@ -153,8 +145,8 @@ def test_verify_in_json_answers_both_ways(ask: Cli) -> None:
 # --- declare, withdraw ---------------------------------------------------------------------------------------
 
 
-def test_declared_lease_admits_whom_it_names(ask: Cli, endpoints: str) -> None:
-    """What was declared decides duration and holders; withdrawing counts on."""
+def test_declare_sets_duration_and_allowed_identities(ask: Cli, endpoints: str) -> None:
+    """This also checks that withdrawing a declaration increments its generation."""
     ran = ask("declare", "ops/a", "--duration", "750ms", "--identity", "alice", "--identity", "bob")
     assert ran.code == 0
     names(ran.out, "ops/a", "750ms", "alice, bob", "generation 1")
@@ -169,8 +161,8 @@ def test_declared_lease_admits_whom_it_names(ask: Cli, endpoints: str) -> None:
     assert listed["identities"] == ["alice", "bob"]
 
 
-def test_preference_and_deadline_are_declared(ask: Cli, endpoints: str) -> None:
-    """They reach the quorum, and the next declaration takes them back."""
+def test_declare_stores_preference_and_renewal_timing(ask: Cli, endpoints: str) -> None:
+    """A later declaration without options resets the preference."""
     options = ["--renew-deadline", "1s", "--retry-period", "200ms", "--preference", "ordinal", "--no-failback", "24h"]
     ran = ask("declare", "ops/c", *options)
     names(ran.out, "1s", "200ms", "Ordinal", "24h", "Active")
@@ -183,16 +175,15 @@ def test_preference_and_deadline_are_declared(ask: Cli, endpoints: str) -> None:
     assert json.loads(ask("declare", "ops/c", "-o", "json").out)["preference"] == "None"
 
 
-def test_mode_is_read_in_any_case(ask: Cli) -> None:
-    """`paused` is what people type."""
+def test_mode_option_is_case_insensitive(ask: Cli) -> None:
     assert json.loads(ask("declare", "ops/b", "--mode", "paused", "-o", "json").out)["mode"] == "Paused"
 
 
 # --- transfer ------------------------------------------------------------------------------------------------
 
 
-def test_transfer_goes_to_the_candidate_that_is_named(ask: Cli, endpoints: str) -> None:
-    """Bob waits behind Carol and is next all the same; the command waits until he holds."""
+def test_transfer_hands_lease_to_named_candidate(ask: Cli, endpoints: str) -> None:
+    """Bob gets the lease although Carol started first. The command returns once he holds it."""
     with Candidate(endpoints, "ops/t", "alice") as alice:
         alice.wait()
         with Candidate(endpoints, "ops/t", "carol"), Candidate(endpoints, "ops/t", "bob"):
@@ -202,8 +193,7 @@ def test_transfer_goes_to_the_candidate_that_is_named(ask: Cli, endpoints: str) 
             assert ran.out == "ops/t: alice -> bob, term 1 -> 2\n"
 
 
-def test_transfer_by_one_endpoint_reaches_candidates_of_the_others(cli: Cli, quorum: LocalQuorum) -> None:
-    """Who waits at a node that was not asked is not refused."""
+def test_transfer_reaches_candidate_connected_to_another_node(cli: Cli, quorum: LocalQuorum) -> None:
     first, second = quorum.nodes[0].endpoint, quorum.nodes[1].endpoint
     with Candidate(first, "ops/far", "alice") as alice:
         alice.wait()
@@ -236,13 +226,13 @@ def test_transfer_to_a_candidate_with_the_identity_of_the_holder_succeeds(ask: C
             assert ask("transfer", "ops/twins").out == "ops/twins: alice -> alice, term 1 -> 2\n"
 
 
-def test_transfer_that_is_not_done_in_time_says_who_holds(ask: Cli) -> None:
-    """A holder that goes on is named; the exit code is that of an open outcome."""
+def test_transfer_timeout_exits_75_and_names_current_holder(ask: Cli) -> None:
+    """Exit code 75 means that the outcome is not yet known."""
     remedies = ("`release`", "--max-remaining", "max-remaining-seconds", "--wait")
     refused(ask("transfer", NAME, "--wait", "100ms"), 75, (NAME, "alice", "term 1", "remains in effect", *remedies))
 
 
-def test_transfer_of_a_permanent_lock_says_that_it_waits_for_the_application(ask: Cli) -> None:
+def test_transfer_of_permanent_lock_warns_that_application_must_release_it(ask: Cli) -> None:
     ran = ask("transfer", LOCK, "--wait", "100ms")
     notice, error = ran.err.splitlines()
     assert (ran.code, ran.out) == (75, "")
@@ -254,25 +244,23 @@ def test_transfer_of_a_permanent_lock_says_that_it_waits_for_the_application(ask
 
 
 def test_transfer_of_a_free_lease_fails(ask: Cli) -> None:
-    """Nobody can be asked."""
     refused(ask("transfer", "ops/free"), 77, "ops/free")
 
 
 def test_transfer_to_the_holder_is_refused(ask: Cli) -> None:
-    """It would only interrupt the holder."""
+    """Such a transfer would interrupt the holder without changing the leader."""
     refused(ask("transfer", NAME, "--to", "alice"), 2, ("alice", NAME))
 
 
 # --- release -------------------------------------------------------------------------------------------------
 
 
-def test_release_wants_to_know_who_is_meant(ask: Cli) -> None:
-    """A bare release says both ways, and the one for a living holder."""
+def test_release_requires_nonce_or_revoke(ask: Cli) -> None:
+    """The error also suggests `leaderlease transfer` for a holder that is still running."""
     refused(ask("release", NAME), 2, ("--nonce", "--revoke --term N", f"leaderlease transfer {NAME}"))
 
 
-def test_release_by_nonce_frees_the_lease_of_that_holder(ask: Cli, holder: blocking.Client) -> None:
-    """The nonce of a holder that has ended without releasing frees its lock, once."""
+def test_release_by_nonce_frees_lock_and_fails_when_repeated(ask: Cli, holder: blocking.Client) -> None:
     nonce = holder.acquire("ops/gone", "alice", duration="never").nonce
     assert json.loads(ask("get", "ops/gone", "-o", "json").out)["holder"]["nonce"] == nonce
     assert ask("release", "ops/gone", "--nonce", nonce).code == 0
@@ -280,8 +268,7 @@ def test_release_by_nonce_frees_the_lease_of_that_holder(ask: Cli, holder: block
     refused(ask("release", "ops/gone", "--nonce", nonce), 77, "ops/gone")
 
 
-def test_a_lease_of_an_hour_is_freed_for_a_process_that_has_ended(ask: Cli, endpoints: str) -> None:
-    """Nobody renews it, and the next one need not wait for its end."""
+def test_release_with_ended_flag_frees_lease_without_waiting_for_expiry(ask: Cli, endpoints: str) -> None:
     with blocking.connect(endpoints) as client:
         nonce = client.acquire("ops/hour", "alice", duration="1h").nonce
     with blocking.connect(endpoints) as client:
@@ -292,8 +279,8 @@ def test_a_lease_of_an_hour_is_freed_for_a_process_that_has_ended(ask: Cli, endp
     assert ask("release", "ops/hour", "--revoke", "--term", "2", "--ended").code == 2
 
 
-def test_revoke_ends_the_very_term_that_is_named(ask: Cli, holder: blocking.Client) -> None:
-    """Another term than the operator saw is left alone."""
+def test_revoke_succeeds_only_with_current_term(ask: Cli, holder: blocking.Client) -> None:
+    """This stops an administrator from revoking a grant other than the one they inspected."""
     holder.acquire("ops/lock", "alice", duration="never")
     refused(ask("release", "ops/lock", "--revoke", "--term", "4"), 77, ("ops/lock", "term 4", "1"))
     assert ask("release", "ops/lock", "--revoke").code == 2
@@ -301,8 +288,7 @@ def test_revoke_ends_the_very_term_that_is_named(ask: Cli, holder: blocking.Clie
     assert json.loads(ask("get", "ops/lock", "-o", "json").out)["state"] == "vacant"
 
 
-def test_revoke_leaves_leases_alone_that_expire(ask: Cli) -> None:
-    """They end by themselves; the sentence names the command for a living holder."""
+def test_revoke_rejects_expiring_lease_and_suggests_transfer(ask: Cli) -> None:
     refused(ask("release", NAME, "--revoke", "--term", "1"), 77, f"leaderlease transfer {NAME}")
 
 
@@ -345,15 +331,16 @@ def test_revoke_leaves_leases_alone_that_expire(ask: Cli) -> None:
         (["completion", "tcsh"], ("'tcsh'", "'bash'", "'zsh'", "'fish'")),
     ],
 )
-def test_bad_input_is_one_sentence_that_names_it(ask: Cli, arguments: list[str], what: str | tuple[str, ...]) -> None:
-    """Field, value and what is allowed; exit code 2; nothing on standard output."""
+def test_invalid_argument_exits_2_with_descriptive_error(
+    ask: Cli, arguments: list[str], what: str | tuple[str, ...]
+) -> None:
     ran = ask(*arguments)
     refused(ran, 2, what)
     assert ran.out == ""
 
 
-def test_what_commands_a_terminal_is_shown_as_an_escape(capsys: pytest.CaptureFixture[str]) -> None:
-    """Names come from elsewhere: they colour nothing, set no title and begin no row."""
+def test_terminal_control_characters_are_escaped_in_output(capsys: pytest.CaptureFixture[str]) -> None:
+    """Holder names are untrusted, so they must not change colours, set the window title or add table rows."""
     evil = "a\x1b]0;title\x07\x1b[31m\nb\u202ec"
     show("table", None, Table(("HOLDER",), [(evil,)]))
     Stream("table", (("HOLDER", 10),)).show(None, [evil], "")
@@ -364,7 +351,7 @@ def test_what_commands_a_terminal_is_shown_as_an_escape(capsys: pytest.CaptureFi
     assert len(out.splitlines()) == 6
 
 
-def test_transfer_to_nobody_leaves_the_holder_alone(ask: Cli) -> None:
-    """It would release it for somebody else."""
+def test_transfer_to_unknown_candidate_fails_and_keeps_holder(ask: Cli) -> None:
+    """Otherwise, the holder would release the lease to a candidate that the user did not choose."""
     refused(ask("transfer", NAME, "--to", "nobody"), 1, ("--to", "nobody", NAME))
     assert json.loads(ask("get", NAME, "-o", "json").out)["holder"]["name"] == "alice"

@@ -1,4 +1,4 @@
-"""A quorum whose disks are all lost: its nodes wait for a person, whatever their flags (bootstrap, rule 4)."""
+"""After all disks are lost, nodes wait for an administrator regardless of their flags (bootstrap, rule 4)."""
 
 import http.client
 import shutil
@@ -23,8 +23,8 @@ def _get(node: LocalNode, path: str) -> tuple[int, str]:
         connection.close()
 
 
-def test_a_quorum_never_starts_anew_by_itself(cli: Cli, tmp_path: Path) -> None:
-    """Else terms begin at 1 again, beside an old holder that is only cut off."""
+def test_quorum_does_not_bootstrap_again_automatically_after_losing_all_disks(cli: Cli, tmp_path: Path) -> None:
+    """Otherwise, terms would restart at 1 while a partitioned holder might still be running."""
     known = tmp_path / "known"
     quorum = LocalQuorum(tmp_path / "data", options=("--known-clusters", str(known), "--bootstrap-timeout", "2"))
     with quorum:
@@ -48,11 +48,11 @@ def test_a_quorum_never_starts_anew_by_itself(cli: Cli, tmp_path: Path) -> None:
         assert DISKS_LOST in ran.out + ran.err
         known.unlink()
         quorum.wait_ready()
-        assert known.read_text().split() == cluster[:1] * len(known.read_text().split()), "a person has decided"
+        assert known.read_text().split() == cluster[:1] * len(known.read_text().split()), "cluster not recorded"
 
 
-def test_one_lost_disk_waits_for_those_who_know(cli: Cli, tmp_path: Path) -> None:
-    """A blank node does not judge that a cluster is gone: one that has a disk may answer yet."""
+def test_node_with_lost_disk_waits_for_peers_then_requires_join(cli: Cli, tmp_path: Path) -> None:
+    """A node with an empty disk must not assume that the cluster is lost, because its peers may still have data."""
     known = tmp_path / "known"
     with LocalQuorum(tmp_path / "data", options=("--known-clusters", str(known))) as quorum:
         for node in quorum.nodes:

@@ -1,4 +1,4 @@
-"""The frame of the command line: help, versions, completion, what a start costs."""
+"""Top-level CLI behavior: help, version, shell completion and startup imports."""
 
 import json
 import os
@@ -16,7 +16,7 @@ from support.waiting import PATIENCE_S
 
 
 def test_help_shows_every_command_once(cli: Cli) -> None:
-    """Sorted by what people do; each with a few words."""
+    """Commands are grouped into sections, and each has a short description."""
     lines = cli("--help").out.splitlines()
     for name in COMMANDS:
         assert sum(line.startswith(f"  {name} ") and len(line.split()) > 3 for line in lines) == 1, name
@@ -24,22 +24,19 @@ def test_help_shows_every_command_once(cli: Cli) -> None:
 
 
 @pytest.mark.parametrize("name", COMMANDS)
-def test_every_command_has_a_help_that_fits(cli: Cli, name: str) -> None:
-    """`--help` works without a quorum, and ends with 0."""
+def test_every_command_prints_usage_without_a_quorum(cli: Cli, name: str) -> None:
     ran = cli(name, "--help")
     assert ran.code == 0
     assert ran.out.startswith(f"Usage: leaderlease {name}")
 
 
-def test_no_command_prints_the_help_and_fails(cli: Cli) -> None:
-    """A bare call is a question, but no success."""
+def test_missing_command_prints_usage_and_exits_2(cli: Cli) -> None:
     ran = cli()
     assert ran.code == 2
     assert "Usage: leaderlease" in ran.err
 
 
-def test_version_in_every_format(cli: Cli) -> None:
-    """For people one line, for programs what compatibility depends on."""
+def test_version_supports_text_json_and_name_output(cli: Cli) -> None:
     assert leaderlease.__version__ in cli("version").out
     assert leaderlease.__version__ in cli("--version").out
     found = json.loads(cli("version", "-o", "json").out)
@@ -48,8 +45,8 @@ def test_version_in_every_format(cli: Cli) -> None:
 
 
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
-def test_completion_script_names_the_command(cli: Cli, shell: str) -> None:
-    """The script can be made where the shell itself is not installed."""
+def test_completion_script_is_generated_for_each_shell(cli: Cli, shell: str) -> None:
+    """Generating the script must not require the shell to be installed."""
     ran = cli("completion", shell)
     assert ran.code == 0
     assert "_LEADERLEASE_COMPLETE" in ran.out
@@ -69,7 +66,7 @@ def _completed(words: str, endpoints: str) -> list[str]:
 
 
 def test_tab_key_completes_commands_and_leases(endpoints: str) -> None:
-    """Names of leases are asked from the quorum; where none answers there is nothing, and no noise."""
+    """Lease names come from the quorum. If it is unreachable, completion silently returns nothing."""
     with leaderlease.blocking.connect(endpoints) as client, client.acquire("tab/one", "alice", duration="2s"):
         assert _completed("verify tab/", endpoints) == ["tab/one"]
         assert _completed("run --lease tab/", endpoints) == ["tab/one"]
@@ -78,8 +75,7 @@ def test_tab_key_completes_commands_and_leases(endpoints: str) -> None:
 
 
 @pytest.mark.parametrize("arguments", [["version"], ["get", "--endpoints", "127.0.0.1:9"]])
-def test_small_commands_import_little(arguments: list[str]) -> None:
-    """What only nodes need is not loaded by commands that people type."""
+def test_client_commands_do_not_import_heavy_dependencies(arguments: list[str]) -> None:
     heavy = "aiohttp prometheus_client rich uvloop yaml sqlite3 cryptography jwt"
     code = (
         "import sys; from leaderlease.cli import main; main(sys.argv[1:]);"
@@ -89,8 +85,7 @@ def test_small_commands_import_little(arguments: list[str]) -> None:
     assert [line for line in ran.stderr.split("\n") if line and not is_one_sentence(line)] == []
 
 
-def test_full_disk_behind_standard_output_is_one_sentence() -> None:
-    """The output is lost, so the command must not end with 0."""
+def test_writing_stdout_to_full_disk_exits_74_with_error_message() -> None:
     with Path("/dev/full").open("w") as full:
         ran = subprocess.run(
             [sys.executable, "-m", "leaderlease", "version"],
@@ -105,8 +100,8 @@ def test_full_disk_behind_standard_output_is_one_sentence() -> None:
 
 
 @pytest.mark.parametrize("output", ["table", "json", "yaml"])
-def test_a_terminal_without_unicode_ends_no_command(endpoints: str, output: str) -> None:
-    """People see escapes there; programs get UTF-8 in any case."""
+def test_non_latin_output_does_not_fail_in_latin_1_terminal(endpoints: str, output: str) -> None:
+    """Tables escape the characters that the terminal cannot encode. JSON and YAML are always UTF-8."""
     with leaderlease.blocking.connect(endpoints) as client, client.acquire("latin/one", "日本é", duration="2s"):
         ran = subprocess.run(
             [sys.executable, "-m", "leaderlease", "get", "latin/one", "-o", output, "--endpoints", endpoints],
@@ -119,8 +114,7 @@ def test_a_terminal_without_unicode_ends_no_command(endpoints: str, output: str)
     assert shown in ran.stdout
 
 
-def test_an_interrupted_import_is_silent() -> None:
-    """Ctrl-C right after Enter: the program ends as by the signal, without a traceback."""
+def test_sigint_during_import_exits_without_traceback() -> None:
     program = """
 import os, signal, sys
 
@@ -137,7 +131,7 @@ main()
     assert (ran.returncode, ran.stdout, ran.stderr) == (-signal.SIGINT, "", "")
 
 
-def test_help_describes_every_command_in_a_whole_sentence(cli: Cli) -> None:
+def test_command_descriptions_in_help_are_not_truncated(cli: Cli) -> None:
     commands = cli("--help").out.partition("Try it:\n")[2]
     assert "sidecar" in commands
     assert "..." not in commands

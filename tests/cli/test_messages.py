@@ -1,4 +1,4 @@
-"""The texts that tests quote (``support/messages.py``), compared with what the product says."""
+"""The messages that tests quote (``support/messages.py``) match those in the source code."""
 
 import ast
 import socket
@@ -15,7 +15,7 @@ PHRASES = {name: text for name, text in vars(messages).items() if name.isupper()
 
 
 def _texts() -> Iterator[str]:
-    """Yield every text of the product; what is put into one when it is written is ``{}``."""
+    """Yield every string literal in the package, with f-string fields replaced by ``{}``."""
     for path in SOURCE.rglob("*.py"):
         for node in ast.walk(ast.parse(path.read_text())):
             if isinstance(node, ast.JoinedStr):
@@ -24,8 +24,8 @@ def _texts() -> Iterator[str]:
                 yield node.value
 
 
-def test_the_product_still_says_what_tests_wait_for() -> None:
-    """Or a test that looks whether something was not said would pass for ever."""
+def test_every_message_quoted_by_tests_exists_in_source() -> None:
+    """A test that asserts the absence of a message would always pass if that message were reworded."""
     texts = list(_texts())
     missing = [name for name, phrase in PHRASES.items() if not any(phrase in text for text in texts)]
     assert not missing, f"reworded? Write the new words into support/messages.py: {', '.join(missing)}"
@@ -33,7 +33,7 @@ def test_the_product_still_says_what_tests_wait_for() -> None:
 
 @pytest.fixture
 def endpoint(monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
-    """An address that is ours and at which nobody answers; commands that ask a node after all ask there."""
+    """A bound port that refuses connections, set as the default endpoint for commands."""
     with socket.socket() as bound:
         bound.bind(("127.0.0.1", 0))
         address = f"127.0.0.1:{bound.getsockname()[1]}"
@@ -42,8 +42,7 @@ def endpoint(monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
 
 
 @pytest.mark.parametrize("command", messages.OF_COMMANDS)
-def test_what_a_command_says(command: str, cli: Cli, endpoint: str) -> None:
-    """One sentence on standard error, word for word."""
+def test_command_prints_exact_error_message(command: str, cli: Cli, endpoint: str) -> None:
     ran = cli(*command.split())
     assert ran.code != 0
     assert ran.err == f"leaderlease: {messages.OF_COMMANDS[command].format(endpoint=endpoint)}\n"

@@ -52,7 +52,7 @@ def start_wrapper(hosts: Hosts, home: Path, members: list[Host], *options: str) 
 
 
 def start_candidate(hosts: Hosts, log: Path, members: list[Host]) -> Program:
-    """Start a candidate that records what it believes."""
+    """Start a candidate that logs when it believes it holds the lease."""
     candidate = Program(log.stem, log.with_suffix(".out"))
     hosts.programs.append(candidate)
     log.touch()
@@ -109,7 +109,7 @@ async def test_holders_keep_their_leases_while_all_members_move_to_new_hosts(hos
             operators = await link._require_client().acquire("shop/operator", "operator", duration=DURATION)
             await asyncio.to_thread(replace_each, hosts, members)
             await until_async(lambda: link.view.is_available and link.view.epoch == 4)
-            # All renew through the new hosts: this grant comes only after the old hosts' last renewals have run out.
+            # Wait until the last renewals at the old hosts have expired, so all holders depend on the new hosts.
             await outlast_one_duration(link._require_client())
             assert not operators.lost.is_set()
         assert not lease.lost.is_set()
@@ -123,14 +123,14 @@ async def test_holders_keep_their_leases_while_all_members_move_to_new_hosts(hos
 
 
 async def outlast_one_duration(client: leaderlease.Client) -> None:
-    """Return when a lease that is taken now has been renewed beyond its first validity."""
+    """Acquire a lease and wait until it has been renewed past its initial validity."""
     lease = await client.acquire("shop/clock", "clock", duration=DURATION)
     loop = asyncio.get_running_loop()
     first_end_s = loop.time() + lease.remaining()
     await until_async(lambda: loop.time() > first_end_s and lease.remaining() > 0)
 
 
-def test_members_that_swapped_or_changed_their_addresses_work_together(hosts: Hosts) -> None:
+def test_quorum_works_after_members_swap_or_change_addresses(hosts: Hosts) -> None:
     members = a, b, c = hosts.found("abc")
     for one in members:
         one.kill()
@@ -145,7 +145,7 @@ def test_members_that_swapped_or_changed_their_addresses_work_together(hosts: Ho
 
 
 @pytest.mark.nightly
-def test_a_member_that_moved_is_found_although_the_others_have_its_old_address(hosts: Hosts) -> None:
+def test_moved_member_reconnects_although_peers_have_its_old_address(hosts: Hosts) -> None:
     members = hosts.found("abc")
     members[2].kill()
     members[2].peer_port = free_ports(1)[0]
@@ -154,14 +154,14 @@ def test_a_member_that_moved_is_found_although_the_others_have_its_old_address(h
 
 
 @pytest.mark.nightly
-def test_a_command_that_reaches_only_the_node_that_it_removes_succeeds(hosts: Hosts) -> None:
+def test_remove_succeeds_when_client_can_only_reach_the_removed_node(hosts: Hosts) -> None:
     members = hosts.found("abc")
     with Relay(hosts.endpoints(members[0])) as relay, blocking.connect(relay.endpoints) as client:
         assert sorted(node.name for node in client.quorum.remove("a").nodes) == ["b", "c"]
 
 
 @pytest.mark.nightly
-def test_the_guard_of_a_killed_wrapper_releases_at_the_new_hosts(hosts: Hosts, tmp_path: Path) -> None:
+def test_watchdog_releases_lease_of_killed_wrapper_after_quorum_moves(hosts: Hosts, tmp_path: Path) -> None:
     members = hosts.found("a")
     wrapper = start_wrapper(hosts, tmp_path, members, "--duration", "10m", "--release-on-death")
     until("the command runs", lambda: "works under 1" in wrapper.output)
@@ -175,8 +175,8 @@ def test_the_guard_of_a_killed_wrapper_releases_at_the_new_hosts(hosts: Hosts, t
 
 
 @pytest.mark.nightly
-async def test_two_learners_replace_the_only_member_at_once(hosts: Hosts) -> None:
-    """The learners are not in each other's ``--peers``. One listens on every address, and on any port."""
+async def test_two_learners_replace_the_only_member_in_one_change(hosts: Hosts) -> None:
+    """The learners are not in each other's ``--peers``. One listens on 0.0.0.0 with an ephemeral port."""
     (first,) = hosts.found("a")
     learners = [hosts.join("b", [first], "--listen-client", "0.0.0.0:0"), hosts.join("c", [first])]
     until("both are learners", lambda: hosts.status(first, "learners") == 2)
@@ -191,7 +191,7 @@ async def test_two_learners_replace_the_only_member_at_once(hosts: Hosts) -> Non
 
 
 @pytest.mark.nightly
-async def test_a_question_about_one_node_is_never_answered_by_another(hosts: Hosts) -> None:
+async def test_node_specific_status_request_does_not_fail_over(hosts: Hosts) -> None:
     members = hosts.found("abc")
     endpoints = hosts.endpoints(members[0])
     async with NodeClient(endpoints, timeout=1) as pinned, leaderlease.connect(endpoints) as client:
@@ -205,8 +205,8 @@ async def test_a_question_about_one_node_is_never_answered_by_another(hosts: Hos
 
 
 @pytest.mark.nightly
-async def test_running_clients_follow_into_a_later_era_and_never_return(hosts: Hosts, tmp_path: Path) -> None:
-    """The old hosts come back with their disks, and hear of no later era."""
+async def test_running_clients_move_to_later_era_and_reject_the_old_one(hosts: Hosts, tmp_path: Path) -> None:
+    """The old node restarts with its disk intact and has no knowledge of the later era."""
     (old,), new = hosts.found("a"), hosts.host("a")
     sidecar = start_sidecar(hosts, tmp_path, [old, new], "2s")
     sidecar.until_leader()

@@ -1,4 +1,4 @@
-"""``leaderlease node``: where settings come from, and one clear sentence for every start that cannot be."""
+"""``leaderlease node``: configuration sources, startup errors, signals and ``node inspect``."""
 
 import ctypes
 import errno
@@ -33,7 +33,7 @@ _PR_CAPBSET_DROP, _CAP_DAC_OVERRIDE = 24, 1
 
 @pytest.fixture
 def configs(monkeypatch: pytest.MonkeyPatch) -> list[NodeConfig]:
-    """What nodes would have run with, in order."""
+    """Collect the node configurations, in order, instead of starting nodes."""
     found: list[NodeConfig] = []
     monkeypatch.setattr(node_module, "run_node", found.append)
     return found
@@ -41,14 +41,14 @@ def configs(monkeypatch: pytest.MonkeyPatch) -> list[NodeConfig]:
 
 @pytest.fixture(scope="module")
 def disk(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The data directory of node-0, the only member of a cluster, whose node has stopped. Not to be changed."""
+    """The data directory of a stopped single-node cluster. Tests must not modify it."""
     with LocalQuorum(tmp_path_factory.mktemp("one"), 1) as quorum:
         return quorum.nodes[0].data
 
 
 @pytest.fixture
 def copy(disk: Path, tmp_path: Path) -> Path:
-    """A copy of that directory, to be damaged."""
+    """A copy of the ``disk`` directory that a test may modify."""
     return Path(shutil.copytree(disk, tmp_path / "copy"))
 
 
@@ -67,10 +67,10 @@ def _node(data: Path, *more: str, name: str = "node-0", peers: str = "node-0=127
 # --- settings ------------------------------------------------------------------------------------------------
 
 
-def test_flags_win_over_variables_and_variables_over_the_file(
+def test_flags_override_environment_and_environment_overrides_file(
     cli: Cli, configs: list[NodeConfig], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Each setting is taken from the strongest place that has it; the others do not disappear."""
+    """Precedence applies per setting, so values from all three sources are merged."""
     file = tmp_path / "node.toml"
     file.write_text(
         'name = "a"\ndata = "/file"\nlisten-client = "127.0.0.1:1"\nlisten-peer = "127.0.0.1:1"\n'
@@ -88,7 +88,7 @@ def test_flags_win_over_variables_and_variables_over_the_file(
     assert config.listen_http == "127.0.0.1:7402"
 
 
-def test_disk_timeout_comes_from_flag_variable_or_file_within_its_bounds(
+def test_disk_timeout_is_read_from_every_source_and_range_checked(
     cli: Cli, configs: list[NodeConfig], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (file := tmp_path / "node.toml").write_text('disk-timeout = "1m"\n')
@@ -102,8 +102,7 @@ def test_disk_timeout_comes_from_flag_variable_or_file_within_its_bounds(
         refused(cli(*_node(tmp_path, "--disk-timeout", value)), 2, "--disk-timeout")
 
 
-def test_flag_turns_off_what_the_file_turns_on(cli: Cli, configs: list[NodeConfig], tmp_path: Path) -> None:
-    """A switch has a word for no."""
+def test_negative_flag_disables_option_enabled_in_file(cli: Cli, configs: list[NodeConfig], tmp_path: Path) -> None:
     file = tmp_path / "node.toml"
     file.write_text('name = "a"\ndata = "/d"\npeers = ["a=127.0.0.1:1"]\nauto_declare = true\n')
     assert cli("node", "--config", file, "--no-auto-declare").code == 0
@@ -112,10 +111,10 @@ def test_flag_turns_off_what_the_file_turns_on(cli: Cli, configs: list[NodeConfi
 
 @pytest.mark.parametrize("between", [",", " ", ";", "\n", ", ", "\r\n"])
 @pytest.mark.parametrize("place", ["flag", "variable", "file", "list in a file"])
-def test_peers_are_the_same_list_however_it_is_typed(
+def test_peers_are_parsed_identically_for_every_separator_and_source(
     cli: Cli, configs: list[NodeConfig], tmp_path: Path, monkeypatch: pytest.MonkeyPatch, between: str, place: str
 ) -> None:
-    """What was taken for one peer made each node a quorum of its own, and two led under one term."""
+    """If the list were parsed as one peer, each node would form its own quorum and grant the same terms."""
     peers = between.join(("a=127.0.0.1:1", "b=127.0.0.1:2", "c=127.0.0.1:3"))
     arguments = ["node", "--name", "a", "--data", str(tmp_path)]
     if place == "flag":
@@ -131,16 +130,14 @@ def test_peers_are_the_same_list_however_it_is_typed(
     assert configs[0].peers == (("a", "127.0.0.1:1"), ("b", "127.0.0.1:2"), ("c", "127.0.0.1:3"))
 
 
-def test_letter_case_of_a_choice_does_not_matter(cli: Cli, configs: list[NodeConfig], tmp_path: Path) -> None:
-    """As people write it in a file."""
+def test_choice_settings_are_case_insensitive(cli: Cli, configs: list[NodeConfig], tmp_path: Path) -> None:
     (tmp_path / "node.toml").write_text("log-level = 'INFO'\nauth = 'Open'\n")
     ran = cli(*_node(tmp_path, "--config", str(tmp_path / "node.toml")))
     assert ran.code == 0, ran.err
     assert configs[0].auth == "open"
 
 
-def test_help_names_variable_unit_and_default(cli: Cli) -> None:
-    """Every setting says where it can be set; limits say their unit."""
+def test_help_shows_environment_variables_and_defaults(cli: Cli) -> None:
     text = " ".join(cli("node", "--help").out.split())
     names(text, "LEADERLEASE_BOOTSTRAP_TIMEOUT; default: 1m")
     names(text, *(f"LEADERLEASE_{name}" for name in ("CONFIG", "NAME", "DATA", "PEERS", "CLUSTER", "LISTEN_HTTP")))
@@ -164,10 +161,9 @@ def test_help_names_variable_unit_and_default(cli: Cli) -> None:
         ("[peers]\na = 7401", ("--peers", "'7401'")),
     ],
 )
-def test_file_with_a_wrong_setting_is_refused(
+def test_config_file_with_unknown_key_or_invalid_value_is_rejected(
     cli: Cli, tmp_path: Path, content: str, what: str | tuple[str, ...]
 ) -> None:
-    """A misspelt key is not ignored, and a wrong value is named."""
     file = tmp_path / "node.toml"
     file.write_text(f"{content}\n")
     more = [] if "name" in content else ["--name", "a", "--data", str(tmp_path)]
@@ -200,39 +196,36 @@ def test_file_with_a_wrong_setting_is_refused(
         (["sing"], ("'sing'", "--help")),
     ],
 )
-def test_wrong_settings_are_one_sentence(cli: Cli, arguments: list[str], what: str | tuple[str, ...]) -> None:
-    """What cannot work is said before anything is touched."""
+def test_invalid_node_options_exit_2_with_descriptive_error(
+    cli: Cli, arguments: list[str], what: str | tuple[str, ...]
+) -> None:
     refused(cli("node", *arguments), 2, what)
 
 
-# --- starts that cannot be -----------------------------------------------------------------------------------
+# --- startup failures ---
 
 
 @pytest.mark.parametrize("flag", ["--listen-peer", "--listen-client", "--listen-http"])
-def test_port_in_use(cli: Cli, copy: Path, taken: str, flag: str) -> None:
-    """The flag and the address are named."""
+def test_port_in_use_is_reported_with_flag_and_address(cli: Cli, copy: Path, taken: str, flag: str) -> None:
     ran = cli(*_node(copy, flag, taken, "--log-level", "error"))
     refused(ran, 2, (flag, taken, "in use"))
 
 
-def test_directory_of_another_member(cli: Cli, copy: Path) -> None:
-    """node-1 never votes with the disk of node-0."""
+def test_data_directory_of_another_member_is_rejected(cli: Cli, copy: Path) -> None:
     peers = "node-0=127.0.0.1:9,node-1=127.0.0.1:0,node-2=127.0.0.1:9"
     refused(cli(*_node(copy, name="node-1", peers=peers)), 78, ("node-0", "node-1"))
 
 
-def test_a_renamed_node_is_told_to_keep_its_name(cli: Cli, copy: Path) -> None:
-    """Whoever followed the advice to take another directory lost the member for good."""
+def test_error_for_renamed_node_suggests_its_original_name(cli: Cli, copy: Path) -> None:
+    """The error must not suggest a new data directory, because that would permanently lose the member."""
     refused(cli(*_node(copy, name="host-b", peers="host-b=127.0.0.1:0")), 78, "--name node-0")
 
 
-def test_directory_of_another_cluster(cli: Cli, copy: Path) -> None:
-    """The cluster that was told is compared with the disk's."""
+def test_data_directory_of_another_cluster_is_rejected(cli: Cli, copy: Path) -> None:
     refused(cli(*_node(copy, "--cluster", CLUSTER)), 78, (str(copy), CLUSTER))
 
 
-def test_directory_of_a_newer_format(cli: Cli, copy: Path) -> None:
-    """What a newer version wrote is not believed, and not touched."""
+def test_data_directory_with_newer_format_is_rejected(cli: Cli, copy: Path) -> None:
     connection = sqlite3.connect(copy / DATABASE)
     connection.execute("PRAGMA user_version=9")
     connection.close()
@@ -241,25 +234,22 @@ def test_directory_of_a_newer_format(cli: Cli, copy: Path) -> None:
     assert (copy / DATABASE).read_bytes() == before
 
 
-def test_directory_that_is_in_use(cli: Cli, quorum: LocalQuorum) -> None:
-    """A second node on the same directory leaves at once, and the first goes on."""
+def test_second_node_on_same_data_directory_exits_without_affecting_first(cli: Cli, quorum: LocalQuorum) -> None:
     refused(cli(*_node(quorum.nodes[0].data)), 78, (str(quorum.nodes[0].data), said.LOCKED))
     assert quorum.nodes[0].is_ready()
 
 
-def test_directory_with_a_damaged_page(cli: Cli, copy: Path) -> None:
-    """A node never votes with data that is not what was written, and says how to go on."""
+def test_corrupt_database_prevents_startup_and_is_not_modified(cli: Cli, copy: Path) -> None:
+    """A node must never vote with corrupt data. The error also gives advice on recovery."""
     _damage(copy)
     before = (copy / DATABASE).read_bytes()
     refused(cli(*_node(copy)), 74, (said.DAMAGED, said.NO_OLD_COPY))
     assert (copy / DATABASE).read_bytes() == before
 
 
-def test_directory_that_is_read_only(copy: Path) -> None:
-    """The sentence names the directory and what to do."""
-
+def test_read_only_data_directory_is_reported_with_remedy(copy: Path) -> None:
     def as_everybody() -> None:
-        # Root ignores permissions unless this is taken from what it may ever get.
+        # Root ignores file permissions unless CAP_DAC_OVERRIDE is dropped from the bounding set.
         ctypes.CDLL(None).prctl(_PR_CAPBSET_DROP, _CAP_DAC_OVERRIDE)
 
     for path in (*copy.iterdir(), copy):
@@ -275,8 +265,7 @@ def test_directory_that_is_read_only(copy: Path) -> None:
     refused(Ran(ran.returncode, ran.stdout, ran.stderr), 74, (str(copy), "read-write"))
 
 
-def test_directory_that_is_a_file(cli: Cli, tmp_path: Path) -> None:
-    """A path below a file cannot be made."""
+def test_startup_fails_if_parent_of_data_directory_is_a_file(cli: Cli, tmp_path: Path) -> None:
     file = tmp_path / "file"
     file.touch()
     refused(cli(*_node(file / "data")), 74, os.strerror(errno.ENOTDIR))
@@ -285,8 +274,7 @@ def test_directory_that_is_a_file(cli: Cli, tmp_path: Path) -> None:
 # --- bootstrap -----------------------------------------------------------------------------------------------
 
 
-def test_bootstrap_with_members_missing(cli: Cli, tmp_path: Path) -> None:
-    """Nothing is started, and each missing member is named with its reason."""
+def test_bootstrap_timeout_lists_each_unreachable_member_with_reason(cli: Cli, tmp_path: Path) -> None:
     peers = f"node-0=127.0.0.1:0,node-1={NOBODY},node-2=no.such.host.invalid:7401"
     more = ["--bootstrap", "--cluster", CLUSTER, "--bootstrap-timeout", "0.3", "--log-level", "error"]
     ran = cli(*_node(tmp_path / "data", *more, peers=peers))
@@ -294,13 +282,15 @@ def test_bootstrap_with_members_missing(cli: Cli, tmp_path: Path) -> None:
     refused(ran, 75, missing)
 
 
-def test_empty_directory_without_the_flag_starts_nothing(cli: Cli, tmp_path: Path) -> None:
-    """An emptied disk must not found a cluster of its own."""
+def test_empty_data_directory_requires_bootstrap_flag(cli: Cli, tmp_path: Path) -> None:
+    """A node whose disk was wiped must not create a new cluster."""
     refused(cli(*_node(tmp_path / "data", "--bootstrap-timeout", "0.3")), 75, "--bootstrap")
 
 
-def test_bootstrap_beside_a_running_cluster(cli: Cli, quorum: LocalQuorum, tmp_path: Path) -> None:
-    """A blank disk does not vote in the place of a lost one."""
+def test_node_with_empty_disk_refuses_to_start_in_running_cluster(
+    cli: Cli, quorum: LocalQuorum, tmp_path: Path
+) -> None:
+    """A node with an empty disk must not vote in place of the member whose disk was lost."""
     others = ",".join(f"{node.name}=127.0.0.1:{node.peer_port}" for node in quorum.nodes[1:])
     peers = f"node-0=127.0.0.1:0,{others}"
     refused(cli(*_node(tmp_path / "data", "--bootstrap-timeout", "5", peers=peers)), 78, (said.BLANK, "epoch 1"))
@@ -317,34 +307,34 @@ def test_bootstrap_beside_a_running_cluster(cli: Cli, quorum: LocalQuorum, tmp_p
         (f"node-0=127.0.0.1:0,b={NOBODY},c=127.0.0.1:10,d=127.0.0.1:11", ("4 nodes", "1 failed node")),
     ],
 )
-def test_sizes_that_survive_little_are_warned_of(cli: Cli, tmp_path: Path, peers: str, what: tuple[str, ...]) -> None:
-    """Allowed, with a plain warning before the start."""
+def test_single_node_or_even_cluster_size_causes_warning(
+    cli: Cli, tmp_path: Path, peers: str, what: tuple[str, ...]
+) -> None:
     ran = cli(*_node(tmp_path / "data", "--bootstrap-timeout", "0.1", peers=peers))
     assert ran.code == 75
     (warning,) = (line for line in ran.err.splitlines() if line.startswith("leaderlease: warning: "))
     names(warning, *what)
 
 
-def test_one_address_for_two_is_warned_of(cli: Cli, tmp_path: Path) -> None:
-    """A slip of the hand that nobody would find: each node asks itself for the other."""
+def test_duplicate_peer_address_causes_warning(cli: Cli, tmp_path: Path) -> None:
+    """This typo is hard to diagnose, because a node would connect to itself instead of its peer."""
     peers = f"node-0={NOBODY},node-1={NOBODY},node-2=127.0.0.1:0"
     ran = cli(*_node(tmp_path / "data", "--bootstrap-timeout", "0.1", peers=peers))
     names(ran.err, "node-0 and node-1", NOBODY)
 
 
-# --- a node that runs ----------------------------------------------------------------------------------------
+# --- running node ---
 
 
 def test_log_of_a_bootstrap_has_no_warnings(quorum: LocalQuorum) -> None:
-    """Members that come up a moment apart are no cause for alarm."""
+    """It is normal for members to start at slightly different times."""
     for node in quorum.nodes:
         start, _, _ = node.log.read_text().partition(said.NODE_SERVES)
         assert {line.split()[2] for line in start.splitlines()} == {"I"}, start
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-def test_signal_ends_a_node_with_0(copy: Path, number: int) -> None:
-    """An orderly stop is no failure."""
+def test_node_exits_0_on_sigterm_or_sigint(copy: Path, number: int) -> None:
     command = [sys.executable, "-m", "leaderlease", *_node(copy)]
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True, preexec_fn=die_with_parent()) as process:
         assert process.stderr is not None
@@ -366,8 +356,7 @@ def _damage(data: Path) -> None:
     path.write_bytes(content)
 
 
-def test_inspect_shows_identity_and_registers(cli: Cli, disk: Path) -> None:
-    """Whose disk it is, what it holds, and that every checksum holds; nothing is written."""
+def test_inspect_shows_identity_and_registers_without_modifying_files(cli: Cli, disk: Path) -> None:
     before = {path: path.read_bytes() for path in disk.iterdir()}
     ran = cli("node", "inspect", disk)
     assert ran.code == 0
@@ -375,28 +364,25 @@ def test_inspect_shows_identity_and_registers(cli: Cli, disk: Path) -> None:
     assert {path: path.read_bytes() for path in disk.iterdir()} == before
 
 
-def test_inspect_in_json(cli: Cli, disk: Path) -> None:
-    """Programs get the same."""
+def test_inspect_supports_json_output(cli: Cli, disk: Path) -> None:
     found = json.loads(cli("node", "inspect", disk, "-o", "json").out)
     assert found["problems"] == []
     assert (found["epoch"], found["format"], found["incarnation"]) == (1, 1, 1)
     assert [member["uuid"] for member in found["members"]] == [found["member"]]
 
 
-def test_inspect_of_damage_shows_what_is_left_and_fails(cli: Cli, copy: Path) -> None:
-    """The damage is listed, the rest is shown, and the exit code is that of storage."""
+def test_inspect_reports_checksum_error_and_exits_74(cli: Cli, copy: Path) -> None:
     _damage(copy)
     ran = cli("node", "inspect", copy)
     refused(ran, 74)
     names(ran.out, "checksum")
 
 
-def test_inspect_of_no_data_directory(cli: Cli, tmp_path: Path) -> None:
-    """An empty directory, and one that is not there."""
+def test_inspect_rejects_empty_or_missing_directory(cli: Cli, tmp_path: Path) -> None:
     for path in (tmp_path, tmp_path / "none"):
         refused(cli("node", "inspect", path), 78, (str(path), said.NO_DATA))
 
 
-def test_inspect_of_a_running_node(cli: Cli, quorum: LocalQuorum) -> None:
-    """What is being written cannot be judged."""
+def test_inspect_rejects_data_directory_of_running_node(cli: Cli, quorum: LocalQuorum) -> None:
+    """A database cannot be checked reliably while a node is writing to it."""
     refused(cli("node", "inspect", quorum.nodes[0].data), 78, (str(quorum.nodes[0].data), said.LOCKED))

@@ -1,4 +1,4 @@
-"""The picture of the demo (``cli/recording.py``)."""
+"""The SVG recording of the demo (``cli/recording.py``)."""
 
 from pathlib import Path
 from xml.etree import ElementTree
@@ -6,8 +6,8 @@ from xml.etree import ElementTree
 from leaderlease.cli.terminal import Narrator
 
 
-def test_a_recording_is_a_picture_that_loads_nothing(tmp_path: Path) -> None:
-    """Pages that embed it forbid fonts from elsewhere."""
+def test_svg_recording_has_no_external_resources(tmp_path: Path) -> None:
+    """Pages that embed the recording block external fonts."""
     file = tmp_path / "demo.svg"
     narrator = Narrator(file)
     narrator.done("[b]alice[/b] leads")

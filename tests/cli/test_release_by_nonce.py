@@ -1,4 +1,4 @@
-"""A release by nonce says whether the lease is free or has to expire, on the command line and in the SDK."""
+"""Releasing by nonce, in the CLI and the SDK, reports whether the lease is free or must still expire."""
 
 import json
 import logging
@@ -13,12 +13,12 @@ HOUR_MS = 3_600_000
 
 
 def abandoned(endpoints: str, name: str, duration: str = "1h") -> str:
-    """Return the nonce of a holder that has left without a release."""
+    """Acquire a lease, disconnect without releasing it, and return the nonce."""
     with blocking.connect(endpoints) as client:
         return client.acquire(name, "alice", duration=duration).nonce
 
 
-def test_command_says_when_the_lease_expires_and_names_the_option_that_frees_it(ask: Cli, endpoints: str) -> None:
+def test_release_by_nonce_reports_time_to_expiry_and_suggests_ended_flag(ask: Cli, endpoints: str) -> None:
     nonce = abandoned(endpoints, "nonce/text")
     ran = ask("release", "nonce/text", "--nonce", nonce)
     assert ran.code == 0
@@ -28,19 +28,19 @@ def test_command_says_when_the_lease_expires_and_names_the_option_that_frees_it(
     assert ask("release", "nonce/text", "--nonce", nonce, "--ended").out == "nonce/text released\n"
 
 
-def test_json_of_a_lease_that_is_still_held_has_the_remaining_time(ask: Cli, endpoints: str) -> None:
+def test_json_output_includes_remaining_time_of_expiring_lease(ask: Cli, endpoints: str) -> None:
     nonce = abandoned(endpoints, "nonce/json")
     found = json.loads(ask("release", "nonce/json", "--nonce", nonce, "-o", "json").out)
     assert 0 < found.pop("remaining_ms") < 1.01 * HOUR_MS
     assert found == {"name": "nonce/json", "term": 1, "result": "expiring"}
 
 
-def test_command_frees_a_permanent_lock_at_once(ask: Cli, endpoints: str) -> None:
+def test_release_by_nonce_frees_permanent_lock_immediately(ask: Cli, endpoints: str) -> None:
     nonce = abandoned(endpoints, "nonce/lock", "never")
     assert ask("release", "nonce/lock", "--nonce", nonce).out == "nonce/lock released\n"
 
 
-def test_sdk_returns_false_and_warns_while_the_lease_has_to_expire(
+def test_sdk_release_returns_false_and_warns_if_lease_must_still_expire(
     endpoints: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     nonce = abandoned(endpoints, "nonce/sdk")
@@ -52,21 +52,21 @@ def test_sdk_returns_false_and_warns_while_the_lease_has_to_expire(
     assert nonce not in warning
 
 
-def test_sdk_returns_true_for_a_permanent_lock(endpoints: str) -> None:
+def test_sdk_release_returns_true_for_permanent_lock(endpoints: str) -> None:
     nonce = abandoned(endpoints, "nonce/sdk-lock", "never")
     with blocking.connect(endpoints) as client:
         assert client.release("nonce/sdk-lock", nonce=nonce) is True
         assert client.try_acquire("nonce/sdk-lock", "bob")
 
 
-def test_blocking_client_frees_the_lease_of_a_process_that_has_ended(endpoints: str) -> None:
+def test_blocking_client_releases_lease_of_exited_process(endpoints: str) -> None:
     nonce = abandoned(endpoints, "nonce/ended")
     with blocking.connect(endpoints) as client:
         assert client.release_for("nonce/ended", nonce) == 1
         assert client.acquire("nonce/ended", "bob", timeout=30).term == 2
 
 
-def test_blocking_client_continues_the_term_of_a_process_that_has_ended(endpoints: str) -> None:
+def test_blocking_client_resumes_term_of_exited_process(endpoints: str) -> None:
     nonce = abandoned(endpoints, "nonce/resumed")
     with blocking.connect(endpoints) as client:
         with client.resume_for("nonce/resumed", "alice", nonce, lambda: 60.0, duration="1h") as lease:

@@ -1,4 +1,4 @@
-"""An empty or split value never makes a restriction wider, and never names another party."""
+"""Empty or wrongly split option values never loosen a restriction or admit an unintended identity."""
 
 import json
 from pathlib import Path
@@ -14,12 +14,12 @@ from support.commands import Cli
 from support.refusals import raises, refused
 
 NOTHING = ["", " ", "\t\n", "\u00a0", ",", " , ;", "[]", "[ ]", '[""]', '[" "]']
-"""Values without an item, as a script makes them from variables that are not set."""
+"""Values that contain no items, such as scripts produce from unset variables."""
 
 
 @pytest.fixture
 def operators(monkeypatch: pytest.MonkeyPatch) -> list[Settings]:
-    """The settings that operators would have run with."""
+    """Collect the operator settings instead of starting operators."""
     found: list[Settings] = []
 
     async def serve(settings: Settings, webhook: object) -> None:
@@ -31,7 +31,7 @@ def operators(monkeypatch: pytest.MonkeyPatch) -> list[Settings]:
 
 @pytest.mark.parametrize("others", [(), ("--identity", "bob")])
 @pytest.mark.parametrize("text", NOTHING)
-def test_an_empty_identity_is_refused_and_the_declaration_stays(
+def test_empty_identity_is_rejected_and_declaration_is_unchanged(
     ask: Cli, endpoints: str, text: str, others: tuple[str, ...]
 ) -> None:
     assert ask("declare", "limits/a", "--identity", "alice").code == 0
@@ -41,7 +41,7 @@ def test_an_empty_identity_is_refused_and_the_declaration_stays(
 
 
 @pytest.mark.parametrize("subject", ["CN=billing,O=shop", "CN=billing; O=shop", "CN = billing, O=shop", "x,O=shop"])
-def test_a_value_with_an_equals_sign_is_one_identity(ask: Cli, endpoints: str, subject: str) -> None:
+def test_identity_containing_equals_sign_is_not_split(ask: Cli, endpoints: str, subject: str) -> None:
     assert ask("declare", "limits/b", "--identity", subject).code == 0
     with blocking.connect(endpoints) as client:
         with raises(blocking.LeaseRefused, "O=shop"):
@@ -49,8 +49,8 @@ def test_a_value_with_an_equals_sign_is_one_identity(ask: Cli, endpoints: str, s
         assert client.acquire("limits/b", subject).release()
 
 
-def test_a_subject_on_two_lines_is_refused(ask: Cli) -> None:
-    """Its second line alone must not be admitted."""
+def test_certificate_subject_with_line_break_is_rejected(ask: Cli) -> None:
+    """Splitting the subject would admit its second line as a separate identity."""
     refused(ask("declare", "limits/b", "--identity", "CN=billing,\nO=shop"), 2, "--identity")
 
 
@@ -64,14 +64,14 @@ def test_a_subject_on_two_lines_is_refused(ask: Cli) -> None:
         (["[blue]"], ["[blue]"]),
     ],
 )
-def test_a_list_of_identities_admits_its_items(ask: Cli, texts: list[str], identities: list[str]) -> None:
+def test_identity_list_is_split_into_items(ask: Cli, texts: list[str], identities: list[str]) -> None:
     ran = ask("declare", "limits/c", "-o", "json", *(f"--identity={text}" for text in texts))
     assert json.loads(ran.out)["identities"] == identities
 
 
 @pytest.mark.parametrize("others", [(), ("--watch-namespace", "shop")])
 @pytest.mark.parametrize("text", NOTHING)
-def test_an_empty_namespace_to_watch_is_refused(
+def test_empty_watch_namespace_option_is_rejected(
     cli: Cli, operators: list[Settings], text: str, others: tuple[str, ...]
 ) -> None:
     refused(cli("operator", *others, "--watch-namespace", text), 2, ("--watch-namespace", repr(text)))
@@ -79,7 +79,7 @@ def test_an_empty_namespace_to_watch_is_refused(
 
 
 @pytest.mark.parametrize("text", NOTHING[1:])
-def test_a_variable_without_a_namespace_to_watch_is_refused(
+def test_watch_namespace_variable_with_only_separators_is_rejected(
     cli: Cli, operators: list[Settings], monkeypatch: pytest.MonkeyPatch, text: str
 ) -> None:
     monkeypatch.setenv("LEADERLEASE_WATCH_NAMESPACE", text)
@@ -91,10 +91,10 @@ def test_a_variable_without_a_namespace_to_watch_is_refused(
     ("text", "namespaces"),
     [("a b", ("a", "b")), ("a , b,", ("a", "b")), ('["a", "b"]', ("a", "b")), ('[ "a" ]', ("a",)), ("", ())],
 )
-def test_a_variable_lists_the_namespaces_to_watch(
+def test_watch_namespace_variable_accepts_several_list_formats(
     cli: Cli, operators: list[Settings], monkeypatch: pytest.MonkeyPatch, text: str, namespaces: tuple[str, ...]
 ) -> None:
-    """An empty variable counts as not set."""
+    """An empty environment variable is treated as unset."""
     monkeypatch.setenv("LEADERLEASE_WATCH_NAMESPACE", text)
     assert cli("operator").code == 0
     assert operators[0].watch_namespaces == namespaces
@@ -110,7 +110,7 @@ def test_a_variable_lists_the_namespaces_to_watch(
         ("auth = 'tokens'", "LEADERLEASE_AUTH", "auth"),
     ],
 )
-def test_a_blank_value_does_not_turn_authentication_off(
+def test_blank_value_does_not_disable_authentication(
     cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, line: str, variable: str | None, setting: str
 ) -> None:
     started: list[NodeConfig] = []

@@ -1,4 +1,4 @@
-"""`leaderlease run` has the options of all other clients; what they cannot mean is said before anything is started."""
+"""`leaderlease run` shares the client connection options, and validates all options before it starts a process."""
 
 import subprocess
 import sys
@@ -16,8 +16,7 @@ from support.refusals import refused
 CONNECTION = {"endpoints", "tls_ca", "tls_cert", "tls_key", "token_file"}
 
 
-def test_run_connects_as_every_other_command() -> None:
-    """The options of a connection are the same objects of text, names and variables."""
+def test_run_has_same_connection_options_as_get() -> None:
     theirs, ours = ({o.name: o.to_info_dict() for o in command.params} for command in (get, run))
     assert {name: ours[name] for name in CONNECTION} == {name: theirs[name] for name in CONNECTION}
 
@@ -36,14 +35,13 @@ def test_run_connects_as_every_other_command() -> None:
         (["--duration", "2h"], ("--duration", "'2h'", "from 100ms to 1h")),
     ],
 )
-def test_bad_option_is_one_sentence(
+def test_invalid_option_exits_2_before_watchdog_is_forked(
     options: list[str],
     what: str | tuple[str, ...],
     tmp_path: Path,
     capsys: pytest.CaptureFixture[str],
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Exit code 2, and the watchdog was never forked."""
     empty = tmp_path / "empty"
     empty.touch()
     monkeypatch.setattr(watchdog, "fork_watchdog", lambda *_: pytest.fail("the watchdog was forked"))
@@ -52,8 +50,8 @@ def test_bad_option_is_one_sentence(
     refused(Ran(code, *capsys.readouterr()), 2, what)
 
 
-def test_the_guard_is_a_fork_of_a_small_process() -> None:
-    """What is large is imported after the fork: the watchdog would be as large for as long as CMD runs."""
+def test_large_modules_are_not_imported_before_watchdog_is_forked() -> None:
+    """The watchdog would keep these modules in memory for as long as the command runs."""
     program = "import sys, leaderlease.cli.run, leaderlease.run.watchdog; print(*sys.modules)"
     loaded = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout.split()
     assert "leaderlease.run.watchdog" in loaded

@@ -1,4 +1,4 @@
-"""``ready``, ``lock_delay`` and ``let_expire`` of the SDK, at real nodes."""
+"""The SDK's ``ready``, ``lock_delay`` and ``let_expire``, against real nodes."""
 
 import asyncio
 import time
@@ -11,7 +11,7 @@ from leaderlease.local.quorum import LocalQuorum
 from support.waiting import PATIENCE_S, until_candidate
 
 
-async def test_an_unready_candidate_goes_last_and_wins_when_nobody_else_waits(quorum: LocalQuorum) -> None:
+async def test_unready_candidate_is_elected_only_after_ready_candidates(quorum: LocalQuorum) -> None:
     name = "sdk/unready"
     async with leaderlease.connect(quorum.endpoints[0]) as here, leaderlease.connect(quorum.endpoints[1]) as there:
         first = await here.acquire(name, "alice", duration="1h")
@@ -26,7 +26,7 @@ async def test_an_unready_candidate_goes_last_and_wins_when_nobody_else_waits(qu
         assert (await unready).term == 3
 
 
-def test_a_lease_has_the_lock_delay_of_its_term(endpoints: str) -> None:
+def test_lease_exposes_declared_lock_delay(endpoints: str) -> None:
     with blocking.connect(endpoints) as client:
         client.declare("sdk/delayed", duration="1h", lock_delay="1500ms")
         assert client.acquire("sdk/delayed", "alice").lock_delay == 1.5
@@ -34,9 +34,7 @@ def test_a_lease_has_the_lock_delay_of_its_term(endpoints: str) -> None:
 
 
 @pytest.mark.parametrize("closes", [False, True])
-def test_after_let_expire_the_next_holder_waits_for_the_duration_and_the_lock_delay(
-    endpoints: str, closes: bool
-) -> None:
+def test_next_holder_waits_for_duration_and_lock_delay_after_let_expire(endpoints: str, closes: bool) -> None:
     name = f"sdk/expires-{int(closes)}"
     with blocking.connect(endpoints) as holder, blocking.connect(endpoints) as other:
         holder.declare(name, duration="2s", lock_delay="1s")

@@ -1,4 +1,4 @@
-"""Every table in a terminal, with names as Kubernetes makes them: no column is lost, and no line wraps."""
+"""Terminal tables with typical Kubernetes names keep all columns and never wrap."""
 
 import re
 import time
@@ -45,7 +45,7 @@ def register_table() -> Table:
 
 @pytest.fixture
 def draw(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> Draw:
-    """Return the lines that a terminal of some width shows."""
+    """A function that renders a table for a given terminal width and returns its lines."""
 
     def lines(table: Table, width: int) -> list[str]:
         monkeypatch.setattr("sys.stdout.isatty", lambda: True)
@@ -75,19 +75,19 @@ def test_first_row_of_get_has_name_state_holder_and_term_in_full(draw: Draw, wid
     assert row.split()[:4] == ["production/billing", "held", PODS[0], str(TERM)]
 
 
-def test_get_shortens_waiting_before_anything_else(draw: Draw) -> None:
+def test_get_truncates_waiting_column_first(draw: Draw) -> None:
     _, row = draw(lease_table(), 130)
     assert PODS[0] in row
     assert row.endswith("  billing-worker-7d9f8c6b…")
 
 
 @pytest.mark.parametrize("holder", ["p" * 240 + "-x2k40", "请" * 100 + "-x2k40"], ids=["long", "wide"])
-def test_longest_names_keep_both_ends_and_push_out_neither_state_nor_term(draw: Draw, holder: str) -> None:
+def test_long_names_are_truncated_in_the_middle_so_state_and_term_fit(draw: Draw, holder: str) -> None:
     lines = draw(lease_table(f"{'n' * 63}/{'a' * 59}-end", holder), 80)
     assert max(map(cell_len, lines)) <= 80
     assert re.fullmatch(rf"n+…a+-end +held +{holder[0]}+…{holder[0]}+-x2k40 +{TERM}", lines[1])
 
 
-def test_table_that_continues_in_another_block_repeats_the_name(draw: Draw) -> None:
+def test_split_table_repeats_name_column_in_each_block(draw: Draw) -> None:
     lines = draw(status_table(), 80)
     assert [line.split()[0] if line else "" for line in lines][:5] == ["NODE", NODE, "", "NODE", NODE]

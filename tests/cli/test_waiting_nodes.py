@@ -1,4 +1,4 @@
-"""``status`` at a node that waits, and the era and mark that ``node inspect`` shows."""
+"""``status`` for a waiting node, and the era and mark (highest known era) that ``node inspect`` shows."""
 
 import json
 import shutil
@@ -27,7 +27,7 @@ def _stopped(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
 
 @pytest.fixture
 def data(_stopped: Path, tmp_path: Path) -> Path:
-    """The directory of a stopped node of era 2, whose node has heard of era 5."""
+    """The data directory of a stopped node in era 2 whose highest known era is 5."""
     copy = Path(shutil.copytree(_stopped, tmp_path / "data"))
     (origin,) = json.loads((copy / files.MARKS).read_text())
     files.write_memory(copy, origin, Memory(mark=5))
@@ -39,18 +39,18 @@ def era_and_mark(cli: Cli, data: Path) -> tuple[int | None, int | None]:
     return found["era"], found["mark"]
 
 
-def test_inspect_shows_the_era_and_a_higher_mark(cli: Cli, data: Path) -> None:
+def test_inspect_shows_current_era_and_highest_known_era(cli: Cli, data: Path) -> None:
     assert era_and_mark(cli, data) == (2, 5)
 
 
-def test_the_mark_of_an_earlier_release_is_the_era_of_its_data(cli: Cli, data: Path) -> None:
+def test_highest_known_era_falls_back_to_database_if_marks_file_is_missing(cli: Cli, data: Path) -> None:
     (data / files.MARKS).unlink()
     assert era_and_mark(cli, data) == (2, 2)
     set_aside(data, f"{BEFORE_ERA}3")
     assert files.highest_mark(data) == 2
 
 
-def test_inspect_shows_the_mark_of_an_unreadable_database(cli: Cli, data: Path) -> None:
+def test_inspect_shows_highest_known_era_even_if_database_is_unreadable(cli: Cli, data: Path) -> None:
     (database,) = data.glob("*.db")
     database.write_bytes(b"not a database" * 1_000)
     ran = cli("node", "inspect", data)
@@ -58,7 +58,7 @@ def test_inspect_shows_the_mark_of_an_unreadable_database(cli: Cli, data: Path) 
     assert ["mark", "5"] in [line.split() for line in ran.out.splitlines()]
 
 
-def test_a_damaged_mark_is_reported_and_not_replaced_by_the_era(cli: Cli, data: Path) -> None:
+def test_inspect_reports_corrupt_marks_file_without_falling_back_to_database(cli: Cli, data: Path) -> None:
     (data / files.MARKS).write_text("{")
     refused(cli("node", "inspect", data), 74, files.MARKS)
     assert era_and_mark(cli, data) == (2, None)

@@ -1,4 +1,4 @@
-"""Where Python lacks what POSIX has, as on Windows, commands that ask a quorum work, and the others say why not."""
+"""Without POSIX APIs, as on Windows, client commands work and the other commands report that they need Linux."""
 
 import os
 import subprocess
@@ -16,7 +16,7 @@ import asyncio.subprocess, concurrent.futures, multiprocessing, shutil, ssl, sub
 import click, cryptography.x509, h11, jwt, rich.console, yaml
 import support.windows
 """
-"""They know Windows; what is taken away then is missing for the product alone."""
+"""These libraries support Windows. They are imported first so that only LeaderLease sees the POSIX APIs removed."""
 COMMAND = f"{LIBRARIES}\nfrom leaderlease.cli import main\nsys.exit(main())"
 SDK = f"""{LIBRARIES}
 import leaderlease
@@ -34,19 +34,19 @@ with blocking.connect() as client, client.lead("windows/b", "bob") as lease:
 
 @pytest.fixture
 def run(endpoints: str) -> "Windows":
-    """Run programs there, with a quorum to ask."""
+    """A runner that simulates Windows and uses the shared quorum."""
     return Windows(endpoints)
 
 
 class Windows:
-    """Programs that lack the names of POSIX."""
+    """Runs Python programs with the POSIX-only APIs removed."""
 
     def __init__(self, endpoints: str) -> None:
         path = os.pathsep.join([str(Path(__file__).parents[1]), os.environ.get("PYTHONPATH", "")])
         self._variables = {**os.environ, "PYTHONPATH": path, "LEADERLEASE_ENDPOINTS": endpoints}
 
     def __call__(self, program: str, *arguments: str) -> Ran:
-        """Run one to its end."""
+        """Run a program to completion."""
         command = [sys.executable, "-c", program, *arguments]
         done = subprocess.run(command, capture_output=True, text=True, env=self._variables)
         return Ran(done.returncode, done.stdout, done.stderr)
@@ -56,25 +56,21 @@ class Windows:
     "command",
     ["--help", "version", "get", "get -o json", "status", "declare windows/c", "inject --help", "completion zsh"],
 )
-def test_commands_that_ask_a_quorum_work(run: Windows, command: str) -> None:
-    """Their help does, too."""
+def test_client_commands_work_without_posix_apis(run: Windows, command: str) -> None:
     ran = run(COMMAND, *command.split())
     assert ran.code == 0, ran.err
 
 
-def test_a_token_is_verified(run: Windows) -> None:
-    """The exit code tells, as everywhere."""
+def test_verify_exits_76_for_unknown_term_without_posix_apis(run: Windows) -> None:
     assert run(COMMAND, "verify", "windows/none", "1").code == 76
 
 
 @pytest.mark.parametrize("command", sorted(POSIX))
-def test_the_others_say_that_they_need_linux(run: Windows, command: str) -> None:
-    """One sentence, whatever was asked of them; no traceback."""
+def test_posix_only_commands_report_that_they_need_linux(run: Windows, command: str) -> None:
     refused(run(COMMAND, command, "--data", "x", "--", "true"), 2, (command, "Linux"))
     names(run(COMMAND, command, "--help").out, "Linux")
 
 
-def test_the_sdk_works(run: Windows) -> None:
-    """The async one and the blocking one."""
+def test_async_and_blocking_sdk_work_without_posix_apis(run: Windows) -> None:
     ran = run(SDK)
     assert (ran.code, ran.out) == (0, "1\n"), ran.err

@@ -1,4 +1,4 @@
-"""Nodes whose answers a test scripts."""
+"""Fake nodes with scripted responses."""
 
 from collections.abc import AsyncIterator
 

@@ -1,4 +1,4 @@
-"""Whatever somebody passes to any public call: an error of ours at the call, and no lease of that client is lost."""
+"""An invalid argument to any public SDK call raises a LeaderLease error, and does not affect held leases."""
 
 import asyncio
 import enum
@@ -50,7 +50,7 @@ VALID: dict[str, Any] = {
     "ready": True,
     "remaining": lambda: 1.0,
 }
-"""An argument that works, for each name of one."""
+"""A valid value for each parameter name."""
 CALLS = sorted(
     name
     for name, member in inspect.getmembers(leaderlease.Client, callable)
@@ -65,11 +65,11 @@ CASES = [
 
 
 class Safe(str):
-    """As Django's SafeString: a text that msgpack does not take for one."""
+    """A str subclass like Django's SafeString, which the msgpack encoder does not treat as a string."""
 
 
 class Shop(enum.StrEnum):
-    """A text, too."""
+    """A lease name as a string enum."""
 
     BILLING = HELD
 
@@ -96,7 +96,7 @@ async def outcome(client: leaderlease.Client, call: str, arguments: dict[str, An
 
 
 async def use(client: leaderlease.Client, call: str, arguments: dict[str, Any]) -> None:
-    """Make one call to its end; of a watch, take the first transition or none."""
+    """Run one call to completion. For a watch, read at most one transition."""
     made = getattr(client, call)(**arguments)
     if call == "lead":
         async with made:
@@ -115,7 +115,7 @@ async def use(client: leaderlease.Client, call: str, arguments: dict[str, Any]) 
 
 @contextmanager
 def running_loop() -> Iterator[Callable[[Coroutine[Any, Any, Any]], Any]]:
-    """Yield what runs a coroutine in a loop that goes on between two of them, as renewals must."""
+    """Yield a function that runs coroutines on a background event loop, so renewals continue between calls."""
     loop = asyncio.new_event_loop()
     thread = threading.Thread(target=loop.run_forever)
     thread.start()
@@ -128,13 +128,13 @@ def running_loop() -> Iterator[Callable[[Coroutine[Any, Any, Any]], Any]]:
 
 
 def asked(quorum: FakeQuorum) -> int:
-    """Count what was sent, but for keepalives."""
+    """Count the messages sent, excluding keepalives."""
     return sum(not isinstance(message, wire.KeepAlive) for _, message in quorum.log)
 
 
 @pytest.mark.parametrize(("call", "name"), CASES)
-def test_no_argument_of_any_call_costs_another_lease(call: str, name: str) -> None:
-    """The error is one of ours; a ConfigError of the client comes before anything is sent."""
+def test_arbitrary_arguments_do_not_affect_other_held_leases(call: str, name: str) -> None:
+    """A call may raise only LeaderLeaseError or TimeoutError. ConfigError must be raised before anything is sent."""
     with running_loop() as run:
         quorum = FakeQuorum()
         node = run(quorum.node())
@@ -148,7 +148,7 @@ def test_no_argument_of_any_call_costs_another_lease(call: str, name: str) -> No
         def check(value: Any) -> None:
             known = inspect.signature(getattr(client, call)).parameters
             arguments = {key: VALID[key] for key in known} | {name: value}
-            run(client.status())  # all that was sent before it has arrived
+            run(client.status())  # ensures that all earlier messages have arrived
             before = asked(quorum)
             error = run(outcome(client, call, arguments))
             assert isinstance(error, leaderlease.LeaderLeaseError | TimeoutError | None)
@@ -171,9 +171,7 @@ def test_no_argument_of_any_call_costs_another_lease(call: str, name: str) -> No
         for name in inspect.signature(connect).parameters
     ],
 )
-def test_no_argument_of_connect_fails_later(connect: Callable[..., Any], name: str) -> None:
-    """A client is made, or the error names the argument."""
-
+def test_connect_accepts_argument_or_raises_config_error_naming_it(connect: Callable[..., Any], name: str) -> None:
     @settings(max_examples=60)
     @given(value=ANYTHING)
     def check(value: Any) -> None:
@@ -206,8 +204,9 @@ def test_no_argument_of_connect_fails_later(connect: Callable[..., Any], name: s
         (lambda c: c.try_acquire(NAME, "alice", timeout="soon"), "timeout"),
     ],
 )
-async def test_the_error_names_the_field(quorum: FakeQuorum, call: Callable[[Any], Any], field: str) -> None:
-    """And nothing is sent."""
+async def test_invalid_argument_is_named_in_error_and_no_request_is_sent(
+    quorum: FakeQuorum, call: Callable[[Any], Any], field: str
+) -> None:
     node = await quorum.node()
     async with leaderlease.connect(node.endpoint) as client:
         with pytest.raises(leaderlease.ConfigError, match=field):
@@ -215,8 +214,8 @@ async def test_the_error_names_the_field(quorum: FakeQuorum, call: Callable[[Any
     assert {type(message) for _, message in quorum.log} == {wire.Hello, wire.KeepAlive}
 
 
-async def test_a_text_of_another_type_is_sent_as_text(quorum: FakeQuorum) -> None:
-    """Frameworks mark theirs by a subclass."""
+async def test_str_subclass_is_sent_as_plain_string(quorum: FakeQuorum) -> None:
+    """Frameworks such as Django use str subclasses to mark strings."""
     node = await quorum.node()
     async with leaderlease.connect(node.endpoint) as client:
         lease = await client.acquire(Shop.BILLING, Safe("alice"))
@@ -224,8 +223,7 @@ async def test_a_text_of_another_type_is_sent_as_text(quorum: FakeQuorum) -> Non
         assert await client.verify(Safe(HELD), lease.term)
 
 
-async def test_what_cannot_be_sent_fails_alone(quorum: FakeQuorum) -> None:
-    """A specification of some megabytes, with everything else that goes out in the same moment."""
+async def test_oversized_request_fails_without_affecting_concurrent_requests(quorum: FakeQuorum) -> None:
     node = await quorum.node()
     async with leaderlease.connect(node.endpoint) as client:
         lease = await client.acquire(HELD, "alice")
@@ -239,8 +237,8 @@ async def test_what_cannot_be_sent_fails_alone(quorum: FakeQuorum) -> None:
         assert not connection.is_closed
 
 
-async def test_what_a_node_refuses_is_not_asked_again(quorum: FakeQuorum) -> None:
-    """A node that does not know a message ends the connection; the next one would, too."""
+async def test_request_that_causes_protocol_error_is_not_retried_on_next_node(quorum: FakeQuorum) -> None:
+    """A node closes the connection on an unknown message, so a retry would close the next connection too."""
     first, second = await quorum.node(), await quorum.node()
     for node in (first, second):
         node.answers[wire.RevokeRequest] = node.answers[wire.SpecsRequest] = lambda connection, message: (
@@ -257,8 +255,8 @@ async def test_what_a_node_refuses_is_not_asked_again(quorum: FakeQuorum) -> Non
 
 
 @pytest.mark.parametrize("token", [lambda: 5, lambda: {}["token"], lambda: "\udcff"])
-async def test_a_token_function_that_fails_is_named(quorum: FakeQuorum, token: Callable[[], Any]) -> None:
-    """It must not hang, whatever it raises or returns."""
+async def test_failing_token_callback_raises_connection_failed(quorum: FakeQuorum, token: Callable[[], Any]) -> None:
+    """The client must not hang if the callback raises an exception or returns an invalid token."""
     node = await quorum.node()
     with pytest.raises(leaderlease.ConnectionFailed, match="token"):
         async with leaderlease.connect(node.endpoint, token=token):

@@ -1,4 +1,4 @@
-"""A caller that is cancelled stays cancelled, also while the SDK waits for its own tasks to end."""
+"""The SDK propagates cancellation, even while it waits for its own tasks to finish."""
 
 import asyncio
 import itertools
@@ -9,8 +9,11 @@ import leaderlease
 from support.fakenode import FakeNode
 
 
-async def test_close_swallows_no_cancellation(node: FakeNode) -> None:
-    """Cancelled at each turn of the event loop. An operator that reconnected in a loop ignored its SIGTERM."""
+async def test_close_does_not_swallow_cancellation(node: FakeNode) -> None:
+    """The test cancels close() at each event loop iteration in turn.
+
+    A swallowed cancellation would make an operator in a reconnect loop ignore SIGTERM.
+    """
     for turns in itertools.count(1):
         async with leaderlease.connect([node.endpoint]) as client:
             closing = asyncio.create_task(client.close())

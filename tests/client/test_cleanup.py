@@ -1,4 +1,4 @@
-"""No argument, and nothing that a node sends, keeps a holder from releasing. A watch does not delay renewals."""
+"""Invalid arguments and unexpected node responses do not prevent a release. A watch does not delay renewals."""
 
 import asyncio
 from typing import Any
@@ -20,7 +20,7 @@ NAME = "shop/billing"
     ids=["object", "long", "surrogate", "timeout"],
 )
 @pytest.mark.parametrize("is_own", [True, False])
-async def test_a_release_ignores_an_invalid_option(
+async def test_release_logs_and_ignores_invalid_option(
     quorum: FakeQuorum, caplog: pytest.LogCaptureFixture, invalid: dict[str, Any], is_own: bool
 ) -> None:
     node = await quorum.node()
@@ -34,7 +34,9 @@ async def test_a_release_ignores_an_invalid_option(
 @pytest.mark.parametrize(
     ("sent", "plain"), [("bob\nFORGED", "bob\\nFORGED"), ("x" * 500_000, "x" * 253)], ids=["line", "long"]
 )
-async def test_a_successor_from_an_older_node_is_made_plain(quorum: FakeQuorum, sent: str, plain: str) -> None:
+async def test_successor_name_from_older_node_is_escaped_and_truncated(
+    quorum: FakeQuorum, sent: str, plain: str
+) -> None:
     node = await quorum.node()
     async with leaderlease.connect(node.endpoint) as client:
         async with await client.acquire(NAME, "alice") as lease:
@@ -46,7 +48,7 @@ async def test_a_successor_from_an_older_node_is_made_plain(quorum: FakeQuorum, 
 @pytest.mark.parametrize(
     "answer", [wire.Failed(0, "invalid", "no"), wire.Failed(0, "new", "no"), wire.Verified(0, True, 1)]
 )
-async def test_a_lease_with_a_duration_expires_if_its_release_is_refused(quorum: FakeQuorum, answer: Any) -> None:
+async def test_rejected_release_returns_false_and_invalidates_lease_locally(quorum: FakeQuorum, answer: Any) -> None:
     node = await quorum.node()
     node.answers[wire.ReleaseRequest] = lambda connection, asked: connection.push(
         replace(answer, request=asked.request)
@@ -56,7 +58,7 @@ async def test_a_lease_with_a_duration_expires_if_its_release_is_refused(quorum:
         assert (await lease.release(), lease.remaining()) == (False, 0)
 
 
-async def test_a_term_is_sent_and_also_checked_for_a_node_that_ignores_it(quorum: FakeQuorum) -> None:
+async def test_client_checks_step_down_term_if_node_is_too_old_to_check_it(quorum: FakeQuorum) -> None:
     node = await quorum.node()
     node.hello = replace(node.hello, level=wire.STEP_DOWN_TERM_LEVEL - 1)
     async with leaderlease.connect(node.endpoint) as client:
@@ -67,7 +69,7 @@ async def test_a_term_is_sent_and_also_checked_for_a_node_that_ignores_it(quorum
         assert (await quorum.received(wire.StepDownRequest)).term == lease.term
 
 
-async def test_a_busy_reader_of_a_watch_leaves_turns_to_the_event_loop(
+async def test_watch_with_buffered_transitions_yields_to_event_loop(
     quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("leaderlease.client.queries.WATCH_TURN_S", 0)
@@ -87,7 +89,7 @@ async def test_a_busy_reader_of_a_watch_leaves_turns_to_the_event_loop(
         await watch.aclose()
 
 
-async def test_the_candidates_of_one_lease_share_the_reads_of_its_holder(
+async def test_candidates_for_same_lease_share_one_holder_lookup(
     quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("leaderlease.client.waiting.FIRST_LOOK_S", 0)

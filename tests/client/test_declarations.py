@@ -1,4 +1,7 @@
-"""Declarations from the client's core through whole nodes in virtual time: each names what it replaces (S8)."""
+"""Declarations state the generation that they replace (S8).
+
+These tests run the client core against complete nodes in virtual time.
+"""
 
 from typing import Any
 
@@ -15,7 +18,7 @@ HELLO = wire.Hello("member", wire.PROTOCOL_MIN, wire.PROTOCOL_MAX, cluster=CLUST
 
 
 class Person:
-    """Somebody with the client's core, who is connected to one node at a time."""
+    """A client core that is connected to one node at a time."""
 
     def __init__(self, cluster: Cluster, member: int) -> None:
         self.cluster = cluster
@@ -32,17 +35,17 @@ class Person:
         return Instant(float(self.cluster.now_ms), float(self.cluster.now_ms))
 
     def go_to(self, member: int) -> None:
-        """Lose the connection, and go to another node."""
+        """Drop the connection and connect to the given node."""
         self.at.cut()
         self.core.close("cut", self._now())
         self._connect(member)
 
     def declare(self, spec: wire.Spec | None, after: int | None = None) -> None:
-        """Ask for it."""
+        """Request a declaration, or its withdrawal if ``spec`` is None."""
         self.core.ask(wire.DeclareRequest(0, NAME, spec, after), is_repeatable=True)
 
     def run(self, elapsed_ms: int = 200) -> list[Any]:
-        """Carry messages to and fro; return what was answered: a generation, or an error."""
+        """Exchange messages and return the replies, each a generation or an error."""
         for _ in range(elapsed_ms):
             self.core.tick(self._now())
             outgoing, self.core.outgoing = self.core.outgoing, []
@@ -60,12 +63,12 @@ class Person:
 
 
 def declared(cluster: Cluster) -> list[wire.Spec | None]:
-    """Return what each node knows to be declared."""
+    """Return each node's declaration of the lease."""
     return [node.sessions.declarations.declared.get(NAME) for node in cluster.nodes.values()]
 
 
 def interrupted(cluster: Cluster, holds: Filter) -> Person:
-    """Return somebody who has declared the older one at node 1 and heard nothing: messages are held back."""
+    """Return a client whose declaration of ``OLDER`` at node 1 is unanswered because messages are delayed."""
     person = Person(cluster, 1)
     cluster.holds = holds
     person.declare(OLDER)
@@ -73,8 +76,8 @@ def interrupted(cluster: Cluster, holds: Filter) -> Person:
     return person
 
 
-def test_an_older_declaration_that_is_repeated_late_does_not_undo_a_newer_one() -> None:
-    """It was written, and the answer was lost; somebody else changed it; then it is repeated at another node."""
+def test_late_retry_of_old_declaration_does_not_overwrite_newer_one() -> None:
+    """The first write succeeds, but its reply is lost. Another client changes the declaration before the retry."""
     cluster = Cluster()
     first = interrupted(cluster, of_kind(Accepted, target="1"))
     cluster.loses = lambda source, target, message: "1" in (source, target)
@@ -90,8 +93,8 @@ def test_an_older_declaration_that_is_repeated_late_does_not_undo_a_newer_one() 
     assert declared(cluster) == [NEWER] * 3
 
 
-def test_a_declaration_that_nobody_read_does_not_come_later() -> None:
-    """No member has accepted it when another one is declared; the repetition is a conflict."""
+def test_delayed_declaration_is_not_applied_after_newer_one() -> None:
+    """No member has accepted the first declaration when the second is written, so the retry is a conflict."""
     cluster = Cluster()
     first = interrupted(cluster, of_kind(Prepare, Accept, source="1"))
     other = Person(cluster, 2)
@@ -105,8 +108,7 @@ def test_a_declaration_that_nobody_read_does_not_come_later() -> None:
     assert declared(cluster) == [NEWER] * 3
 
 
-def test_a_repetition_that_finds_its_own_declaration_has_succeeded() -> None:
-    """Written through one node, and asked for again through another: once."""
+def test_declaration_retried_at_another_node_is_applied_only_once() -> None:
     cluster = Cluster()
     first = interrupted(cluster, of_kind(Accepted, target="1"))
     first.go_to(2)
@@ -114,8 +116,8 @@ def test_a_repetition_that_finds_its_own_declaration_has_succeeded() -> None:
     assert declared(cluster) == [OLDER] * 3
 
 
-def test_a_repetition_at_the_same_node_waits_for_the_first() -> None:
-    """The connection was cut and the node was not: it is still writing what it is asked for again."""
+def test_declaration_retried_at_same_node_waits_for_first_attempt() -> None:
+    """Only the client's connection fails, so the node is still writing the declaration when the retry arrives."""
     cluster = Cluster()
     first = interrupted(cluster, of_kind(Prepare, source="1"))
     first.go_to(1)
@@ -124,8 +126,8 @@ def test_a_repetition_at_the_same_node_waits_for_the_first() -> None:
     assert first.run() == [1]
 
 
-def test_who_names_a_generation_replaces_that_one_alone() -> None:
-    """Without one, whatever is declared is replaced; a withdrawn lease has its generation, too."""
+def test_conditional_declaration_requires_the_current_generation() -> None:
+    """Without ``after``, any declaration is replaced. A withdrawal also increments the generation."""
     cluster = Cluster()
     person = Person(cluster, 1)
     person.declare(OLDER)
@@ -140,8 +142,8 @@ def test_who_names_a_generation_replaces_that_one_alone() -> None:
     assert sent == [0, 1, 1, 2]
 
 
-def test_a_node_of_an_earlier_version_is_asked_as_before() -> None:
-    """It names no generation, and compares none."""
+def test_declaration_sent_to_older_node_omits_the_generation() -> None:
+    """Older nodes neither report nor compare generations."""
     core = SessionCore(rho_ppm=500)
     now = Instant(0.0, 0.0)
     core.open(now)

@@ -1,4 +1,4 @@
-"""Values that programs pass every day, although the annotations do not name them: from variables, files and enums."""
+"""Common argument values that the type annotations do not cover, as read from variables, files and enums."""
 
 import asyncio
 import enum
@@ -40,7 +40,7 @@ class Setting(enum.Enum):
     ids=lambda value: repr(value)[:12],
 )
 @pytest.mark.parametrize("is_function", [False, True])
-async def test_a_token_is_sent_without_the_white_space_around_it(
+async def test_token_is_stripped_of_surrounding_whitespace(
     quorum: FakeQuorum, node: FakeNode, token: str | None, sent: str, is_function: bool
 ) -> None:
     async with leaderlease.connect(node.endpoint, token=(lambda: token) if is_function else token):
@@ -59,7 +59,9 @@ async def test_a_token_is_sent_without_the_white_space_around_it(
     ],
     ids=lambda value: repr(value)[:30],
 )
-async def test_both_clients_work_with_an_everyday_argument(node: FakeNode, arguments: dict[str, Any]) -> None:
+async def test_async_and_blocking_clients_accept_loosely_typed_arguments(
+    node: FakeNode, arguments: dict[str, Any]
+) -> None:
     def work() -> None:
         with blocking.connect(node.endpoint, **arguments) as client:
             assert client.try_acquire("shop/carts", "alice")
@@ -71,14 +73,16 @@ async def test_both_clients_work_with_an_everyday_argument(node: FakeNode, argum
 
 
 @pytest.mark.parametrize("term", [-1, 0, 2**53, 2**63])
-async def test_a_term_that_was_never_granted_is_not_current(node: FakeNode, term: int) -> None:
+async def test_verify_returns_false_for_term_that_was_never_granted(node: FakeNode, term: int) -> None:
     async with leaderlease.connect(node.endpoint) as client:
         await client.acquire(NAME, "alice")
         assert not await client.verify(NAME, term)
 
 
 @pytest.mark.parametrize(("since", "sent"), [(-1, -1), (None, 0), (2.0, 2)])
-async def test_a_watch_starts_without_a_known_term(quorum: FakeQuorum, node: FakeNode, since: Any, sent: int) -> None:
+async def test_watch_accepts_negative_missing_or_float_start_term(
+    quorum: FakeQuorum, node: FakeNode, since: Any, sent: int
+) -> None:
     async with leaderlease.connect(node.endpoint) as client:
         await client.acquire(NAME, "alice")
         watch = client.watch(NAME, since)
@@ -92,8 +96,10 @@ async def test_a_watch_starts_without_a_known_term(quorum: FakeQuorum, node: Fak
 @pytest.mark.parametrize(
     ("given", "sent"), [("alice\n", "alice"), ("a\tb\x1b[0m", "a\\tb\\x1b[0m"), (" a b ", " a b "), (UID, str(UID))]
 )
-async def test_an_identity_is_the_same_in_every_call(quorum: FakeQuorum, node: FakeNode, given: Any, sent: str) -> None:
-    """Nodes refuse control characters, because people read identities in terminals."""
+async def test_identity_is_normalized_the_same_way_in_every_call(
+    quorum: FakeQuorum, node: FakeNode, given: Any, sent: str
+) -> None:
+    """Nodes reject control characters because identities are displayed in terminals."""
     async with leaderlease.connect(node.endpoint) as client:
         await client.declare(NAME, identities=[given])
         lease = await client.acquire(NAME, given)
@@ -117,10 +123,10 @@ async def test_an_identity_is_the_same_in_every_call(quorum: FakeQuorum, node: F
         ({"mode": "Paused ", "preference": " ordinal\n"}, {"mode": "Paused", "preference": "Ordinal"}),
     ],
 )
-async def test_a_declaration_takes_everyday_values(
+async def test_declare_normalizes_loosely_typed_arguments(
     quorum: FakeQuorum, node: FakeNode, arguments: dict[str, Any], fields: dict[str, Any]
 ) -> None:
-    """An empty item stays in its list, where it matches no pod. Without it, the list could admit all."""
+    """An empty item is kept and matches no pod. Removing it could leave an empty list, which admits every pod."""
     async with leaderlease.connect(node.endpoint) as client:
         await client.declare(NAME, **arguments)
     spec = (await quorum.received(wire.DeclareRequest)).spec
@@ -137,7 +143,9 @@ async def test_a_declaration_takes_everyday_values(
     ],
     ids=repr,
 )
-async def test_an_empty_restriction_is_refused(quorum: FakeQuorum, node: FakeNode, arguments: dict[str, Any]) -> None:
+async def test_declare_rejects_empty_or_malformed_restrictions(
+    quorum: FakeQuorum, node: FakeNode, arguments: dict[str, Any]
+) -> None:
     async with leaderlease.connect(node.endpoint) as client:
         with raises(leaderlease.ConfigError, *arguments):
             await client.declare(NAME, **arguments)
@@ -152,7 +160,7 @@ async def test_an_empty_restriction_is_refused(quorum: FakeQuorum, node: FakeNod
         lambda client: client.list(UID),
     ],
 )
-async def test_a_prefix_that_no_lease_has_finds_nothing(
+async def test_list_is_empty_for_prefix_that_matches_no_lease(
     quorum: FakeQuorum, node: FakeNode, call: Callable[[Any], Any]
 ) -> None:
     quorum.take(NAME, BOB)
@@ -166,11 +174,11 @@ async def test_a_prefix_that_no_lease_has_finds_nothing(
     [["a:1\n", " b:2\r\n"], {"a:1": "near", "b:2": "far"}, "a:1," + " " * 30_000 + "b:2"],
     ids=["lines", "mapping", "blanks"],
 )
-def test_endpoints_come_from_lines_and_mappings(given: Any) -> None:
+def test_endpoints_are_parsed_from_lines_mappings_and_padded_strings(given: Any) -> None:
     assert parse_endpoints(given) == (("a", 1), ("b", 2))
 
 
-def test_tls_true_verifies_nodes_with_the_trust_store_of_the_system(
+def test_tls_true_enables_certificate_and_hostname_verification(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     _, _, ca = issue_files(trustme.CA(), tmp_path)

@@ -1,4 +1,4 @@
-"""What ``import leaderlease`` costs a program."""
+"""The dependencies that ``import leaderlease`` loads."""
 
 import asyncio
 import subprocess
@@ -7,11 +7,10 @@ import sys
 from support.fakenode import FakeNode
 
 HEAVY = "aiohttp click cryptography jwt kopf kubernetes prometheus_client rich sqlite3 yaml"
-"""What nodes, the operator and the command line need, and a client does not."""
+"""Modules that only the nodes, the operator and the CLI need."""
 
 
-async def test_a_client_loads_only_what_it_needs(node: FakeNode) -> None:
-    """Also once it has connected: a program that holds a lease does not pay for a node."""
+async def test_importing_sdk_does_not_load_heavy_dependencies(node: FakeNode) -> None:
     program = (
         "import sys, leaderlease, leaderlease.blocking, leaderlease.client.sdk; "
         "leaderlease.connect, leaderlease.Lease\n"

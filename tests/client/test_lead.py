@@ -1,4 +1,4 @@
-"""``async with client.lead(...)``, at its edges: a lease that ended before the work began, and one that is left."""
+"""Edge cases of ``async with client.lead(...)``: losing the lease before the body starts, and exiting the block."""
 
 import asyncio
 from collections.abc import Callable
@@ -22,10 +22,10 @@ NAME = "shop/billing"
     ],
     ids=["lost", "asked to step down"],
 )
-async def test_no_work_begins_under_a_lease_that_has_ended_already(
+async def test_lead_body_does_not_run_if_lease_has_already_ended(
     quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch, message: Callable[[str], object]
 ) -> None:
-    """R6, H23: the end comes in the same breath as the grant: the body must not run, and nothing is held on."""
+    """The loss or step-down request arrives together with the grant (R6, H23)."""
     grant = FakeConnection.grant
 
     def grant_and_end(self: FakeConnection, request: wire.AcquireRequest) -> None:
@@ -40,8 +40,8 @@ async def test_no_work_begins_under_a_lease_that_has_ended_already(
                 pytest.fail("the work began")
 
 
-async def test_leaving_the_block_of_a_lease_lets_go_of_it(quorum: FakeQuorum) -> None:
-    """H23: its work has ended with the block."""
+async def test_exiting_lease_context_releases_the_lease(quorum: FakeQuorum) -> None:
+    """The release is safe because the work finishes with the block (H23)."""
     node = await quorum.node()
     async with leaderlease.connect([node.endpoint]) as client:
         async with await client.acquire(NAME, "alice") as lease:
@@ -50,8 +50,8 @@ async def test_leaving_the_block_of_a_lease_lets_go_of_it(quorum: FakeQuorum) ->
         assert quorum.lease(NAME).holder is None
 
 
-async def test_h35_a_lease_that_is_granted_while_its_caller_leaves_is_released(quorum: FakeQuorum) -> None:
-    """H23: nobody works under it: the cancellation and the grant came in one turn of the loop."""
+async def test_h35_lease_granted_to_cancelled_caller_is_released(quorum: FakeQuorum) -> None:
+    """The grant and the cancellation occur in the same event loop iteration, so no work has started (H23)."""
     node = await quorum.node()
     async with leaderlease.connect([node.endpoint]) as client:
         asking: asyncio.Task[leaderlease.Lease]
@@ -71,8 +71,8 @@ async def test_h35_a_lease_that_is_granted_while_its_caller_leaves_is_released(q
         assert quorum.lease(NAME).holder is None
 
 
-async def test_an_answer_of_another_kind_is_an_error_of_the_node(quorum: FakeQuorum) -> None:
-    """R9: a caller never gets something else than what it asked for, and nothing is kept for a question that ended."""
+async def test_reply_of_wrong_type_raises_protocol_error(quorum: FakeQuorum) -> None:
+    """A caller never receives the wrong reply type, and failed requests leave no state behind (R9)."""
     node = await quorum.node()
     node.answers[wire.VerifyRequest] = lambda connection, message: connection.push(wire.Done(message.request, 1))
     node.silent.add(wire.StatusRequest)

@@ -1,4 +1,4 @@
-"""``client.lead(...)`` used more than once, by several tasks, and across tasks: the right body is stopped, always."""
+"""``client.lead(...)`` cancels the correct task when it is reused, shared by tasks or passed between tasks."""
 
 import asyncio
 import contextlib
@@ -16,7 +16,7 @@ NAME = "shop/billing"
 
 
 def take_away(quorum: FakeQuorum) -> None:
-    """Let the holder lose its lease, and tell it."""
+    """Take the lease from its holder and notify the holder."""
     lease = quorum.lease(NAME)
     assert lease.holder is not None
     nonce, lease.holder = lease.holder.nonce, None
@@ -25,14 +25,13 @@ def take_away(quorum: FakeQuorum) -> None:
 
 
 async def work(lead: Lead, terms: "asyncio.Queue[int]") -> None:
-    """Lead until somebody stops it."""
+    """Hold the lease until the task is cancelled."""
     async with lead as lease:
         terms.put_nowait(lease.term)
         await asyncio.Event().wait()
 
 
-async def test_every_use_of_one_object_is_stopped(quorum: FakeQuorum) -> None:
-    """What became of the first use decides nothing for the next."""
+async def test_reused_lead_context_cancels_its_body_on_every_loss(quorum: FakeQuorum) -> None:
     node = await quorum.node()
     async with leaderlease.connect(node.endpoint) as client:
         lead, terms = client.lead(NAME, "alice"), asyncio.Queue[int]()
@@ -44,8 +43,8 @@ async def test_every_use_of_one_object_is_stopped(quorum: FakeQuorum) -> None:
                 await working
 
 
-async def test_of_two_tasks_in_one_object_the_one_that_lost_is_stopped(quorum: FakeQuorum) -> None:
-    """The other one waits, and leads next."""
+async def test_shared_lead_context_cancels_only_the_task_that_lost_the_lease(quorum: FakeQuorum) -> None:
+    """The second task keeps waiting and becomes the next holder."""
     node = await quorum.node()
     async with leaderlease.connect(node.endpoint) as client:
         lead, terms = client.lead(NAME, "alice"), asyncio.Queue[int]()
@@ -63,8 +62,8 @@ async def test_of_two_tasks_in_one_object_the_one_that_lost_is_stopped(quorum: F
             await second
 
 
-async def test_a_block_that_another_task_entered_stops_who_asked_for_it(quorum: FakeQuorum) -> None:
-    """So does ``asyncio.wait_for`` on Python 3.11: it enters in a task that ends at once."""
+async def test_lead_entered_in_helper_task_cancels_the_calling_task_on_loss(quorum: FakeQuorum) -> None:
+    """On Python 3.11, ``asyncio.wait_for`` also enters the context in a short-lived task."""
     node = await quorum.node()
 
     async def enter_and_work(client: leaderlease.Client) -> None:
@@ -82,8 +81,8 @@ async def test_a_block_that_another_task_entered_stops_who_asked_for_it(quorum: 
     assert task.cancelling() == 0
 
 
-async def test_a_block_that_nobody_can_stop_is_refused_at_once(quorum: FakeQuorum) -> None:
-    """A fixture: set up in one task, used and left in others. The lease is not believed, nor given to anybody else."""
+async def test_lease_is_lost_immediately_if_lead_has_no_task_to_cancel(quorum: FakeQuorum) -> None:
+    """An async fixture enters and exits the block in different tasks. The lease is not released until the exit."""
     node = await quorum.node()
 
     async def fixture(client: leaderlease.Client) -> AsyncIterator[leaderlease.Lease]:

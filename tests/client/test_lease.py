@@ -1,4 +1,4 @@
-"""What a ``Lease`` tells its application (``client/lease.py``), under a clock that the test moves."""
+"""The state that a ``Lease`` reports to the application (``client/lease.py``), tested with a fake clock."""
 
 import asyncio
 import math
@@ -37,15 +37,15 @@ class Held:
             assert lease is self.lease
 
 
-def test_times_are_in_seconds() -> None:
-    """A permanent lock has no duration and no end."""
+def test_lease_reports_times_in_seconds() -> None:
+    """A permanent lock has no duration and never expires."""
     lease, lock = Held().lease, Held(None).lease
     assert (lease.duration, lease.give_up, lease.remaining(), lease.reason) == (3, 0.6, VALIDITY_MS / 1000, "")
     assert (lock.duration, lock.give_up, lock.remaining()) == (None, 0, math.inf)
 
 
-def test_h32_a_check_passes_only_while_the_needed_time_remains() -> None:
-    """R6: it reads the clock, and does not wait for ``lost`` to be set."""
+def test_h32_check_passes_only_while_required_time_remains() -> None:
+    """``check`` reads the clock instead of relying on the ``lost`` event (R6)."""
     held = Held()
     held.now_ms = VALIDITY_MS - 250
     held.lease.check()
@@ -57,8 +57,7 @@ def test_h32_a_check_passes_only_while_the_needed_time_remains() -> None:
         held.lease.check()
 
 
-def test_a_check_says_why_the_lease_has_ended() -> None:
-    """A release is told apart from a loss."""
+def test_check_reports_whether_lease_was_released_or_revoked() -> None:
     released, taken = Held(), Held()
     released.campaign.released()
     taken.campaign.taken("revoked")
@@ -67,8 +66,8 @@ def test_a_check_says_why_the_lease_has_ended() -> None:
             held.lease.check()
 
 
-def test_h23_a_disowned_lease_is_lost_but_not_released() -> None:
-    """R6: its work may still be running."""
+def test_h23_disowned_lease_is_lost_but_not_released() -> None:
+    """Work under the lease may still be running (R6)."""
     held = Held()
     lease = held.lease
     lease.disown("interrupted")
@@ -76,8 +75,7 @@ def test_h23_a_disowned_lease_is_lost_but_not_released() -> None:
     assert (lease.lost.is_set(), lease.ending.is_set()) == (True, True)
 
 
-def test_only_the_end_of_a_block_passes_on_the_requested_successor() -> None:
-    """An explicit release names its own successor, by default none."""
+def test_requested_successor_is_used_on_context_exit_but_not_on_explicit_release() -> None:
     held = Held()
     held.campaign.successor = "bob"
     asyncio.run(held.work())
@@ -85,8 +83,8 @@ def test_only_the_end_of_a_block_passes_on_the_requested_successor() -> None:
     assert held.releases == [(held.lease, "bob"), (held.lease, "")]
 
 
-def test_h19_a_forked_process_neither_holds_nor_releases(monkeypatch: pytest.MonkeyPatch) -> None:
-    """R6: its parent still works under the lease."""
+def test_h19_forked_child_neither_holds_nor_releases_the_lease(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The parent process is still using the lease (R6)."""
     held, child = Held(), os.getpid() + 1
     with monkeypatch.context() as patch:
         patch.setattr(os, "getpid", lambda: child)
@@ -95,7 +93,7 @@ def test_h19_a_forked_process_neither_holds_nor_releases(monkeypatch: pytest.Mon
         names(held.lease.reason, str(child))
 
 
-def test_a_denial_and_an_old_token_are_false() -> None:
+def test_denial_and_failed_verification_are_falsy() -> None:
     """Applications test these results with ``if``."""
     assert not Denied(NAME, None, 7, None)
     assert not Verification(False, 7)

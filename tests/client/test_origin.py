@@ -1,4 +1,4 @@
-"""A client elsewhere than where it was entered: in a fork, in another event loop, in its own thread."""
+"""Using a client from a forked process, another event loop or the client's own thread."""
 
 import asyncio
 import subprocess
@@ -57,8 +57,8 @@ def quorum_in_thread() -> Iterator[str]:
 
 
 @pytest.mark.parametrize("duration", ["30s", "never"])
-async def test_a_fork_believes_nothing_and_every_call_says_why(node: FakeNode, duration: str) -> None:
-    """Only the parent's thread renews. The child ends as any process does, and costs the parent nothing."""
+async def test_forked_child_holds_no_lease_and_its_errors_name_the_parent(node: FakeNode, duration: str) -> None:
+    """Only the parent renews the lease. The child exits normally without affecting the parent."""
     command = (sys.executable, "-W", "ignore", "-c", FORK, node.endpoint, duration)
     process = await asyncio.create_subprocess_exec(*command, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
     out, errors = await process.communicate()
@@ -66,8 +66,8 @@ async def test_a_fork_believes_nothing_and_every_call_says_why(node: FakeNode, d
     assert out.decode().splitlines() == ["child left its blocks", "parent left its blocks"]
 
 
-def test_another_event_loop_is_refused_at_once(quorum_in_thread: str) -> None:
-    """A client at module level, and a second ``asyncio.run``: its connection belongs to the first."""
+def test_call_from_another_event_loop_is_rejected(quorum_in_thread: str) -> None:
+    """This happens when a module-level client is used in a second ``asyncio.run``."""
     client = leaderlease.connect(quorum_in_thread)
 
     async def enter() -> None:
@@ -84,8 +84,8 @@ def test_another_event_loop_is_refused_at_once(quorum_in_thread: str) -> None:
         first.run(client.close())
 
 
-def test_a_client_may_be_entered_again_after_it_was_left(quorum_in_thread: str) -> None:
-    """One at module level, with a block in each ``asyncio.run``."""
+def test_client_context_can_be_reentered_after_exit(quorum_in_thread: str) -> None:
+    """A module-level client can be entered once in each ``asyncio.run``."""
     client = leaderlease.connect(quorum_in_thread)
 
     async def work() -> int:
@@ -99,8 +99,8 @@ def test_a_client_may_be_entered_again_after_it_was_left(quorum_in_thread: str) 
     assert asyncio.run(work()) == first + 1
 
 
-async def test_a_call_in_the_clients_own_thread_is_refused(node: FakeNode) -> None:
-    """It would wait for itself, for ever."""
+async def test_blocking_call_from_client_thread_is_rejected(node: FakeNode) -> None:
+    """The call would otherwise deadlock."""
     told: list[str] = []
 
     def program() -> None:

@@ -1,4 +1,4 @@
-"""What the package offers: importable as people write it, typed, and the same with and without an event loop."""
+"""The public API: imports, type hints, and parity between the async and blocking SDKs."""
 
 import asyncio
 import inspect
@@ -15,18 +15,17 @@ from support.fakenode import FakeNode, FakeQuorum
 NAME = "shop/billing"
 ELSEWHERE = {"blocking"}
 MORE = {"on_lost"}
-"""Arguments that only blocking calls need: a task is cancelled instead."""
+"""Arguments that only blocking calls need. The async SDK cancels the task instead."""
 INSIDE = {"announce", "disown", "release_for", "resume_for"}
-"""What the client and the sidecar call."""
+"""Internal methods that only the client and the sidecar call."""
 
 
 def public(home: object) -> set[str]:
-    """Return the names that people may use."""
+    """Return the public attribute names."""
     return {name for name in dir(home) if not name.startswith("_")}
 
 
-def test_the_blocking_sdk_offers_what_the_other_one_does() -> None:
-    """Names of the package, calls of a client, what a lease tells, and their arguments."""
+def test_blocking_sdk_has_same_names_and_parameters_as_async_sdk() -> None:
     offered = set(leaderlease._MODULES) - ELSEWHERE
     assert offered - public(blocking) == set()
     for name in ("Client", "Lease"):
@@ -44,13 +43,13 @@ def test_the_blocking_sdk_offers_what_the_other_one_does() -> None:
 
 @pytest.mark.parametrize("home", [leaderlease, blocking], ids=["async", "blocking"])
 @pytest.mark.parametrize("name", ["connect", "elect"])
-def test_type_hints_can_be_read(home: object, name: str) -> None:
-    """Frameworks that inject arguments do so."""
+def test_type_hints_can_be_resolved_at_runtime(home: object, name: str) -> None:
+    """Dependency injection frameworks read type hints at runtime."""
     assert "return" in typing.get_type_hints(getattr(home, name))
 
 
 async def test_blocking_elect_runs_the_work_again_after_a_loss(quorum: FakeQuorum, node: FakeNode) -> None:
-    """The work looks at ``lease.ending``, also when somebody asks this holder to step down."""
+    """The callback waits for ``lease.ending``, which is set on both a loss and a step-down request."""
     loop, calls = asyncio.get_running_loop(), list[object]()
     ends = [
         lambda nonce: wire.Lost(NAME, nonce, "gone"),
@@ -73,8 +72,8 @@ async def test_blocking_elect_runs_the_work_again_after_a_loss(quorum: FakeQuoru
     assert calls == [1, "stopped", 2, "stopped", 3, "stopped"]
 
 
-async def test_blocking_elect_tells_who_leads(node: FakeNode) -> None:
-    """In a thread of its own, while the work runs."""
+async def test_blocking_elect_reports_new_leader(node: FakeNode) -> None:
+    """``on_new_leader`` is called in a separate thread while ``on_started`` is running."""
 
     def program() -> list[tuple[str, int]]:
         told: queue.Queue[tuple[str, int]] = queue.Queue()

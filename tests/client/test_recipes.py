@@ -1,4 +1,4 @@
-"""The examples for Python programs run, each under the framework that it is for, against a real quorum."""
+"""The Python examples, each run under its own framework against a real quorum."""
 
 import asyncio
 import http.client
@@ -41,14 +41,14 @@ print(state, [first.get(timeout=60), *(report.delay(f"{n}").get(timeout=60) for 
 
 @pytest.fixture(scope="module")
 def endpoints(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    """One real node: none fails here."""
+    """The endpoint of one real node. These tests inject no node failures."""
     with LocalQuorum(tmp_path_factory.mktemp("quorum"), 1) as quorum:
         yield ",".join(quorum.endpoints)
 
 
 @pytest.fixture
 def environment(endpoints: str) -> dict[str, str]:
-    """What a recipe finds the quorum by."""
+    """The environment variables that point an example at the quorum."""
     return {**os.environ, "LEADERLEASE_ENDPOINTS": endpoints, "PYTHONPATH": str(RECIPES)}
 
 
@@ -59,8 +59,10 @@ def load(name: str, monkeypatch: pytest.MonkeyPatch) -> ModuleType:
     return __import__(name)
 
 
-async def test_a_web_application_campaigns_again_after_a_loss(endpoints: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Starlette's lifespan holds the election, and serves on."""
+async def test_starlette_example_is_reelected_after_stepping_down(
+    endpoints: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The election runs inside Starlette's lifespan context."""
     monkeypatch.setenv("LEADERLEASE_ENDPOINTS", endpoints)
     app = load("starlette_app", monkeypatch).app
     async with app.router.lifespan_context(app):
@@ -77,8 +79,8 @@ def ask_to_step_down(endpoints: str, name: str) -> None:
         client.step_down(name)
 
 
-def test_a_service_refuses_former_leaders(tmp_path: Path) -> None:
-    """Each term may write until a later one has."""
+def test_fenced_service_example_rejects_stale_terms(tmp_path: Path) -> None:
+    """The service accepts a term until it has seen a write with a higher one."""
     server = Program("service", tmp_path / "log")
     server.launch(
         [sys.executable, str(RECIPES / "fenced_service.py"), "0", str(tmp_path / "till.db")], {**os.environ}, tmp_path
@@ -94,8 +96,8 @@ def test_a_service_refuses_former_leaders(tmp_path: Path) -> None:
         server.kill()
 
 
-def test_a_former_leader_closes_the_connections_that_it_keeps(tmp_path: Path) -> None:
-    """A client that goes on with its connection is sent to a new one, which the Service leads to the next leader."""
+def test_leader_only_server_closes_connections_after_losing_leadership(tmp_path: Path) -> None:
+    """The client must then reconnect, and the Service routes the new connection to the next leader."""
     file = tmp_path / "leader.json"
     file.write_text(json.dumps({"is_leader": True, "valid_until_boottime_ms": None}))
     server = Program("server", tmp_path / "log")
@@ -114,8 +116,8 @@ def test_a_former_leader_closes_the_connections_that_it_keeps(tmp_path: Path) ->
         server.kill()
 
 
-def test_one_gunicorn_worker_leads(environment: dict[str, str], tmp_path: Path) -> None:
-    """They are forked from a process that has loaded the application. When the leader is killed, another one leads."""
+def test_another_gunicorn_worker_takes_over_when_leader_is_killed(environment: dict[str, str], tmp_path: Path) -> None:
+    """The workers are forked from a process that has preloaded the application."""
     command = [sys.executable, "-m", "gunicorn", "--preload", "--workers", "3", "--bind", "127.0.0.1:0"]
     server = Program("gunicorn", tmp_path / "log")
     server.launch([*command, "--config", "python:gunicorn_app", "gunicorn_app:app"], environment, tmp_path)
@@ -135,8 +137,8 @@ def test_one_gunicorn_worker_leads(environment: dict[str, str], tmp_path: Path) 
         assert server.stop() == 0, server.tail()
 
 
-def test_celery_tasks_run_one_after_the_other(environment: dict[str, str], tmp_path: Path) -> None:
-    """Each process of the pool has a client of its own, and each run another term."""
+def test_celery_example_runs_each_task_under_a_new_term(environment: dict[str, str], tmp_path: Path) -> None:
+    """Each process in the pool has its own client."""
     for name in ("queue", "control", "results"):
         (tmp_path / name).mkdir()
     settings = {
@@ -162,18 +164,18 @@ def test_celery_tasks_run_one_after_the_other(environment: dict[str, str], tmp_p
 
 
 @pytest.mark.parametrize("program", ["threads.py", "test_with_lease.py"])
-def test_a_program_runs(program: str, environment: dict[str, str]) -> None:
-    """By itself, or as a test under pytest-asyncio."""
+def test_example_program_exits_successfully(program: str, environment: dict[str, str]) -> None:
+    """Examples named ``test_*`` run under pytest-asyncio. The others run as scripts."""
     pytest_options = ["-m", "pytest", "-p", "no:cacheprovider", "--asyncio-mode=auto"]
     asked = [sys.executable, *(pytest_options if program.startswith("test_") else []), program]
     done = subprocess.run(asked, env=environment, cwd=RECIPES, capture_output=True, text=True, timeout=2 * PATIENCE_S)
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-async def test_a_notebook_holds_a_lease_over_its_cells(
+async def test_notebook_example_holds_lease_across_cells(
     endpoints: str, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """IPython runs each cell as Jupyter's kernel does: in one loop, as a task of its own."""
+    """As in a Jupyter kernel, each cell runs as a separate task in one event loop."""
     monkeypatch.setenv("LEADERLEASE_ENDPOINTS", endpoints)
     monkeypatch.setenv("IPYTHONDIR", str(tmp_path))
     from IPython.core.interactiveshell import InteractiveShell
@@ -190,7 +192,7 @@ async def test_a_notebook_holds_a_lease_over_its_cells(
 
 
 def documented_programs(folder: Path) -> list[Path]:
-    """Return what people copy: the programs of the manual, each as a file in this folder, and the examples."""
+    """Write the manual's programs to this folder, and return their paths with those of the examples."""
     pages = [(ROOT / "docs" / name).read_text() for name in ("sdk.md", "fencing.md")]
     for number, text in enumerate(PROGRAM.findall("\n".join(pages))):
         (folder / f"program_{number}.py").write_text(text)
@@ -198,8 +200,8 @@ def documented_programs(folder: Path) -> list[Path]:
     return [*folder.glob("*.py"), *(RECIPES / f"{name}.py" for name in examples)]
 
 
-def test_the_documented_programs_are_typed(tmp_path: Path) -> None:
-    """People copy them into projects that run ``mypy --strict``."""
+def test_documented_programs_pass_strict_mypy(tmp_path: Path) -> None:
+    """Users copy these programs into projects that run ``mypy --strict``."""
     options = ["--strict", "--config-file", os.devnull, "--cache-dir", str(ROOT / ".mypy_cache" / "docs")]
     command = [sys.executable, "-m", "mypy", *options, *map(str, documented_programs(tmp_path))]
     environment = {**os.environ, "MYPYPATH": str(ROOT / "operator")}
@@ -208,8 +210,8 @@ def test_the_documented_programs_are_typed(tmp_path: Path) -> None:
 
 
 @pytest.mark.nightly
-def test_pyright_understands_the_documented_programs(tmp_path: Path) -> None:
-    """Editors show what it says. It brings its own Node.js, so it is installed for this test alone."""
+def test_documented_programs_pass_pyright(tmp_path: Path) -> None:
+    """Editors show Pyright's diagnostics. It bundles Node.js, so it is installed only for this test."""
     place, programs = tmp_path / "pyright", tmp_path / "programs"
     programs.mkdir()
     venv.create(place, with_pip=True)

@@ -1,4 +1,4 @@
-"""The async SDK over real sockets: elections, losses, failover, questions; see ``support.fakenode``."""
+"""Elections, lease loss, failover and queries of the async SDK, over real sockets to ``support.fakenode``."""
 
 import asyncio
 import logging
@@ -18,8 +18,7 @@ NAME = "shop/billing"
 BOB = Holder("bob", "", "b" * 32)
 
 
-async def test_lead_grants_checks_and_releases(quorum: FakeQuorum) -> None:
-    """The body runs under a term, and leaving it lets go."""
+async def test_lead_holds_lease_inside_block_and_releases_it_on_exit(quorum: FakeQuorum) -> None:
     node = await quorum.node()
     async with leaderlease.connect([node.endpoint]) as client:
         async with client.lead(NAME, identity="alice", duration="3s") as lease:
@@ -36,7 +35,6 @@ async def test_lead_grants_checks_and_releases(quorum: FakeQuorum) -> None:
 
 
 async def test_lead_waits_until_elected(quorum: FakeQuorum) -> None:
-    """A candidate is in the queue until the holder lets go."""
     node = await quorum.node()
     async with leaderlease.connect(node.endpoint) as alice, leaderlease.connect(node.endpoint) as bob:
         held = await alice.acquire(NAME, "alice")
@@ -51,8 +49,7 @@ async def test_lead_waits_until_elected(quorum: FakeQuorum) -> None:
         assert await task == 2
 
 
-async def test_lost_lease_cancels_the_body(quorum: FakeQuorum) -> None:
-    """When the quorum says that the lease is gone, the body is cancelled and the block raises LeaseLost."""
+async def test_lost_lease_cancels_lead_body_and_raises_lease_lost(quorum: FakeQuorum) -> None:
     node = await quorum.node()
     async with leaderlease.connect(node.endpoint) as client:
         was_cancelled = False
@@ -78,8 +75,8 @@ async def test_lost_lease_cancels_the_body(quorum: FakeQuorum) -> None:
         assert task.cancelling() == 0
 
 
-async def test_silent_nodes_cost_the_lease_before_it_expires(quorum: FakeQuorum) -> None:
-    """Without acknowledged renewals the lease is given up while some validity remains; belief ends at once."""
+async def test_lease_is_lost_when_renewals_are_not_acknowledged(quorum: FakeQuorum) -> None:
+    """The client gives up the lease before its validity ends."""
     node = await quorum.node()
     node.silent.add(wire.KeepAlive)
     async with leaderlease.connect(node.endpoint) as client:
@@ -96,8 +93,8 @@ async def test_silent_nodes_cost_the_lease_before_it_expires(quorum: FakeQuorum)
         assert leases[0].remaining() == 0
 
 
-async def test_cancellation_from_outside_stays_a_cancellation(quorum: FakeQuorum) -> None:
-    """Only the block's own cancellation becomes LeaseLost; the lease is released either way."""
+async def test_external_cancellation_propagates_and_releases_the_lease(quorum: FakeQuorum) -> None:
+    """Only a cancellation that ``lead`` itself triggers is converted to LeaseLost."""
     node = await quorum.node()
     async with leaderlease.connect(node.endpoint) as client:
         started = asyncio.Event()
@@ -115,8 +112,7 @@ async def test_cancellation_from_outside_stays_a_cancellation(quorum: FakeQuorum
         assert quorum.lease(NAME).holder is None
 
 
-async def test_other_exceptions_of_the_body_go_through(quorum: FakeQuorum) -> None:
-    """What the body raises is what the block raises, after the release."""
+async def test_exception_in_lead_body_propagates_after_release(quorum: FakeQuorum) -> None:
     node = await quorum.node()
     async with leaderlease.connect(node.endpoint) as client:
         with pytest.raises(ZeroDivisionError):
@@ -125,8 +121,7 @@ async def test_other_exceptions_of_the_body_go_through(quorum: FakeQuorum) -> No
         assert quorum.lease(NAME).holder is None
 
 
-async def test_step_down_cancels_the_body_and_names_the_successor(quorum: FakeQuorum) -> None:
-    """A holder that is asked to release it does, and passes on who should be next."""
+async def test_step_down_cancels_lead_body_and_releases_to_successor(quorum: FakeQuorum) -> None:
     node = await quorum.node()
     async with leaderlease.connect(node.endpoint) as client, leaderlease.connect(node.endpoint) as other:
 
@@ -141,8 +136,7 @@ async def test_step_down_cancels_the_body_and_names_the_successor(quorum: FakeQu
         assert release.successor == "bob"
 
 
-async def test_try_acquire_takes_no_for_an_answer(quorum: FakeQuorum) -> None:
-    """A held lease is denied with a hint, as a value that is false."""
+async def test_try_acquire_of_held_lease_returns_falsy_denial_with_retry_hint(quorum: FakeQuorum) -> None:
     node = await quorum.node()
     quorum.take(NAME, BOB)
     async with leaderlease.connect(node.endpoint) as client:
@@ -152,8 +146,7 @@ async def test_try_acquire_takes_no_for_an_answer(quorum: FakeQuorum) -> None:
         assert (denied.holder, denied.term, denied.retry_after) == (BOB, 1, 1.5)
 
 
-async def test_acquire_gives_up_in_time_and_leaves_the_queue(quorum: FakeQuorum) -> None:
-    """A candidate that stops waiting says so."""
+async def test_acquire_timeout_removes_candidate_from_queue(quorum: FakeQuorum) -> None:
     node = await quorum.node()
     quorum.take(NAME, BOB)
     async with leaderlease.connect(node.endpoint) as client:
@@ -164,8 +157,8 @@ async def test_acquire_gives_up_in_time_and_leaves_the_queue(quorum: FakeQuorum)
         assert not quorum.lease(NAME).waiters
 
 
-async def test_lease_goes_on_under_the_same_term_on_another_node(quorum: FakeQuorum) -> None:
-    """The loss of a node costs nothing: the nonce asks again at the next."""
+async def test_holder_keeps_its_term_after_failover_to_another_node(quorum: FakeQuorum) -> None:
+    """The client repeats its request at the next node with the same nonce."""
     first, second = await quorum.node(), await quorum.node()
     async with leaderlease.connect([first.endpoint, second.endpoint]) as client:
         async with client.lead(NAME, "alice") as lease:
@@ -180,8 +173,7 @@ async def test_lease_goes_on_under_the_same_term_on_another_node(quorum: FakeQuo
         assert quorum.lease(NAME).holder is None
 
 
-async def test_candidate_waits_on_at_another_node(quorum: FakeQuorum) -> None:
-    """A node that leaves sends its candidates to another, where they queue under the same nonce."""
+async def test_candidate_requeues_at_another_node_with_same_nonce_after_goaway(quorum: FakeQuorum) -> None:
     first, second = await quorum.node(), await quorum.node()
     quorum.take(NAME, BOB)
     async with leaderlease.connect([first.endpoint, second.endpoint]) as client:
@@ -195,8 +187,7 @@ async def test_candidate_waits_on_at_another_node(quorum: FakeQuorum) -> None:
         assert (await task).term == 2
 
 
-async def test_release_finds_another_node(quorum: FakeQuorum) -> None:
-    """A release whose answer was lost is repeated on the next connection."""
+async def test_unanswered_release_is_retried_at_another_node(quorum: FakeQuorum) -> None:
     first, second = await quorum.node(), await quorum.node()
     async with leaderlease.connect([first.endpoint, second.endpoint]) as client:
         lease = await client.acquire(NAME, "alice")
@@ -206,8 +197,8 @@ async def test_release_finds_another_node(quorum: FakeQuorum) -> None:
         assert quorum.lease(NAME).holder is None
 
 
-async def test_release_without_a_majority(quorum: FakeQuorum) -> None:
-    """A lease that ends by time is released quietly and expires; one without end is still held, and that is said."""
+async def test_release_without_majority_raises_only_for_permanent_lock(quorum: FakeQuorum) -> None:
+    """A timed lease expires anyway, but a permanent lock stays held, so the caller must be informed."""
     node = await quorum.node()
     async with leaderlease.connect(node.endpoint) as client:
         timed = await client.acquire(NAME, "alice", duration="3s")
@@ -221,8 +212,7 @@ async def test_release_without_a_majority(quorum: FakeQuorum) -> None:
             await lock.release()
 
 
-async def test_reads_are_repeated_and_commands_are_not(quorum: FakeQuorum) -> None:
-    """A question is asked again after a loss; a command whose outcome is unknown says so."""
+async def test_connection_loss_retries_reads_but_not_commands(quorum: FakeQuorum) -> None:
     first, second = await quorum.node(), await quorum.node()
     quorum.take(NAME, BOB)
     for kind in (wire.GetRequest, wire.RevokeRequest):
@@ -236,8 +226,7 @@ async def test_reads_are_repeated_and_commands_are_not(quorum: FakeQuorum) -> No
             await client.revoke(NAME, 1)
 
 
-async def test_unanswered_request_is_unknown(quorum: FakeQuorum) -> None:
-    """A node that stays silent leaves the outcome open."""
+async def test_unanswered_request_raises_outcome_unknown(quorum: FakeQuorum) -> None:
     node = await quorum.node()
     node.silent |= {wire.DeclareRequest, wire.AcquireRequest}
     async with leaderlease.connect(node.endpoint, timeout=0.01) as client:
@@ -256,8 +245,8 @@ async def test_unanswered_request_is_unknown(quorum: FakeQuorum) -> None:
         ("newer than this client", leaderlease.LeaderLeaseError),
     ],
 )
-async def test_failed_becomes_the_error_of_its_code(quorum: FakeQuorum, code: str, error: type) -> None:
-    """Nodes name errors by code; the text is theirs."""
+async def test_failure_reply_raises_exception_that_matches_its_code(quorum: FakeQuorum, code: str, error: type) -> None:
+    """The exception carries the node's error message."""
     node = await quorum.node()
 
     def fail(connection: Any, message: Any) -> None:
@@ -271,8 +260,7 @@ async def test_failed_becomes_the_error_of_its_code(quorum: FakeQuorum, code: st
             await client.get(NAME)
 
 
-async def test_reads_and_commands(quorum: FakeQuorum) -> None:
-    """Every question has its answer."""
+async def test_queries_and_commands_return_expected_results(quorum: FakeQuorum) -> None:
     node = await quorum.node()
     for number in range(5):
         quorum.take(f"shop/l{number}", BOB)
@@ -294,8 +282,10 @@ async def test_reads_and_commands(quorum: FakeQuorum) -> None:
             await client.declare(NAME, mode="Nonsense")
 
 
-async def test_status_of_all_endpoints(quorum: FakeQuorum, caplog: pytest.LogCaptureFixture) -> None:
-    """Each endpoint answers for itself, or is listed with its error. An operator asks often, and logs none of it."""
+async def test_status_all_returns_status_or_error_for_each_endpoint(
+    quorum: FakeQuorum, caplog: pytest.LogCaptureFixture
+) -> None:
+    """The call logs nothing, because the operator makes it frequently."""
     caplog.set_level(logging.INFO)
     node, dead = await quorum.node(), await quorum.node()
     await dead.stop()
@@ -309,8 +299,8 @@ async def test_status_of_all_endpoints(quorum: FakeQuorum, caplog: pytest.LogCap
     assert isinstance(found[dead.endpoint], leaderlease.ConnectionFailed)
 
 
-async def test_watch_goes_on_after_a_loss_without_repeating_itself(quorum: FakeQuorum) -> None:
-    """The next node is asked from the last term on, and what was seen is not told again."""
+async def test_watch_resumes_after_failover_without_duplicate_events(quorum: FakeQuorum) -> None:
+    """The client resubscribes at the next node from the last term that it received."""
     first, second = await quorum.node(), await quorum.node()
     quorum.take(NAME, BOB)
     async with leaderlease.connect([first.endpoint, second.endpoint]) as client:
@@ -330,8 +320,7 @@ async def test_watch_goes_on_after_a_loss_without_repeating_itself(quorum: FakeQ
         await quorum.received(wire.UnwatchRequest, node=second)
 
 
-async def test_watch_says_where_transitions_may_be_missing(quorum: FakeQuorum) -> None:
-    """A jump of the term after a new subscription comes as resync."""
+async def test_watch_reports_resync_when_terms_were_missed_during_failover(quorum: FakeQuorum) -> None:
     first, second = await quorum.node(), await quorum.node()
     quorum.take(NAME, BOB)
     async with leaderlease.connect([first.endpoint, second.endpoint]) as client:
@@ -346,7 +335,7 @@ async def test_watch_says_where_transitions_may_be_missing(quorum: FakeQuorum) -
 
 
 async def test_elect_runs_the_work_again_after_a_loss(quorum: FakeQuorum) -> None:
-    """Callbacks: started, stopped on loss, started again, and done when the work is."""
+    """``elect`` returns only when ``on_started`` finishes normally."""
     node = await quorum.node()
     calls: list[Any] = []
     async with leaderlease.connect(node.endpoint) as client:
@@ -377,8 +366,7 @@ async def test_elect_runs_the_work_again_after_a_loss(quorum: FakeQuorum) -> Non
     assert ("alice", 2) in calls
 
 
-async def test_nobody_answers(quorum: FakeQuorum) -> None:
-    """The error names the endpoints, what became of them, and what to look at."""
+async def test_connection_error_lists_each_endpoint_and_why_it_failed(quorum: FakeQuorum) -> None:
     dead = await quorum.node()
     await dead.stop()
     with pytest.raises(leaderlease.ConnectionFailed) as caught:
@@ -389,7 +377,7 @@ async def test_nobody_answers(quorum: FakeQuorum) -> None:
 
 
 async def test_client_waits_for_a_quorum_that_starts_later(quorum: FakeQuorum) -> None:
-    """With ``wait`` a client goes on trying."""
+    """With ``wait``, the client retries the connection."""
     node = await quorum.node()
     await node.stop()
     async with asyncio.TaskGroup() as group:
@@ -401,8 +389,7 @@ async def test_client_waits_for_a_quorum_that_starts_later(quorum: FakeQuorum) -
     await client.close()
 
 
-async def test_other_versions_and_refusals_are_told(quorum: FakeQuorum) -> None:
-    """A node that cannot work with this client says why, in one sentence."""
+async def test_connection_error_explains_version_mismatch_or_rejected_token(quorum: FakeQuorum) -> None:
     node = await quorum.node()
     node.hello = versions(7, 9)
     with pytest.raises(leaderlease.ConnectionFailed, match="7 to 9"):
@@ -414,8 +401,7 @@ async def test_other_versions_and_refusals_are_told(quorum: FakeQuorum) -> None:
             pass
 
 
-async def test_closing_the_client_ends_what_waits(quorum: FakeQuorum) -> None:
-    """Leases are lost, waiting calls fail, and a closed client says so."""
+async def test_closing_client_loses_timed_leases_and_fails_pending_calls(quorum: FakeQuorum) -> None:
     node = await quorum.node()
     quorum.take("shop/other", BOB)
     client = leaderlease.connect(node.endpoint)
@@ -442,22 +428,19 @@ async def test_closing_the_client_ends_what_waits(quorum: FakeQuorum) -> None:
         ("a:2 b:1\r\nc;d", ["a:2", "b:1", "c:7400", "d:7400"]),
     ],
 )
-def test_endpoints(text: str, expected: list[str]) -> None:
-    """Hosts, addresses, and ports that default to 7400."""
+def test_endpoints_are_parsed_with_default_port_7400(text: str, expected: list[str]) -> None:
     assert [str(endpoint) for endpoint in parse_endpoints(text)] == expected
 
 
 @pytest.mark.parametrize(
     "text", ["", ":1", "a:", "a:b", "a:0", "a:65536", "::1", "[::1", "[a]:1", "http://a", "a|b", "a b", "a 7400"]
 )
-def test_bad_endpoints(text: str) -> None:
-    """What is no endpoint is named."""
+def test_malformed_endpoint_is_rejected(text: str) -> None:
     with pytest.raises(leaderlease.ConfigError, match="endpoint"):
         parse_endpoints(text)
 
 
-def test_endpoints_come_from_the_environment(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The variable, else the local node."""
+def test_endpoints_default_to_environment_variable_then_localhost(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("LEADERLEASE_ENDPOINTS", "x:1,y:2")
     assert [str(e) for e in parse_endpoints(None)] == ["x:1", "y:2"]
     monkeypatch.delenv("LEADERLEASE_ENDPOINTS")

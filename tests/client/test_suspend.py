@@ -1,4 +1,4 @@
-"""Machines that sleep and event loops that are blocked: what a holder believes, is told, and reads afterwards."""
+"""How a holder detects and reports lease loss after a system suspend or a blocked event loop."""
 
 import asyncio
 import time
@@ -23,8 +23,8 @@ class Machine:
     """Clocks of a machine that can be suspended.
 
     Args:
-        counting: Names of the clocks that go on in a suspend; ``monotonic_ns`` and ``time_ns`` are functions.
-        stopping: Names of those that stand still.
+        counting: Names of the clocks that advance during a suspend. ``monotonic_ns`` and ``time_ns`` are functions.
+        stopping: Names of the clocks that stop during a suspend.
     """
 
     def __init__(self, counting: tuple[str, ...], stopping: tuple[str, ...]) -> None:
@@ -52,8 +52,8 @@ PLATFORMS = {
 
 
 @pytest.mark.parametrize("platform", PLATFORMS)
-def test_the_clock_goes_on_in_a_suspend_on_every_platform(platform: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """R6, H31: a holder that slept must not believe on, whatever clocks its platform offers."""
+def test_clock_counts_suspended_time_on_every_platform(platform: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Otherwise a holder would treat an expired lease as valid after resuming (R6, H31)."""
     machine = Machine(*PLATFORMS[platform])
     monkeypatch.setattr(clock, "time", machine.time)
     read, _ = system_clock()
@@ -63,7 +63,7 @@ def test_the_clock_goes_on_in_a_suspend_on_every_platform(platform: str, monkeyp
 
 
 class Suspended:
-    """The clock of a client whose machine can be suspended: the loop's own clock stands still meanwhile."""
+    """A client clock that simulates a suspend, during which the event loop's clock does not advance."""
 
     def __init__(self) -> None:
         self.slept_ms = 0.0
@@ -85,8 +85,10 @@ def machine(monkeypatch: pytest.MonkeyPatch) -> Suspended:
     return made
 
 
-async def test_a_lease_that_ended_in_a_suspend_is_told_soon_after_it(quorum: FakeQuorum, machine: Suspended) -> None:
-    """R6: the next renewal is due in 10 s by the loop's clock, which did not count the suspend."""
+async def test_lease_that_expired_during_suspend_is_reported_lost_soon_after_resume(
+    quorum: FakeQuorum, machine: Suspended
+) -> None:
+    """The event loop's clock stops during the suspend, so the next renewal is still 10 s away (R6)."""
     node = await quorum.node()
     async with leaderlease.connect(node.endpoint) as client:
         lease = await client.acquire(NAME, "alice", duration="50s")
@@ -97,8 +99,8 @@ async def test_a_lease_that_ended_in_a_suspend_is_told_soon_after_it(quorum: Fak
         names(lease.reason, said.SUSPENDED, "60.")
 
 
-async def test_a_blocked_event_loop_is_named_as_the_cause(quorum: FakeQuorum) -> None:
-    """The quorum was well: who reads the error must not look there."""
+async def test_lease_loss_error_names_blocked_event_loop_as_cause(quorum: FakeQuorum) -> None:
+    """The quorum is healthy, so the error must not suggest a quorum problem."""
     node = await quorum.node()
     async with leaderlease.connect(node.endpoint) as client:
 
@@ -112,6 +114,6 @@ async def test_a_blocked_event_loop_is_named_as_the_cause(quorum: FakeQuorum) ->
 
 
 def block(lease: leaderlease.Lease) -> None:
-    """Do what a body should not: work on without ``await`` until the lease has ended."""
+    """Block the event loop until the lease expires."""
     while lease.remaining() > 0:
         time.sleep(0.01)

@@ -1,4 +1,4 @@
-"""A client at a quorum whose permanent locks wait for a confirmation (F8)."""
+"""Client behaviour while the quorum withholds permanent locks until a confirmation (F8)."""
 
 import pytest
 
@@ -8,7 +8,7 @@ from leaderlease.wire import session as wire
 from support.session import World, granted
 
 
-def test_reason_for_waiting_is_reported_once_and_does_not_end_the_request() -> None:
+def test_wait_reason_is_reported_once_and_request_stays_pending() -> None:
     world = World()
     campaign, asked = world.ask(None)
     for _ in range(2):
@@ -19,7 +19,7 @@ def test_reason_for_waiting_is_reported_once_and_does_not_end_the_request() -> N
 
 
 @pytest.mark.parametrize("is_cut", [False, True], ids=["confirmed", "disconnected"])
-def test_reason_for_waiting_is_forgotten_when_it_may_have_ended(is_cut: bool) -> None:
+def test_wait_reason_is_cleared_on_confirmation_or_disconnect(is_cut: bool) -> None:
     world = World()
     campaign, asked = world.ask(None)
     world.hear(wire.Waits(asked.request, "confirm the era"))
@@ -30,7 +30,7 @@ def test_reason_for_waiting_is_forgotten_when_it_may_have_ended(is_cut: bool) ->
     assert (campaign.obstacle, len(world.told(Blocked))) == ("", 1)
 
 
-def test_confirmation_is_not_sent_to_a_node_of_an_earlier_level() -> None:
+def test_lock_confirmation_is_not_sent_to_older_node() -> None:
     request = wire.ConfirmLocksRequest(1, 1)
     assert "upgrade" in unsendable(request, wire.Hello("node", 1, 1, level=wire.LOCKS_LEVEL - 1))
     assert unsendable(request, wire.own_hello("node")) == ""

@@ -1,4 +1,4 @@
-"""Clients that live long: they say once why they wait, and read renewed files."""
+"""Long-running clients log once why they are waiting, and reload renewed certificate files."""
 
 import logging
 import ssl
@@ -30,7 +30,7 @@ SERVER = {
 
 
 def held(remaining_ms: int | None, term: int = 7, duration_ms: int | None = HOUR_MS) -> wire.LeaseInfo:
-    """Return what a node says of a lease that Bob holds."""
+    """Return the ``LeaseInfo`` of a lease that Bob holds."""
     return wire.LeaseInfo(NAME, "held", BOB, term, duration_ms, remaining_ms, 0)
 
 
@@ -48,17 +48,17 @@ def held(remaining_ms: int | None, term: int = 7, duration_ms: int | None = HOUR
     ],
     ids=["silent", "renews", "renewed", "another", "ends soon", "first check", "never ends", "vacant"],
 )
-def test_a_holder_is_silent_when_its_lease_comes_nearer_to_its_end(
+def test_unresponsive_holder_is_detected_from_shrinking_remaining_time(
     before: wire.LeaseInfo | None, now: wire.LeaseInfo, is_silent: bool
 ) -> None:
-    """Whoever lives renews each 10 s; a lock without an end says who has it at the first look."""
+    """A live holder renews every 10 s. The holder of a permanent lock is reported on the first check."""
     assert bool(silence(before, now)) == is_silent
 
 
-async def test_who_waits_hears_once_who_holds_and_what_frees_the_lease(
+async def test_waiting_candidate_logs_holder_and_release_command_once(
     quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Bob's process has gone, an hour before his lease ends."""
+    """The holder's process has exited an hour before its lease expires."""
     monkeypatch.setattr(waiting, "FIRST_LOOK_S", 0.0)
     monkeypatch.setattr(waiting, "LOOK_S", 0.0)
     monkeypatch.setattr(waiting, "LOOKS_PER_DURATION", HOUR_MS)
@@ -78,10 +78,10 @@ async def test_who_waits_hears_once_who_holds_and_what_frees_the_lease(
     assert len(looks) == 2
 
 
-async def test_a_client_that_finds_no_node_any_more_says_so_once(
+async def test_client_warns_once_when_all_nodes_become_unreachable(
     quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Whoever waits for an election, or for an answer, would hear nothing else."""
+    """Without the warning, a caller waiting for an election or a reply would get no feedback."""
     monkeypatch.setattr(session, "UNREACHABLE_S", 0.0)
     node = await quorum.node()
     warnings = lambda: [one.getMessage() for one in caplog.records if one.levelno >= logging.WARNING]  # noqa: E731
@@ -96,7 +96,7 @@ async def test_a_client_that_finds_no_node_any_more_says_so_once(
 
 
 def listens_for(node: FakeNode, authority: Authority, directory: Path) -> None:
-    """Let a node show a certificate of this authority from its next start on."""
+    """Make the node present a certificate from this CA after its next start."""
     certificate, key = authority.issue(SERVER)
     (directory / "node.crt").write_bytes(certificate)
     (directory / "node.key").write_bytes(key)
@@ -104,10 +104,10 @@ def listens_for(node: FakeNode, authority: Authority, directory: Path) -> None:
     node.tls.load_cert_chain(directory / "node.crt", directory / "node.key")
 
 
-async def test_a_new_authority_is_read_from_its_file(
+async def test_running_client_reloads_rotated_ca_file(
     quorum: FakeQuorum, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """The client was made before it. A file that is half written leaves the old authority in use."""
+    """If the file is only partly written, the client keeps using the old CA."""
     old, new = Authority("old"), Authority("new")
     trusted = tmp_path / "ca.crt"
     trusted.write_bytes(old.pem)

@@ -1,4 +1,4 @@
-"""The SDK where Python lacks what only POSIX has, as on Windows."""
+"""The SDK on platforms without POSIX-only modules and functions, such as Windows."""
 
 import asyncio
 import subprocess
@@ -32,8 +32,7 @@ with blocking.connect(sys.argv[1]) as client, client.lead("shop/billing", "alice
 """
 
 
-async def test_the_sdk_needs_nothing_that_only_posix_has(quorum: FakeQuorum) -> None:
-    """Both kinds of client lead, and their clocks count."""
+async def test_async_and_blocking_clients_work_without_posix_only_features(quorum: FakeQuorum) -> None:
     node = await quorum.node()
     process = await asyncio.create_subprocess_exec(
         sys.executable, "-c", PROGRAM, node.endpoint, stdout=subprocess.PIPE, stderr=subprocess.PIPE

@@ -1,4 +1,4 @@
-"""One quorum of the current version for the tests that only need one to ask, and a shell that finds it."""
+"""Fixtures for a shared quorum of the current version, and a shell configured to use it."""
 
 import os
 from collections.abc import Iterator
@@ -20,20 +20,20 @@ def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
 
 @pytest.fixture(scope="session")
 def endpoints(quorum: LocalQuorum) -> str:
-    """Where they serve clients."""
+    """The client endpoints of the shared quorum."""
     return ",".join(quorum.endpoints)
 
 
 @pytest.fixture
 def shell(quorum: LocalQuorum, tmp_path: Path) -> Iterator[Shell]:
-    """Runs commands that find that quorum."""
+    """A shell that runs commands against the shared quorum."""
     with Shell(tmp_path, quorum.endpoints) as made:
         yield made
 
 
 @pytest.fixture(autouse=True)
 def no_settings(monkeypatch: pytest.MonkeyPatch) -> None:
-    """No setting of this machine reaches the SDK or a command in this process."""
+    """Hide this machine's ``LEADERLEASE_*`` settings from the SDK and from in-process commands."""
     for variable in list(os.environ):
         if variable.startswith("LEADERLEASE_") and variable != REQUIRE_VARIABLE:
             monkeypatch.delenv(variable)

@@ -1,4 +1,4 @@
-"""The disks that the nodes of each release stored, and what must be found on them."""
+"""The recorded node disks of each release, and their expected contents."""
 
 import contextlib
 import json
@@ -17,7 +17,7 @@ PORTS_0_1_0 = (32_500, 32_510, 32_520)
 PORTS = (32_530, 32_533, 32_536)
 """The client ports of the stored nodes, from release 0.1.1 on. Each node has the next two ports as well."""
 MOMENTS = {"plain": (), "compacted": (), "era": ("--era", "1")}
-"""The moments at which the disks of one quorum were copied, and the flags that its nodes had then."""
+"""The disk snapshots of one quorum, each with the flags that its nodes had at the time."""
 TURN_S = 240.0
 """How long to wait for the ports while another test run on this machine uses them."""
 
@@ -28,7 +28,7 @@ def unpack_disks(release: Release, folder: Path) -> None:
 
 
 def stored(release: Release) -> dict[str, Any]:
-    """Return what the disks of a release hold."""
+    """Return the expected contents of a release's disks."""
     return json.loads((FROZEN / release.name / "disk.json").read_text())
 
 
@@ -59,7 +59,7 @@ def terms_of(inspected: dict[str, Any]) -> dict[str, int]:
 
 
 def membership(client: blocking.Client) -> dict[str, Any]:
-    """Return what a quorum must remember about itself."""
+    """Return the identity and membership that a quorum must persist."""
     members = client.quorum.members()
     return {
         "cluster": members.cluster,

@@ -12,11 +12,11 @@ NUMBERS = ("0", "1", "2.5", "100", "3600")
 DURATIONS = ("50ms", "500ms", "3s", "1m30s", "PT1M30S", "1h", "24h", "never")
 WORDS = ("yes", "off", "INFO", "JSON")
 SAMPLES = (*NUMBERS, *DURATIONS, *WORDS)
-"""Tried at every flag. A later version must accept those that a release accepted."""
+"""Sample values tried with every flag. Later versions must accept each value that a release accepted."""
 
 
 def walk(command: click.Command, words: tuple[str, ...] = ()) -> Iterator[tuple[str, click.Command]]:
-    """Yield a command and all commands below it, each with its words."""
+    """Yield a command and all its subcommands, each with its full name."""
     yield " ".join(words), command
     if isinstance(command, click.Group):
         context = click.Context(command)

@@ -1,4 +1,4 @@
-"""What the tests of several versions in one quorum share."""
+"""Helpers for tests of mixed-version quorums."""
 
 import json
 from pathlib import Path
@@ -21,7 +21,7 @@ def programs_for(release: Release) -> list[Path]:
 
 
 def run_client(shell: Shell, program: Path, *, sdk: Code, at: LocalNode) -> dict[str, Any]:
-    """Run a program at one node, check that it used the SDK that was asked for, and return what it printed."""
+    """Run a program against one node, check that it used the requested SDK, and return its JSON output."""
     ran = shell.python(program, at.endpoint, code=sdk)
     assert ran.code == 0, ran.err
     printed = json.loads(ran.out)

@@ -1,4 +1,4 @@
-"""What each release offered, and the comparison of the current version with all of them.
+"""Compares the current version with the recorded interfaces of every release.
 
 An area is one JSON file in the folder of a release: ``sdk`` is ``frozen/0.1.0/sdk.json``.
 """
@@ -18,7 +18,7 @@ from support.sidecars import Reply
 FROZEN = Path(__file__).with_name("frozen")
 
 Problems = Iterator[tuple[str, str]]
-"""For each broken promise: the name that ``may_go.txt`` would list, and what has happened to it."""
+"""For each incompatibility, its name as ``may_go.txt`` would list it, and a description of the change."""
 
 
 class Promises:
@@ -45,7 +45,7 @@ class Promises:
         self._check(area, key, lambda frozen: compare(frozen, found))
 
     def check_shape(self, key: str, answer: Any) -> None:
-        """Fail if an answer lacks a key that it had in any release, or has another type there."""
+        """Fail if a reply lacks a key that it had in any release, or if the key's type has changed."""
         self.found["shapes"][key] = merge(self.found["shapes"].get(key), shape(answer))
         self._check("shapes", key, lambda frozen: differences(frozen, answer, key))
 
@@ -74,7 +74,7 @@ class Promises:
 
 
 def _read_areas(release: Release, folder: Path, version: str) -> dict[str, Any]:
-    """Where a release names its own version, as in an image tag, a later release must name its own."""
+    """Read a release's frozen data, replacing its version (as in image tags) with the current one."""
     own_version = re.compile(rf"(?<![\d.]){re.escape(release.reported_version)}(?!\.?\d)")
     files = (folder / release.name).glob("*.json")
     return {path.stem: json.loads(own_version.sub(version, path.read_text())) for path in files}

@@ -17,7 +17,7 @@ CLUSTER = "638d2a80-0000-4000-8000-000000000001"
 
 
 def get(node: LocalNode, path: str) -> Any:
-    """Return the JSON that a node answers at a path."""
+    """Send a GET request to a node and return the JSON response."""
     reply = ask(node.http_port, "GET", path)
     assert reply.status == 200, reply.body
     return reply.json
@@ -79,12 +79,12 @@ class MixedQuorum(LocalQuorum):
         node.process = None
 
     def kill(self, node: LocalNode) -> None:
-        """End a node as a power loss would. ``wait_ready`` no longer waits for it."""
+        """Kill a node to simulate a power loss. ``wait_ready`` no longer waits for it."""
         super().kill(node)
         node.process = None
 
     def upgrade(self, node: LocalNode, code: Code = CURRENT) -> None:
-        """Restart one node with another version, and wait until all serve."""
+        """Restart one node with another version, and wait until all nodes are ready."""
         self.stop_node(node)
         self._versions[node] = code
         self.start_node(node)

@@ -1,6 +1,6 @@
-"""Records what the newest release offers and stores: ``PYTHONPATH=tests .venv/bin/python -m compat.record``.
+"""Records the interfaces and disks of the newest release: ``PYTHONPATH=tests .venv/bin/python -m compat.record``.
 
-It refuses to replace frozen data, and to run with other code than that of the release.
+It never overwrites frozen data, and runs only if the working tree matches the release.
 """
 
 import json
@@ -16,7 +16,7 @@ from compat.shapes import with_documented_types
 from support.releases import RELEASES, ROOT, Release
 
 PRODUCT = ("operator", "charts", "manifests", "docs")
-"""The folders that must be those of the release."""
+"""The folders that must match the release commit."""
 MAY_GO = "# What release {} offered and a later version may correct: one name per line, as a failed test prints it.\n"
 
 

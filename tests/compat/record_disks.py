@@ -1,4 +1,4 @@
-"""Uses one quorum of the current version, and copies its disks at three moments while leases are held.
+"""Runs a quorum of the current version and takes three snapshots of its disks while leases are held.
 
 plain      the quorum as it was bootstrapped; killed
 compacted  after a lost member was replaced, and a compaction; killed
@@ -119,7 +119,7 @@ class History:
         self.quorum.options = MOMENTS["era"]
 
     def copy(self, moment: str, *, is_killed: bool) -> dict[str, Any]:
-        """End the nodes and copy their disks. Return what must be found there."""
+        """Stop the nodes, copy their disks, and return the expected contents."""
         self.hold(f"locks/{moment}", "carol", duration="never")
         self.hold(f"leases/{moment}", "dora", duration="1h")
         # A version that forgets this release makes the next holder wait for an hour.
@@ -136,7 +136,7 @@ class History:
         shutil.copytree(self.quorum.data, target, ignore=shutil.ignore_patterns("*.toml", "*.log"))
         boot_id = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
         for mark in target.rglob("leaderlease.open"):
-            # Then the disks are those of an earlier boot on every machine, also on this one.
+            # Replace the boot ID so that every machine, including this one, treats the disks as from an earlier boot.
             mark.write_text(mark.read_text().replace(boot_id, str(uuid.UUID(int=0))))
         inspected = [self.shell.json("node", "inspect", target / node.name) for node in self.quorum.nodes]
         (disk_format,) = {disk["format"] for disk in inspected}

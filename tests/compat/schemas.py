@@ -10,7 +10,7 @@ import yaml
 from compat.promises import Problems, changed
 
 LOWER_BOUNDS = {"minimum": -math.inf, "minLength": 0, "minItems": 0}
-"""Keyword -> the bound of a schema that does not have it."""
+"""The default value of each lower-bound keyword."""
 UPPER_BOUNDS = ("maximum", "maxLength", "maxItems")
 RESTRICTIONS = ("pattern", "format", "uniqueItems")
 """A later version may drop these, but not add or change them."""
@@ -41,7 +41,7 @@ def describe_schema(schema: dict[str, Any]) -> dict[str, Any]:
 
 
 def narrowed(old: dict[str, Any], new: dict[str, Any], where: str) -> Problems:
-    """Yield what a schema no longer accepts or does, at every depth."""
+    """Recursively yield the backward-incompatible changes to a schema."""
     yield from _keywords_narrowed(old, new, where)
     old_extra, new_extra = old.get("additionalProperties"), new.get("additionalProperties")
     for name, inner in old.get("properties", {}).items():
@@ -85,7 +85,7 @@ def _types(schema: dict[str, Any]) -> set[str]:
 
 
 def refusals(schema: dict[str, Any], value: Any, where: str) -> Problems:
-    """Yield the reasons why a schema refuses a value. Knows only the keywords that the chart's schema uses."""
+    """Yield the reasons why a schema rejects a value. Supports only the keywords that the chart's schema uses."""
     if _types(schema) and not _types(schema) & JSON_TYPES[type(value)]:
         yield where, f"{value!r} is not of type {schema['type']}"
         return

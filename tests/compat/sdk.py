@@ -29,7 +29,7 @@ KEYS = json.dumps({"keys": [PUBLIC_KEY]}).encode()
 
 
 def fields(value: Any) -> Any:
-    """Return the public attributes of an answer as plain values, at every depth."""
+    """Recursively convert the public attributes of a result to plain values."""
     if isinstance(value, list | tuple):
         return [fields(inner) for inner in value]
     if value is None or isinstance(value, str | int | float | dict):

@@ -1,4 +1,4 @@
-"""The keys and types of an answer: its shape.
+"""Describes and compares the shape of a reply: its keys and their types.
 
 A shape is the name of a type (``"int"``), ``{"keys": {...}}``, ``{"items": ...}``, or a list of such alternatives.
 A key that begins with ``?`` may be absent. The shape of the items of an empty list is None.
@@ -18,7 +18,7 @@ DOCUMENTED = {
     **{key: ["float", "null"] for key in ("aim", "median", "min", "max")},
     **{key: {"items": "str"} for key in ("candidates", "identities", "service_accounts", "problems")},
 }
-"""The types that the manual allows for these keys. One run does not see all of them."""
+"""The types that the manual allows for these keys. A single run does not produce all of them."""
 
 
 def shape(value: Any) -> Any:
@@ -111,7 +111,7 @@ def _merge_keys(one: dict[str, Any], other: dict[str, Any]) -> dict[str, Any]:
 
 
 def _widen(seen: Any, documented: Any) -> Any:
-    """Return the alternatives of both. What was seen is more exact, except for an empty list."""
+    """Merge observed and documented types. Observed types take precedence, except for an empty list."""
     alternatives = {_kind(alternative): alternative for alternative in _alternatives(documented)}
     for alternative in _alternatives(seen):
         if alternative != {"items": None}:

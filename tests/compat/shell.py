@@ -1,4 +1,4 @@
-"""Runs the commands of any version as a user's shell would, and ends those that still run."""
+"""Runs commands of any version as a user's shell would, and kills leftover processes."""
 
 import json
 import socket
@@ -49,7 +49,7 @@ class Holder(Program):
         return self
 
     def until_renewed(self) -> None:
-        """Wait for a renewal that was sent after this call. That is the second: the first may be under way."""
+        """Wait for a renewal sent after this call. This takes two renewals, because one may already be in flight."""
         until("the status file exists", self.status_file.exists)
         deadlines = set()
 
@@ -86,12 +86,12 @@ class Shell:
             program.kill()
 
     def environment(self, code: Code = CURRENT, **variables: str) -> dict[str, str]:
-        """Return the variables of its commands."""
+        """Return the environment for commands run in this shell."""
         endpoints = {"LEADERLEASE_ENDPOINTS": self.endpoints} if self.endpoints else {}
         return code.environment(HOME=str(self.home), **{**endpoints, **variables})
 
     def run(self, *words: str | Path, code: Code = CURRENT, stdin: str = "", **variables: str) -> Ran:
-        """Run ``leaderlease`` to its end."""
+        """Run ``leaderlease`` and wait for it to exit."""
         return self._run([*code.command, *words], self.environment(code, **variables), stdin)
 
     def json(self, *words: str | Path, exit_code: int = 0) -> Any:

@@ -1,4 +1,4 @@
-"""Commands exit with the codes that the manual of each release named."""
+"""Commands keep the exit codes documented in each release."""
 
 import os
 import shlex
@@ -39,7 +39,7 @@ CASES = {
 
 
 @pytest.mark.parametrize(("code", "line"), list(CASES.values()), ids=list(CASES))
-def test_a_command_keeps_its_exit_code(shell: Shell, code: int, line: str) -> None:
+def test_command_exit_code_is_unchanged(shell: Shell, code: int, line: str) -> None:
     (shell.home / "text").write_text("text")
     ran = shell.run(*shlex.split(line.format(closed=f"127.0.0.1:{free_ports(1)[0]}")))
     assert ran.code == code, ran.err
@@ -74,14 +74,14 @@ def test_run_with_once_exits_with_76_when_its_lease_is_transferred(shell: Shell)
     assert holder.exit_code() == 76
 
 
-def test_run_exits_with_70_when_its_guard_is_killed(shell: Shell) -> None:
+def test_run_exits_with_70_when_its_watchdog_is_killed(shell: Shell) -> None:
     holder = shell.campaign("code/watchdog", command=("sh", "-c", "echo working; exec sleep 600"))
     until_printed(holder, "working")
     os.kill(children(holder.process.pid)[0], signal.SIGKILL)
     assert holder.exit_code() == 70
 
 
-def test_a_command_exits_with_141_when_its_reader_has_left(shell: Shell) -> None:
+def test_command_exits_with_141_on_broken_pipe(shell: Shell) -> None:
     with blocking.connect(shell.endpoints) as client:
         client.acquire("code/listed", "alice").release()
     reading, writing = os.pipe()

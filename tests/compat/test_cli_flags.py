@@ -1,4 +1,4 @@
-"""Every command that a release offered has its flags, defaults, variables, choices and arguments."""
+"""Every released command keeps its flags, defaults, environment variables, choices and arguments."""
 
 import subprocess
 import sysconfig
@@ -31,20 +31,20 @@ def title(command: str) -> str:
 
 
 def command_names() -> list[str]:
-    """Return the commands that a release has frozen. A new release adds its own."""
+    """Return the commands of all releases, plus the current commands while recording."""
     new = dict(flags.walk(root)) if PROMISES.is_recording else {}
     return sorted({*FROZEN, *new})
 
 
 @pytest.mark.parametrize("command", command_names(), ids=title)
-def test_a_command_keeps_its_flags_defaults_variables_choices_and_arguments(command: str) -> None:
+def test_command_keeps_its_flags_defaults_variables_choices_and_arguments(command: str) -> None:
     commands = dict(flags.walk(root))
     assert command in commands, f"{title(command)} is gone"
     PROMISES.check("cli", command, flags.describe(commands[command]), partial(flags.lost, where=title(command)))
 
 
 @pytest.mark.parametrize("command", sorted(FROZEN), ids=title)
-def test_a_command_parses_all_its_earlier_flags(
+def test_command_accepts_all_flags_of_earlier_releases(
     command: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     file = tmp_path / "empty.toml"
@@ -59,6 +59,6 @@ def test_a_command_parses_all_its_earlier_flags(
     assert "usage:" in printed.out.lower()
 
 
-def test_the_installed_program_prints_its_version() -> None:
+def test_installed_program_prints_its_version() -> None:
     program = Path(sysconfig.get_path("scripts")) / "leaderlease"
     assert subprocess.check_output([program, "--version"], text=True).startswith("leaderlease, version ")

@@ -1,4 +1,4 @@
-"""The disks of release 0.1.1 and later open whole. ``record_disks.py`` describes the three moments of each release."""
+"""Disks of release 0.1.1 and later open without data loss. ``record_disks.py`` describes the three snapshots."""
 
 from collections.abc import Iterator
 from typing import Any, NamedTuple
@@ -17,11 +17,11 @@ pytestmark = pytest.mark.compat
 
 
 class Opened(NamedTuple):
-    """A quorum of the current version on stored disks.
+    """A quorum of the current version running on recorded disks.
 
     Attributes:
-        stored: What the disks must hold.
-        inspected: What ``node inspect`` said of each disk before the nodes started.
+        stored: The expected contents of the disks.
+        inspected: The output of ``node inspect`` for each disk before the nodes started.
     """
 
     stored: dict[str, Any]
@@ -36,7 +36,7 @@ class Opened(NamedTuple):
     ids=lambda param: f"{param[0]}-{param[1]}",
 )
 def opened(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Opened]:
-    """The tests of one moment share its quorum. The one that changes it is the last of this file."""
+    """One quorum shared by all tests of a snapshot. Only the last test in this file modifies it."""
     release, moment = request.param
     folder = tmp_path_factory.mktemp("disks")
     unpack_disks(release, folder)
@@ -50,19 +50,19 @@ def assert_includes(found: dict[str, Any], expected: dict[str, Any]) -> None:
     assert {key: found[key] for key in expected if key in found} == expected
 
 
-def test_node_inspect_finds_every_register_and_no_problem(opened: Opened) -> None:
+def test_node_inspect_lists_all_registers_and_reports_no_problems(opened: Opened) -> None:
     for inspected, registers in zip(opened.inspected, opened.stored["registers"], strict=True):
         assert (inspected["format"], inspected["problems"]) == (opened.stored["format"], [])
         assert_includes(terms_of(inspected), registers)
 
 
-def test_each_node_knows_cluster_era_epoch_members_and_the_floor_of_terms(opened: Opened) -> None:
+def test_each_node_restores_cluster_era_epoch_members_and_term_floor(opened: Opened) -> None:
     for endpoint in opened.quorum.endpoints:
         with blocking.connect(endpoint) as client:
             assert_includes(membership(client), opened.stored["membership"])
 
 
-def test_every_declaration_is_unchanged_and_the_withdrawn_one_keeps_its_generation(opened: Opened) -> None:
+def test_declarations_and_their_generations_survive_upgrade(opened: Opened) -> None:
     declared = opened.stored["declared"]
     assert set(opened.client.declared()) == {name for name, (spec, _) in declared.items() if spec}
     for name, (spec, generation) in declared.items():
@@ -79,7 +79,7 @@ def test_every_held_lease_keeps_its_holder_and_is_denied_to_others(opened: Opene
         assert not opened.client.try_acquire(name, "bob"), name
 
 
-def test_holders_continue_their_terms_every_next_term_is_greater_and_the_quorum_compacts(opened: Opened) -> None:
+def test_upgraded_quorum_resumes_held_leases_grants_higher_terms_and_compacts(opened: Opened) -> None:
     client, before = opened.client, opened.stored["membership"]
     for name, (identity, nonce, term) in opened.stored["holders"].items():
         with client.acquire(name, identity, nonce=nonce, timeout=PATIENCE_S) as lease:

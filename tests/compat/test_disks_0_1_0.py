@@ -1,6 +1,7 @@
-"""The disks of release 0.1.0 open whole.
+"""Disks of release 0.1.0 open without data loss.
 
-Its ``leaderlease dev`` declared 200 leases, counted terms, was restarted, and was killed while five leases were held.
+They come from a ``leaderlease dev`` that declared 200 leases, granted terms, was restarted, and was killed while five
+leases were held.
 """
 
 import contextlib
@@ -42,7 +43,7 @@ def served(disks: Path) -> Iterator[blocking.Client]:
 
 
 @pytest.mark.parametrize("node", ["node-0", "node-1", "node-2"])
-def test_node_inspect_finds_every_register_and_no_problem(disks: Path, node: str) -> None:
+def test_node_inspect_lists_all_registers_and_reports_no_problems(disks: Path, node: str) -> None:
     inspected = Shell(disks).json("node", "inspect", disks / "data" / node)
     PROMISES.check_shape("cli.node inspect", inspected)
     assert inspected["problems"] == []
@@ -78,23 +79,23 @@ class TestWithoutChanges:
     def test_node_inspect_exits_with_78_while_the_node_runs(self, client: blocking.Client, disks: Path) -> None:
         assert Shell(disks).run("node", "inspect", disks / "data" / "node-0").code == 78
 
-    def test_every_declaration_is_unchanged_and_the_withdrawn_one_is_absent(self, client: blocking.Client) -> None:
+    def test_declarations_and_withdrawals_survive_upgrade(self, client: blocking.Client) -> None:
         keys = STORED["declared"]["fields"]
         found = {name: [fields(getattr(spec, key)) for key in keys] for name, spec in client.declared().items()}
         assert found == STORED["declared"]["leases"]
 
-    def test_every_term_is_unchanged(self, client: blocking.Client) -> None:
+    def test_terms_are_unchanged_after_upgrade(self, client: blocking.Client) -> None:
         found = {name: info.term for name in STORED["terms"] if (info := client.get(name))}
         assert found == STORED["terms"]
 
     @pytest.mark.parametrize("name", ["leases/long", "locks/backup", "locks/migration", "locks/sidecar"])
-    def test_a_held_lease_keeps_its_holder_and_is_denied_to_others(self, client: blocking.Client, name: str) -> None:
+    def test_held_lease_keeps_its_holder_and_is_denied_to_others(self, client: blocking.Client, name: str) -> None:
         info = client.get(name)
         assert info.state == "held"
         assert (info.holder.name, info.holder.nonce) == (HOLDERS[name]["identity"], HOLDERS[name]["nonce"])
         assert isinstance(client.try_acquire(name, "alice"), blocking.Denied)
 
-    def test_a_sidecar_continues_its_term_from_its_state_directory(self, client: blocking.Client, disks: Path) -> None:
+    def test_sidecar_resumes_its_term_from_its_state_directory(self, client: blocking.Client, disks: Path) -> None:
         with Shell(disks, ENDPOINTS) as shell:
             sidecar = shell.sidecar(
                 "pod-0", "--namespace", "locks", "--lease", "sidecar", "--duration", "never", state=disks / "state"
@@ -102,7 +103,7 @@ class TestWithoutChanges:
             assert sidecar.until_leader()["term"] == HOLDERS["locks/sidecar"]["term"]
 
 
-def test_holders_continue_or_release_by_nonce_and_every_next_term_is_greater(disks: Path) -> None:
+def test_old_nonces_still_work_and_terms_keep_increasing_after_upgrade(disks: Path) -> None:
     with served(disks) as client:
         lease = client.try_acquire("leases/long", "dora", nonce=HOLDERS["leases/long"]["nonce"])
         assert lease

@@ -1,7 +1,7 @@
-"""Format 3: earlier releases refuse a disk that a node may still use, and open it again after a clean stop.
+"""Disk format 3: earlier releases reject a disk that may still be in use, but open it after a clean shutdown.
 
-``samples/format-3.tar.xz`` holds the disks ``plain`` and ``compacted`` of ``node-0`` of release 0.1.1, as the first
-version with format 3 left them in a crash under another boot ID, with a disk timeout of 7 s. Never make it again.
+``samples/format-3.tar.xz`` contains the ``plain`` and ``compacted`` disks of ``node-0`` from release 0.1.1. The first
+version with format 3 crashed on them under a different boot ID, with a disk timeout of 7 s. Never regenerate this file.
 """
 
 import contextlib
@@ -32,7 +32,7 @@ def _files(folder: Path) -> dict[str, bytes]:
 
 
 @pytest.mark.parametrize("moment", FORMATS)
-def test_stored_disk_of_format_3_opens_whole_after_its_wait(tmp_path: Path, moment: str) -> None:
+def test_recorded_format_3_disk_opens_intact_and_requires_startup_wait(tmp_path: Path, moment: str) -> None:
     extract(SAMPLES.read_bytes(), tmp_path)
     inspected = Shell(tmp_path).json("node", "inspect", tmp_path / moment)
     assert (inspected["format"], inspected["disk_timeout_s"], inspected["problems"]) == (3, 7, [])
@@ -42,7 +42,7 @@ def test_stored_disk_of_format_3_opens_whole_after_its_wait(tmp_path: Path, mome
 
 
 @pytest.mark.parametrize("moment", FORMATS)
-def test_disk_of_a_crashed_release_waits_10_5_s_and_returns_to_its_format(tmp_path: Path, moment: str) -> None:
+def test_crashed_older_disk_requires_startup_wait_and_keeps_format_after_close(tmp_path: Path, moment: str) -> None:
     unpack_disks(V0_1_1, tmp_path)
     data, owner = tmp_path / moment / "node-0", Owner()
     before = inspect(data)
@@ -55,9 +55,7 @@ def test_disk_of_a_crashed_release_waits_10_5_s_and_returns_to_its_format(tmp_pa
 
 
 @pytest.mark.parametrize("release", [pytest.param(V0_1_0, marks=pytest.mark.nightly), *RELEASES[1:]], ids=str)
-def test_release_refuses_the_disk_of_a_killed_node_and_runs_on_it_after_a_clean_stop(
-    tmp_path: Path, release: Release
-) -> None:
+def test_older_release_rejects_disk_after_crash_but_opens_it_after_clean_stop(tmp_path: Path, release: Release) -> None:
     code = unpack(release)
     with MixedQuorum(tmp_path, settings_of=release) as quorum:
         node = quorum.nodes[2]

@@ -1,4 +1,4 @@
-"""Nodes of earlier releases found a cluster, and begin an era, together with present ones."""
+"""Bootstrapping a cluster and starting an era with a mix of older and current nodes."""
 
 from pathlib import Path
 
@@ -13,8 +13,11 @@ pytestmark = pytest.mark.compat
 
 
 @pytest.mark.parametrize("earlier", [0, pytest.param(1, marks=pytest.mark.nightly)], ids=["survivor", "blank"])
-def test_an_earlier_release_waits_until_the_present_founders_are_ready(tmp_path: Path, earlier: int) -> None:
-    """It would treat a node that still has its data as blank, and would found with that identity."""
+def test_mixed_version_nodes_agree_on_members_when_starting_new_era(tmp_path: Path, earlier: int) -> None:
+    """The older node must wait until the current nodes are ready.
+
+    Otherwise it would treat a node that still has its data as blank, and bootstrap with that node's old identity.
+    """
     versions = [unpack(V0_1_1) if number == earlier else CURRENT for number in range(3)]
     with MixedQuorum(tmp_path, versions, options=("--auto-declare",)) as quorum:
         for node in quorum.nodes:

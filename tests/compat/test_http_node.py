@@ -42,11 +42,11 @@ def port(quorum: LocalQuorum) -> Iterator[int]:
 
 
 @pytest.mark.parametrize(("method", "path", "status"), ROUTES)
-def test_a_route_keeps_its_status_and_keys(port: int, method: str, path: str, status: int) -> None:
+def test_route_keeps_its_status_code_and_json_keys(port: int, method: str, path: str, status: int) -> None:
     PROMISES.check_reply("http.node", path, ask(port, method, path), status)
 
 
-def test_the_metrics_keep_their_names_types_and_labels(port: int) -> None:
+def test_metrics_keep_their_names_types_and_labels(port: int) -> None:
     PROMISES.check("metrics", "node", metrics.describe(ask(port, "GET", "/metrics").body.decode()), metrics.lost)
 
 

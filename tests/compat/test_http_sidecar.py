@@ -58,7 +58,7 @@ class Pair(NamedTuple):
 
 @contextlib.contextmanager
 def started_pair(quorum: LocalQuorum, folder: Path, namespace: str) -> Iterator[Pair]:
-    """The first has its settings as flags. The second has them as variables, as in a pod."""
+    """Start one sidecar configured with flags, and one configured with environment variables as in a pod."""
     with Shell(folder, quorum.endpoints) as shell:
         leader = shell.sidecar(
             "web-0",
@@ -94,7 +94,7 @@ def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
 
 @pytest.fixture(scope="module")
 def pair(quorum: LocalQuorum, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
-    """For tests that change nothing."""
+    """A pair of sidecars shared by the read-only tests."""
     with started_pair(quorum, tmp_path_factory.mktemp("pair"), "http") as started:
         yield started
 
@@ -119,7 +119,7 @@ class Events:
         deadline = time.monotonic() + PATIENCE_S
         while line := self.response.readline().decode():
             # Comments keep the connection open, so its timeout alone would not end the wait.
-            assert time.monotonic() < deadline, "the event did not come"
+            assert time.monotonic() < deadline, "timed out waiting for the event"
             key, _, value = line.rstrip("\n").partition(": ")
             if key and not key.startswith(":"):
                 event[key] = value
@@ -137,20 +137,20 @@ def check_post(sidecar: Sidecar, path: str, status: int, body: str | None = None
 
 
 @pytest.mark.parametrize(("who", "method", "path", "status"), ROUTES)
-def test_a_route_keeps_its_status_and_keys(pair: Pair, who: str, method: str, path: str, status: int) -> None:
+def test_route_keeps_its_status_code_and_json_keys(pair: Pair, who: str, method: str, path: str, status: int) -> None:
     port = {"leader": pair.leader.port, "pod": pair.leader.pod_port, "standby": pair.standby_port}[who]
     PROMISES.check_reply("http.sidecar", path, ask(port, method, path), status)
 
 
 @pytest.mark.parametrize("method", ["HEAD", "OPTIONS"])
-def test_the_leader_answers_the_other_methods_of_load_balancers_with_200(pair: Pair, method: str) -> None:
+def test_leader_endpoint_returns_200_for_head_and_options(pair: Pair, method: str) -> None:
     reply = pair.leader.ask(method, "/leader")
     assert reply.status == 200
     if reply.body:
         PROMISES.check_reply("http.sidecar", "/leader", reply, 200)
 
 
-def test_the_leader_names_itself_and_its_term(pair: Pair) -> None:
+def test_leader_reports_its_own_identity_and_term(pair: Pair) -> None:
     document = pair.leader.document()
     assert document["name"] == document["leader"] == document["identity"] == "web-0"
     assert document["term"] == document["token"] == 1
@@ -158,13 +158,13 @@ def test_the_leader_names_itself_and_its_term(pair: Pair) -> None:
     assert 0 < document["remaining_ms"] < DURATION_MS
 
 
-def test_the_standby_names_the_leader_and_has_no_token(pair: Pair) -> None:
+def test_standby_reports_the_leader_and_has_no_fencing_token(pair: Pair) -> None:
     document = ask(pair.standby_port, "GET", "/").json
     assert (document["leader"], document["is_leader"], document["token"]) == ("web-0", False, None)
     assert (document["state"], document["remaining_ms"], document["identity"]) == ("waiting", 0, "web-1")
 
 
-def test_the_leader_file_keeps_its_keys_and_its_clock(pair: Pair) -> None:
+def test_leader_file_keeps_its_json_keys_and_boottime_deadline(pair: Pair) -> None:
     def with_both_leases() -> dict[str, Any] | None:
         content = json.loads(pair.leader.file.read_text())
         return content if all(lease["is_leader"] for lease in content["leases"].values()) else None
@@ -180,21 +180,21 @@ def test_the_leader_file_keeps_its_keys_and_its_clock(pair: Pair) -> None:
 
 
 @pytest.mark.parametrize("name", ["http_web.nonce", "http_more.nonce"])
-def test_the_state_directory_holds_a_nonce_for_each_lease(pair: Pair, name: str) -> None:
+def test_state_directory_has_a_nonce_file_for_each_lease(pair: Pair, name: str) -> None:
     PROMISES.check_shape("files.nonce", json.loads((pair.leader.state / name).read_text()))
 
 
-def test_the_metrics_keep_their_names_types_and_labels(pair: Pair) -> None:
+def test_metrics_keep_their_names_types_and_labels(pair: Pair) -> None:
     scrape = pair.leader.ask("GET", "/metrics").body.decode()
     PROMISES.check("metrics", "sidecar", metrics.describe(scrape), metrics.lost)
 
 
-def test_events_of_all_leases_have_an_id_that_names_each_lease(pair: Pair) -> None:
+def test_event_id_in_unfiltered_stream_includes_every_lease(pair: Pair) -> None:
     with Events(pair.leader.port, "/v1/events") as events:
         assert set(re.split("[=,]", events.next_of("state")["id"])) >= {"web", "more"}
 
 
-def test_a_transfer_sends_its_events_and_a_reader_that_returns_gets_them(quorum: LocalQuorum, tmp_path: Path) -> None:
+def test_transfer_events_are_streamed_and_replayed_after_reconnect(quorum: LocalQuorum, tmp_path: Path) -> None:
     with started_pair(quorum, tmp_path, "transfer") as (leader, standby_port):
         with Events(leader.port, "/v1/events?lease=web") as events:
             assert events.response.status == 200
@@ -214,7 +214,7 @@ def test_a_transfer_sends_its_events_and_a_reader_that_returns_gets_them(quorum:
         check_post(leader, "/v1/leases/web/release", 200)
 
 
-def test_a_sidecar_exits_with_0_on_sigterm_and_removes_its_file(shell: Shell) -> None:
+def test_sidecar_exits_with_0_on_sigterm_and_removes_leader_file(shell: Shell) -> None:
     sidecar = shell.sidecar("web-0", "--namespace", "stop", "--lease", "web", "--step-down-grace", "0.1")
     sidecar.until_leader()
     until("the file exists", sidecar.file.exists)

@@ -1,4 +1,4 @@
-"""``leaderlease inject`` does to a pod what it did in each release, for every annotation."""
+"""Every annotation has the same effect on ``leaderlease inject`` as in each earlier release."""
 
 import itertools
 import json
@@ -38,7 +38,7 @@ ANNOTATIONS = (
     "run-as-user=pod",
     "token-seconds=600",
 )
-"""The annotations of one pod each. Together they are every parameter of docs/inject.md."""
+"""One entry per pod. Together, the entries cover every parameter in docs/inject.md."""
 
 
 def manifest(annotations: str) -> str:
@@ -56,7 +56,7 @@ def manifest(annotations: str) -> str:
 
 
 def settings(pod: Any) -> dict[str, Any]:
-    """Return what annotations can change in a pod."""
+    """Return the pod settings that annotations can change."""
     sidecar = next(container for container in pod["spec"]["initContainers"] if container["name"] == "leaderlease")
     found = flat({key: sidecar.get(key) for key in ("image", "imagePullPolicy", "resources")})
     for flag, value in itertools.pairwise(sidecar["args"]):
@@ -80,7 +80,7 @@ def pods(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Any]:
     return dict(zip(asked, yaml.safe_load_all(ran.out), strict=True))
 
 
-def test_the_application_keeps_its_variables_and_mounts(tmp_path: Path) -> None:
+def test_injected_variables_and_mounts_match_earlier_releases(tmp_path: Path) -> None:
     bare = {
         "apiVersion": "v1",
         "kind": "Pod",
@@ -106,7 +106,7 @@ def test_the_application_keeps_its_variables_and_mounts(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("annotations", ANNOTATIONS)
-def test_an_annotation_keeps_its_effect(pods: dict[str, Any], annotations: str) -> None:
+def test_annotation_has_same_effect_as_in_earlier_releases(pods: dict[str, Any], annotations: str) -> None:
     plain = settings(pods[""])
     effect = {key: value for key, value in settings(pods[annotations]).items() if plain.get(key) != value}
     PROMISES.check("inject", annotations, effect, changed(f"inject {annotations.partition('=')[0]} "))

@@ -1,4 +1,4 @@
-"""Custom resources, chart values, alerts and the operator's names are those that each release offered."""
+"""Custom resources, chart values, alerts and the operator's names stay compatible with each release."""
 
 import ast
 import json
@@ -17,7 +17,7 @@ pytestmark = pytest.mark.compat
 
 CHART = ROOT / "charts" / "leaderlease"
 OTHER_PAGES = ("design", "protocol", "testing", "how-it-works", "sdk")
-"""Names on these pages are not promises of the operator."""
+"""Names on these pages are not part of the operator's public interface."""
 
 
 @pytest.fixture
@@ -39,20 +39,20 @@ def documented_words() -> set[str]:
 
 @pytest.mark.parametrize("folder", ["manifests/crd", "charts/leaderlease/files/crds"])
 @pytest.mark.parametrize("name", ["leaderleases", "leaderquorums"])
-def test_a_custom_resource_keeps_its_fields_types_defaults_and_columns(folder: str, name: str) -> None:
+def test_custom_resource_keeps_its_fields_types_defaults_and_columns(folder: str, name: str) -> None:
     described = schemas.describe_definition(ROOT / folder / f"{name}.yaml")
     PROMISES.check("definitions", name, described, schemas.definition_lost)
 
 
-def test_the_chart_accepts_the_values_file_of_each_release(schema: Any, values: Any) -> None:
+def test_chart_accepts_the_values_file_of_each_release(schema: Any, values: Any) -> None:
     PROMISES.check("values", "values", values, lambda old, _: schemas.refusals(schema, old, "values"))
 
 
-def test_the_chart_accepts_all_that_the_schema_of_each_release_accepted(schema: Any) -> None:
+def test_chart_schema_is_no_stricter_than_in_earlier_releases(schema: Any) -> None:
     PROMISES.check("values", "schema", schemas.describe_schema(schema), partial(schemas.narrowed, where="values"))
 
 
-def test_the_chart_keeps_its_defaults(values: Any) -> None:
+def test_chart_defaults_are_unchanged(values: Any) -> None:
     defaults = {name: value for name, value in flat(values).items() if value != {}}
     PROMISES.check("values", "defaults", defaults, changed("default of values."))
 
@@ -64,15 +64,15 @@ def test_alerts_and_recording_rules_keep_their_names() -> None:
 
 
 @pytest.mark.parametrize("part", ["Node", "Sidecar", "Operator"])
-def test_the_documented_metrics_keep_their_names_types_and_labels(part: str) -> None:
-    """This covers the metrics that no test here scrapes. The tests in observability/ compare the page with the code."""
+def test_documented_metrics_keep_their_names_types_and_labels(part: str) -> None:
+    """This covers metrics that no compat test scrapes. Tests in observability/ check the page against the code."""
     sections = re.split(r"^## (\w+)$", (ROOT / "docs" / "metrics.md").read_text(), flags=re.MULTILINE)
     rows = re.findall(r"^\| `(\w+)` \| (\w+) \|(.*?)\|", sections[sections.index(part) + 1], flags=re.MULTILINE)
     found = {name: {"type": kind, "labels": re.findall(r"\w+", labels)} for name, kind, labels in rows}
     PROMISES.check("metrics", f"documented {part}", found, metrics.lost)
 
 
-def test_the_code_has_each_label_annotation_condition_and_reason_as_a_string() -> None:
+def test_released_labels_annotations_conditions_and_reasons_remain_in_source() -> None:
     words = set()
     for path in (ROOT / "operator").rglob("*.py"):
         for node in ast.walk(ast.parse(path.read_text())):

@@ -1,4 +1,4 @@
-"""Real nodes add a member or compact: no expired lease returns, and a dead holder's lease expires on time (F10)."""
+"""Adding a member or compacting neither revives an expired lease nor delays a dead holder's expiry (F10)."""
 
 import time
 from collections.abc import Callable
@@ -33,8 +33,11 @@ def _timed(change: Callable[[], object]) -> float:
     return time.monotonic() - began_s
 
 
-def test_adding_a_member_and_compacting_change_no_lease(tmp_path: Path) -> None:
-    """The learner copies in advance. A change takes longer than its pause, so the upper bound needs no fast machine."""
+def test_adding_member_and_compacting_preserve_lease_state_and_expiry(tmp_path: Path) -> None:
+    """The learner copies the data before the change.
+
+    The upper bound includes the measured duration of each change, so it also holds on a slow machine.
+    """
     with MixedQuorum(tmp_path) as quorum, blocking.connect(quorum.endpoints[:3]) as client:
         client.declare("jobs/dead", duration=DURATION_S, lock_delay=LOCK_DELAY_S)
         client.declare("jobs/expired", duration=SHORT_S)
@@ -57,7 +60,7 @@ def test_adding_a_member_and_compacting_change_no_lease(tmp_path: Path) -> None:
 
 
 @pytest.mark.nightly
-def test_a_dead_holder_is_replaced_during_frequent_compactions_and_a_live_one_never(tmp_path: Path) -> None:
+def test_only_dead_holder_is_replaced_during_frequent_compactions(tmp_path: Path) -> None:
     with MixedQuorum(tmp_path) as quorum, blocking.connect(quorum.endpoints) as client:
         client.declare("jobs/dead", duration="6s", lock_delay="4s")
         live = client.acquire("jobs/live", "alice", duration="8s")
@@ -77,7 +80,7 @@ def test_a_dead_holder_is_replaced_during_frequent_compactions_and_a_live_one_ne
 
 
 @pytest.mark.parametrize("earlier", [pytest.param(1, marks=pytest.mark.nightly), 2])
-def test_members_that_report_no_time_shorten_no_lease(tmp_path: Path, earlier: int) -> None:
+def test_adding_member_to_mixed_version_quorum_does_not_shorten_leases(tmp_path: Path, earlier: int) -> None:
     versions = [CURRENT] * (3 - earlier) + [unpack(V0_1_1)] * earlier
     with MixedQuorum(tmp_path, versions) as quorum, blocking.connect(quorum.endpoints[:1]) as client:
         until_connected(quorum)

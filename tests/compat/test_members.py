@@ -1,4 +1,4 @@
-"""Members change, a quorum compacts and a new era begins as in each release: by command, SDK and HTTP."""
+"""Membership changes, compaction and new eras stay compatible with each release in the CLI, SDK and HTTP API."""
 
 import contextlib
 import json
@@ -25,7 +25,7 @@ ERA = 1 << 40
 
 @contextlib.contextmanager
 def locked(quorum: MixedQuorum) -> Iterator[None]:
-    """Hold a permanent lock, which must keep its term whatever the block changes."""
+    """Hold a permanent lock, and check after the block that its term is still current."""
     with blocking.connect(quorum.endpoints[:2]) as client:
         lock = client.acquire("members/lock", "alice", duration="never")
         client.acquire("members/vacant", "alice").release()
@@ -66,12 +66,12 @@ def post(quorum: MixedQuorum, body: Any, status: int, **headers: str) -> Any:
 
 
 @pytest.mark.parametrize("line", ["members", "status", "add node-3 --dry-run"])
-def test_a_quorum_command_that_changes_nothing_keeps_its_keys(unchanged: MixedQuorum, line: str) -> None:
+def test_read_only_quorum_command_keeps_its_json_keys(unchanged: MixedQuorum, line: str) -> None:
     check_command(unchanged, line, epoch=1, members=3)
 
 
 @pytest.mark.parametrize(("line", "code"), [("remove nobody", 2), (f"recover --give-up {CLUSTER}", 77)])
-def test_a_quorum_command_that_is_refused_keeps_its_exit_code(unchanged: MixedQuorum, line: str, code: int) -> None:
+def test_rejected_quorum_command_keeps_its_exit_code(unchanged: MixedQuorum, line: str, code: int) -> None:
     ran = Shell(unchanged.data, unchanged.endpoints[:2]).run("quorum", *line.split())
     assert ran.code == code, ran.err
 
@@ -85,13 +85,13 @@ def test_a_quorum_command_that_is_refused_keeps_its_exit_code(unchanged: MixedQu
         pytest.param({}, {"Content_Type": "text/plain"}, 415, id="not JSON"),
     ],
 )
-def test_a_post_that_changes_nothing_keeps_its_status_and_keys(
+def test_dry_run_or_rejected_post_keeps_its_status_code_and_json_keys(
     unchanged: MixedQuorum, body: Any, headers: dict[str, str], status: int
 ) -> None:
     post(unchanged, body, status, **headers)
 
 
-def test_the_blocking_sdk_lists_members_and_makes_dry_runs(unchanged: MixedQuorum) -> None:
+def test_blocking_sdk_lists_members_and_supports_dry_runs(unchanged: MixedQuorum) -> None:
     how: dict[str, Any] = {"dry_run": True, "timeout": PATIENCE_S, "on_progress": lambda members: None}
     with blocking.connect(unchanged.endpoints[:2]) as client:
         members = client.quorum.members()
@@ -101,7 +101,7 @@ def test_the_blocking_sdk_lists_members_and_makes_dry_runs(unchanged: MixedQuoru
         assert client.quorum.compact(**how).epoch == members.epoch
 
 
-def test_commands_add_remove_replace_and_compact_under_a_lock(quorum: MixedQuorum) -> None:
+def test_permanent_lock_survives_add_remove_replace_and_compact_commands(quorum: MixedQuorum) -> None:
     with locked(quorum):
         quorum.join(quorum.spare)
         check_command(quorum, "add node-3", epoch=2, members=4)
@@ -118,14 +118,14 @@ def test_commands_add_remove_replace_and_compact_under_a_lock(quorum: MixedQuoru
         check_command(quorum, "compact", epoch=5, members=3)
 
 
-def test_a_post_compacts_once_however_often_it_is_repeated(quorum: MixedQuorum) -> None:
+def test_repeated_compaction_request_compacts_only_once(quorum: MixedQuorum) -> None:
     with locked(quorum):
         epoch = get(quorum.nodes[0], "/v1/members")["epoch"]
         until("the compaction ends", lambda: not post(quorum, {"compact": epoch}, 200)["step"])
         assert get(quorum.nodes[0], "/v1/members")["epoch"] == epoch + 1
 
 
-async def test_the_sdk_changes_members_and_compacts_with_every_argument(quorum: MixedQuorum) -> None:
+async def test_sdk_membership_and_compaction_calls_accept_every_argument(quorum: MixedQuorum) -> None:
     progress: list[Any] = []
     how: dict[str, Any] = {"dry_run": False, "timeout": PATIENCE_S, "on_progress": progress.append}
     quorum.join(quorum.spare)
@@ -152,7 +152,7 @@ async def test_the_sdk_changes_members_and_compacts_with_every_argument(quorum: 
         PROMISES.check_shape("sdk.Members", fields(members))
 
 
-def test_the_settings_that_recover_prints_begin_era_1_after_two_disks_are_lost(quorum: MixedQuorum) -> None:
+def test_settings_printed_by_recover_start_new_era_after_two_disks_are_lost(quorum: MixedQuorum) -> None:
     survivor, *lost = quorum.nodes
     with blocking.connect(survivor.endpoint) as client:
         client.acquire("members/lock", "alice", duration="never")

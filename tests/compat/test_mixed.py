@@ -20,9 +20,7 @@ pytestmark = pytest.mark.compat
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=str)
-def test_the_sdk_and_the_commands_of_a_release_work_with_current_nodes(
-    release: Release, quorum: LocalQuorum, shell: Shell
-) -> None:
+def test_older_sdk_and_cli_work_with_current_nodes(release: Release, quorum: LocalQuorum, shell: Shell) -> None:
     old = unpack(release)
     until_connected(quorum)
     for program in programs_for(release):
@@ -33,7 +31,7 @@ def test_the_sdk_and_the_commands_of_a_release_work_with_current_nodes(
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=str)
-def test_the_current_sdk_and_commands_work_with_the_nodes_of_a_release(release: Release, tmp_path: Path) -> None:
+def test_current_sdk_and_cli_work_with_older_nodes(release: Release, tmp_path: Path) -> None:
     with MixedQuorum(tmp_path, [unpack(release)] * 3, settings_of=release) as quorum:
         until_connected(quorum)
         assert versions(quorum) == [release.reported_version] * 3
@@ -46,9 +44,7 @@ def test_the_current_sdk_and_commands_work_with_the_nodes_of_a_release(release: 
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=str)
-def test_release_by_nonce_at_a_node_of_a_release_never_frees_a_lease_whose_holder_may_work(
-    release: Release, tmp_path: Path
-) -> None:
+def test_release_by_nonce_on_older_node_does_not_free_timed_lease_early(release: Release, tmp_path: Path) -> None:
     with MixedQuorum(tmp_path, [unpack(release)] * 3, settings_of=release) as quorum:
         until_connected(quorum)
         with blocking.connect(quorum.endpoints) as holder, blocking.connect(quorum.endpoints) as client:
@@ -68,7 +64,7 @@ def test_release_by_nonce_at_a_node_of_a_release_never_frees_a_lease_whose_holde
             assert client.release_for(lease.name, lease.nonce) == lease.term
 
 
-def test_release_by_nonce_at_a_node_of_0_1_0_does_not_free_a_lease_that_is_granted_after_its_read(
+def test_release_by_nonce_on_0_1_0_node_does_not_free_concurrently_granted_lease(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     name, nonce = "mixed/late", "a" * 32
@@ -90,9 +86,7 @@ def test_release_by_nonce_at_a_node_of_0_1_0_does_not_free_a_lease_that_is_grant
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=str)
-def test_a_node_of_a_release_ignores_ready_and_lets_a_lease_expire_with_its_lock_delay(
-    release: Release, tmp_path: Path
-) -> None:
+def test_older_node_ignores_ready_flag_and_applies_lock_delay_after_expiry(release: Release, tmp_path: Path) -> None:
     with MixedQuorum(tmp_path, [unpack(release)] * 3, settings_of=release) as quorum:
         until_connected(quorum)
         with blocking.connect(quorum.endpoints) as holder, blocking.connect(quorum.endpoints) as other:
@@ -108,10 +102,8 @@ def test_a_node_of_a_release_ignores_ready_and_lets_a_lease_expire_with_its_lock
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=str)
-def test_one_node_of_a_release_and_one_current_node_are_a_majority_and_renew_a_lease(
-    release: Release, tmp_path: Path
-) -> None:
-    """The three nodes also bootstrap the quorum together."""
+def test_majority_of_one_older_and_one_current_node_renews_lease(release: Release, tmp_path: Path) -> None:
+    """This also covers bootstrapping a quorum with mixed versions."""
     quorum = MixedQuorum(tmp_path, [CURRENT, CURRENT, unpack(release)], settings_of=release)
     with quorum, Shell(tmp_path, quorum.endpoints[1:]) as shell:
         until_connected(quorum)
@@ -123,10 +115,10 @@ def test_one_node_of_a_release_and_one_current_node_are_a_majority_and_renew_a_l
         assert (info["state"], info["term"]) == ("held", 1)
 
 
-def test_two_current_nodes_and_one_of_0_1_0_serve_both_sdks_from_the_disks_of_0_1_0(tmp_path: Path) -> None:
+def test_mixed_version_quorum_on_0_1_0_disks_serves_old_and_current_sdk(tmp_path: Path) -> None:
     old = unpack(V0_1_0)
     unpack_disks(V0_1_0, tmp_path)
-    # The directory remembers the cluster and the ports.
+    # The directory stores the cluster ID and the ports.
     cluster, _ = remembered_quorum(tmp_path / "data")
     quorum = MixedQuorum(tmp_path / "data", [CURRENT, CURRENT, old], cluster=cluster, settings_of=V0_1_0)
     with reserved(PORTS_0_1_0), quorum:

@@ -1,4 +1,4 @@
-"""A node without a majority, and its clients, report that as they did in each release."""
+"""Nodes and clients report a lost majority in the same way as in each earlier release."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -18,7 +18,7 @@ pytestmark = pytest.mark.compat
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalNode]:
-    """The last of three nodes. It knows the lease alone/kept."""
+    """The only survivor of three nodes. It has a record of the lease alone/kept."""
     with LocalQuorum(tmp_path_factory.mktemp("alone")) as quorum:
         last, *others = quorum.nodes
         with blocking.connect(last.endpoint) as client:
@@ -35,17 +35,17 @@ def shell(node: LocalNode, tmp_path: Path) -> Iterator[Shell]:
         yield made
 
 
-def test_the_node_answers_readyz_with_503(node: LocalNode) -> None:
+def test_readyz_returns_503_without_majority(node: LocalNode) -> None:
     assert ask(node.http_port, "GET", "/readyz").status == 503
 
 
-def test_the_node_answers_a_read_with_503(node: LocalNode) -> None:
+def test_lease_read_returns_503_without_majority(node: LocalNode) -> None:
     reply = ask(node.http_port, "GET", "/v1/leases/alone/kept")
     assert reply.status == 503
     PROMISES.check_shape("http.node 503", reply.json)
 
 
-def test_a_sidecar_answers_with_503_and_names_no_leader(shell: Shell) -> None:
+def test_sidecar_returns_503_and_reports_no_leader_without_majority(shell: Shell) -> None:
     sidecar = shell.sidecar("pod-0", "--namespace", "alone", "--lease", "kept")
     reply = sidecar.ask("GET", "/")
     PROMISES.check_reply("http.sidecar", "/", reply, 503)
@@ -55,12 +55,12 @@ def test_a_sidecar_answers_with_503_and_names_no_leader(shell: Shell) -> None:
 
 
 @pytest.mark.parametrize("line", ["status", "get alone/kept", "verify alone/kept 1", "quorum remove node-1"])
-def test_a_command_exits_with_75(shell: Shell, line: str) -> None:
+def test_command_exits_with_75_without_majority(shell: Shell, line: str) -> None:
     ran = shell.run(*line.split())
     assert ran.code == 75, ran.err
 
 
-async def test_the_sdk_raises_quorum_unavailable(node: LocalNode) -> None:
+async def test_sdk_raises_quorum_unavailable_without_majority(node: LocalNode) -> None:
     async with leaderlease.connect(node.endpoint, timeout=10) as client:
         with pytest.raises(leaderlease.QuorumUnavailable):
             await client.get("alone/kept")

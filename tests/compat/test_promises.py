@@ -1,4 +1,4 @@
-"""The comparison with frozen data fails for what was taken away, and only for that."""
+"""The comparison with frozen data fails for incompatible changes, and only for those."""
 
 import json
 import shutil
@@ -28,7 +28,7 @@ def test_every_release_has_frozen_data_and_every_folder_has_a_release() -> None:
     assert {path.parent.name for path in FROZEN.glob("*/disk.json")} == {release.name for release in RELEASES}
 
 
-def test_a_new_key_passes_and_a_lost_key_or_type_fails_with_its_name(tmp_path: Path) -> None:
+def test_shape_check_allows_new_keys_but_reports_removed_keys_and_changed_types(tmp_path: Path) -> None:
     promises = freeze(tmp_path, "shapes", {"get": {"keys": {"term": "int", "?note": "str"}}})
     promises.check_shape("get", {"term": 1, "new": True})
     with pytest.raises(AssertionError, match=r"get\.term: is gone \[0\.1\.0, 0\.1\.1\]"):
@@ -37,29 +37,29 @@ def test_a_new_key_passes_and_a_lost_key_or_type_fails_with_its_name(tmp_path: P
         promises.check_shape("get", {"term": "1"})
 
 
-def test_a_key_that_no_release_has_frozen_fails(tmp_path: Path) -> None:
+def test_check_fails_for_key_that_no_release_has_recorded(tmp_path: Path) -> None:
     """Otherwise a test with a misspelt key would compare nothing."""
     with pytest.raises(AssertionError, match="no release has frozen"):
         freeze(tmp_path, "shapes", {}).check_shape("get", {})
 
 
-def test_may_go_excuses_a_name_only_for_its_own_release(tmp_path: Path) -> None:
+def test_compatibility_exemption_applies_only_to_its_own_release(tmp_path: Path) -> None:
     promises = freeze(tmp_path, "values", {"defaults": {"size": 1}}, may_go="# Wrong.\nsize  # too small\n")
     with pytest.raises(AssertionError, match=r"^size: is 2 now, not 1 \[0\.1\.1\]$"):
         promises.check("values", "defaults", {"size": 2}, changed(""))
 
 
-def test_a_default_that_names_the_version_follows_the_version(tmp_path: Path) -> None:
+def test_version_number_in_recorded_default_is_replaced_with_current_version(tmp_path: Path) -> None:
     promises = freeze(tmp_path, "values", {"defaults": {"image": "agent:0.1.0", "address": "10.0.1.0"}})
     promises.check("values", "defaults", {"image": "agent:0.2.0", "address": "10.0.1.0"}, changed(""))
     with pytest.raises(AssertionError, match="image"):
         promises.check("values", "defaults", {"image": "other:0.2.0", "address": "10.0.1.0"}, changed(""))
 
 
-def test_a_release_that_has_frozen_data_is_not_recorded_again() -> None:
+def test_recorded_release_cannot_be_recorded_again() -> None:
     assert "recorded already" in refusal(V0_1_1, FROZEN / V0_1_1.name)
 
 
-def test_a_release_is_not_recorded_with_later_code(tmp_path: Path) -> None:
+def test_release_cannot_be_recorded_from_newer_working_tree(tmp_path: Path) -> None:
     require("compat", shutil.which("git"), "no git")
     assert "is not release 0.1.0" in refusal(V0_1_0, tmp_path)

@@ -1,4 +1,4 @@
-"""The tests of this level run the code of the earlier releases, and say so when a clone does not have it."""
+"""Unpacking the code of earlier releases for the compat tests, and reporting when a clone lacks it."""
 
 import json
 import subprocess
@@ -28,7 +28,7 @@ def output(code: Code, command: list[str]) -> str:
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=str)
-def test_a_release_imports_only_its_own_modules_beside_the_editable_install(release: Release) -> None:
+def test_unpacked_release_imports_no_modules_from_the_editable_install(release: Release) -> None:
     code = unpack(release)
     files = [Path(file) for file in json.loads(output(code, [*code.python, "-c", LIST_MODULES]))]
     assert files
@@ -36,19 +36,19 @@ def test_a_release_imports_only_its_own_modules_beside_the_editable_install(rele
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=str)
-def test_the_command_of_a_release_reports_the_version_of_that_release(release: Release) -> None:
+def test_unpacked_release_reports_its_own_version(release: Release) -> None:
     code = unpack(release)
     assert output(code, [*code.command, "--version"]).split()[-1] == release.reported_version
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=str)
-def test_an_unpacked_release_has_the_source_of_its_commit(release: Release) -> None:
+def test_unpacked_release_matches_its_commit(release: Release) -> None:
     name = "operator/leaderlease/__init__.py"
     unpacked = (unpack(release).root / name).read_bytes()
     assert unpacked == subprocess.check_output(["git", "show", f"{release.commit}:{name}"], cwd=ROOT)
 
 
-def test_callers_that_unpack_at_the_same_time_get_one_tree(tmp_path: Path) -> None:
+def test_concurrent_unpack_calls_share_one_directory(tmp_path: Path) -> None:
     with ThreadPoolExecutor() as pool:
         calls = [pool.submit(unpack, RELEASES[0], cache=tmp_path) for _ in range(3)]
     (code,) = {call.result() for call in calls}
@@ -56,13 +56,13 @@ def test_callers_that_unpack_at_the_same_time_get_one_tree(tmp_path: Path) -> No
     assert (code.package / "__main__.py").exists()
 
 
-def test_a_clone_without_the_commit_skips_the_test(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_release_commit_skips_the_test(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv(REQUIRE_VARIABLE, raising=False)
     with pytest.raises(pytest.skip.Exception, match=r"compat: no (commit 9999999|git)"):
         unpack(ABSENT)
 
 
-def test_a_clone_without_the_commit_fails_the_test_when_the_level_is_required(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_release_commit_fails_the_test_when_compat_level_is_required(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv(REQUIRE_VARIABLE, "compat")
     with pytest.raises(pytest.fail.Exception, match="git fetch --unshallow"):
         unpack(ABSENT)

@@ -26,7 +26,7 @@ def seen_by_the_command(shell: Shell, lease: str, duration: str) -> tuple[dict[s
     return dict(line.split("=", 1) for line in variables), json.loads(status)
 
 
-def test_the_command_of_a_timed_lease_gets_its_name_term_deadline_and_status_file(shell: Shell) -> None:
+def test_command_receives_lease_name_term_deadline_and_status_file(shell: Shell) -> None:
     before_ms = boottime_ms()
     variables, status = seen_by_the_command(shell, "run/timed", "10s")
     assert (variables["LEASE_NAME"], variables["LEASE_TERM"]) == ("run/timed", "1")
@@ -36,7 +36,7 @@ def test_the_command_of_a_timed_lease_gets_its_name_term_deadline_and_status_fil
     PROMISES.check_shape("files.run status", status)
 
 
-def test_the_command_of_a_permanent_lock_gets_no_deadline(shell: Shell) -> None:
+def test_command_receives_no_deadline_for_permanent_lock(shell: Shell) -> None:
     variables, status = seen_by_the_command(shell, "run/permanent", "never")
     assert (variables["LEASE_DEADLINE"], status["deadline_ms"]) == ("never", None)
     PROMISES.check_shape("files.run status", status)
@@ -51,6 +51,6 @@ def test_hold_at_least_keeps_the_lease_after_the_command_has_exited(shell: Shell
 
 
 @pytest.mark.parametrize("code", [0, 7])
-def test_hold_at_least_exits_with_the_code_of_the_command_when_its_time_is_over(shell: Shell, code: int) -> None:
+def test_run_exits_successfully_when_minimum_hold_time_has_elapsed(shell: Shell, code: int) -> None:
     ran = shell.run("run", "--lease", "run/over", "--hold-at-least", "0.5s", "--", "sh", "-c", f"exit {code}")
     assert ran.code == code, ran.err

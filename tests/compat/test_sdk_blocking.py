@@ -40,7 +40,7 @@ def other(endpoints: str) -> Iterator[blocking.Client]:
         yield connected
 
 
-def test_a_lease_of_lead_is_seen_by_others_and_hears_a_step_down(
+def test_held_lease_is_visible_to_other_clients_and_receives_step_down_request(
     client: blocking.Client, other: blocking.Client
 ) -> None:
     with client.lead("blocking/lead", "alice", duration="30s", timeout=30, on_lost=lambda: None) as lease:
@@ -56,9 +56,7 @@ def test_a_lease_of_lead_is_seen_by_others_and_hears_a_step_down(
         assert lease.successor == "bob"
 
 
-def test_a_revoked_lock_is_lost_and_the_next_holder_has_a_greater_term(
-    client: blocking.Client, other: blocking.Client
-) -> None:
+def test_revoked_lock_is_lost_and_next_holder_gets_higher_term(client: blocking.Client, other: blocking.Client) -> None:
     on_lost = threading.Event()
     nonce = secrets.token_hex(16)
     lock = other.acquire("blocking/lock", "bob", duration="never", timeout=30, nonce=nonce, on_lost=on_lost.set)
@@ -78,7 +76,7 @@ def test_a_revoked_lock_is_lost_and_the_next_holder_has_a_greater_term(
     assert lease.is_released
 
 
-def test_a_declaration_refuses_other_identities_until_it_is_withdrawn(client: blocking.Client) -> None:
+def test_declaration_rejects_unlisted_identity_and_can_be_withdrawn(client: blocking.Client) -> None:
     assert client.declare("blocking/declared", duration="2s", identities=["alice"], lock_delay=0, mode="Active") == 1
     assert list(client.declared("blocking/declared")) == ["blocking/declared"]
     with pytest.raises(LeaseRefused):
@@ -93,7 +91,7 @@ def test_declare_and_withdraw_accept_the_current_generation(client: blocking.Cli
     assert client.withdraw("blocking/after", after=generation) > generation
 
 
-def test_status_set_keys_and_close_work(client: blocking.Client) -> None:
+def test_status_and_set_keys_calls_succeed(client: blocking.Client) -> None:
     assert client.endpoint
     assert client.status().members_total == 3
     assert len(client.status_all(timeout=30)) == 3

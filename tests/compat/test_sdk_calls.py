@@ -31,7 +31,7 @@ async def other(endpoints: str) -> AsyncIterator[Client]:
         yield connected
 
 
-async def test_connect_accepts_every_argument_and_the_client_ends_with_its_block(endpoints: str) -> None:
+async def test_connect_accepts_every_argument_and_client_closes_on_context_exit(endpoints: str) -> None:
     async with leaderlease.connect(
         endpoints.split(","),
         tls=None,
@@ -52,7 +52,9 @@ async def test_connect_accepts_every_argument_and_the_client_ends_with_its_block
         await client.get("sdk/pod")
 
 
-async def test_connect_without_arguments_reads_the_variable(endpoints: str, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_connect_without_arguments_reads_endpoints_from_environment(
+    endpoints: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv("LEADERLEASE_ENDPOINTS", endpoints)
     async with leaderlease.connect() as client:
         assert client.endpoint in endpoints.split(",")
@@ -77,7 +79,7 @@ def test_connect_with_an_invalid_argument_raises_config_error(endpoints: str, wr
         leaderlease.connect(**{"endpoints": endpoints, **wrong})
 
 
-async def test_lead_gives_a_lease_with_all_its_attributes(client: Client, other: Client) -> None:
+async def test_lead_yields_lease_with_all_attributes_of_earlier_releases(client: Client, other: Client) -> None:
     async with client.lead("sdk/lead", identity="alice", duration="30s", timeout=30) as lease:
         PROMISES.check_shape("sdk.Lease", lease_fields(lease))
         assert (lease.name, lease.identity, lease.duration) == ("sdk/lead", "alice", 30.0)
@@ -124,7 +126,7 @@ async def test_release_to_a_successor_gives_it_the_next_term(client: Client, oth
         await client.release("sdk/next", nonce=secrets.token_hex(16))
 
 
-async def test_a_permanent_lock_is_released_by_its_nonce(client: Client, other: Client) -> None:
+async def test_permanent_lock_can_be_released_by_nonce(client: Client, other: Client) -> None:
     async with await other.acquire("sdk/never", "bob", duration="never") as lock:
         assert (lock.duration, lock.remaining()) == (None, math.inf)
         denied = await client.try_acquire("sdk/never", "alice")
@@ -133,12 +135,12 @@ async def test_a_permanent_lock_is_released_by_its_nonce(client: Client, other: 
         assert await client.release("sdk/never", nonce=lock.nonce, successor="", timeout=30) is True
 
 
-async def test_an_invalid_lease_name_raises_config_error(client: Client) -> None:
+async def test_invalid_lease_name_raises_config_error(client: Client) -> None:
     with pytest.raises(leaderlease.ConfigError):
         await client.try_acquire("no name", "alice")
 
 
-async def test_get_verify_and_list_report_a_held_and_then_a_vacant_lease(client: Client) -> None:
+async def test_queries_report_lease_as_held_and_as_vacant_after_release(client: Client) -> None:
     assert await client.get("sdk/read") is None
     async with client.lead("sdk/read", "alice") as lease:
         held = await client.get("sdk/read")
@@ -155,7 +157,7 @@ async def test_get_verify_and_list_report_a_held_and_then_a_vacant_lease(client:
     assert await client.list("elsewhere/") == []
 
 
-async def test_status_reports_one_node_and_status_all_reports_each(client: Client, endpoints: str) -> None:
+async def test_status_reports_one_node_and_status_all_reports_every_node(client: Client, endpoints: str) -> None:
     PROMISES.check_shape("sdk.NodeStatus", fields(await client.status()))
     assert (await client.status(unready=[])).unready == 0
     statuses = await client.status_all(timeout=30)
@@ -230,7 +232,7 @@ async def test_declare_accepts_every_argument_and_the_declaration_applies(client
         assert lease.give_up > 0
 
 
-async def test_declare_accepts_every_mode_and_preference_and_withdraw_removes_it(client: Client) -> None:
+async def test_lease_can_be_declared_with_any_mode_or_preference_and_withdrawn(client: Client) -> None:
     first = await client.declare("sdk/modes")
     for mode in ("Paused", "ObserveOnly"):
         assert await client.declare("sdk/modes", mode=mode) > first
@@ -243,7 +245,7 @@ async def test_declare_accepts_every_mode_and_preference_and_withdraw_removes_it
         await client.declare("sdk/modes", mode="Idle")
 
 
-async def test_declare_and_withdraw_after_a_wrong_generation_raise_the_same_errors(client: Client) -> None:
+async def test_generation_conflict_raises_same_errors_as_in_earlier_releases(client: Client) -> None:
     assert await client.declaration("sdk/after") == (None, 0)
     first = await client.declare("sdk/after", duration="1m30s", after=0)
     declaration = await client.declaration("sdk/after")
@@ -256,7 +258,7 @@ async def test_declare_and_withdraw_after_a_wrong_generation_raise_the_same_erro
     assert await client.withdraw("sdk/after", after=first) > first
 
 
-async def test_step_down_sets_ending_and_release_for_returns_the_term(client: Client) -> None:
+async def test_step_down_sets_ending_event_and_release_by_nonce_returns_term(client: Client) -> None:
     lease = await client.acquire("sdk/ending", "alice")
     assert not lease.ending.is_set()
     await client.step_down("sdk/ending")

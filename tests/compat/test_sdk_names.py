@@ -1,4 +1,4 @@
-"""The names of the SDK, with their arguments and defaults, are those that each release offered."""
+"""The SDK keeps the public names, arguments and defaults of each release."""
 
 import inspect
 import re
@@ -19,7 +19,7 @@ MODULES = {"leaderlease": leaderlease, "leaderlease.blocking": blocking}
 
 
 def public_names() -> list[str]:
-    """Return the names that a release has frozen. A new release adds its classes and functions."""
+    """Return the names of all releases, plus the current classes and functions while recording."""
     names = {name for name in PROMISES.known("sdk") if not name.endswith(".Client.quorum")}
     if PROMISES.is_recording:
         for prefix, module in MODULES.items():
@@ -29,7 +29,7 @@ def public_names() -> list[str]:
 
 
 @pytest.mark.parametrize("path", public_names())
-def test_a_public_name_keeps_its_members_arguments_and_defaults(path: str) -> None:
+def test_public_name_keeps_its_members_arguments_and_defaults(path: str) -> None:
     prefix, _, name = path.rpartition(".")
     assert hasattr(MODULES[prefix], name), f"{path} is gone"
     PROMISES.check("sdk", path, sdk.describe(name, getattr(MODULES[prefix], name)), partial(sdk.lost, where=path))
@@ -43,7 +43,7 @@ def test_client_quorum_keeps_its_methods_arguments_and_defaults(prefix: str, mod
     PROMISES.check("sdk", path, described, partial(sdk.lost, where=path))
 
 
-def test_the_package_has_a_version() -> None:
+def test_package_exposes_its_version() -> None:
     assert re.match(r"\d+\.\d+", leaderlease.__version__)
 
 

@@ -1,4 +1,4 @@
-"""The programs that the manual of each release showed run unchanged, and print the same."""
+"""The example programs from each release's manual run unmodified and print the same output."""
 
 import contextlib
 import functools
@@ -32,7 +32,7 @@ def quorums(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[[Rele
 
 
 @pytest.mark.parametrize(("release", "program"), PROGRAMS)
-def test_a_program_of_an_earlier_manual_succeeds_and_prints_the_same_lines(
+def test_example_from_earlier_manual_succeeds_with_unchanged_output(
     release: Release, program: Path, quorums: Callable[[Release], LocalQuorum], tmp_path: Path
 ) -> None:
     ran = Shell(tmp_path, quorums(release).endpoints).python(program)

@@ -86,7 +86,7 @@ def test_both_sdks_work_during_a_rolling_upgrade_and_holders_keep_their_terms(up
 
 @pytest.mark.parametrize("release", RELEASES[1:], ids=str)
 def test_members_change_during_a_rolling_upgrade_and_holders_keep_their_terms(upgrade: Upgrade) -> None:
-    """Release 0.1.0 cannot change its members."""
+    """Release 0.1.0 is excluded because it does not support membership changes."""
     quorum = upgrade.quorum
     first, _, last = quorum.nodes
     upgrade.upgrade_next_node()

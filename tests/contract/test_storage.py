@@ -1,4 +1,4 @@
-"""What every storage promises (``storage/base.py``), asked of the one in production and of its twin."""
+"""The storage contract (``storage/base.py``), tested against the SQLite and in-memory implementations."""
 
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -16,7 +16,7 @@ from support.memory import MemoryDisk, MemoryStorage
 
 
 class Bench:
-    """One disk, and how to open it, run it and break it."""
+    """A harness that opens one disk, runs its callbacks and injects failures."""
 
     failures: list[StorageError]
 
@@ -24,15 +24,15 @@ class Bench:
         raise NotImplementedError
 
     def until(self, condition: Callable[[], object]) -> None:
-        """Let the disk work and the owner run until the condition holds."""
+        """Process writes and callbacks until the condition holds."""
         raise NotImplementedError
 
     def run_rest(self) -> None:
-        """Run what the owner was told already."""
+        """Run the callbacks that are already queued."""
         raise NotImplementedError
 
     def fail(self, storage: Storage) -> None:
-        """Let every later write fail."""
+        """Make every later write fail."""
         raise NotImplementedError
 
 
@@ -96,8 +96,8 @@ def _reopen(bench: Bench, storage: Storage) -> Storage:
     return bench.open()
 
 
-def test_new_disk_is_blank_and_has_a_member(bench: Bench) -> None:
-    """Rule 3: a formatted disk has a member uuid, its first incarnation, and nothing promised."""
+def test_new_disk_is_empty_and_has_a_member_id(bench: Bench) -> None:
+    """A newly formatted disk has a member UUID, incarnation 1 and no promises (storage rule 3)."""
     storage = bench.open()
     assert storage.identity.member
     assert storage.identity.boot.boot_nonce
@@ -107,8 +107,8 @@ def test_new_disk_is_blank_and_has_a_member(bench: Bench) -> None:
     assert storage.peers() == {}
 
 
-def test_every_opening_is_a_new_life_of_the_same_member(bench: Bench) -> None:
-    """R3, H12, H24: the incarnation rises at each opening, the nonce is fresh, the earlier ones and the member stay."""
+def test_reopening_increments_incarnation_and_keeps_member_id(bench: Bench) -> None:
+    """Each boot also gets a new nonce and keeps a bounded history of earlier nonces (R3, H12, H24)."""
     storage = bench.open()
     identities = [storage.identity]
     for _ in range(BOOT_HISTORY_MAX + 2):
@@ -124,7 +124,10 @@ def test_every_opening_is_a_new_life_of_the_same_member(bench: Bench) -> None:
 
 
 def test_callbacks_run_in_order_and_never_inside_append(bench: Bench) -> None:
-    """Rule 1: a callback means durable, so it cannot run before append returns; order is kept over batches."""
+    """A callback confirms durability, so it cannot run before ``append`` returns (storage rule 1).
+
+    The order is also preserved across batches.
+    """
     storage = bench.open()
     done: list[int] = []
     for number in range(3000):
@@ -134,8 +137,8 @@ def test_callbacks_run_in_order_and_never_inside_append(bench: Bench) -> None:
     assert done == list(range(3000))
 
 
-def test_what_was_announced_is_durable(bench: Bench) -> None:
-    """Rule 1: once the callback ran, load returns the record, in this boot and in the next."""
+def test_acknowledged_write_is_durable(bench: Bench) -> None:
+    """Once the callback has run, ``load`` returns the record, even after a restart (storage rule 1)."""
     storage = bench.open()
     done: list[int] = []
     storage.append(record("l/a", 1), lambda: done.append(1))
@@ -155,15 +158,15 @@ def test_what_was_announced_is_durable(bench: Bench) -> None:
     ],
     ids=lambda sample: sample.key.split()[0],
 )
-def test_record_comes_back_as_it_was(bench: Bench, sample: Record) -> None:
-    """Rule 4: equal in every field, whatever is in it."""
+def test_record_is_unchanged_after_reopening(bench: Bench, sample: Record) -> None:
+    """Every field must round-trip, including extreme values (storage rule 4)."""
     storage = bench.open()
     storage.append(sample, lambda: None)
     assert _reopen(bench, storage).load().records == (sample,)
 
 
-def test_later_record_of_a_register_replaces_the_earlier(bench: Bench) -> None:
-    """Order: within one batch and over batches the last one stays."""
+def test_last_write_to_a_register_wins(bench: Bench) -> None:
+    """This holds both within a batch and across batches."""
     storage = bench.open()
     for counter in range(1, 6):
         storage.append(record("l/a", counter), lambda: None)
@@ -176,8 +179,7 @@ def test_later_record_of_a_register_replaces_the_earlier(bench: Bench) -> None:
     assert loaded.ceiling == 200
 
 
-def test_many_records_come_back(bench: Bench) -> None:
-    """More than one batch, each exactly as appended."""
+def test_records_spanning_several_batches_survive_reopening(bench: Bench) -> None:
     storage = bench.open()
     samples = [record(f"l/{number:05}", number + 1) for number in range(2500)]
     for sample in samples:
@@ -186,8 +188,7 @@ def test_many_records_come_back(bench: Bench) -> None:
     assert {one.key: one for one in loaded.records} == {one.key: one for one in samples}
 
 
-def test_configuration_names_the_cluster(bench: Bench) -> None:
-    """The identity has its cluster as soon as that is durable, and keeps it."""
+def test_cluster_id_is_set_once_configuration_is_durable(bench: Bench) -> None:
     storage = bench.open()
     done: list[str] = []
     storage.configure(configuration(), lambda: done.append(storage.identity.cluster))
@@ -199,8 +200,8 @@ def test_configuration_names_the_cluster(bench: Bench) -> None:
     assert storage.load().configuration == configuration()
 
 
-def test_member_never_changes_its_cluster(bench: Bench) -> None:
-    """A configuration of another cluster is proof of a bug."""
+def test_configuration_of_another_cluster_is_rejected(bench: Bench) -> None:
+    """A member never changes its cluster, so such a configuration indicates a bug."""
     storage = bench.open()
     done: list[int] = []
     storage.configure(configuration(), lambda: done.append(1))
@@ -209,8 +210,8 @@ def test_member_never_changes_its_cluster(bench: Bench) -> None:
         storage.configure(configuration(OTHER_CLUSTER), lambda: None)
 
 
-def test_peers_are_remembered(bench: Bench) -> None:
-    """H24: the latest boot of every peer, over a restart; not before it is durable."""
+def test_latest_boot_of_each_peer_survives_restart(bench: Bench) -> None:
+    """A peer's boot record becomes visible only once it is durable (H24)."""
     storage = bench.open()
     done: list[int] = []
     storage.remember_peer(MEMBERS[1], Boot(3, "x"), lambda: done.append(1))
@@ -223,8 +224,8 @@ def test_peers_are_remembered(bench: Bench) -> None:
     assert _reopen(bench, storage).peers() == expected
 
 
-def test_failed_batch_is_never_announced(bench: Bench) -> None:
-    """R9, H26, H27: callbacks of the failed batch and of all later ones never run; the owner hears once."""
+def test_failed_batch_is_never_acknowledged(bench: Bench) -> None:
+    """No callback runs for the failed batch or later ones, and the failure is reported once (R9, H26, H27)."""
     storage = bench.open()
     done: list[str] = []
     storage.append(record("l/before", 1), lambda: done.append("before"))
@@ -242,7 +243,7 @@ def test_failed_batch_is_never_announced(bench: Bench) -> None:
 
 
 def test_nothing_is_written_after_a_failure(bench: Bench) -> None:
-    """Rule 2: the next boot finds what was announced before, and nothing that came after."""
+    """The next boot finds the acknowledged records, but none appended after the failure (storage rule 2)."""
     storage = bench.open()
     done: list[int] = []
     storage.append(record("l/before", 1), lambda: done.append(1))
@@ -256,8 +257,7 @@ def test_nothing_is_written_after_a_failure(bench: Bench) -> None:
     assert "l/after" not in keys
 
 
-def test_close_finishes_what_is_queued_and_runs_no_callback_later(bench: Bench) -> None:
-    """What was appended before close is durable; the owner is not called back by a closed storage."""
+def test_close_flushes_queued_writes_without_running_their_callbacks(bench: Bench) -> None:
     storage = bench.open()
     done: list[int] = []
     storage.append(record("l/a", 1), lambda: done.append(1))
@@ -269,16 +269,15 @@ def test_close_finishes_what_is_queued_and_runs_no_callback_later(bench: Bench) 
     assert bench.open().load().records == (record("l/a", 1),)
 
 
-def test_one_life_at_a_time(bench: Bench) -> None:
-    """A disk that is in use is refused, and free again after close."""
+def test_disk_in_use_cannot_be_opened_until_closed(bench: Bench) -> None:
     storage = bench.open()
     with pytest.raises(WrongDirectory, match=said.LOCKED):
         bench.open()
     assert _reopen(bench, storage).identity.boot.incarnation == 2
 
 
-def test_nothing_pending_means_zero(bench: Bench) -> None:
-    """H26: the age of the oldest batch is 0.0 as soon as nothing waits; durations are handed out once."""
+def test_oldest_pending_age_is_zero_when_no_write_is_pending(bench: Bench) -> None:
+    """Covers H26. Also checks that each fsync duration is reported only once."""
     storage = bench.open()
     assert storage.oldest_pending_ms() == 0.0
     done: list[int] = []
@@ -290,8 +289,8 @@ def test_nothing_pending_means_zero(bench: Bench) -> None:
     assert storage.fsync_seconds() == []
 
 
-def test_dropped_records_are_gone_and_later_ones_stay(bench: Bench) -> None:
-    """K9: removals take effect in order with appends, alone or with a configuration; an unknown key does no harm."""
+def test_drops_and_appends_are_applied_in_order(bench: Bench) -> None:
+    """Records can be dropped separately or with a configuration. Unknown keys are ignored (K9)."""
     storage = bench.open()
     keys = [f"l/{number}" for number in range(1_500)]
     for key in keys:

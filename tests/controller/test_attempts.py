@@ -13,13 +13,13 @@ def mirror(holder: str, version: str = "1") -> Apply:
 
 
 def status(since: str) -> PatchStatus:
-    """Return a status as it is planned at one time."""
+    """Return a status patch planned at the given time."""
     conditions = [{"type": "Ready", "lastTransitionTime": since}]
     return PatchStatus(LEADER_LEASE, "shop", "billing", "uid", {"conditions": conditions}, since)
 
 
-def test_pause_doubles_up_to_a_bound() -> None:
-    """A write that is refused for ever costs four requests a minute."""
+def test_retry_delay_doubles_up_to_a_limit() -> None:
+    """A write that is always rejected costs four requests per minute."""
     known, pauses = None, []
     for _ in range(9):
         known = after_failure(known, mirror("a"), 100.0, attempts.REFUSED, "no")
@@ -29,16 +29,16 @@ def test_pause_doubles_up_to_a_bound() -> None:
     assert is_due(known, mirror("a"), 115.0)
 
 
-def test_only_new_content_ends_a_pause() -> None:
-    """Another version or time of the plan is not new content."""
+def test_only_changed_content_bypasses_the_retry_delay() -> None:
+    """A different resource version or timestamp does not count as changed content."""
     known = after_failure(None, mirror("a"), 0.0, attempts.REFUSED, "no")
     assert is_due(known, mirror("b"), 0.0)
     assert not is_due(known, mirror("a", "2"), 0.0)
     assert not is_due(after_failure(None, status("1"), 0.0, attempts.REFUSED, "no"), status("2"), 0.0)
 
 
-def test_write_that_is_undone_again_and_again_counts_as_failed() -> None:
-    """It stays failed when the leader changes, until a write has stayed."""
+def test_repeatedly_reverted_write_counts_as_failed() -> None:
+    """A leader change does not clear the failure. Only a write that is not reverted does."""
     known, reasons = None, []
     for holder in "aaaab":
         known = after_success(known, mirror(holder), 0.0)
@@ -48,8 +48,8 @@ def test_write_that_is_undone_again_and_again_counts_as_failed() -> None:
     assert after_success(known, mirror("b"), 0.5 + attempts.CALM_S).reason == ""
 
 
-def test_changing_leaders_and_repeated_evictions_are_no_fight() -> None:
-    """A disruption budget lets an eviction wait without an error."""
+def test_leader_changes_and_repeated_evictions_do_not_count_as_reverted_writes() -> None:
+    """A disruption budget can delay an eviction without causing an error."""
     for actions in ([mirror(holder) for holder in "ababab"], [Evict("shop", "a", "uid")] * 6):
         known = None
         for action in actions:
@@ -58,7 +58,7 @@ def test_changing_leaders_and_repeated_evictions_are_no_fight() -> None:
 
 
 def test_conflict_is_reported_only_if_it_keeps_happening() -> None:
-    """Until then, it is tried again at once."""
+    """The first few conflicts are retried immediately."""
     known = None
     for _ in range(attempts.REPEATS_MAX):
         known = after_conflict(known, status("1"), 0.0, "modified")
@@ -67,8 +67,8 @@ def test_conflict_is_reported_only_if_it_keeps_happening() -> None:
     assert (known.reason, is_due(known, status("1"), 0.0)) == (attempts.UNDONE, False)
 
 
-def test_event_and_label_are_not_repeated_for_a_plan_that_is_behind() -> None:
-    """A newer version of the pod that lacks the label needs the write again."""
+def test_event_and_label_are_not_rewritten_for_stale_plan() -> None:
+    """The label is written again only if a newer version of the pod lacks it."""
     post, label = Post({"metadata": {"name": "one"}}), Label(pod(), "leader")
     assert not is_due(after_success(None, post, 0.0), post, 1.0)
     assert not is_due(after_success(None, label, 0.0), label, 1.0)

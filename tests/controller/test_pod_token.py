@@ -1,4 +1,4 @@
-"""The operator's own token, whose file may hang."""
+"""Refreshing the operator's ServiceAccount token when reads of its file hang."""
 
 import asyncio
 import os

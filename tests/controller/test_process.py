@@ -12,7 +12,9 @@ from support.waiting import until
 
 
 @pytest.mark.parametrize("signals", [[signal.SIGTERM], [signal.SIGINT, signal.SIGTERM]], ids=["one", "two"])
-def test_signals_before_the_first_list_end_it_cleanly(tmp_path: Path, signals: list[signal.Signals]) -> None:
+def test_operator_exits_cleanly_on_signal_before_reaching_api_server(
+    tmp_path: Path, signals: list[signal.Signals]
+) -> None:
     (closed,) = free_ports(1)
     path = kubeconfig(tmp_path / "kubeconfig", {"server": f"https://127.0.0.1:{closed}"})
     operator = Program("operator", tmp_path / "operator.log")

@@ -1,4 +1,4 @@
-"""The operator uses no private name of kopf or the Kubernetes client, which any release of them may change."""
+"""The operator avoids private APIs of kopf and the Kubernetes client, which can change in any release."""
 
 import ast
 import re
@@ -33,8 +33,8 @@ def private_names(text: str) -> Iterator[str]:
                 yield name
 
 
-def test_source_uses_only_public_names() -> None:
-    """The import contracts keep both libraries out of the lower packages."""
+def test_operator_uses_no_private_library_apis() -> None:
+    """Other packages need no check, because import contracts keep kopf and the Kubernetes client out of them."""
     files = [*(SOURCE / "controller").rglob("*.py"), SOURCE / "cli" / "operator.py"]
     assert {str(file): found for file in files if (found := list(private_names(file.read_text())))} == {}
 
@@ -53,5 +53,5 @@ def test_source_uses_only_public_names() -> None:
         "task.get_name()",
     ],
 )
-def test_private_name_is_found(text: str) -> None:
+def test_checker_detects_use_of_private_name(text: str) -> None:
     assert list(private_names(text))

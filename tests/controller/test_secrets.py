@@ -1,4 +1,4 @@
-"""The operator's answers, errors and log lines show no tokens and no credentials of URLs."""
+"""The operator's responses, errors and logs do not leak tokens or URL credentials."""
 
 import asyncio
 import base64
@@ -38,7 +38,7 @@ async def answering(answer: bytes, heads: list[bytes]) -> AsyncIterator[int]:
 
 
 @pytest.mark.parametrize("fault", ["refuses", "is down", "has a bad port"])
-async def test_errors_of_a_proxy_show_no_credentials(tmp_path: Path, fault: str) -> None:
+async def test_proxy_errors_do_not_leak_credentials(tmp_path: Path, fault: str) -> None:
     """kopf logs the repr of an error, or its traceback."""
     async with answering(b"HTTP/1.1 407 No\r\nContent-Length: 0\r\n\r\n", []) as port:
         at = {"refuses": port, "is down": 1, "has a bad port": "port"}[fault]
@@ -77,7 +77,7 @@ async def test_watches_send_credentials_of_the_server_url_as_a_header(tmp_path: 
 @pytest.mark.parametrize(
     "line", [f'token: "{SECRET}', f"token: *{SECRET}", f"token: !{SECRET} x", f"token: {SECRET}: x"]
 )
-async def test_kubeconfig_with_invalid_yaml_is_refused_without_its_content(tmp_path: Path, line: str) -> None:
+async def test_kubeconfig_yaml_error_does_not_leak_file_content(tmp_path: Path, line: str) -> None:
     path = tmp_path / "kubeconfig"
     path.write_text(f"users:\n- user:\n    {line}\n")
     with pytest.raises(ConfigError, match=r"line [34]") as error:
@@ -86,13 +86,13 @@ async def test_kubeconfig_with_invalid_yaml_is_refused_without_its_content(tmp_p
 
 
 @pytest.mark.parametrize("repeats", [3, 1_000], ids=["token", "whole file"])
-async def test_secret_in_place_of_the_path_of_a_kubeconfig_is_not_shown(repeats: int) -> None:
+async def test_secret_passed_as_kubeconfig_path_is_not_shown_in_error(repeats: int) -> None:
     with pytest.raises(ConfigError, match="--kubeconfig") as error:
         await load_configuration(SECRET * repeats)
     assert SECRET not in str(error.value)
 
 
-async def test_deeply_nested_kubeconfig_is_refused(tmp_path: Path) -> None:
+async def test_deeply_nested_kubeconfig_is_rejected(tmp_path: Path) -> None:
     path = tmp_path / "kubeconfig"
     path.write_text("[\n" * 5_000 + "]" * 5_000)
     with pytest.raises(ConfigError, match="not a kubeconfig"):
@@ -111,8 +111,10 @@ BROKEN_REVIEW = b'{"request": {"object": "%s\xff"}}' % SECRET.encode()
     ],
     ids=["not UTF-8", "bad header", "long header"],
 )
-async def test_webhook_logs_no_secret_of_a_bad_request(rest: bytes, caplog: pytest.LogCaptureFixture) -> None:
-    """The operator passes its log through ``conceal``. Only the sender sees its own bad header in the answer."""
+async def test_webhook_does_not_log_secrets_from_malformed_request(
+    rest: bytes, caplog: pytest.LogCaptureFixture
+) -> None:
+    """The operator filters its log through ``conceal``. A malformed header is echoed only to its sender."""
     caplog.set_level(logging.DEBUG)
     plain = SimpleNamespace(context=None, run=asyncio.Event().wait)
     webhook = Webhook(

@@ -1,4 +1,4 @@
-"""Writes that fail or hang, before a scripted API server. ``apiserver/test_obstacles.py`` has a real one."""
+"""Writes that fail or hang, against a fake API server. ``apiserver/test_obstacles.py`` uses a real one."""
 
 import asyncio
 
@@ -16,7 +16,7 @@ SUBJECT = ("lease", "shop", "billing")
 
 
 class Server:
-    """Refuses or holds the writes of some names."""
+    """A fake API server that rejects or blocks writes depending on the object's name."""
 
     def __init__(self) -> None:
         self.asked: list[str] = []
@@ -38,7 +38,7 @@ class Server:
 
 
 def delete(name: str, namespace: str = "shop") -> Delete:
-    """Return any write."""
+    """Return a Delete action, which stands for an arbitrary write."""
     return Delete(SERVICE, namespace, name, "uid")
 
 
@@ -47,8 +47,8 @@ def post(name: str, uid: str = "uid-old") -> Post:
     return Post({"metadata": {"namespace": "shop", "name": name}, "regarding": {"uid": uid}})
 
 
-async def test_failure_is_kept_while_its_write_is_wanted() -> None:
-    """Also that of a bug, which must not escape."""
+async def test_failure_is_reported_until_write_is_no_longer_planned() -> None:
+    """An unexpected exception is also recorded as a failure and must not propagate."""
     server = Server()
     server.errors = {"a": ApiError(403, "quota"), "b": KeyError("bug")}
     for name in "abc":
@@ -60,8 +60,8 @@ async def test_failure_is_kept_while_its_write_is_wanted() -> None:
     assert (server.failed(), server.writer.next_s(SUBJECT), server.writer.failing()) == ([], None, set())
 
 
-async def test_newest_refused_events_are_posted_later() -> None:
-    """No plan wants them any more."""
+async def test_most_recent_rejected_events_are_retried() -> None:
+    """The writer retries the Events even though they are no longer part of any plan."""
     server, names = Server(), [f"event-{number}" for number in range(EVENTS_MAX + 2)]
     server.errors = dict.fromkeys(names, ApiError(403, "policy"))
     for name in names:
@@ -73,8 +73,8 @@ async def test_newest_refused_events_are_posted_later() -> None:
     assert (server.asked, server.failed()) == (names[2:], [])
 
 
-async def test_slow_writes_are_bounded_by_kind_and_namespace(monkeypatch: pytest.MonkeyPatch) -> None:
-    """None is sent twice. When they end, the subject is queued, and the one that waited is due."""
+async def test_concurrent_slow_writes_are_limited_per_kind_and_namespace(monkeypatch: pytest.MonkeyPatch) -> None:
+    """No write is sent twice. When the slow writes finish, the lease is requeued and the deferred write can start."""
     monkeypatch.setattr(module, "PATIENCE_S", 0.0)
     monkeypatch.setattr(module, "PATIENCE_SHORT_S", 0.0)
     server, ended, names = Server(), [], [f"held-{number}" for number in range(SLOW_MAX + 1)]
@@ -91,8 +91,8 @@ async def test_slow_writes_are_bounded_by_kind_and_namespace(monkeypatch: pytest
     assert server.failed() == []
 
 
-async def test_required_step_stops_those_that_depend_on_it() -> None:
-    """An Event does not. A round that no longer asks for the step forgets its failure."""
+async def test_failed_required_write_stops_subsequent_writes() -> None:
+    """A failed Event does not stop later writes. A failure is cleared by a round that no longer requests the write."""
     server = Server()
     server.errors = {"event": ApiError(403, "policy"), "a": ApiError(403, "quota")}
     with pytest.raises(WriteFailed, match="quota"):
@@ -104,8 +104,8 @@ async def test_required_step_stops_those_that_depend_on_it() -> None:
     assert server.failed() == ["event"]
 
 
-async def test_terminating_namespace_is_known_by_its_objects() -> None:
-    """Those of a new namespace with its name are served at once."""
+async def test_terminating_namespace_suppresses_events_only_for_its_own_objects() -> None:
+    """Objects are matched by UID, so Events in a new namespace of the same name are posted immediately."""
     server = Server()
     server.errors = {"first": ApiError(403, "terminating", is_ending=True)}
     for action in (post("first"), post("second"), post("third", "uid-new")):
@@ -113,8 +113,7 @@ async def test_terminating_namespace_is_known_by_its_objects() -> None:
     assert (server.asked, server.failed()) == (["first", "third"], [])
 
 
-async def test_outage_of_the_api_server_causes_no_late_warning_about_an_event() -> None:
-    """The Event itself is posted when the API server is back."""
+async def test_event_is_retried_after_api_server_outage_without_reporting_failure() -> None:
     server = Server()
     server.errors = {"event": ApiError(0, "connection refused")}
     await server.writer.write(SUBJECT, post("event"))

@@ -1,4 +1,4 @@
-"""Every kind of write has a row in the matrix of obstacles."""
+"""Checks that the write failure matrix in ``support/writes.py`` covers every kind of write."""
 
 import typing
 from pathlib import Path
@@ -14,8 +14,8 @@ NEVER_REQUESTED = {("endpointslices/restricted", "create")}
 """OpenShift checks this permission when an EndpointSlice is written."""
 
 
-def test_every_write_that_the_operators_roles_allow_has_a_row() -> None:
-    """A new kind of write needs a new permission. If this fails, add it to ``support/writes.py``."""
+def test_failure_matrix_covers_every_write_allowed_by_operator_roles() -> None:
+    """A new kind of write needs a new permission. If this test fails, add the write to ``support/writes.py``."""
     objects = [one for one in yaml.safe_load_all(MANIFEST.read_text()) if one and one["kind"].endswith("Role")]
     roles = [one for one in objects if one["metadata"]["labels"].get("app.kubernetes.io/component") == "operator"]
     allowed = {
@@ -28,7 +28,7 @@ def test_every_write_that_the_operators_roles_allow_has_a_row() -> None:
     assert allowed - NEVER_REQUESTED == {(row.resource, verb) for row in ROWS for verb in row.verbs}
 
 
-def test_every_action_at_the_api_server_has_a_row() -> None:
-    """This also finds a new write that needs no new permission."""
+def test_failure_matrix_covers_every_api_server_action() -> None:
+    """Comparing action types also detects a new write that needs no new RBAC permission."""
     actions = set(typing.get_args(Action)) - set(typing.get_args(QuorumAction))
     assert {one.__name__ for one in actions} == {name for row in ROWS for name in row.actions}

@@ -1,4 +1,4 @@
-"""The commands of the manual that need no Kubernetes, typed as they are printed, against real nodes."""
+"""Runs the manual's commands that do not need Kubernetes, exactly as written, against real nodes."""
 
 import json
 import os
@@ -29,7 +29,7 @@ LEADERLEASE = (sys.executable, "-m", "leaderlease")
 
 @pytest.fixture
 def quorum(tmp_path: Path, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Iterator[LocalQuorum]:
-    """Three nodes in the folder ``d``, which commands find by the variable."""
+    """Three nodes in the directory ``d``. Commands find them through LEADERLEASE_ENDPOINTS."""
     with LocalQuorum(tmp_path / "d", options=getattr(request, "param", ("--join",))) as found:
         monkeypatch.setenv("LEADERLEASE_ENDPOINTS", ",".join(found.endpoints))
         yield found
@@ -46,8 +46,7 @@ def assert_shown(page: str, lines: list[str]) -> None:
     assert set(lines) <= set((DOCS / page).read_text().splitlines())
 
 
-def test_leases_are_read_and_operated(quorum: LocalQuorum) -> None:
-    """The commands print what the page shows."""
+def test_lease_commands_print_documented_output(quorum: LocalQuorum) -> None:
     endpoints = ",".join(quorum.endpoints)
     with blocking.connect(endpoints) as client, Candidate(endpoints, "shop/carts", "alice", "1m") as alice:
         client.acquire("shop/billing", "alice", duration="1m")
@@ -59,9 +58,7 @@ def test_leases_are_read_and_operated(quorum: LocalQuorum) -> None:
                 assert_shown("cli.md", output(printed("cli.md", words)))
 
 
-def test_members_are_changed(quorum: LocalQuorum) -> None:
-    """A lost member is replaced, and a fourth one comes and goes."""
-
+def test_documented_commands_replace_add_and_remove_members(quorum: LocalQuorum) -> None:
     def wait_for_learner() -> None:
         command = printed("cli.md", "quorum members")
         until("a learner has the data", lambda: any("copied 100 %" in line for line in output(command)))
@@ -84,7 +81,7 @@ def test_members_are_changed(quorum: LocalQuorum) -> None:
 
 
 @pytest.mark.parametrize("quorum", [REPLACES], ids=["dev"], indirect=True)
-def test_a_removed_directory_is_replaced(quorum: LocalQuorum, tmp_path: Path) -> None:
+def test_member_is_replaced_after_its_data_directory_is_removed(quorum: LocalQuorum, tmp_path: Path) -> None:
     """The nodes have the settings of ``leaderlease dev``; the test restarts the node as that command does."""
     lost = quorum.nodes[2]
     assert lost.process is not None
@@ -95,15 +92,13 @@ def test_a_removed_directory_is_replaced(quorum: LocalQuorum, tmp_path: Path) ->
     until(healed, lambda: healed in output(printed("cli.md", "quorum status")))
 
 
-def test_a_compaction_reports_what_it_dropped(quorum: LocalQuorum) -> None:
-    """No vacant lease is left."""
+def test_documented_compact_command_reports_no_vacant_leases_left(quorum: LocalQuorum) -> None:
     with blocking.connect(quorum.endpoints) as client:
         client.acquire("shop/once", "alice", duration="never").release()
     assert re.match(r"vacant leases: 1 before, 0 now; ", output(printed("cli.md", "quorum compact"))[-1])
 
 
-def test_run_starts_the_command(quorum: LocalQuorum, tmp_path: Path) -> None:
-    """The examples of the README and of the page get their term and arguments."""
+def test_documented_run_examples_pass_term_and_arguments_to_command(quorum: LocalQuorum, tmp_path: Path) -> None:
     for name in ("billing", "sleep"):
         (tmp_path / name).symlink_to("/bin/echo")
     (tmp_path / ".venv").symlink_to(sys.prefix)
@@ -112,8 +107,8 @@ def test_run_starts_the_command(quorum: LocalQuorum, tmp_path: Path) -> None:
     assert "--port 8080" in output(printed("run.md", "./billing"), tmp_path)
 
 
-def test_the_sidecar_answers_with_the_fields_shown(quorum: LocalQuorum, tmp_path: Path) -> None:
-    """Only the port differs from the page."""
+def test_sidecar_response_has_documented_fields(quorum: LocalQuorum, tmp_path: Path) -> None:
+    """The test runs the documented command with only the port changed."""
     require("process", shutil.which("curl"), "no curl")
     (port,) = free_ports(1)
     sidecar = Program("sidecar", tmp_path / "log")
@@ -126,8 +121,8 @@ def test_the_sidecar_answers_with_the_fields_shown(quorum: LocalQuorum, tmp_path
     assert json.loads(answer).keys() == json.loads(block("sidecar.md", "json", "is_leader")).keys()
 
 
-def test_nodes_start_from_the_file(tmp_path: Path) -> None:
-    """Only names, addresses and the directory differ from the page."""
+def test_nodes_form_quorum_with_documented_config_file(tmp_path: Path) -> None:
+    """The test changes only the names, addresses and data directory in the documented file."""
     ports, cluster = free_ports(6), str(uuid.uuid4())
     text = re.sub(r"10\.0\.0\.1(\d):7401", lambda n: f"127.0.0.1:{ports[int(n[1])]}", block("cli.md", "toml", "peers"))
     endpoints = [f"127.0.0.1:{port}" for port in ports[3:]]

@@ -1,4 +1,4 @@
-"""The examples that use a sidecar release when their work has ended. They run here with real sidecars and nodes."""
+"""The sidecar examples release the lease after finishing their work. They run with real sidecars and nodes."""
 
 import os
 import signal
@@ -19,7 +19,7 @@ from support.waiting import until
 
 SERVER = (ROOT / "examples" / "python" / "leader_only_server.py").read_text()
 NO_TIMER = ("--step-down-grace", "600")
-"""Only the application can end a term within a test."""
+"""A grace period so long that, within a test, only the application can release the lease."""
 Start = Callable[..., tuple[Sidecar, Program]]
 
 
@@ -46,7 +46,7 @@ def start(tmp_path: Path) -> Iterator[Start]:
 
 
 def end_term(how: str, sidecar: Sidecar, program: Program) -> None:
-    """Give the leader a reason to release."""
+    """Trigger a release, with SIGTERM or with a step-down request."""
     if how == "SIGTERM":
         program.signal(signal.SIGTERM)
     else:
@@ -54,8 +54,8 @@ def end_term(how: str, sidecar: Sidecar, program: Program) -> None:
 
 
 @pytest.mark.parametrize("how", ["step-down", "SIGTERM"])
-def test_billing_releases(start: Start, how: str) -> None:
-    """It also listens on the port of its probe."""
+def test_billing_example_releases_lease_on_step_down_or_sigterm(start: Start, how: str) -> None:
+    """The test also checks that the example listens on its probe port."""
     objects = yaml.safe_load_all((ROOT / "examples" / "billing.yaml").read_text())
     code = next(body["data"]["app.py"] for body in objects if body["kind"] == "ConfigMap")
     ports = free_ports(2)
@@ -68,10 +68,10 @@ def test_billing_releases(start: Start, how: str) -> None:
 
 
 @pytest.mark.parametrize("how", ["step-down", "SIGTERM"])
-def test_the_server_releases_after_its_requests_and_passes_on_later_ones(
+def test_server_example_drains_requests_before_release_and_forwards_new_ones(
     start: Start, tmp_path: Path, how: str
 ) -> None:
-    """The work of the first request lasts until the test writes to a pipe. The second server stands for the Service."""
+    """The first request blocks until the test writes to a pipe. The second server stands in for the Service."""
     pipe = tmp_path / "pipe"
     os.mkfifo(pipe)
     path = f"Path({str(pipe)!r})"
@@ -84,7 +84,7 @@ def test_the_server_releases_after_its_requests_and_passes_on_later_ones(
     with ThreadPoolExecutor() as pool:
         in_flight = pool.submit(ask, port, "GET", "/")
         with pipe.open("w") as work:
-            pipe.unlink()  # The next request may arrive before the server learns that its term ends.
+            pipe.unlink()  # The next request may arrive before the server learns that it must step down.
             end_term(how, sidecar, program)
             until("it begins no more work", lambda: ask(port, "GET", "/", Passed_On="true").status == 503)
             later = pool.submit(ask, port, "GET", "/")

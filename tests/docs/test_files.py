@@ -1,4 +1,4 @@
-"""What the manual prints for other programs works with them: SQL, Prometheus and kustomize."""
+"""The manual's SQL, Prometheus and kustomize snippets work with the real tools."""
 
 import ast
 import os
@@ -23,7 +23,7 @@ WRITERS = ((7, True), (7, True), (2**40 + 1, True), (7, False), (2**53 - 1, True
 
 
 def _in_turn(statement: str) -> list[tuple[str, bool]]:
-    """Return the statement under other terms, and whether that leader may write."""
+    """Return the statement for each term in ``WRITERS``, and whether that write should succeed."""
     return [(statement.replace("7", str(term)), may) for term, may in WRITERS]
 
 
@@ -34,8 +34,8 @@ def _constant(program: str, pattern: str) -> str:
     return found
 
 
-def test_the_table_of_terms_refuses_former_leaders() -> None:
-    """The statement returns a row for the present leader, and none for an earlier one."""
+def test_fencing_sql_rejects_former_leaders_on_sqlite() -> None:
+    """The statement returns a row for the current leader, and no row for a former one."""
     table, statement = blocks("fencing.md", "sql")
     with sqlite3.connect(":memory:") as store:
         store.execute(table)
@@ -46,7 +46,7 @@ def test_the_table_of_terms_refuses_former_leaders() -> None:
 
 @pytest.fixture
 def postgres(tmp_path: Path) -> Iterator[list[str]]:
-    """Run a server that listens on a socket file alone, and return the command that asks it."""
+    """Run a PostgreSQL server that listens only on a Unix socket, and yield the psql command for it."""
     require("process", POSTGRES, "no PostgreSQL (Debian: postgresql)")
     require("process", os.geteuid() == 0, "not root")
     folder = Path(shutil.copytree(tmp_path, f"/tmp/{tmp_path.name}-{os.getpid()}"))
@@ -77,8 +77,8 @@ def postgres(tmp_path: Path) -> Iterator[list[str]]:
 
 
 @pytest.mark.process
-def test_postgresql_refuses_former_leaders(postgres: list[str]) -> None:
-    """Every SQL recipe. Unlike SQLite, PostgreSQL has only 32 bits in an INTEGER."""
+def test_fencing_sql_rejects_former_leaders_on_postgresql(postgres: list[str]) -> None:
+    """The test runs every SQL recipe with large terms, because INTEGER has only 32 bits in PostgreSQL."""
     table, statement = blocks("fencing.md", "sql")
 
     def ask(text: str) -> str:
@@ -99,8 +99,8 @@ def test_postgresql_refuses_former_leaders(postgres: list[str]) -> None:
 
 
 @pytest.mark.process
-def test_prometheus_takes_the_configuration(tmp_path: Path) -> None:
-    """With the rules, as the page copies them; discovery in Kubernetes is no part of every build of promtool."""
+def test_documented_prometheus_config_and_rules_are_valid(tmp_path: Path) -> None:
+    """The test removes the Kubernetes service discovery settings, because some promtool builds lack that feature."""
     require("process", shutil.which("promtool"), "no promtool (Debian: prometheus)")
     configuration = yaml.safe_load(block("monitoring.md", "yaml", "scrape_configs"))
     for job in configuration["scrape_configs"]:
@@ -119,8 +119,8 @@ def test_prometheus_takes_the_configuration(tmp_path: Path) -> None:
 
 
 @pytest.mark.chart
-def test_kustomize_changes_every_image(tmp_path: Path) -> None:
-    """That of the injected sidecars is in a variable, which ``images`` does not change."""
+def test_documented_kustomization_overrides_every_image(tmp_path: Path) -> None:
+    """The sidecar image is set in an environment variable, which kustomize's ``images`` field does not change."""
     require("chart", shutil.which("kubectl"), "no kubectl")
     shutil.copytree(ROOT / "manifests", tmp_path / "manifests")
     (tmp_path / "kustomization.yaml").write_text(block("install.md", "yaml", "newName"))

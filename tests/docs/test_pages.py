@@ -1,4 +1,4 @@
-"""The documents: links resolve, examples parse and run, commands exist, the reference is rendered from its source."""
+"""The documentation: links resolve, examples parse and run, commands exist, and the reference is up to date."""
 
 import ast
 import importlib.util
@@ -31,11 +31,11 @@ CODE = re.compile(r"`([^`\n]+)`")
 COMMAND = re.compile(r"(?:^|[|&;(]\s*|\$ |\bexec \S+(?: \S+)* -- |\bcommand: )leaderlease((?: [^|&;\n#)]*)?)")
 MAKE = re.compile(r"^make ((?:[a-z][a-z0-9-]*|[A-Z_]+=(?:'[^']*'|\S+))(?: +[A-Z_]+=(?:'[^']*'|\S+))*)")
 UNNAMED = re.compile(r"[^a-z]")
-"""What stands for a command, as in ``leaderlease COMMAND --help``, or is output, as ``leaderlease 0.1.0``."""
+"""Matches a placeholder, as in ``leaderlease COMMAND --help``, or output, as in ``leaderlease 0.1.0``."""
 
 
 def named(page: Path) -> str:
-    """Return the name of a page, for people."""
+    """Return the path of a page relative to the repository root."""
     return str(page.relative_to(ROOT))
 
 
@@ -45,7 +45,7 @@ def fences(page: Path) -> Iterator[tuple[str, str]]:
 
 
 def slugs(page: Path) -> set[str]:
-    """Return what links may name within a page, as GitHub makes it of headings."""
+    """Return the anchors that GitHub generates from a page's headings."""
     text = FENCE.sub("", page.read_text())
     plain = (re.sub(r"[`*]|\[([^]]*)\]\([^)]*\)", r"\1", heading).lower() for heading in HEADING.findall(text))
     return {re.sub(r"[^\w\- ]", "", heading).strip().replace(" ", "-") for heading in plain}
@@ -62,7 +62,7 @@ def commands(page: Path) -> Iterator[str]:
 
 
 def wrong(arguments: str) -> str:
-    """Say what of a command line does not exist; empty if all does."""
+    """Return a message about the first unknown command or option in a command line, or an empty string."""
     try:
         words = shlex.split(arguments)
     except ValueError:
@@ -109,7 +109,7 @@ def endpoints(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 
 @pytest.mark.parametrize("page", PAGES, ids=named)
 def test_relative_links_resolve(page: Path) -> None:
-    """Every relative link leads to a file, and every anchor to a heading of it."""
+    """Each link must point to an existing file, and each anchor to a heading in that file."""
     broken = []
     for link in LINK.findall(FENCE.sub("", page.read_text())):
         if re.match(r"[a-z]+:", link):
@@ -123,13 +123,15 @@ def test_relative_links_resolve(page: Path) -> None:
 
 @pytest.mark.parametrize(("page", "number", "text"), example_ids(), ids=lambda value: str(value)[:40].split("\n")[0])
 def test_python_examples_parse(page: str, number: int, text: str) -> None:
-    """What is shown as Python is Python; a fragment may await and yield."""
+    """Top-level await is allowed, because some examples are fragments."""
     compile(text, f"{page}[{number}]", "exec", flags=ast.PyCF_ALLOW_TOP_LEVEL_AWAIT)
 
 
 @pytest.mark.parametrize(("page", "number", "text"), PROGRAMS, ids=[f"{p}-{n}" for p, n, _ in PROGRAMS])
-def test_programs_of_the_sdk_run(page: str, number: int, text: str, endpoints: str, tmp_path: Path) -> None:
-    """Each program ends with 0 and complains of nothing, on a quorum of real nodes."""
+def test_sdk_examples_run_successfully_against_real_quorum(
+    page: str, number: int, text: str, endpoints: str, tmp_path: Path
+) -> None:
+    """Each example must exit with 0, print some output and write nothing to stderr."""
     path = tmp_path / "example.py"
     path.write_text(text)
     environment = {**os.environ, "LEADERLEASE_ENDPOINTS": endpoints}
@@ -145,14 +147,12 @@ def test_programs_of_the_sdk_run(page: str, number: int, text: str, endpoints: s
 
 
 @pytest.mark.parametrize("page", PAGES, ids=named)
-def test_commands_exist(page: Path) -> None:
-    """Every command that a page shows exists, with its flags."""
+def test_documented_commands_and_flags_exist(page: Path) -> None:
     assert [f"leaderlease{line}: {why}" for line in commands(page) if (why := wrong(line))] == []
 
 
 @pytest.mark.parametrize("page", [*PAGES, ROOT / "CONTRIBUTING.md"], ids=named)
-def test_targets_of_make_exist(page: Path) -> None:
-    """Every ``make`` that a page shows is in the Makefile, with its variables."""
+def test_documented_make_targets_and_variables_exist(page: Path) -> None:
     makefile = (ROOT / "Makefile").read_text()
     known = set(re.findall(r"^([a-z][a-z0-9-]*):", makefile, re.MULTILINE)) | set(
         re.findall(r"\(([A-Z_]+)\)", makefile)
@@ -164,8 +164,8 @@ def test_targets_of_make_exist(page: Path) -> None:
     assert [word for word in words if word not in known] == []
 
 
-def test_values_of_the_chart_exist() -> None:
-    """Every value that a page names is in the chart, or is a group of values that are."""
+def test_documented_chart_values_exist() -> None:
+    """A page may refer to a single value or to a group of values."""
     chart = yaml.safe_load((ROOT / "charts" / "leaderlease" / "values.yaml").read_text())
     path = re.compile(rf"(?:{'|'.join(chart)})(?:\.[a-zA-Z]+)+(?==|\Z)")
     unknown: list[str] = []
@@ -180,8 +180,8 @@ def test_values_of_the_chart_exist() -> None:
     assert not unknown
 
 
-def test_a_wrong_command_is_noticed() -> None:
-    """The check sees unknown commands and flags, also behind a pipe and a prompt."""
+def test_docs_check_detects_unknown_commands_and_flags() -> None:
+    """The check also finds commands that follow a pipe, a shell prompt or kubectl exec."""
     assert wrong(" status --endpoints a:1") == ""
     assert wrong(" run --lease a/b -- cmd --any") == ""
     assert wrong(" node inspect DIR -o json") == ""
@@ -192,15 +192,15 @@ def test_a_wrong_command_is_noticed() -> None:
     assert COMMAND.findall("kubectl exec pod -c node -- leaderlease status") == [" status"]
 
 
-def test_every_page_is_in_the_index() -> None:
-    """A page that the README does not name is found by nobody; runbooks have an index of their own."""
+def test_readme_links_to_every_docs_page() -> None:
+    """Individual runbooks are exempt, because they have their own index."""
     linked = {(ROOT / link.partition("#")[0]).resolve() for link in LINK.findall(INDEX.read_text())}
     expected = {*DOCS.glob("*.md"), DOCS / "runbooks" / "README.md"}
     assert sorted(map(named, expected - linked)) == []
 
 
-def test_the_reference_is_rendered() -> None:
-    """docs/crd-reference.md is what `make docs` makes of the definitions."""
+def test_generated_crd_reference_is_up_to_date() -> None:
+    """`make docs` generates docs/crd-reference.md from the CRDs."""
     spec = importlib.util.spec_from_file_location("docs_render", DOCS / "render.py")
     assert spec is not None
     assert spec.loader is not None

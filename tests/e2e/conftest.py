@@ -1,6 +1,7 @@
-"""One installation for all scenarios; each scenario has a namespace and a folder of journals, and leaves nothing.
+"""Fixtures and scheduling for the end-to-end scenarios.
 
-``make e2e`` runs several at a time, in processes of their own.
+All scenarios share one installation. Each has its own namespace and journal directory, and cleans up after itself.
+``make e2e`` runs several at a time in separate processes.
 """
 
 import os
@@ -32,7 +33,7 @@ _turn = Turn()
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Name the marker of this level."""
+    """Register the ``alone`` marker."""
     config.addinivalue_line("markers", "alone: no other scenario runs meanwhile, for this one breaks what they need")
 
 
@@ -45,7 +46,7 @@ def _is_alone(item: pytest.Item | None) -> bool:
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """A scenario may take longer than other tests; those that can run at the same time come first."""
+    """Give scenarios a longer timeout, and schedule those that can run in parallel first."""
     order = iter(sorted(filter(_is_scenario, items), key=_is_alone))
     items[:] = [next(order) if _is_scenario(item) else item for item in items]
     for item in filter(_is_scenario, items):
@@ -55,7 +56,10 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> Generator[None, object, object]:
-    """Run a scenario in its turn, and outside of its time limit; the scenarios of a file that are alone share one."""
+    """Wait for the scenario's turn, then run it. The wait does not count toward its timeout.
+
+    Consecutive ``alone`` scenarios of one file share a turn.
+    """
     if not _is_scenario(item):
         return (yield)
     _turn.take(_is_alone(item))
@@ -68,7 +72,7 @@ def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Show what Kubernetes says at the moment of a failure, of a fixture, too."""
+    """Attach the state of the cluster to the report when a test or fixture fails."""
     report = yield
     if report.failed and not kube.missing():
         try:
@@ -81,20 +85,20 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
 
 @pytest.fixture(scope="session")
 def report() -> Report:
-    """Return where figures go."""
+    """Return the report that collects measurements."""
     return Report()
 
 
 @pytest.fixture(scope="session")
 def cluster() -> None:
-    """Require a cluster that may be broken."""
+    """Require a cluster on which destructive tests are allowed."""
     lacking = kube.missing() or kube.refusal()
     require("e2e", not lacking, lacking)
 
 
 @pytest.fixture(scope="session")
 def images(cluster: None) -> None:
-    """Build what is tested, unless that was just done."""
+    """Build the images under test, unless they are already built."""
     with once("images") as is_first:
         if is_first and os.environ.get("E2E_IMAGES") != "built":
             kube.build_images()
@@ -111,18 +115,18 @@ def installed(images: None) -> None:
 
 @pytest.fixture(scope="session")
 def spaces(images: None) -> Iterator[list[str]]:
-    """Collect the namespaces of the scenarios; in the end none of them may be left."""
+    """Collect the scenarios' namespaces, and check at the end of the session that all are deleted."""
     names: list[str] = []
     yield names
-    _turn.give_back()  # only Kubernetes has something to do now
+    _turn.give_back()  # the remaining cleanup is done by Kubernetes
     kube.forget(names)
 
 
 @pytest.fixture
 def space(request: pytest.FixtureRequest, installed: None, spaces: list[str]) -> Iterator[str]:
-    """Return a namespace for this scenario; afterwards everything is as before."""
+    """Yield a namespace for this scenario, then delete it and wait until the installation is healthy."""
     if _is_alone(request.node):
-        spread_members()  # It may break a host, which must cost only one member.
+        spread_members()  # If the scenario takes a host down, only one member may be lost.
     name = request.node.name.removeprefix("test_").replace("_", "-").split("[")[0][:40].strip("-")
     # Two cases of one scenario may begin in the same second.
     spaces.append(f"e2e-{name}-{time.time_ns() // 1_000 % 1_000_000}")
@@ -140,7 +144,7 @@ def stops_api_server(space: str) -> Iterator[None]:
 
 @pytest.fixture
 def work(space: str, tmp_path: Path) -> Iterator[Work]:
-    """Return an application that logs its work; afterwards that log is checked."""
+    """Yield an application that logs its work, and check the log at teardown."""
     made = Work(space, tmp_path / "work")
     yield made
     made.check()
@@ -148,7 +152,7 @@ def work(space: str, tmp_path: Path) -> Iterator[Work]:
 
 @pytest.fixture
 def watch(space: str) -> Iterator[Watch]:
-    """Measure what the promise depends on."""
+    """Monitor the conditions on which the availability guarantee depends."""
     with watching() as made:
         yield made
 
@@ -160,7 +164,7 @@ def _check_promise(report: Report, name: str, losses: Losses) -> None:
 
 @pytest.fixture
 def crowd(request: pytest.FixtureRequest, space: str, watch: Watch, report: Report, tmp_path: Path) -> Iterator[Crowd]:
-    """Return 60 sessions that pass 300 leases around; afterwards their losses are checked."""
+    """Yield 60 sessions that compete for 300 leases, and check their lease losses at teardown."""
     made = gather(space, tmp_path / "crowd")
     yield made
     _check_promise(report, f"{request.node.name}, crowd", watch.weigh(made.holdings(), LEASES))
@@ -170,7 +174,7 @@ def crowd(request: pytest.FixtureRequest, space: str, watch: Watch, report: Repo
 def deploy(
     request: pytest.FixtureRequest, space: str, watch: Watch, report: Report, tmp_path: Path
 ) -> Iterator[kube.Deploy]:
-    """Return a function that deploys an application; the checkers run over all that they wrote."""
+    """Yield a function that deploys an application, and check every application's journal at teardown."""
     apps: list[kube.App] = []
 
     def deploy_one(duration_s: float = 3.0, *, name: str = "app", **options: Any) -> kube.App:

@@ -1,4 +1,4 @@
-"""What the chart's ServiceAccounts ask of the API server, compared with the rights that the chart gives them."""
+"""Compares the API requests of the chart's ServiceAccounts with the permissions that the chart grants them."""
 
 import json
 import time
@@ -27,8 +27,11 @@ pytestmark = [pytest.mark.e2e, pytest.mark.alone, pytest.mark.xdist_group("audit
 
 PORTS = [{"name": "http", "port": 80, "targetPort": 8080}]
 SECOND = "audited"
-"""A release of its own, for what only a first installation asks: with all nodes on one host, certificates from a Job,
-and one operator that has its rights in its own namespace alone."""
+"""A second release, which triggers the requests that only a first installation makes.
+
+All its nodes run on one host, a Job issues its certificates, and its single operator has permissions only in its own
+namespace.
+"""
 SECOND_VALUES: dict[str, Any] = {
     "fullnameOverride": SECOND,
     "images": kube.values()["images"],
@@ -42,7 +45,7 @@ SECOND_VALUES: dict[str, Any] = {
 
 @dataclass(frozen=True)
 class Audit:
-    """Both releases, and what their accounts did."""
+    """The ServiceAccounts, permissions and API requests of both releases."""
 
     accounts: set[str]
     rights: set[Right]
@@ -51,14 +54,14 @@ class Audit:
 
 @pytest.fixture(scope="module")
 def log(images: None) -> None:
-    """Need the audit log."""
+    """Require the API server's audit log."""
     lacking = audit_log.missing()
     require("e2e", not lacking, lacking)
 
 
 @pytest.fixture(scope="module")
 def audit(log: None, installed: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Audit]:
-    """Have the operator do all that it ever does, install a second release, and return the calls."""
+    """Exercise every operator feature, install a second release, and yield the recorded API requests."""
     stamp = int(time.time()) % 100_000
     began = audit_log.now()
     with kube.namespace(f"e2e-audit-{stamp}") as space:
@@ -84,7 +87,7 @@ def audit(log: None, installed: None, tmp_path_factory: pytest.TempPathFactory) 
 
 
 def exercise(app: App) -> None:
-    """Elect, hand over, change, repair, restart the operator, delete."""
+    """Run through an election, a handover, spec changes, repairs, an operator restart and a deletion."""
     leader = app.leader()
     kube.until("the Service leads to the leader", lambda: app.backends("first") == [leader.uid])
     kube.until("the leader is labelled", lambda: roles(app).get(leader.pod) == "leader")
@@ -117,7 +120,7 @@ def exercise(app: App) -> None:
 
 
 def replace_nodes() -> None:
-    """Update the nodes to an image that there is not, and back: one stops, and the others are left alone."""
+    """Update the nodes to a nonexistent image, then revert. Only one node stops."""
     where = ("-n", kube.NAMESPACE)
     [image] = [
         one["image"] for one in kube.get(*kube.QUORUM.split("/"), *where)["spec"]["template"]["spec"]["containers"]
@@ -131,7 +134,7 @@ def replace_nodes() -> None:
 
 
 def ports(app: App, service: str) -> list[int] | None:
-    """Return the ports of a Service; None without one."""
+    """Return the ports of a Service, or None if it does not exist."""
     found = kube.get("service", service, "-n", app.namespace)
     return [port["port"] for port in found["spec"]["ports"]] if found else None
 
@@ -153,7 +156,7 @@ def hand_over(app: App, pod: str, successor: str) -> None:
 
 
 def leave_stray(app: App) -> None:
-    """Make an object that says to be the LeaderLease's, as an earlier version may have left it."""
+    """Create an extra Lease owned by the LeaderLease, such as an earlier version might leave behind."""
     body = app.leaderlease()
     owner = {"apiVersion": body["apiVersion"], "kind": body["kind"], "name": app.name, "uid": body["metadata"]["uid"]}
     labels = {"leaderlease.dev/lease": app.name}
@@ -162,7 +165,7 @@ def leave_stray(app: App) -> None:
 
 
 def writer() -> str:
-    """Return the replica of the operator that writes; empty while none does."""
+    """Return the name of the active operator pod, or an empty string if there is none."""
     for pod in kube.get("pods", "-n", kube.NAMESPACE, "-l", kube.OPERATOR_LABELS):
         address = (pod.get("status") or {}).get("podIP")
         try:
@@ -186,7 +189,7 @@ def leave_record() -> None:
 
 
 def install_second(space: str) -> None:
-    """Install the second release, elect in it, and have its certificates and hosts checked."""
+    """Install the second release, run an election, and trigger the certificate and host checks."""
     leave_record()
     node = {"nodeSelector": {"kubernetes.io/hostname": kube.nodes()[0]}, "minReadySeconds": 1}
     values = {**SECOND_VALUES, "node": node, "operator": {"replicas": 1, "watchNamespaces": [space]}}
@@ -201,15 +204,14 @@ def install_second(space: str) -> None:
     kube.until("it has looked for a free host", lambda: "no free host" in str(kube.get("leaderquorum", SECOND)))
 
 
-def test_no_call_lacks_a_right(audit: Audit) -> None:
-    """Nothing is answered 403."""
+def test_no_api_request_is_forbidden(audit: Audit) -> None:
     assert [str(call) for call in audit.calls if call.is_forbidden] == []
 
 
-def test_every_call_is_one_of_the_chart_s(audit: Audit) -> None:
-    """Whatever is asked is within a rule of the chart, not within one that this cluster happens to have.
+def test_every_api_request_is_allowed_by_chart_rbac_rules(audit: Audit) -> None:
+    """No request may depend on a permission that this cluster happens to grant.
 
-    The exception is the list of what the API server serves, which Kubernetes shows to everybody who has a name.
+    The exception is API discovery, which Kubernetes allows for every authenticated user.
     """
     foreign = {
         str(call)
@@ -221,10 +223,10 @@ def test_every_call_is_one_of_the_chart_s(audit: Audit) -> None:
     assert sorted(foreign) == []
 
 
-def test_no_right_is_unused(audit: Audit, report: Report) -> None:
-    """Each verb of each rule was used by an account of this kind, in one of the releases."""
+def test_every_rbac_permission_is_used(audit: Audit, report: Report) -> None:
+    """A permission counts as used if its component used it in either of the two Helm releases."""
     used = {kind(right) for right in audit.rights for call in audit.calls for v in call.verbs if right.allows(call, v)}
-    # OpenShift alone checks that one.
+    # Only OpenShift checks this permission.
     asked = {kind(right) for right in audit.rights if "endpointslices/restricted" not in right.target}
     unused = sorted(asked - used)
     report.add("RBAC", calls=len(audit.calls), rights=len({kind(right) for right in audit.rights}), unused=unused)
@@ -232,12 +234,12 @@ def test_no_right_is_unused(audit: Audit, report: Report) -> None:
 
 
 def kind(right: Right) -> tuple[str, str, str]:
-    """Return what a right is in every release: the part of the installation, the target and the verb."""
+    """Return a release-independent key for a permission: its component, target and verb."""
     return right.account.rpartition("-")[2], right.target, right.verb
 
 
-def test_nodes_and_sidecars_ask_nothing(audit: Audit) -> None:
-    """Leases live without the API server, so nodes have no rights and make no calls, and neither does `helm test`."""
+def test_node_service_accounts_have_no_permissions_and_make_no_requests(audit: Audit) -> None:
+    """Leases work without the API server, so neither the nodes nor `helm test` call it."""
     nodes = {account for account in audit.accounts if account.endswith("-node")}
     assert len(nodes) == 2
     assert [str(call) for call in audit.calls if call.account in nodes] == []

@@ -1,8 +1,9 @@
-"""What people get wrong on a real cluster, and the sentence that they are shown, in the place where they look first.
+"""User mistakes on a real cluster, and the error messages shown where users look first.
 
-Told elsewhere: values that cannot work (tests/chart/test_render.py), bad labels and annotations and a webhook
-certificate that ran out (tests/apiserver/test_inject.py), LeaderLeases that the schema refuses
-(tests/apiserver/test_crd.py), an expired token, which no cluster signs on request (tests/node/engine/requests/test_auth.py).
+Covered elsewhere: invalid chart values (tests/chart/test_render.py), invalid labels and annotations and an expired
+webhook certificate (tests/apiserver/test_inject.py), LeaderLeases that the schema rejects
+(tests/apiserver/test_crd.py), and expired tokens, which a cluster does not issue
+(tests/node/engine/requests/test_auth.py).
 """
 
 import base64
@@ -37,7 +38,7 @@ OTHER = rsa.generate_private_key(public_exponent=65537, key_size=2048)
 
 
 def pod(space: str, name: str, lease: str) -> dict[str, Any]:
-    """Return a pod that only waits."""
+    """Return the manifest of a pod that only sleeps."""
     app = {
         "name": "app",
         "image": f"{kube.IMAGES['agent']}:{kube.TAG}",
@@ -53,7 +54,7 @@ def pod(space: str, name: str, lease: str) -> dict[str, Any]:
 
 
 def authority(tmp_path: Path) -> Path:
-    """Return a file with the authority of the nodes."""
+    """Write the nodes' CA certificate to a file and return its path."""
     file = tmp_path / "ca.crt"
     secret = kube.get("secret", "leaderlease-node-ca", "-n", kube.NAMESPACE)
     file.write_bytes(base64.b64decode(secret["data"]["tls.crt"]))
@@ -61,7 +62,7 @@ def authority(tmp_path: Path) -> Path:
 
 
 def answer(space: str, name: str) -> dict[str, Any]:
-    """Return what the sidecar of a pod tells its application."""
+    """Return the sidecar's response to a request from the pod's application container."""
     script = (
         "import urllib.request as r, urllib.error as e\n"
         "try: print(r.urlopen('http://127.0.0.1:4040/', timeout=5).read().decode())\n"
@@ -71,8 +72,8 @@ def answer(space: str, name: str) -> dict[str, Any]:
     return dict(json.loads(text)) if text.startswith("{") else {}
 
 
-def test_label_that_names_no_lease(space: str) -> None:
-    """`kubectl describe pod` shows which LeaderLease is missing, and its creation is all it takes."""
+def test_pod_reports_missing_lease_and_leads_once_it_is_created(space: str) -> None:
+    """Both `kubectl describe pod` and the sidecar's response name the missing LeaderLease."""
     kube.apply(pod(space, "typo", "biling"))
     text = kube.until("an Event tells", lambda: described(space, "typo", "LeaseNotFound"), 60)
     assert f"{space}/biling" in text
@@ -96,10 +97,12 @@ def described(space: str, name: str, reason: str) -> str:
     return next((line for line in lines if reason in line), "")
 
 
-def test_lease_of_another_namespace(space: str, deploy: Deploy, tmp_path: Path) -> None:
-    """A sidecar that was sent to another namespace's lease says why it never leads: in its log and to its application.
+def test_sidecar_reports_denied_access_to_lease_in_another_namespace(
+    space: str, deploy: Deploy, tmp_path: Path
+) -> None:
+    """The reason appears both in the sidecar's log and in its response to the application.
 
-    Neither label nor annotation can name another namespace, so somebody wrote it into the container's arguments.
+    Labels and annotations cannot refer to another namespace, so the test edits the container's arguments.
     """
     app = deploy(3.0)
     leader = app.leader()
@@ -147,13 +150,13 @@ def forged(genuine: str, kid: str) -> str:
 
 
 def nodes() -> list[str]:
-    """Return the addresses of the quorum's pods, which the host reaches."""
+    """Return the addresses of the quorum's pods, which are reachable from the test host."""
     pods = kube.get("pods", "-n", kube.NAMESPACE, "-l", kube.QUORUM_LABELS)
     return [f"{one['status']['podIP']}:7400" for one in pods]
 
 
 async def refusal(ca: Path, token: str, lease: str) -> dict[str, str]:
-    """Return what each node says to somebody who wants to read a lease with a token; empty where it answers."""
+    """Read a lease from each node with this token. Return each node's error, or an empty string on success."""
     said = {}
     for node in nodes():
         try:
@@ -165,12 +168,11 @@ async def refusal(ca: Path, token: str, lease: str) -> dict[str, str]:
     return said
 
 
-async def test_tokens_that_are_not_for_us(deploy: Deploy, tmp_path: Path) -> None:
-    """Every node refuses a token of another audience, of another cluster or of no pod, and says which it is."""
+async def test_every_node_rejects_invalid_tokens_with_specific_reason(deploy: Deploy, tmp_path: Path) -> None:
     app, ca = deploy(3.0), authority(tmp_path)
     genuine = issued(app)
     kid = str(jwt.get_unverified_header(genuine)["kid"])
-    assert set((await refusal(ca, genuine, app.lease)).values()) == {""}, "a good token is refused"
+    assert set((await refusal(ca, genuine, app.lease)).values()) == {""}, "a valid token was rejected"
 
     cases = {
         "another audience": (issued(app, "https://kubernetes.default.svc"), "token: Audience doesn't match"),
@@ -191,13 +193,13 @@ async def test_tokens_that_are_not_for_us(deploy: Deploy, tmp_path: Path) -> Non
 
 
 @pytest.mark.usefixtures("installed")
-def test_disk_of_another_cluster() -> None:
-    """A node on a claim that another cluster wrote ends with its own code, and `kubectl describe pod` shows why."""
+def test_node_exits_when_its_volume_belongs_to_another_cluster() -> None:
+    """The node uses a dedicated exit code, and `kubectl describe pod` shows both cluster UIDs."""
     with kube.namespace(f"e2e-moved-{int(time.time()) % 100_000}") as space:
         first, second = str(uuid.uuid4()), str(uuid.uuid4())
         release(space, first, "--wait")
         kube.run("helm", "uninstall", "moved", "-n", space, "--wait")
-        # Helm does not wait for the pods of a StatefulSet, and the one that goes has the name of the next.
+        # Helm does not wait for the pods of a StatefulSet, and the terminating pod has the same name as the next.
         kube.kubectl("wait", "pod", "--all", "-n", space, "--for=delete", "--timeout=60s", is_checked=False)
         kube.until("the pod is gone", lambda: not kube.get("pods", "-n", space), 60)
         try:
@@ -227,7 +229,7 @@ def release(space: str, cluster: str, *extra: str) -> None:
 
 
 def termination(space: str) -> dict[str, Any]:
-    """Return how the node's container ended."""
+    """Return the terminated state of the node's container, or an empty dict."""
     found = kube.get("pod", "moved-node-0", "-n", space) or {}
     for status in (found.get("status") or {}).get("containerStatuses") or ():
         for state in (status.get("state") or {}, status.get("lastState") or {}):

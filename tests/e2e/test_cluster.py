@@ -1,4 +1,4 @@
-"""The test cluster is as ordinary as the scenarios assume, and they break no other."""
+"""Checks the scenarios' assumptions about the test cluster, and that they refuse to run on other clusters."""
 
 import pytest
 
@@ -15,14 +15,14 @@ with socket.socket(type=socket.SOCK_DGRAM) as dns:
     dns.sendto(struct.pack("!6H", 1, 0x100, 1, 0, 0, 0) + name + struct.pack("!2H", 1, 1), (server, 53))
     print(struct.unpack("!I", dns.recv(512)[-10:-6])[0])
 """
-"""Prints the seconds for which an answer may be cached."""
+"""A script that prints the TTL of a DNS answer in seconds."""
 
 
-def test_hosts_have_no_zone(cluster: None) -> None:
+def test_cluster_hosts_have_no_zone_label(cluster: None) -> None:
     assert not kube.get("nodes", "-l", "topology.kubernetes.io/zone")
 
 
-def test_the_volume_of_a_member_is_bound_to_its_host(installed: None) -> None:
+def test_member_volume_is_pinned_to_its_host(installed: None) -> None:
     pods = kube.get("pods", "-n", kube.NAMESPACE, "-l", kube.QUORUM_LABELS)
     assert pods
     for pod in pods:
@@ -31,7 +31,7 @@ def test_the_volume_of_a_member_is_bound_to_its_host(installed: None) -> None:
         assert term["matchExpressions"][0]["values"] == [pod["spec"]["nodeName"]]
 
 
-def test_a_movable_volume_is_made_at_once_and_goes_with_its_claim(space: str) -> None:
+def test_movable_volume_binds_immediately_and_is_deleted_with_its_claim(space: str) -> None:
     size = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
     spec = {"storageClassName": kube.MOVABLE, **size}
     metadata = {"name": "data", "namespace": space}
@@ -43,12 +43,14 @@ def test_a_movable_volume_is_made_at_once_and_goes_with_its_claim(space: str) ->
 
 
 def test_dns_answers_are_cached(installed: None) -> None:
-    """The time in a cached answer counts down from 30 s."""
+    """The TTL of a cached DNS answer counts down from 30 s."""
     ask = ("exec", kube.OPERATOR, "-n", kube.NAMESPACE, "--", "python3", "-c", DNS_QUESTION)
     kube.until("an answer has aged", lambda: 15 < int(kube.kubectl(*ask)) < 30, poll_s=1.0)
 
 
-def test_a_cluster_without_the_mark_is_refused(cluster: None, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_suite_refuses_to_run_on_cluster_without_consent_configmap(
+    cluster: None, monkeypatch: pytest.MonkeyPatch
+) -> None:
     assert not kube.refusal()
     monkeypatch.setattr(kube, "CONSENT", "a-mark-that-this-cluster-lacks")
     assert "kubectl create configmap a-mark-that-this-cluster-lacks" in kube.refusal()

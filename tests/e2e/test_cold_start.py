@@ -1,4 +1,4 @@
-"""All hosts go away and return, and the application's pods are created while no operator runs."""
+"""Cold start: all hosts go down and return, and the application's pods are created while no operator runs."""
 
 import time
 
@@ -20,7 +20,7 @@ def has_sidecars(work: Work) -> list[bool]:
 
 
 @pytest.mark.parametrize("kind", ["Deployment", "StatefulSet"])
-def test_a_pod_leads_again_after_all_pods_were_recreated_without_the_webhook(
+def test_leader_is_elected_after_all_pods_are_recreated_while_webhook_is_down(
     work: Work, report: Report, kind: str
 ) -> None:
     work.declare()

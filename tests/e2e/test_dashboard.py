@@ -1,6 +1,6 @@
-"""What only a cluster can put into the dashboard: the operator's queries, certificates, and the PrometheusRule.
+"""Monitoring that needs a real cluster: dashboard queries for the operator and certificates, and the PrometheusRule.
 
-All others are asked in ``observability/test_prometheus.py``.
+The other queries are tested in ``observability/test_prometheus.py``.
 """
 
 import re
@@ -18,20 +18,20 @@ from support.prometheus import Prometheus
 
 WINDOW_S = 30
 SCRAPES = 20
-"""Of everything after the failover, so that every rate has something to be made of."""
+"""The number of scrapes to wait for after the failover, so that every rate has enough samples."""
 PARTS = {"leaderlease_quorum_available": 3, "leaderlease_reconcile_is_active": 2, "leaderlease_is_leader": 3}
-"""A metric of nodes, of operators, of sidecars, and how many pods serve it."""
+"""One metric each for nodes, operators and sidecars, with the number of pods that export it."""
 HEALTHY = {"leaderlease.dev/health-http": "8080/healthz"}
 PORTS = [{"name": "http", "port": 80, "targetPort": 8080}]
 ONLY_HERE = re.compile(r"leaderlease_(reconcile|api|injections|certificate)_.*")
-"""Metrics without data where there is no API server and no TLS."""
+"""Metrics that have data only with an API server and TLS."""
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(600)]
 
 
 @pytest.fixture
 def watched(deploy: Deploy, tmp_path: Path) -> Iterator[Prometheus]:
-    """All that there is: elections, a failover, a change of a LeaderLease, health checks, a leader Service."""
+    """Yield a Prometheus that has scraped elections, a failover, a spec change, health checks and a leader Service."""
     with monitors.prometheus(tmp_path) as prometheus:
         app = deploy(1.0, annotations=HEALTHY, spec={"leaderService": {"name": "app-leader", "ports": PORTS}})
         for metric, count in PARTS.items():
@@ -46,12 +46,12 @@ def watched(deploy: Deploy, tmp_path: Path) -> Iterator[Prometheus]:
 
 
 def seen(prometheus: Prometheus, metric: str, count: int) -> list[dict[str, Any]]:
-    """Return something when so many pods serve a metric."""
+    """Return a non-empty result if at least ``count`` pods export the metric."""
     return prometheus.query(f"count(count by (pod) ({metric})) >= {count}")
 
 
-def test_every_query_about_operator_and_certificates_has_data(watched: Prometheus, report: Report) -> None:
-    """After an election, a failover and a change each of them has something to show."""
+def test_operator_and_certificate_dashboard_queries_return_data(watched: Prometheus, report: Report) -> None:
+    """The queries run after an election, a failover and a change to the LeaderLease."""
     queries = {
         f"{title}: {query}": query
         for title, query in dashboard.queries(WINDOW_S)
@@ -61,12 +61,14 @@ def test_every_query_about_operator_and_certificates_has_data(watched: Prometheu
     report.add("dashboard", queries=len(queries))
     assert queries
     assert empty == []
-    assert watched.query_range("leaderlease_host_failures_tolerated", WINDOW_S), "only an alert uses it"
+    assert watched.query_range("leaderlease_host_failures_tolerated", WINDOW_S), (
+        "no data for a metric that an alert uses"
+    )
     assert_rules_are_loaded(watched)
 
 
 def assert_rules_are_loaded(prometheus: Prometheus) -> None:
-    """The PrometheusRule holds every alert, each is evaluated without an error, and none that is critical fires."""
+    """Assert that every alert rule is loaded and evaluates without error, and that no critical alert fires."""
     rules = [rule for group in prometheus.ask("rules")["groups"] for rule in group["rules"]]
     assert len(rules) == len(dashboard.rules())
     assert [(rule["name"], rule["lastError"]) for rule in rules if rule["health"] != "ok"] == []

@@ -1,4 +1,4 @@
-"""The commands of the manual as it prints them: installation, first steps, runbooks, upgrade, uninstallation."""
+"""Runs the manual's commands verbatim: installation, first steps, runbooks, upgrade and uninstallation."""
 
 import base64
 import json
@@ -16,7 +16,7 @@ from support.manual import DOCS
 pytestmark = [pytest.mark.e2e, pytest.mark.alone, pytest.mark.xdist_group("s01_as_documented")]
 
 SPACE = "shop"
-"""The namespace that the pages name."""
+"""The namespace used in the manual."""
 ROLE = "leaderlease.dev/role"
 READY_S = 60.0
 KEPT = {
@@ -28,7 +28,7 @@ KEPT = {
 ELSEWHERE = re.compile(r"^kubectl top |podmonitor")
 """This cluster has neither a metrics server nor the Prometheus operator."""
 OTHER_CODES = {"grep -i certificate": 1, "verify": 76}
-"""Commands that end with another code here: no certificate was refused, and the term is not current."""
+"""Commands with a nonzero exit code here, because no certificate was rejected and the term is not current."""
 MAY_FIND_NOTHING = ('grep " [WE] "', "grep -i refuse")
 OR_NO_MATCH = ' || [ "${PIPESTATUS[*]}" = "0 1" ]'
 """Whether a warning or a refused connection was logged depends on how quickly the nodes started."""
@@ -36,7 +36,7 @@ OR_NO_MATCH = ' || [ "${PIPESTATUS[*]}" = "0 1" ]'
 
 @pytest.fixture(scope="module")
 def blank(installed: None) -> Iterator[None]:
-    """Delete everything; in the end there is the installation of all scenarios again."""
+    """Remove the shared installation, and restore it at teardown."""
     type_in(shown("install.md", "helm uninstall"))
     assert kube.all_objects(kube.MINE) == set()
     yield
@@ -46,7 +46,7 @@ def blank(installed: None) -> Iterator[None]:
 
 @pytest.fixture(scope="module")
 def first_steps(blank: None, spaces: list[str]) -> Iterator[int]:
-    """From `helm install` until a leader was killed; yields its term."""
+    """Follow the manual from `helm install` to the deletion of the leader, and yield that leader's term."""
     spaces.append(SPACE)
     install, kill, rest = shown("install.md", "helm install").partition("kubectl delete pod")
     type_in(install)
@@ -56,8 +56,7 @@ def first_steps(blank: None, spaces: list[str]) -> Iterator[int]:
     kube.dismiss(SPACE)
 
 
-def test_without_helm(blank: None) -> None:
-    """One command to a quorum that works, and one until nothing is left."""
+def test_manifests_install_and_uninstall_cleanly_without_helm(blank: None) -> None:
     page = (DOCS / "install.md").read_text()
     apply, delete = "kubectl apply -k manifests/", "kubectl delete -k manifests/"
     assert apply in page
@@ -70,8 +69,8 @@ def test_without_helm(blank: None) -> None:
     assert kube.all_objects(kube.MINE) == set()
 
 
-def test_the_next_pod_leads(first_steps: int) -> None:
-    """All say the same about who it is."""
+def test_new_leader_is_elected_after_leader_pod_is_deleted(first_steps: int) -> None:
+    """The status, `kubectl get` and the sidecar all report the same leader and term."""
     kube.until("the next pod leads", lambda: lease()["term"] > first_steps)
     after = kube.until("a ready pod leads", settled)
     table = kube.kubectl("get", "ll", "-A")
@@ -83,8 +82,7 @@ def test_the_next_pod_leads(first_steps: int) -> None:
     assert (answer["leader"], answer["term"]) == (after["holder"]["podName"], after["term"])
 
 
-def test_runbooks(first_steps: int) -> None:
-    """Whoever is woken has no time for a command that does not work."""
+def test_runbook_commands_exit_with_expected_codes(first_steps: int) -> None:
     kube.kill_processes(kube.get("pod", "leaderlease-node-2", "-n", kube.NAMESPACE)["metadata"]["uid"])
     kube.until("it was started again, so it has a log of before", lambda: restarts("leaderlease-node-2") > 0)
     kube.settle()
@@ -99,8 +97,8 @@ def test_runbooks(first_steps: int) -> None:
     assert not failed, "\n\n".join(failed)
 
 
-def test_upgrade(first_steps: int) -> None:
-    """The commands work, and end; so does the one for what tools have to know that render the chart."""
+def test_documented_upgrade_and_cluster_uid_commands_succeed(first_steps: int) -> None:
+    """Tools that render the chart themselves need the cluster UID."""
     assert kube.get("leaderquorum", "default")["spec"]["clusterUID"] in type_in(
         shown("install.md", "{.spec.clusterUID}")
     )
@@ -108,16 +106,16 @@ def test_upgrade(first_steps: int) -> None:
 
 
 @pytest.mark.nightly
-def test_commands_in_a_node(first_steps: int) -> None:
-    """The pod of a node has the command line, with an administrator's certificate."""
+def test_documented_admin_commands_work_inside_node_pod(first_steps: int) -> None:
+    """A node's pod includes the CLI and an administrator certificate."""
     assert "3 of 3" in type_in(kubernetes_command("cli.md", "leaderlease status"))
     # A real compaction would change the terms of the scenarios that run beside this one.
     assert "a compaction is possible" in type_in(kubernetes_command("fencing.md", "--above").strip() + " --dry-run")
 
 
 @pytest.mark.nightly
-def test_new_authority_and_rollback(first_steps: int) -> None:
-    """The first step of replacing the CA adds a trusted one, and a rollback keeps it. The leader stays."""
+def test_ca_added_by_rotation_stays_trusted_after_helm_rollback(first_steps: int) -> None:
+    """The first step of a CA rotation adds a second trusted CA. The leader keeps its lease throughout."""
 
     def trusted() -> int:
         secret = kube.get("secret", "leaderlease-node-tls", "-n", kube.NAMESPACE)
@@ -134,8 +132,8 @@ def test_new_authority_and_rollback(first_steps: int) -> None:
     assert (trusted(), lease()["term"]) == (2, before["term"])
 
 
-def test_uninstall_and_install_again(first_steps: int, report: Report) -> None:
-    """Nothing is left but what has a reason, and terms go on rising on the same disks."""
+def test_terms_keep_increasing_after_uninstall_and_reinstall(first_steps: int, report: Report) -> None:
+    """Uninstalling leaves only CRDs, PersistentVolumeClaims and Secrets, so the nodes restart on the same disks."""
     before = lease()["term"]
     kube.uninstall()
     left = kube.all_objects(kube.MINE)
@@ -155,7 +153,7 @@ def lease() -> dict[str, Any]:
 
 
 def settled() -> dict[str, Any] | None:
-    """Return that status if three pods are ready, and the holder among them has its label and knows that it leads."""
+    """Return the lease status if all three pods are ready and the holder is labeled and reports that it leads."""
     pods = kube.get("pods", "-n", SPACE)
     status = kube.get("ll", "billing", "-n", SPACE).get("status") or {}
     if len(pods) != 3 or not all(map(kube.says_ready, [status, *(pod["status"] for pod in pods)])):
@@ -176,6 +174,6 @@ def ask_sidecar(target: str = "deploy/billing") -> dict[str, Any]:
 
 
 def restarts(pod: str) -> int:
-    """Return how often the container of a node was started again."""
+    """Return the restart count of a node's container."""
     (status,) = kube.get("pod", pod, "-n", kube.NAMESPACE)["status"]["containerStatuses"]
     return int(status["restartCount"])

@@ -1,7 +1,7 @@
-"""The pod of the leader is deleted by force, again and again.
+"""Repeated force deletion and crashes of the leader's pod.
 
-The kubelet still lets a pod end in order when it is deleted by force, so a deletion is mostly a handover. What a lease
-takes to run out is measured by killing all processes of the pod at once.
+The kubelet shuts down even a force-deleted pod gracefully, so a deletion usually results in a handover. To measure
+lease expiry, all processes of the pod are killed at once.
 """
 
 import os
@@ -18,12 +18,11 @@ SLACK_S = 0.3
 pytestmark = [pytest.mark.e2e, pytest.mark.longer, pytest.mark.timeout(300 + 30 * TRIALS)]
 
 
-def test_force_deletion_of_the_leader(deploy: Deploy, report: Report) -> None:
-    """Another pod leads, and every term is the last one plus one."""
+def test_another_pod_leads_with_next_term_after_leader_is_force_deleted(deploy: Deploy, report: Report) -> None:
     apps = [deploy(3.0, name="slow"), deploy(1.0, name="fast")]
     taken: dict[float, list[float]] = {app.duration_s: [] for app in apps}
     for _ in range(TRIALS):
-        # While the pods of one come back, the other has its turn.
+        # Test one application while the pods of the other restart.
         for app in apps:
             app.wait_ready()
             leader = app.leader()
@@ -38,10 +37,10 @@ def test_force_deletion_of_the_leader(deploy: Deploy, report: Report) -> None:
         report.add_trials(f"2 force deletion, d = {duration_s:g} s", "s", seconds, bound_p50=bound)
 
 
-def test_crash_of_the_leader(deploy: Deploy, report: Report) -> None:
-    """All processes of the leader's pod die at once: another pod leads when the lease has run out.
+def test_another_pod_leads_after_leader_crashes(deploy: Deploy, report: Report) -> None:
+    """All processes of the leader's pod are killed at once, so the lease has to expire.
 
-    A term may be missing: a grant to a candidate whose connection ended at that moment is given back at once.
+    A term may be skipped, because a grant to a candidate that has just disconnected is released immediately.
     """
     app = deploy(1.0)
     taken, missing = [], 0

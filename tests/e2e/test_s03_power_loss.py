@@ -1,4 +1,4 @@
-"""The Kubernetes node of the leader loses power, and a node of the quorum with it."""
+"""Power loss of the Kubernetes node that runs the leader and one quorum member."""
 
 import pytest
 
@@ -11,8 +11,7 @@ pytestmark = [pytest.mark.e2e, pytest.mark.alone]
 SLACK_S = 0.5
 
 
-def test_power_loss_of_the_leader_s_node(deploy: Deploy, report: Report) -> None:
-    """Somebody else leads while Kubernetes still calls the dead node ready."""
+def test_failover_after_power_loss_completes_before_host_is_marked_not_ready(deploy: Deploy, report: Report) -> None:
     app = deploy(3.0)
     leader = app.leader()
     members = {pod["spec"]["nodeName"] for pod in kube.get("pods", "-n", kube.NAMESPACE, "-l", kube.QUORUM_LABELS)}

@@ -1,4 +1,4 @@
-"""The Kubernetes node of the leader is cut off from everything, and comes back."""
+"""A network partition that isolates the leader's Kubernetes node and then heals."""
 
 import pytest
 
@@ -10,12 +10,13 @@ from e2e.harness.report import Report
 pytestmark = [pytest.mark.e2e, pytest.mark.alone]
 
 CUT_S = 10.0
-"""Longer than three leases."""
+"""Longer than three lease durations."""
 REJOIN_S = 10.0
 
 
-def test_partition_of_the_leader_s_node(deploy: Deploy, report: Report) -> None:
-    """The old leader stops believing before anybody else begins, and comes back as a standby of the new one."""
+def test_partitioned_leader_stops_before_successor_starts_and_rejoins_as_standby(
+    deploy: Deploy, report: Report
+) -> None:
     app = deploy(3.0)
     leader = app.leader()
     with kube.partitioned(leader.node) as began:

@@ -1,4 +1,4 @@
-"""The API server is away, and the leader dies meanwhile."""
+"""A leader crash during an API server outage."""
 
 import os
 from typing import Any
@@ -13,15 +13,15 @@ from e2e.harness.report import Report
 pytestmark = [pytest.mark.e2e, pytest.mark.alone, pytest.mark.longer]
 
 AWAY_S = float(os.environ.get("E2E_AWAY_SECONDS", "12"))
-"""Four leases; make nightly has a minute. The longer it is, the later do the controllers of Kubernetes look again."""
+"""Four lease durations, or a minute in make nightly. A longer outage makes Kubernetes controllers back off longer."""
 SLACK_S = 0.5
 CONVERGE_S = 5.0
 SERVICE = {"name": "app-leader", "ports": [{"name": "http", "port": 80, "targetPort": 8080}]}
 
 
 @pytest.mark.usefixtures("stops_api_server")
-def test_api_server_away(deploy: Deploy, report: Report) -> None:
-    """Renewals go on; a standby takes over; status, Service and Events show it after the return."""
+def test_renewal_and_failover_work_while_api_server_is_down(deploy: Deploy, report: Report) -> None:
+    """The status, the Service and the Events show the new leader once the API server is back."""
     app = deploy(3.0, spec={"leaderService": SERVICE})
     leader = app.leader()
     kube.until("the Service leads to the leader", lambda: app.backends("app-leader") == [leader.uid])
@@ -49,7 +49,7 @@ def test_api_server_away(deploy: Deploy, report: Report) -> None:
 
 
 def elected_terms(app: App) -> list[int]:
-    """Return the terms whose election an Event tells of."""
+    """Return the terms reported in LeaderElected Events."""
     events: list[dict[str, Any]] = kube.get("events.events.k8s.io", "-n", app.namespace) or []
     words = [event.get("note", "").replace(",", " ").split() for event in events if event["reason"] == "LeaderElected"]
     return [int(word.strip(".")) for note in words for word in note if word.strip(".").isdigit()]

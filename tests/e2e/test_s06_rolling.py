@@ -16,8 +16,7 @@ ROLL_OUTS = 3
 
 
 @pytest.mark.alone
-def test_rolling_restart_of_the_quorum(deploy: Deploy, report: Report) -> None:
-    """No lease is lost: the leader goes on in its term, without a break, from before the restart to after it."""
+def test_leader_keeps_lease_during_rolling_restart_of_quorum(deploy: Deploy, report: Report) -> None:
     app = deploy(3.0)
     leader = app.leader()
     began = boottime_ms()
@@ -31,8 +30,8 @@ def test_rolling_restart_of_the_quorum(deploy: Deploy, report: Report) -> None:
     app.assert_uninterrupted(leader, began)
 
 
-def test_rolling_update_of_the_application(deploy: Deploy, report: Report) -> None:
-    """Each rollout has at most one handover, to a pod that stays; how long nobody led is reported."""
+def test_application_rollout_hands_lease_over_once_to_new_pod(deploy: Deploy, report: Report) -> None:
+    """The time without a leader is recorded in the report but not asserted."""
     app = deploy(3.0)
     paused = [roll_out(app) for _ in range(ROLL_OUTS)]
     is_met = statistics.median(paused) <= LEADERLESS_MS
@@ -41,7 +40,7 @@ def test_rolling_update_of_the_application(deploy: Deploy, report: Report) -> No
 
 
 def roll_out(app: App) -> float:
-    """Replace all pods; return for how many milliseconds nobody led."""
+    """Replace all pods, and return the time without a leader in milliseconds."""
     leader = app.leader()
     old = {pod["metadata"]["uid"] for pod in app.pods()}
     began = boottime_ms()
@@ -56,6 +55,6 @@ def roll_out(app: App) -> float:
 
 
 def all_pods(app: App) -> list[dict[str, dict[str, str]]]:
-    """Return the pods of an application, those that end included."""
+    """Return the pods of an application, including terminating ones."""
     found: list[dict[str, dict[str, str]]] = kube.get("pods", "-n", app.namespace, "-l", f"app={app.name}")
     return found

@@ -1,4 +1,4 @@
-"""Both replicas of the operator are away for several leases."""
+"""An outage of both operator replicas that lasts several lease durations."""
 
 import pytest
 
@@ -13,8 +13,8 @@ AWAY_S = 16.0
 SLACK_S = 0.5
 
 
-def test_operator_away(deploy: Deploy, report: Report) -> None:
-    """Workloads notice nothing, not even when their leader dies meanwhile; the mirror converges afterwards."""
+def test_renewal_and_failover_work_while_operator_is_down(deploy: Deploy, report: Report) -> None:
+    """The LeaderLease status catches up once the operator is back."""
     app = deploy(3.0)
     leader = app.leader()
     kube.until("the status shows it", lambda: app.status().get("term") == leader.term)
@@ -25,7 +25,7 @@ def test_operator_away(deploy: Deploy, report: Report) -> None:
         app.force_delete(leader.pod)
         after = app.journal.next_reign(leader.term, app.duration_s + 10)
         kube.sleep_until(began + AWAY_S * 1000)
-        assert app.status()["term"] == leader.term, "somebody wrote the status while the operator was away"
+        assert app.status()["term"] == leader.term, "the status changed while the operator was down"
     back = boottime_ms()
     kube.until("the mirror converges", lambda: app.status().get("term") == after.term)
     converged = (boottime_ms() - back) / 1000

@@ -1,4 +1,4 @@
-"""The application's health decides who may lead."""
+"""How the application's health check determines which pods may lead."""
 
 import pytest
 
@@ -20,8 +20,8 @@ GRACE_S = 1.0
 SLACK_S = 0.5
 
 
-def test_health_gate(deploy: Deploy, report: Report) -> None:
-    """A failing leader yields; a failing candidate never leads, even if nobody else is there."""
+def test_unhealthy_leader_steps_down_and_unhealthy_candidate_is_not_elected(deploy: Deploy, report: Report) -> None:
+    """An unhealthy candidate is not elected even if there is no other candidate."""
     app = deploy(3.0, annotations=HEALTH)
     leader = app.leader()
     standbys = sorted({line.pod for line in app.journal.latest.values()} - {leader.pod})

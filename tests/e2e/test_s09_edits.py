@@ -13,11 +13,11 @@ pytestmark = pytest.mark.e2e
 
 DELETION_S = 10.0
 QUIET_S = 3.0
-"""For how long it is watched that nobody leads: three times the lease duration."""
+"""How long to verify that there is no leader: three times the lease duration."""
 
 
 def declared(app: App) -> None:
-    """Wait until the quorum has what the object says."""
+    """Wait until the quorum has the current spec of the LeaderLease."""
 
     def is_declared() -> bool:
         body = app.leaderlease()
@@ -27,7 +27,7 @@ def declared(app: App) -> None:
 
 
 def assert_nobody_follows(app: App, leader: Line) -> None:
-    """The leader goes, and nobody leads after it."""
+    """Delete the leader's pod, and assert that no successor is elected."""
     app.force_delete(leader.pod)
     app.journal.wait("the leader ends", lambda line: line.uid == leader.uid and not line.believes, 10)
     gone = boottime_ms()
@@ -35,8 +35,11 @@ def assert_nobody_follows(app: App, leader: Line) -> None:
     assert app.journal.terms(gone) == []
 
 
-def test_edits(deploy: Deploy, report: Report) -> None:
-    """A new duration applies to the next grant. A holder steps down if it is not admitted, and stays during a pause."""
+def test_changes_to_duration_candidates_and_mode_take_effect(deploy: Deploy, report: Report) -> None:
+    """A new duration applies from the next grant.
+
+    The holder steps down when it is no longer an allowed candidate, but keeps the lease when the lease is paused.
+    """
     app = deploy(3.0)
     leader, began = app.leader(), boottime_ms()
     app.patch({"leaseDuration": "1s", "renewDeadline": "600ms", "retryPeriod": "150ms"})
@@ -66,8 +69,9 @@ def test_edits(deploy: Deploy, report: Report) -> None:
     report.add("9 edits", **figures)
 
 
-def test_deletion_and_creation(deploy: Deploy, report: Report) -> None:
-    """Deletion does not hang, nobody new leads under a deleted lease, and the term goes on rising afterwards."""
+def test_deleted_lease_stops_elections_and_resumes_with_higher_term_when_recreated(
+    deploy: Deploy, report: Report
+) -> None:
     app = deploy(1.0)
     leader, body, began = app.leader(), app.leaderlease(), boottime_ms()
     kube.kubectl("delete", "ll", app.name, "-n", app.namespace, f"--timeout={DELETION_S:g}s")

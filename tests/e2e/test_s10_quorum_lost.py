@@ -1,4 +1,4 @@
-"""Two of three nodes of the quorum are gone, and come back."""
+"""The loss and return of two of the quorum's three nodes."""
 
 from pathlib import Path
 
@@ -16,14 +16,16 @@ pytestmark = [pytest.mark.e2e, pytest.mark.alone]
 TOLD_S = 5.0
 ALERT = 'ALERTS{alertname="LeaderLeaseQuorumLost",alertstate="firing"}'
 ALERT_AFTER = "5s"
-"""The times of the chart are tested in tests/observability/test_rules.py."""
+"""A shortened alert delay. The chart's own delays are tested in tests/observability/test_rules.py."""
 AVAILABLE = "count(leaderlease_quorum_available == 1) == 3"
 WINDOW_S = 10
 RECOVERY_S = 60.0
 
 
-def test_two_of_three_nodes_gone(deploy: Deploy, report: Report, tmp_path: Path) -> None:
-    """Holders stop at their own deadlines and nobody new leads; it is told, the alert fires, and it heals by itself."""
+def test_majority_loss_stops_leader_and_fires_alert_until_nodes_return(
+    deploy: Deploy, report: Report, tmp_path: Path
+) -> None:
+    """The holder stops at its own deadline. When the nodes return, a leader is elected without manual intervention."""
     app = deploy(3.0)
     leader = app.leader()
     members = sorted(

@@ -1,6 +1,7 @@
-"""Hundreds of leases, sixty sessions, an application with sidecars, and random faults of every kind.
+"""Random faults of every kind, with hundreds of leases, sixty sessions and an application with sidecars.
 
-``E2E_SECONDS`` says how long (60; make nightly has 600), ``E2E_SEED`` which faults (0: any).
+``E2E_SECONDS`` sets the duration (60 by default, 600 in make nightly). ``E2E_SEED`` selects the faults (0 picks a
+random seed).
 """
 
 import os
@@ -23,31 +24,31 @@ pytestmark = pytest.mark.e2e
 SECONDS = float(os.environ.get("E2E_SECONDS") or 60)
 SEED = int(os.environ.get("E2E_SEED") or 0) or random.SystemRandom().randrange(1, 1 << 31)
 ALL_KINDS_S = 300.0
-"""A run of so many seconds goes on until each kind of fault was there."""
+"""A run of at least this many seconds continues until every kind of fault has occurred."""
 FAULT_S = (4.0, 12.0)
-"""How long a fault lasts, at random: longer than a lease."""
+"""The range for the random duration of a fault, which always exceeds the lease duration."""
 RECOVERY_S = 8.0
 """How long after a fault its leaderless time is counted."""
 HELD_AGAIN_S = 60.0
-"""Within which every lease is held again when all pods are ready: a lease's duration, and a busy machine."""
+"""The time allowed for every lease to be held again once all pods are ready. Includes a margin for a busy machine."""
 LONG_MS = 500.0
-"""Leases that had no leader for longer are counted; handovers take less while all is well."""
+"""A lease counts as affected if it had no leader for longer than this. A normal handover takes less."""
 
 
 @dataclass
 class Scene:
-    """What is broken."""
+    """The workloads into which faults are injected."""
 
     crowd: Crowd
     app: App
     dice: random.Random
 
     def last(self, began_ms: float) -> None:
-        """Let a fault last for a while."""
+        """Sleep for the random duration of a fault."""
         kube.sleep_until(began_ms + self.dice.uniform(*FAULT_S) * 1000)
 
     def some_pod(self, labels: str, namespace: str) -> Any:
-        """Return any pod that lives."""
+        """Return a random matching pod that is not terminating."""
         pods = [pod for pod in kube.get("pods", "-n", namespace, "-l", labels) if is_alive(pod)]
         return self.dice.choice(sorted(pods, key=lambda pod: str(pod["metadata"]["name"])))
 
@@ -56,13 +57,13 @@ class Scene:
         return self.some_pod("app=crowd", self.crowd.namespace)
 
     def leader_uid(self) -> str:
-        """Return the pod of the application that leads, if any does."""
+        """Return the UID of the application's leader pod, or a placeholder if there is none."""
         leader = self.app.journal.leader()
         return leader.uid if leader else "nobody"
 
 
 def is_alive(pod: Any) -> bool:
-    """Tell whether nobody has deleted it."""
+    """Return whether the pod is not being deleted."""
     return "deletionTimestamp" not in pod["metadata"]
 
 
@@ -70,7 +71,7 @@ def is_alive(pod: Any) -> bool:
 
 
 def leaders_are_deleted_by_force(scene: Scene) -> None:
-    """The application's leader, and a pod of clients; others come in their place."""
+    """Force-delete the application's leader and one client pod. Their controllers replace them."""
     clients = scene.clients()["metadata"]["name"]
     leader = scene.app.leader().pod
     scene.app.force_delete(leader)
@@ -80,28 +81,28 @@ def leaders_are_deleted_by_force(scene: Scene) -> None:
 
 
 def leaders_are_killed(scene: Scene) -> None:
-    """All processes of the application's leader, and of a pod of clients; the kubelet starts them again."""
+    """Kill all processes of the application's leader and of one client pod. The kubelet restarts them."""
     clients = scene.clients()["metadata"]["uid"]
     for uid in (scene.app.leader().uid, clients):
         kube.kill_processes(uid)
 
 
 def node_loses_power(scene: Scene) -> None:
-    """A Kubernetes node with everything on it, a node of the quorum included."""
+    """Power off a Kubernetes node with all its pods, including a quorum member."""
     name = scene.dice.choice(kube.nodes())
     with kube.broken(("node", "kill", name), ("node", "start", name)) as began:
         scene.last(began)
 
 
 def node_is_cut_off(scene: Scene) -> None:
-    """A Kubernetes node with everything on it, a node of the quorum included."""
+    """Isolate a Kubernetes node with all its pods, including a quorum member."""
     name = scene.dice.choice(kube.nodes())
     with kube.partitioned(name) as began:
         scene.last(began)
 
 
 def api_server_is_away_and_leaders_are_killed(scene: Scene) -> None:
-    """Nobody is there to ask while those who hold die."""
+    """Kill the application's leader and one client pod while the API server is down."""
     clients = scene.clients()["metadata"]["uid"]
     with kube.broken(("api", "stop"), ("api", "start")) as began:
         for uid in (scene.leader_uid(), clients):
@@ -110,25 +111,25 @@ def api_server_is_away_and_leaders_are_killed(scene: Scene) -> None:
 
 
 def quorum_node_is_killed(scene: Scene) -> None:
-    """One of three; the kubelet starts it again."""
+    """Kill one of the three quorum members. The kubelet restarts it."""
     kube.kill_processes(scene.some_pod(kube.QUORUM_LABELS, kube.NAMESPACE)["metadata"]["uid"])
 
 
 def quorum_is_restarted(scene: Scene) -> None:
-    """One node after the other."""
+    """Restart the quorum members one at a time."""
     kube.kubectl("rollout", "restart", kube.QUORUM, "-n", kube.NAMESPACE)
     kube.wait_restarted()
 
 
 def application_is_rolled_out(scene: Scene) -> None:
-    """One pod after the other; the leader hands over."""
+    """Replace the application's pods one at a time, which causes a handover."""
     deployment = f"deployment/{scene.app.name}"
     kube.kubectl("rollout", "restart", deployment, "-n", scene.app.namespace)
     kube.kubectl("rollout", "status", deployment, "-n", scene.app.namespace, "--timeout=120s")
 
 
 def operators_are_away(scene: Scene) -> None:
-    """Both replicas are killed, and none comes back for a while."""
+    """Kill both operator replicas and keep them down for a while."""
     with kube.operators_away() as began:
         scene.last(began)
 
@@ -147,7 +148,7 @@ FAULTS: tuple[Callable[[Scene], None], ...] = (
 
 
 def nothing_happens(scene: Scene) -> None:
-    """What the others are to be compared with: leases are handed over all the time."""
+    """Inject no fault. This is the baseline, because leases are handed over all the time."""
     scene.last(boottime_ms())
 
 
@@ -156,13 +157,13 @@ def nothing_happens(scene: Scene) -> None:
 
 @dataclass(frozen=True)
 class Wound:
-    """What one fault did.
+    """The measured impact of one fault.
 
     Attributes:
-        fault: Its name.
-        gaps: The longest time without a leader of each lease, while it was felt.
-        all_s: Leaderless seconds of all leases together.
-        app_s: The longest time without a leader of the application.
+        fault: The name of the fault.
+        gaps: Each lease's longest time without a leader during the fault and the recovery.
+        all_s: The total seconds without a leader, summed over all leases.
+        app_s: The application's longest time without a leader.
     """
 
     fault: str
@@ -172,7 +173,7 @@ class Wound:
 
 
 def strike(scene: Scene, fault: Callable[[Scene], None]) -> Wound:
-    """Do one fault, wait until all is well, and return what it did."""
+    """Inject one fault, wait for recovery, and return the impact."""
     began = boottime_ms()
     fault(scene)
     end = boottime_ms() + RECOVERY_S * 1000
@@ -188,9 +189,9 @@ def strike(scene: Scene, fault: Callable[[Scene], None]) -> Wound:
 
 
 def settle(scene: Scene) -> None:
-    """Wait until everything is as before.
+    """Wait until all workloads are healthy again.
 
-    A container that died several times is started late, which tests the kubelet alone: its pod is replaced.
+    Pods in CrashLoopBackOff are replaced, because waiting for the backoff would test only the kubelet.
     """
     for namespace in (kube.NAMESPACE, scene.crowd.namespace):
         for pod in kube.get("pods", "-n", namespace):
@@ -204,14 +205,14 @@ def settle(scene: Scene) -> None:
 
 
 def waits_for_its_next_start(pod: Any) -> bool:
-    """Tell whether the kubelet holds a container back because it ended too often."""
+    """Return whether any container of the pod is in CrashLoopBackOff."""
     status = pod.get("status") or {}
     states = [*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ())]
     return any((one["state"].get("waiting") or {}).get("reason") == "CrashLoopBackOff" for one in states)
 
 
 def summary(wounds: list[Wound]) -> dict[str, dict[str, float]]:
-    """Return the figures of each kind of fault."""
+    """Return the statistics for each kind of fault."""
     found = {}
     for name in dict.fromkeys(wound.fault for wound in wounds):
         mine = [wound for wound in wounds if wound.fault == name]
@@ -232,15 +233,15 @@ def summary(wounds: list[Wound]) -> dict[str, dict[str, float]]:
 @pytest.mark.longer
 @pytest.mark.timeout(SECONDS + 600)
 @pytest.mark.usefixtures("stops_api_server")
-def test_random_faults(crowd: Crowd, deploy: Deploy, report: Report) -> None:
-    """Nobody believes at the same time, terms only rise, the promise holds, and every lease is held again."""
+def test_leases_stay_exclusive_and_recover_under_random_faults(crowd: Crowd, deploy: Deploy, report: Report) -> None:
+    """The test also checks that terms only increase and that the availability guarantee holds."""
     print(f"E2E_SEED={SEED}")
     scene = Scene(crowd, deploy(3.0), random.Random(SEED))
     began = boottime_ms()
     wounds = [strike(scene, nothing_happens)]
     order: list[Callable[[Scene], None]] = []
     while boottime_ms() < began + SECONDS * 1000 or (SECONDS >= ALL_KINDS_S and len(wounds) <= len(FAULTS)):
-        # Every kind once before any comes again.
+        # Inject every kind of fault once before repeating any.
         order = order or scene.dice.sample(FAULTS, len(FAULTS))
         wounds.append(strike(scene, order.pop()))
         print(f"{(boottime_ms() - began) / 1000:.0f} s:", summary(wounds[-1:]))

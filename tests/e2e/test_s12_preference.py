@@ -13,11 +13,10 @@ pytestmark = pytest.mark.e2e
 
 PRIORITY = "leaderlease.dev/priority"
 FAILBACK_S = 20.0
-"""Start of a pod, the operator's admission, a look of the nodes each second, and the grace of two seconds."""
+"""Allows for pod startup, admission by the operator, the nodes' check each second, and a grace period of 2 s."""
 
 
-def test_priority_takes_the_lease_and_gives_it_back(deploy: Deploy, report: Report) -> None:
-    """A pod with a higher priority leads after one handover, and is followed by another when it goes."""
+def test_higher_priority_pod_takes_over_lease_until_it_is_deleted(deploy: Deploy, report: Report) -> None:
     app = deploy(3.0, annotations={PRIORITY: "1"}, spec={"preference": {"policy": "Priority"}})
     leader, began = app.leader(), boottime_ms()
     template = copy.deepcopy(kube.get("deployment", app.name, "-n", app.namespace)["spec"]["template"])

@@ -1,4 +1,4 @@
-"""What traffic sees: requests to a leader's Service during a rollout, and endpoints after a host is lost."""
+"""Requests to the leader Service during a rollout, and its endpoints after the loss of a host."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -19,8 +19,8 @@ LEASES = 200
 PORTS = [{"name": "http", "port": 8080}]
 
 
-def test_requests_during_a_roll_out_of_a_slow_application(work: Work, report: Report) -> None:
-    """The lease goes to pods that can serve. This application never releases, and its 503 counts as a failure."""
+def test_service_routes_to_new_leader_after_rollout_of_slow_starting_application(work: Work, report: Report) -> None:
+    """The application never releases the lease itself. The report counts its 503 responses as failed requests."""
     work.declare(leaderService=SERVICE)
     work.start(work.template({"START_S": START_S}), replicas=3)
     old = {pod["metadata"]["name"] for pod in work.pods()}
@@ -36,8 +36,8 @@ def test_requests_during_a_roll_out_of_a_slow_application(work: Work, report: Re
 
 
 @pytest.mark.alone
-def test_endpoints_after_the_host_of_many_leaders_is_lost(space: str, report: Report) -> None:
-    """Every Service leads to the next holder, whatever else there is to write."""
+def test_all_leader_services_move_to_new_holders_after_host_loss(space: str, report: Report) -> None:
+    """The operator must update every EndpointSlice, regardless of its other pending writes."""
     kube.apply(*_leases(space))
     kube.apply(*_holders(space))
     kube.kubectl("rollout", "status", "statefulset/crowd", "-n", space, "--timeout=120s")
@@ -63,7 +63,7 @@ def test_endpoints_after_the_host_of_many_leaders_is_lost(space: str, report: Re
 
 
 def _endpoints(space: str) -> dict[str, str]:
-    """Return the pod that each leader's Service leads to."""
+    """Return the pod that each leader Service routes to."""
     found = {}
     for one in kube.get("endpointslices", "-n", space):
         ready = [end for end in one.get("endpoints") or () if (end.get("conditions") or {}).get("ready") is not False]
@@ -79,7 +79,7 @@ def _leases(space: str) -> Iterator[dict[str, Any]]:
 
 
 def _holders(space: str) -> Iterator[dict[str, Any]]:
-    """Yield pods that start one after the other, so that the first one leads everything."""
+    """Yield manifests for pods that start in order, so that the first pod acquires every lease."""
     for body in many.pods(space, Path("/tmp"), LEASES):
         if body["kind"] == "ConfigMap":
             body["data"]["crowd.py"] = (kube.PROGRAMS / "holder.py").read_text()

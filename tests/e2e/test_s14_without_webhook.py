@@ -1,4 +1,4 @@
-"""Pods that the webhook did not make candidates, by the commands and manifests that people copy."""
+"""Pods that become candidates without the webhook, using the documented commands and manifests."""
 
 import re
 from pathlib import Path
@@ -17,19 +17,19 @@ COMMENTED = re.compile(r"^#   (kubectl (?:-n|create) .*)$", re.MULTILINE)
 
 
 def holder(space: str, lease: str) -> str:
-    """Return the pod that a LeaderLease names; empty if nobody leads."""
+    """Return the holder's pod name from the LeaderLease status, or an empty string if there is no holder."""
     status = (kube.get("ll", lease, "-n", space) or {}).get("status") or {}
     return str((status.get("holder") or {}).get("podName", ""))
 
 
 def role(space: str, pod: str) -> str:
-    """Return what a pod is marked as."""
+    """Return the pod's role label."""
     return str(kube.get("pod", pod, "-n", space)["metadata"]["labels"].get("leaderlease.dev/role", ""))
 
 
 @pytest.mark.parametrize(("file", "lease"), [("run", "reports"), ("sdk", "invoices")])
-def test_pods_elect_without_a_sidecar(space: str, file: str, lease: str, tmp_path: Path) -> None:
-    """By the commands in the example's first lines and the manifest as it is: one leads, is marked, and is followed."""
+def test_examples_without_sidecar_elect_leader_and_fail_over(space: str, file: str, lease: str, tmp_path: Path) -> None:
+    """The test runs the commands in the example's header comment and applies the manifest unchanged."""
     example = EXAMPLES / f"{file}.yaml"
     commands = COMMENTED.findall(example.read_text())
     assert len(commands) == 2
@@ -41,8 +41,8 @@ def test_pods_elect_without_a_sidecar(space: str, file: str, lease: str, tmp_pat
     kube.until("the next one leads", lambda: holder(space, lease) not in ("", first))
 
 
-def test_manifests_that_bring_the_sidecar(space: str, tmp_path: Path) -> None:
-    """The commands of "Without the webhook", in the folder of a kustomization: what comes out elects as it is."""
+def test_manifests_injected_by_cli_elect_leader(space: str, tmp_path: Path) -> None:
+    """The test runs the commands from the manual's section "Without the webhook" in a kustomization directory."""
     (tmp_path / "billing.yaml").write_bytes((EXAMPLES / "billing.yaml").read_bytes())
     (tmp_path / "kustomization.yaml").write_text("resources: [billing.yaml]\n")
     type_in(shown("inject.md", "leaderlease inject"), tmp_path)
@@ -53,8 +53,8 @@ def test_manifests_that_bring_the_sidecar(space: str, tmp_path: Path) -> None:
     kube.until("a pod leads", lambda: holder(space, "billing"))
 
 
-def test_a_pod_on_its_hosts_network_leads(space: str) -> None:
-    """With the resolver that Kubernetes has for such pods: that of the host knows no Service."""
+def test_host_network_pod_becomes_leader(space: str) -> None:
+    """The pod needs ``ClusterFirstWithHostNet``, because the host's resolver cannot resolve Service names."""
     bodies = list(yaml.safe_load_all((EXAMPLES / "billing.yaml").read_text()))
     spec = _deployment(bodies)["spec"]
     spec["replicas"] = 1

@@ -1,4 +1,4 @@
-"""Disks of the quorum are lost for good: one, and then the majority."""
+"""Permanent loss of the quorum's disks: first one disk, then a majority."""
 
 import pytest
 
@@ -15,8 +15,11 @@ REPLACED_S = 90.0
 SHOWN_S = 30.0
 
 
-def test_lost_disks(deploy: Deploy, report: Report) -> None:
-    """A lost member is replaced without hands and costs nobody a lease; after a lost majority terms go on above."""
+def test_quorum_recovers_from_losing_one_disk_and_then_majority_of_disks(deploy: Deploy, report: Report) -> None:
+    """A single lost member is replaced automatically, and the leader keeps its lease.
+
+    Recovery from a lost majority requires an annotation, and new terms are higher than all previous ones.
+    """
     app = deploy(1.0)
     leader, before = app.leader(), healthy_uids()
     began = boottime_ms()

@@ -1,4 +1,4 @@
-"""The number of nodes changes while leases are in use: by kubectl, by Helm, and by mistake."""
+"""Resizing the quorum while leases are in use: with kubectl, with Helm, and by accident."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -18,19 +18,19 @@ pytestmark = [pytest.mark.e2e, pytest.mark.alone, pytest.mark.timeout(600)]
 
 WHERE = ("-n", kube.NAMESPACE)
 CROWD_CPU = "400m"
-"""What docs/sizing.md tells a node to request for the load of the crowd."""
+"""The CPU request that docs/sizing.md recommends for a node under the load of the ``crowd`` fixture."""
 
 
 @pytest.fixture(autouse=True)
 def three_afterwards(installed: None) -> Iterator[None]:
-    """Leave three members for the next scenario, also after a failure."""
+    """Restore three members for the next scenario, even after a failure."""
     yield
     resize(3)
 
 
 @pytest.fixture
 def sized_for_crowd(installed: None) -> Iterator[None]:
-    """Restart the nodes with the CPU request that the crowd needs, and afterwards with the default."""
+    """Restart the nodes with enough CPU for the ``crowd`` fixture, and restore the default at teardown."""
     request = f"node.resources.requests.cpu={CROWD_CPU}"
     try:
         kube.upgrade("--set", request)
@@ -43,9 +43,9 @@ def sized_for_crowd(installed: None) -> Iterator[None]:
 
 @pytest.fixture
 def crowd_keeps_leases(sized_for_crowd: None, crowd: Crowd) -> Iterator[None]:
-    """Run 60 sessions that pass 300 leases around; none may be lost, held twice, or get a lower term.
+    """Run 60 sessions that compete for 300 leases. No lease may be lost, held twice, or granted with a lower term.
 
-    The status of these leases keeps the control plane busy. It must not take the CPU time that the pods request.
+    Status updates for these leases keep the control plane busy. It must not use the CPU time that the pods request.
     """
     with kube.broken(("cpu", "nodes-first"), ("cpu", "equal")) as began:
         yield
@@ -56,18 +56,18 @@ def crowd_keeps_leases(sized_for_crowd: None, crowd: Crowd) -> Iterator[None]:
 
 
 def scale(replicas: int) -> None:
-    """Ask for a number of members."""
+    """Set the desired number of members."""
     type_in(kubernetes_command("resize.md", "--replicas=5").replace("=5", f"={replicas}"))
 
 
 def resize(replicas: int) -> float:
-    """Ask for a number of members, and return the seconds until the quorum has it."""
+    """Set the desired number of members, and return how many seconds the resize took."""
     scale(replicas)
     return until_members(replicas)
 
 
 def pods() -> dict[str, tuple[str, int]]:
-    """Return the uid and the restarts of each node's pod."""
+    """Return the UID and restart count of each node's pod."""
     found = kube.get("pods", *WHERE, "-l", kube.QUORUM_LABELS)
     return {
         pod["metadata"]["name"]: (pod["metadata"]["uid"], pod["status"]["containerStatuses"][0]["restartCount"])
@@ -81,11 +81,11 @@ def stateful_set() -> Any:
 
 
 @pytest.mark.usefixtures("leader_stays")
-def test_kubectl_scale(report: Report) -> None:
-    """3 to 5 to 3, twice, the second time with the volumes of the first. The first three nodes never restart."""
+def test_kubectl_scale_resizes_quorum_without_restarting_existing_nodes(report: Report) -> None:
+    """The quorum grows from 3 to 5 and back, twice. The second cycle reuses the volumes of the first."""
     before, resized = pods(), events("QuorumResized")
     grow_s = resize(5)
-    assert len(quorum()["spec"]["endpoints"]) == 5 + 1, "the nodes and their Service"
+    assert len(quorum()["spec"]["endpoints"]) == 5 + 1, "expected one endpoint per node and one for the Service"
     assert kube.get("pdb", "leaderlease-node", *WHERE)["status"]["desiredHealthy"] == 3
     first = healthy_uids()
     shrink_s = resize(3)
@@ -100,8 +100,8 @@ def test_kubectl_scale(report: Report) -> None:
 
 @pytest.mark.nightly
 @pytest.mark.usefixtures("leader_stays")
-def test_unchanged_values_keep_the_size() -> None:
-    """Neither Helm nor a manifest that was rendered without the cluster undoes ``kubectl scale``."""
+def test_reapplying_unchanged_helm_values_keeps_scaled_quorum_size() -> None:
+    """Neither a Helm upgrade nor a manifest rendered without cluster access undoes ``kubectl scale``."""
     resize(5)
     before, epoch = pods(), quorum()["status"]["epoch"]
     given = {**kube.values(), "quorum": {"clusterUID": quorum()["spec"]["clusterUID"]}}
@@ -109,7 +109,7 @@ def test_unchanged_values_keep_the_size() -> None:
     assert manifest["spec"]["replicas"] == 3
     for _ in range(2):
         kube.install()
-        # As Helm: Helm 4 refuses to change fields that another manager has taken.
+        # Use Helm's field manager, because Helm 4 refuses to change fields that another manager owns.
         options = ("--server-side", "--force-conflicts", "--field-manager=helm")
         kube.kubectl("apply", *options, "-f", "-", stdin=yaml.safe_dump(manifest))
         assert stateful_set()["spec"]["replicas"] == 5
@@ -120,8 +120,7 @@ def test_unchanged_values_keep_the_size() -> None:
 
 @pytest.mark.nightly
 @pytest.mark.usefixtures("crowd_keeps_leases")
-def test_helm_upgrade_under_load() -> None:
-    """``node.replicas`` does the same as ``kubectl scale``, and restarts no node."""
+def test_helm_upgrade_resizes_quorum_under_load_without_restarting_nodes() -> None:
     before = pods()
     for replicas in (5, 3):
         for words in ("helm upgrade", "kubectl wait"):
@@ -132,8 +131,8 @@ def test_helm_upgrade_under_load() -> None:
 
 @pytest.mark.nightly
 @pytest.mark.usefixtures("crowd_keeps_leases")
-def test_operator_killed_under_load() -> None:
-    """All replicas of the operator die after the first step of a resize; new ones finish it."""
+def test_resize_under_load_completes_after_operator_is_killed() -> None:
+    """All operator replicas are killed after the first step of the resize, and their replacements finish it."""
     scale(5)
     kube.until("the StatefulSet has grown", lambda: stateful_set()["spec"]["replicas"] == 5)
     with kube.operators_away():
@@ -148,7 +147,7 @@ def test_operator_killed_under_load() -> None:
 
 @pytest.mark.nightly
 @pytest.mark.usefixtures("crowd_keeps_leases")
-def test_lost_disk_under_load(report: Report) -> None:
+def test_member_with_lost_disk_is_replaced_under_load(report: Report) -> None:
     """A node whose claim and pod are deleted becomes a learner, and then a member again."""
     before, lost, replaced = healthy_uids(), events("MemberLost"), events("MemberReplaced")
     began = boottime_ms()
@@ -160,8 +159,8 @@ def test_lost_disk_under_load(report: Report) -> None:
 
 
 @pytest.mark.nightly
-def test_a_scaled_stateful_set_is_restored(deploy: Deploy) -> None:
-    """In both directions, and also when the majority is gone. The members stay the same."""
+def test_manual_scaling_of_statefulset_is_reverted(deploy: Deploy) -> None:
+    """The operator reverts scaling up and scaling down, even below a majority. The membership does not change."""
     app, before = deploy(3.0), healthy_uids()
     for replicas in (5, 2, 1, 0):
         scale_by_hand(replicas)
@@ -172,8 +171,7 @@ def test_a_scaled_stateful_set_is_restored(deploy: Deploy) -> None:
 
 @pytest.mark.nightly
 @pytest.mark.usefixtures("leader_stays")
-def test_one_node_and_several_steps() -> None:
-    """3 to 1 to 5 takes three changes of members."""
+def test_resize_from_three_to_one_to_five_takes_three_membership_changes() -> None:
     epoch = quorum()["status"]["epoch"]
     resize(1)
     resize(5)
@@ -181,8 +179,8 @@ def test_one_node_and_several_steps() -> None:
 
 
 @pytest.mark.nightly
-def test_a_resized_quorum_can_be_given_up(deploy: Deploy) -> None:
-    """The next era begins with all five nodes, though the chart has three."""
+def test_resized_quorum_keeps_its_size_after_recovery_from_lost_disks(deploy: Deploy) -> None:
+    """The recovered quorum starts with five nodes, although the chart specifies three."""
     app = deploy(3.0)
     resize(5)
     leader = app.leader()

@@ -1,4 +1,4 @@
-"""The leader's application is deleted during a job, or killed while its sidecar lives."""
+"""Failover when the leader's pod is deleted during a job, or its application is killed while the sidecar runs."""
 
 import signal
 
@@ -14,17 +14,17 @@ pytestmark = pytest.mark.e2e
 JOB_S = 10
 WITH_LOCK = ["flock", "-s", "$(LEADERLEASE_LOCK_FILE)", *COMMAND]
 FAILING = {"drain": "tcp:8080", "health-http": "8080/healthz", "health-period-seconds": "0.5"}
-"""The application fails this check, and its readiness probe, from SIGTERM on."""
+"""After SIGTERM, the application fails this health check and its readiness probe."""
 
 
 def repeated(times: int) -> pytest.MarkDecorator:
-    """Run a scenario with one trial, and at night with enough for a median."""
+    """Parametrize a scenario with one trial, and in the nightly run with enough trials for a median."""
     many = pytest.param(times, marks=[pytest.mark.nightly, pytest.mark.timeout(300 + 30 * times)])
     return pytest.mark.parametrize("trials", [1, many])
 
 
 def at_work(work: Work, trial: int) -> Job:
-    """Return a job of a leader that has worked for a while. Each trial meets another moment between two renewals."""
+    """Return a job of an established leader. Each trial hits a different point in the renewal interval."""
     return work.next_job(since_ms=boottime_ms() + 1_500 + 110 * (trial % 5))
 
 
@@ -36,10 +36,10 @@ def at_work(work: Work, trial: int) -> Job:
         pytest.param("3s", 1, FAILING, id="3s-drain-unhealthy"),
     ],
 )
-def test_deleted_during_a_job(
+def test_successor_starts_only_after_deleted_leader_finishes_its_job(
     work: Work, report: Report, duration: str, need_s: int, annotations: dict[str, str]
 ) -> None:
-    """The next pod begins after the job has ended: the deadline covers the job, or ``drain`` does."""
+    """Either the lease deadline is long enough for the job, or the ``drain`` annotation keeps the lease held."""
     work.declare(duration)
     job = work.start(work.template({"JOB_S": JOB_S, "NEED_S": need_s}, annotations))
     work.kubectl("delete", "pod", job.pod, "--wait=false")
@@ -54,13 +54,15 @@ def test_deleted_during_a_job(
     assert last.began_ms == job.began_ms
     assert last.ended_ms <= after.began_ms
     if "drain" in annotations:
-        # A failed health check ends the reports of leadership, but not the renewals.
+        # After a failed health check, the sidecar stops reporting leadership but keeps renewing.
         assert last.led_to_the_end is ("health-http" not in annotations)
 
 
 @repeated(5)
-def test_killed_with_a_probe(work: Work, report: Report, trials: int) -> None:
-    """Without any annotation, another pod works and gets the requests."""
+def test_lease_and_traffic_fail_over_when_application_with_probe_is_killed(
+    work: Work, report: Report, trials: int
+) -> None:
+    """The readiness probe is sufficient; the pod needs no annotation."""
     work.declare(leaderService=SERVICE)
     work.start(work.template())
     caller = Caller(work.space, work.folder)
@@ -81,8 +83,8 @@ def test_killed_with_a_probe(work: Work, report: Report, trials: int) -> None:
 @pytest.mark.alone
 @repeated(5)
 @pytest.mark.usefixtures("stops_api_server")
-def test_killed_without_api_server(work: Work, report: Report, trials: int) -> None:
-    """The sidecar needs no operator to notice it."""
+def test_killed_application_fails_over_while_api_server_is_down(work: Work, report: Report, trials: int) -> None:
+    """The sidecar detects the application's exit without the operator."""
     work.declare()
     work.start(work.template(), replicas=trials + 1)
     taken = []
@@ -98,8 +100,8 @@ def test_killed_without_api_server(work: Work, report: Report, trials: int) -> N
 
 
 @repeated(20)
-def test_killed_with_the_lock(work: Work, report: Report, trials: int) -> None:
-    """The lease is longer than the scenario waits, so only the lock can free it."""
+def test_lease_fails_over_when_application_holding_lock_file_is_killed(work: Work, report: Report, trials: int) -> None:
+    """The lease duration exceeds the test's timeout, so only the freed lock file can trigger the failover."""
     work.declare("10m")
     work.start(work.template({"POLL_S": 0.002}, command=WITH_LOCK))
     taken = []
@@ -116,8 +118,8 @@ def test_killed_with_the_lock(work: Work, report: Report, trials: int) -> None:
 
 
 @pytest.mark.nightly
-def test_sidecar_stopped_during_a_job(work: Work) -> None:
-    """SIGTERM reaches only the sidecar, as after a failed liveness probe. The lock shows that the job continues."""
+def test_terminating_sidecar_keeps_lease_until_application_finishes(work: Work) -> None:
+    """Only the sidecar gets SIGTERM, as after a failed liveness probe. The application still holds the lock file."""
     work.declare("10m")
     job = work.start(work.template({"JOB_S": JOB_S, "JOBS": 3}, command=WITH_LOCK))
     work.send(job.uid, "sidecar", signal.SIGTERM)
@@ -127,8 +129,8 @@ def test_sidecar_stopped_during_a_job(work: Work) -> None:
 
 
 @pytest.mark.nightly
-def test_killed_after_a_restart_of_its_sidecar(work: Work) -> None:
-    """The lease is longer than the scenario waits, so the limit must outlive the restart."""
+def test_killed_application_fails_over_after_sidecar_restart(work: Work) -> None:
+    """The lease duration exceeds the test's timeout, so ``max-remaining-seconds`` must survive the restart."""
     work.declare("10m")
     job = work.start(work.template(annotations={"max-remaining-seconds": "3"}))
     killed_ms = work.send(job.uid, "sidecar", signal.SIGKILL)
@@ -139,8 +141,8 @@ def test_killed_after_a_restart_of_its_sidecar(work: Work) -> None:
 
 
 @pytest.mark.nightly
-def test_lease_leaves_a_dead_standby(work: Work) -> None:
-    """The standby is elected because no other pod waits. The lease is longer than the scenario waits."""
+def test_lease_moves_from_pod_with_dead_application_to_new_ready_pod(work: Work) -> None:
+    """The dead pod is elected because it is the only candidate. The lease is too long to expire during the test."""
     work.declare("10m")
     kube.apply(work.pod("first", work.template()))
     job = work.next_job()

@@ -1,4 +1,4 @@
-"""The shipped examples, as a newcomer applies them."""
+"""The shipped examples, applied as a new user would apply them."""
 
 import re
 from collections.abc import Callable
@@ -15,7 +15,7 @@ from e2e.harness.work import Caller, example, load
 pytestmark = pytest.mark.e2e
 
 QUIET_MS = 3_000
-"""A request to step down that is under way shows in the log by then."""
+"""Long enough for a pending step-down request to appear in the log."""
 NIGHTLY = [pytest.mark.nightly, pytest.mark.timeout(900)]
 ALONE = pytest.mark.alone
 
@@ -28,8 +28,8 @@ ALONE = pytest.mark.alone
         pytest.param({"readinessProbe": {"tcpSocket": {"port": 8080}}}, id="default-period", marks=NIGHTLY),
     ],
 )
-def test_the_first_leader_stays(space: str, changes: dict[str, Any]) -> None:
-    """Its pod may become ready later than the others."""
+def test_first_leader_of_new_deployment_keeps_lease(space: str, changes: dict[str, Any]) -> None:
+    """The first leader keeps the lease even if its pod becomes ready later than the others."""
     bodies = example("billing.yaml", space)
     bodies[-1]["spec"]["template"]["spec"]["containers"][0] |= changes
     kube.apply(*bodies)
@@ -41,17 +41,17 @@ def test_the_first_leader_stays(space: str, changes: dict[str, Any]) -> None:
 
 
 def pods(space: str, app: str = "web") -> list[Any]:
-    """Return the pods of an example, also those that terminate."""
+    """Return the pods of an example, including terminating ones."""
     return list(kube.get("pods", "-n", space, "-l", f"app={app}"))
 
 
 def holder(space: str) -> dict[str, str]:
-    """Return ``status.holder``; empty while nobody leads."""
+    """Return ``status.holder``, or an empty dict if there is no leader."""
     return dict(kube.get("ll", "web", "-n", space)["status"].get("holder") or {})
 
 
 def wait_rolled_out(space: str) -> None:
-    """Wait until three pods are ready, and no other is left."""
+    """Wait until three pods are ready and all old pods are gone."""
     kube.kubectl("rollout", "status", "deployment/web", "-n", space, "--timeout=120s")
     kube.until("the old pods are gone", lambda: len(pods(space)) == 3, poll_s=0.5)
 
@@ -63,14 +63,14 @@ def rollout(space: str) -> None:
 
 
 def transfer(space: str) -> None:
-    """Move the lease with the command line."""
+    """Transfer the lease using the CLI."""
     successor = min({pod["metadata"]["name"] for pod in pods(space)} - {holder(space)["podName"]})
     command = ("leaderlease", "transfer", f"{space}/web", "--to", successor)
     kube.kubectl("exec", kube.QUORUM, "-n", kube.NAMESPACE, "-c", "node", "--", *command)
 
 
 def drain(space: str) -> None:
-    """Evict everything but the caller from the leader's host, also a node of the quorum and any operator."""
+    """Evict all pods except the caller from the leader's host, including a quorum member and any operator."""
     kube.drain(holder(space)["nodeName"], "--pod-selector=app!=caller")
     wait_rolled_out(space)
     kube.settle()
@@ -86,10 +86,10 @@ def drain(space: str) -> None:
         pytest.param(drain, 5, marks=[*NIGHTLY, ALONE]),
     ],
 )
-def test_requests_to_the_leader(
+def test_leader_service_recovers_after_rollout_transfer_or_drain(
     space: str, tmp_path: Path, report: Report, event: Callable[[str], None], trials: int
 ) -> None:
-    """Another pod leads and the Service answers again. The failed requests are reported."""
+    """The number of failed requests is recorded in the report but not asserted."""
     server = kube.ROOT / "examples" / "python" / "leader_only_server.py"
     kube.kubectl("create", "configmap", "web", f"--from-file={server}", "-n", space)
     kube.apply(*example("web.yaml", space))

@@ -1,4 +1,4 @@
-"""Pods that should not lead, or that need a setting: slow, relabelled, copied, or on the sidecar's port."""
+"""Unusual pods: slow to start, relabeled, copied for debugging, or listening on the sidecar's port."""
 
 import pytest
 import yaml
@@ -17,8 +17,8 @@ def roles(work: Work) -> dict[str, str]:
     return {pod["metadata"]["name"]: pod["metadata"]["labels"][ROLE] for pod in pods}
 
 
-def test_slow_starter_gives_way(work: Work) -> None:
-    """It was elected when no pod was ready."""
+def test_slow_starting_leader_hands_over_to_ready_pod(work: Work) -> None:
+    """The slow pod is elected first because no pod is ready at that time."""
     work.declare()
     kube.apply(work.pod("slow", work.template({"START_S": 600})))
     kube.until("the slow pod holds the lease", lambda: work.status().get("holder"))
@@ -27,8 +27,8 @@ def test_slow_starter_gives_way(work: Work) -> None:
     assert (job.pod, job.term) == ("quick", 2)
 
 
-def test_relabelled_leader(work: Work) -> None:
-    """It stops working and loses the requests. Without the label for injection, it also loses its role."""
+def test_relabeled_leader_loses_lease_and_traffic(work: Work) -> None:
+    """If the injection label is removed, the pod also loses its role label."""
     work.declare(leaderService=SERVICE)
     job = work.start(work.template())
     caller = Caller(work.space, work.folder)
@@ -46,8 +46,8 @@ def test_relabelled_leader(work: Work) -> None:
     assert after.pod not in roles(work)
 
 
-def test_debug_copies(work: Work) -> None:
-    """They start and never lead, although the lease admits every pod and is free for a while."""
+def test_kubectl_debug_copies_start_but_never_lead(work: Work) -> None:
+    """The copies do not lead even though the lease admits every pod and is vacant for a while."""
     work.declare(candidates={})
     job = work.start(work.template(), replicas=1)
     # kubectl 1.29 lacks this option, and always keeps the annotations.
@@ -60,8 +60,8 @@ def test_debug_copies(work: Work) -> None:
 
 
 @pytest.mark.parametrize("port", [4040, pytest.param(4041, marks=pytest.mark.nightly)])
-def test_application_on_our_port(work: Work, port: int) -> None:
-    """The refusal names the annotation that moves the sidecar. With it, the application leads and serves."""
+def test_application_on_sidecar_port_is_rejected_until_sidecar_port_is_changed(work: Work, port: int) -> None:
+    """The error message names the annotation that changes the sidecar's port."""
     work.declare(leaderService={**SERVICE, "ports": [{"name": "http", "port": 80, "targetPort": port}]})
     container = {
         "ports": [{"containerPort": port}],

@@ -38,8 +38,7 @@ def roll_out(work: Work, replicas: int) -> Job:
     return job
 
 
-def test_ready_only_as_leader(work: Work) -> None:
-    """The rollout replaces every pod, and a new one serves."""
+def test_rollout_completes_when_only_leader_pod_is_ready(work: Work) -> None:
     work.declare(leaderService=SERVICE)
     work.apply(work.template(readinessProbe=AS_LEADER), **spec("maxUnavailable"))
     caller = Caller(work.space, work.folder)
@@ -47,8 +46,8 @@ def test_ready_only_as_leader(work: Work) -> None:
     assert caller.wait_steady() == job.pod
 
 
-def test_port_forward(work: Work, tmp_path: Path) -> None:
-    """The request reaches the leader: a standby would answer 503."""
+def test_documented_port_forward_reaches_leader(work: Work, tmp_path: Path) -> None:
+    """A standby would respond with 503."""
     work.declare(leaderService=SERVICE)
     job = work.start(work.template())
     kube.until("the status names the leader", lambda: work.status().get("holder"))
@@ -63,8 +62,8 @@ def test_port_forward(work: Work, tmp_path: Path) -> None:
         forward.kill()
 
 
-def test_jobs(work: Work) -> None:
-    """Two pods work one after the other, and the Job completes. The lease is too long to expire meanwhile."""
+def test_parallel_job_pods_lead_one_at_a_time_and_job_completes(work: Work) -> None:
+    """The lease is too long to expire during the test, so the first pod must release it."""
     work.declare("10m")
     code = f"{WAIT}\nos.execvp('python3', {COMMAND})"
     template = work.template({"JOBS": 1, "JOB_S": 2}, command=["python3", "-c", code], readinessProbe=None)
@@ -75,8 +74,7 @@ def test_jobs(work: Work) -> None:
     kube.until("no pod has a role", lambda: not kube.get("pods", "-n", work.space, "-l", "leaderlease.dev/role"))
 
 
-def test_ordered_stateful_set(work: Work) -> None:
-    """Pod 0 leads first, and again after a rolling update."""
+def test_ordinal_preference_elects_pod_zero_before_and_after_rolling_update(work: Work) -> None:
     work.declare(**spec("Ordinal"))
     first = work.start(work.template(), kind="StatefulSet", serviceName="app", podManagementPolicy="OrderedReady")
     assert (first.pod, first.term) == ("app-0", 1)
@@ -86,8 +84,7 @@ def test_ordered_stateful_set(work: Work) -> None:
 
 
 @pytest.mark.nightly
-def test_stateful_set_ready_only_as_leader(work: Work) -> None:
-    """All pods exist, and the lease moves when the leader is deleted."""
+def test_statefulset_fails_over_when_only_leader_pod_is_ready(work: Work) -> None:
     work.declare()
     work.apply(
         work.template(readinessProbe=AS_LEADER),
@@ -103,8 +100,7 @@ def test_stateful_set_ready_only_as_leader(work: Work) -> None:
     assert work.next_job(after=job).uid != job.uid
 
 
-def test_init_container(work: Work) -> None:
-    """The application starts only in the leader's pod, also after a rollout."""
+def test_init_container_recipe_starts_application_only_in_leader_pod(work: Work) -> None:
     work.declare()
     template = work.template()
     template["spec"]["initContainers"] = [{"name": "wait", **IMAGE, "command": ["python3", "-c", WAIT]}]

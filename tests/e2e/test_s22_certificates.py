@@ -1,4 +1,4 @@
-"""A year passes for a default installation: it renews its certificates, and no rollback brings the old ones back."""
+"""Certificate renewal and CA rotation in a default installation. A rollback must not restore old certificates."""
 
 import json
 import time
@@ -16,7 +16,7 @@ from support import aging
 CONDITION = "CertificateExpiresSoon"
 CRON_JOB = "cronjob/leaderlease-certificates"
 LEFT_S = 150
-"""Longer than it takes to see the warning and to renew."""
+"""The remaining certificate lifetime: long enough to observe the warning and renew."""
 HERE = ("-n", kube.NAMESPACE)
 CAS = ("secret/leaderlease-node-ca", "secret/leaderlease-webhook-ca")
 
@@ -40,13 +40,13 @@ def bundles() -> set[str]:
 
 
 def patch(target: str, body: dict[str, Any]) -> None:
-    """Change an object under the name of the CronJob, whose next run gives the fields up."""
+    """Patch an object using the CronJob's field manager, so that its next run releases the fields."""
     arguments = ("--type=merge", "--field-manager=leaderlease", "--patch-file=/dev/stdin")
     kube.kubectl("patch", target, *HERE, *arguments, stdin=json.dumps(body))
 
 
 def remount() -> None:
-    """Save a minute: a kubelet updates the mounted Secrets at once when their pod changes."""
+    """Annotate the pods so that the kubelet refreshes their mounted Secrets immediately, which saves a minute."""
     kube.kubectl("annotate", "pods", *HERE, "-l", kube.MINE, "--overwrite", f"remount={time.time()}", is_checked=False)
 
 
@@ -59,7 +59,7 @@ def run_job() -> None:
 
 
 def finish_replacement() -> None:
-    """Let both overlaps pass, and take the second and third step for each CA that is being replaced."""
+    """Skip both overlap periods, and run the second and third step of each CA rotation in progress."""
     for _ in range(2):
         for one in CAS:
             patch(one, aging.overlap_over())
@@ -78,7 +78,7 @@ def wait_until_pods_trust(app: App, *, cas: int) -> None:
 
 
 def assert_new_pod_joins(app: App, leader: Line, since_ms: float) -> None:
-    """A new pod gets a sidecar that reaches the nodes, and the leader has kept its term without a break."""
+    """Assert that a new pod gets a working sidecar, and that the leader kept its term without interruption."""
     app.force_delete(next(pod["metadata"]["name"] for pod in app.pods() if pod["metadata"]["uid"] != leader.uid))
     kube.until("the pod is replaced", lambda: len(app.pods()) == 3)
     assert [len(pod["spec"].get("initContainers", ())) for pod in app.pods()] == [1, 1, 1]
@@ -88,7 +88,7 @@ def assert_new_pod_joins(app: App, leader: Line, since_ms: float) -> None:
 
 @pytest.fixture
 def restored(space: str) -> Iterator[None]:
-    """Afterwards, the installation has the values of all scenarios again."""
+    """Restore the installation's shared Helm values at teardown."""
     yield
     patch(CRON_JOB, {"spec": {"suspend": False}})
     run_job()
@@ -132,8 +132,8 @@ def test_certificates_are_renewed_without_helm_and_survive_a_rollback(deploy: De
 
 
 @pytest.mark.usefixtures("restored")
-def test_replaced_cas_survive_a_rollback(deploy: Deploy, report: Report) -> None:
-    finish_replacement()  # another scenario may have begun one, and a new request would wait for its end
+def test_rotated_ca_certificates_survive_helm_rollback(deploy: Deploy, report: Report) -> None:
+    finish_replacement()  # a rotation started by another scenario would delay the new one
     remount()
     app = deploy(10.0)
     leader, began = app.leader(), boottime_ms()

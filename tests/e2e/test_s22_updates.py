@@ -1,4 +1,4 @@
-"""Helm reports the true result of an update of the nodes, and can go back, while a leader keeps its term."""
+"""Helm upgrades and rollbacks of the nodes. Helm must report the real result, and the leader must keep its term."""
 
 import pytest
 
@@ -36,7 +36,7 @@ def test_atomic_upgrade_to_a_missing_image_fails_and_rolls_back() -> None:
     assert any("leaderlease-node-2 cannot start (ErrImageNeverPull)" in one["message"] for one in found)
 
 
-def test_canary_and_documented_wait_end_when_their_nodes_are_ready(report: Report) -> None:
+def test_canary_upgrade_and_rollout_status_wait_until_updated_nodes_are_ready(report: Report) -> None:
     before = pod_uids()
     canary_s = kube.upgrade("--set=node.logLevel=warning,node.updateStrategy.partition=2")
     assert (counts(), pod_uids()[:2]) == ((1, 3), before[:2])
@@ -47,7 +47,7 @@ def test_canary_and_documented_wait_end_when_their_nodes_are_ready(report: Repor
     report.add("22 canary", seconds=round(canary_s, 1))
 
 
-def test_rollback_across_a_resize() -> None:
+def test_helm_rollback_reverts_quorum_resize() -> None:
     before = kube.current_revision()
     kube.upgrade("--set=node.replicas=5")
     until_members(5)

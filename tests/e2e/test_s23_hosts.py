@@ -1,4 +1,4 @@
-"""Installations on other volumes: each host is drained in turn, and volumes that ignore fsGroup are explained."""
+"""Installations on different volume types: draining each host in turn, and volumes that ignore fsGroup."""
 
 import contextlib
 import time
@@ -22,7 +22,7 @@ INSTALL = ("upgrade", "--install", kube.RELEASE, str(kube.CHART), "--create-name
 
 
 def remove() -> None:
-    """Remove the installation with its claims, and what the static manifests have outside its namespace."""
+    """Remove the installation, its claims, and the cluster-scoped objects of the static manifests."""
     kube.uninstall()
     kube.kubectl("delete", "namespace", kube.NAMESPACE, "--ignore-not-found")
     kube.kubectl("delete", "clusterroles,clusterrolebindings,mutatingwebhookconfigurations", "-l", kube.MINE)
@@ -55,12 +55,12 @@ def hosts() -> list[str]:
 
 
 def is_spread() -> bool:
-    """Return whether each node is healthy on its own host, and the status says so."""
+    """Return whether each node is healthy on its own host, and the status reports it."""
     return sorted(hosts()) == sorted(kube.nodes()) and status().get("failuresTolerated") == 1
 
 
 @pytest.mark.parametrize("storage_class", ["", kube.MOVABLE], ids=["bound", "movable"])
-def test_leaders_continue_after_drains_and_the_loss_of_a_host(
+def test_lease_stays_available_after_host_drains_and_host_loss(
     storage_class: str, tmp_path: Path, report: Report
 ) -> None:
     kube.helm(*INSTALL, f"--set=node.persistence.storageClassName={storage_class}")
@@ -112,7 +112,7 @@ def volumes_of_root(folder: Path) -> Iterator[None]:
 
 
 @pytest.mark.parametrize("tool", ["helm", "kubectl"])
-def test_volumes_that_ignore_fs_group_are_reported_with_a_command_that_helps(
+def test_volume_that_ignores_fsgroup_is_reported_with_working_fix_command(
     tool: str, tmp_path: Path, report: Report
 ) -> None:
     def advice() -> str:

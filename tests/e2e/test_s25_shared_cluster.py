@@ -1,4 +1,4 @@
-"""A namespace with a quota, and one that is restored from a backup. ``apiserver/test_obstacles.py`` has the matrix."""
+"""A namespace with a quota, and one restored from a backup. ``apiserver/test_obstacles.py`` covers more cases."""
 
 import json
 
@@ -13,8 +13,8 @@ pytestmark = pytest.mark.e2e
 BACKED_UP = "configmaps,serviceaccounts,services,deployments,endpointslices,leaderleases,leases"
 
 
-def test_quota_of_services_is_used_up(work: Work) -> None:
-    """The status names the leader and the quota. When the quota is raised, requests reach the leader."""
+def test_exhausted_service_quota_is_reported_without_blocking_election(work: Work) -> None:
+    """Once the quota is removed, the operator creates the Service and requests reach the leader."""
     kube.apply(work.body("v1", "ResourceQuota", spec={"hard": {"services": "0"}}))
     work.declare(leaderService=SERVICE)
     job = work.start(work.template(), replicas=1)
@@ -28,8 +28,8 @@ def test_quota_of_services_is_used_up(work: Work) -> None:
 
 
 @pytest.mark.nightly
-def test_namespace_is_restored(work: Work) -> None:
-    """The backup has no owners and no status, and its EndpointSlice has the address of a deleted pod."""
+def test_lease_and_service_work_after_namespace_is_restored_from_backup(work: Work) -> None:
+    """The backup has no owner references or status, and its EndpointSlice points to a deleted pod."""
     work.declare(leaderService=SERVICE)
     job = work.start(work.template(), replicas=1)
     kube.until("it is ready", lambda: kube.says_ready(work.status()))

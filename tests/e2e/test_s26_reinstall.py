@@ -1,6 +1,6 @@
-"""The chart is installed again, or its quorum is given up. Pods that kept running never lead twice or with lower terms.
+"""Reinstalling the chart and recovering from lost disks while application pods keep running.
 
-The ``deploy`` fixture checks belief and terms over all that the pods have seen.
+The ``deploy`` fixture checks in the pods' journals that leaders never overlap and that terms never decrease.
 """
 
 import re
@@ -31,19 +31,19 @@ def delete_claims() -> None:
 
 
 def delete_namespace() -> None:
-    """Delete the namespace without an uninstall: the CA goes, and the LeaderQuorum stays."""
+    """Delete the namespace without uninstalling, which removes the CA but keeps the LeaderQuorum."""
     kube.kubectl("delete", "namespace", kube.NAMESPACE)
 
 
 def install(release: str = kube.RELEASE, **node: Any) -> float:
-    """Install a release; return the seconds until Helm has ended."""
+    """Install a release, and return how many seconds Helm took."""
     given = kube.values()
     given["node"] |= node
     return kube.helm("install", release, str(kube.CHART), "--create-namespace", "-f", "-", given=given)
 
 
 def reinstall(app: App, remove: Callable[[], None], report: Report, title: str, **node: Any) -> int:
-    """Remove the installation and install it again. Return by how much the era has risen."""
+    """Remove the installation and install it again. Return the increase in the era number."""
     before = app.leader()
     remove()
     began = boottime_ms()
@@ -62,13 +62,13 @@ def condition(kind: str) -> dict[str, str]:
 
 
 def command_in(message: str) -> str:
-    """Return the command that a message prints."""
+    """Extract the suggested kubectl command from a message."""
     [command] = re.findall(r"kubectl annotate --overwrite leaderquorum \S+ \S+", message)
     return str(command)
 
 
 def until_disks_lost() -> str:
-    """Wait until the LeaderQuorum reports lost disks, and return its command."""
+    """Wait until the LeaderQuorum reports lost disks, and return the recovery command that it suggests."""
     found = kube.until(
         "the disks are lost", lambda: (one := condition("Available")).get("reason") == "DisksLost" and one
     )
@@ -76,14 +76,14 @@ def until_disks_lost() -> str:
 
 
 def in_node(*arguments: str) -> str:
-    """Run the command line as an administrator. DNS may still have the addresses of earlier pods."""
+    """Run the CLI as an administrator in a node's pod. Use localhost, because DNS may still point to old pods."""
     command = ("leaderlease", *arguments, "--endpoints", "localhost:7400")
     return kube.kubectl("exec", "leaderlease-node-0", *WHERE, "-c", "node", "--", *command)
 
 
 @pytest.fixture
 def forgets(space: str) -> Iterator[None]:
-    """Afterwards, install with a new record: this scenario leaves a long grant or other values."""
+    """Reinstall with a new quorum record at teardown, because the scenario leaves a long grant or changed values."""
     yield
     for release in kube.run("helm", "list", *WHERE, "--short").split():
         kube.run("helm", "uninstall", release, *WHERE, "--wait")
@@ -92,16 +92,15 @@ def forgets(space: str) -> Iterator[None]:
     kube.install()
 
 
-def test_reinstall_without_the_claims(deploy: Deploy, report: Report) -> None:
-    """The next era begins without a manual step."""
+def test_reinstall_without_volumes_recovers_automatically_with_higher_terms(deploy: Deploy, report: Report) -> None:
     app, before = deploy(3.0), events("QuorumReinstalled")
     assert reinstall(app, delete_claims, report, "without claims") == 1
     assert len(events("QuorumReinstalled") - before) == 1
 
 
 @pytest.mark.nightly
-def test_every_kind_of_reinstall_in_two_eras(deploy: Deploy, report: Report) -> None:
-    """Disks resume in their era, and running sidecars get the new CA. No Event speaks of single members."""
+def test_repeated_reinstalls_start_new_era_only_when_volumes_are_deleted(deploy: Deploy, report: Report) -> None:
+    """Running sidecars receive the new CA. No Event wrongly reports a lost member, a replacement or a resize."""
     app, before = deploy(3.0), [events(reason) for reason in FALSE_REPORTS]
     for _ in range(2):
         assert reinstall(app, kube.uninstall, report, "with claims") == 0
@@ -111,8 +110,8 @@ def test_every_kind_of_reinstall_in_two_eras(deploy: Deploy, report: Report) -> 
 
 
 @pytest.mark.nightly
-def test_reinstall_with_another_number_of_nodes(deploy: Deploy, report: Report) -> None:
-    """Members that have no pod get one first, because their disks may be a majority."""
+def test_reinstall_with_different_node_count_reaches_requested_size(deploy: Deploy, report: Report) -> None:
+    """The operator first starts pods for all previous members, because their disks may form a majority."""
     app = deploy(3.0)
     for remove, replicas, eras in ((delete_claims, 5, 1), (kube.uninstall, 1, 0), (delete_claims, 5, 1)):
         assert reinstall(app, remove, report, f"{replicas} nodes", replicas=replicas) == eras
@@ -123,7 +122,7 @@ def test_reinstall_with_another_number_of_nodes(deploy: Deploy, report: Report) 
 
 @pytest.mark.nightly
 @pytest.mark.usefixtures("forgets")
-def test_reinstall_waits_for_a_grant_that_no_leader_lease_shows(deploy: Deploy, report: Report) -> None:
+def test_reinstall_waits_for_cli_declared_lease_duration_before_electing(deploy: Deploy, report: Report) -> None:
     app, longest_s = deploy(3.0), 50
     in_node("declare", "jobs/long", "--duration", f"{longest_s}s")
     kube.until("it is recorded", lambda: f'"longestGrantMs":{longest_s}000' in str(kube.get("leaderquorums")))
@@ -136,7 +135,7 @@ def test_reinstall_waits_for_a_grant_that_no_leader_lease_shows(deploy: Deploy, 
 
 @pytest.mark.nightly
 @pytest.mark.usefixtures("forgets")
-def test_release_with_another_name_has_higher_terms(deploy: Deploy) -> None:
+def test_reinstall_under_different_release_name_grants_higher_terms(deploy: Deploy) -> None:
     """Sidecars know only the addresses of the first release, so their pods are recreated."""
     app = deploy(3.0)
     before = app.leader()
@@ -150,8 +149,13 @@ def test_release_with_another_name_has_higher_terms(deploy: Deploy) -> None:
 
 
 @pytest.mark.nightly
-def test_refused_give_up_then_two_lost_disks_then_locks(deploy: Deploy, report: Report) -> None:
-    """A refusal is final, the printed commands work, declarations survive, and a confirmation restarts nothing."""
+def test_recovery_request_is_rejected_while_healthy_and_accepted_after_disk_loss(
+    deploy: Deploy, report: Report
+) -> None:
+    """A rejected recovery request never takes effect later, and the commands suggested in the status work.
+
+    Lease declarations survive the recovery. Confirming that permanent locks have ended restarts no node.
+    """
     app, refusals = deploy(3.0), events("GiveUpRefused")
     in_node("declare", "jobs/migration", "--duration", "never")
     cluster = quorum()["status"]["clusterUID"]
@@ -191,7 +195,7 @@ def test_refused_give_up_then_two_lost_disks_then_locks(deploy: Deploy, report: 
 
 
 @pytest.mark.nightly
-def test_blank_disks_within_one_installation_wait_for_a_person(deploy: Deploy) -> None:
+def test_loss_of_all_disks_without_reinstall_requires_manual_recovery(deploy: Deploy) -> None:
     app = deploy(3.0)
     before = app.leader()
     lose_disks(0, 1, 2)

@@ -1,6 +1,7 @@
-"""Each earlier release is upgraded to the present one, and rolled back.
+"""Upgrades each earlier release to the current one, and rolls it back.
 
-Its chart and images come from its commit. Every pod carries the version of its chart, so every pod is replaced.
+The earlier chart and images are built from that release's commit. Every pod is labeled with its chart version, so every
+pod is replaced.
 """
 
 from collections.abc import Iterator
@@ -18,14 +19,14 @@ from e2e.harness.report import Report
 from support.releases import RELEASES, Release, unpack
 
 PARTS_MIN = 5
-"""Pods of nodes and operator."""
+"""The minimum number of node and operator pods."""
 
 pytestmark = [pytest.mark.e2e, pytest.mark.alone, pytest.mark.nightly, pytest.mark.timeout(900)]
 
 
 @dataclass(frozen=True)
 class Chart:
-    """A chart, and what it shows for."""
+    """A chart with its version and CRD schemas."""
 
     path: Path
     version: str
@@ -40,7 +41,7 @@ def chart(path: Path) -> Chart:
 
 
 def schemas(definition: Any) -> dict[str, Any]:
-    """Return the schema of each version of a definition."""
+    """Return the schema of each version of a CRD."""
     return {version["name"]: version["schema"] for version in definition["spec"]["versions"]}
 
 
@@ -52,7 +53,10 @@ def release(request: pytest.FixtureRequest) -> Release:
 
 @pytest.fixture(scope="module")
 def previous(installed: None, release: Release) -> Iterator[Chart]:
-    """Install a release on new disks, because other scenarios leave a newer format. Afterwards, the present one."""
+    """Install an earlier release, and restore the current one at teardown.
+
+    The earlier release needs new disks, because other scenarios leave a newer storage format.
+    """
     source = unpack(release).root
     package = source / "charts" / "leaderlease"
     kube.build_images(source, kube.PREVIOUS_TAG)
@@ -69,10 +73,10 @@ def previous(installed: None, release: Release) -> Iterator[Chart]:
         kube.settle()
 
 
-def test_an_upgrade_and_the_way_back_keep_leases(
+def test_leader_keeps_lease_during_upgrade_and_rollback(
     release: Release, previous: Chart, deploy: Deploy, report: Report
 ) -> None:
-    """Every pod is replaced twice, and the leader goes on in its term without a break."""
+    """The upgrade and the rollback each replace every node and operator pod."""
     present, before = chart(kube.CHART), kube.current_revision()
     assert present.version != previous.version
     assert_runs(previous)
@@ -107,7 +111,7 @@ def test_an_upgrade_and_the_way_back_keep_leases(
 
 
 def assert_runs(expected: Chart) -> None:
-    """Pods are of a chart, and definitions have its schemas."""
+    """Assert that the pods and the CRD schemas match the given chart."""
     mark = f"leaderlease-{expected.version}"
     found = kube.get("pods", "-n", kube.NAMESPACE, "-l", f"app.kubernetes.io/instance={kube.RELEASE}")
     pods = [pod for pod in found if "deletionTimestamp" not in pod["metadata"]]
@@ -120,7 +124,7 @@ def assert_runs(expected: Chart) -> None:
 
 
 def assert_goes_on(app: App, leader: Line, since_ms: float) -> None:
-    """The leader went on in its term, without a break."""
+    """Assert that the leader kept its term without interruption."""
     now = app.leader()
     assert (now.uid, now.term) == (leader.uid, leader.term)
     app.assert_uninterrupted(leader, since_ms)

@@ -1,4 +1,4 @@
-"""A client as a value: what it says, when it believes, and how its lease ends."""
+"""An immutable model of a client: its messages, when it considers itself the holder, and how its lease ends."""
 
 from typing import Any
 
@@ -9,17 +9,17 @@ from explore.values import DURATION, Said, remembered, rule
 
 
 class Client(Struct, frozen=True):
-    """A client that wants the lease once.
+    """A client that requests the lease once.
 
     Attributes:
-        phase: idle, wanted, held (it believes), ending (it does not, and its work is still stopping), ended.
-        node: To which it is connected, if ``is_connected``.
-        request: Number of its last question.
-        left: Its validity. When that has run out, its work has been killed.
-        has_spoken: In this step of time.
-        how: It ended: cancelled, released, lapsed or refused.
-        may_be_granted: A node may have granted it, unheard (S9).
-        is_owing: It has released, and no majority has answered yet.
+        phase: idle, wanted, held (it believes it holds the lease), ending (its work is still stopping) or ended.
+        node: The node it is connected to, if ``is_connected``.
+        request: The number of its last request.
+        left: The remaining validity in time steps. At zero, its work has been killed.
+        has_spoken: Whether it has sent a request or keepalive in this time step.
+        how: Why it ended: cancelled, released, lost, lapsed or refused.
+        may_be_granted: Whether a node may have sent a grant that the client did not receive (S9).
+        is_owing: Whether it has sent a release that no majority has confirmed yet.
     """
 
     phase: str
@@ -40,9 +40,9 @@ Step = tuple[Client, tuple[Said, ...]]
 
 @remembered
 def client_step(client: Client, event: Any) -> tuple[Any, ...]:
-    """Give a client a wish, or what its node said; return its new state and what it sends.
+    """Apply a local action or a node's message to a client. Return its new state and outgoing messages.
 
-    What follows "closed" goes over its next connection.
+    Messages after "closed" are sent over the client's next connection.
     """
     return _hear(client, event) if isinstance(event, Said) else _WISHES[event](client)
 
@@ -78,12 +78,12 @@ def _lose_connection(client: Client) -> Step:
 
 
 def _stop(client: Client) -> Step:
-    """Its work begins to end; without S7 the lease is released before that."""
+    """Begin stopping the work. If rule S7 is disabled, release the lease before the work has stopped."""
     return replace(client, phase="ending", how="released"), () if rule("S7") else (Said("release", client.nonce),)
 
 
 def _finish(client: Client) -> Step:
-    """Its work has ended. What it lost is dropped, and never released."""
+    """Handle the end of the client's work. A lost lease is dropped, never released."""
     ended = replace(client, phase="ended", left=0)
     if client.how == "released" and rule("S7"):
         return replace(ended, is_owing=True), (Said("release", client.nonce),)
@@ -119,7 +119,7 @@ def _hear(client: Client, said: Said) -> Step:
             return replace(client, is_owing=False, is_connected=False), (Said("closed"),)
         case "granted" if client.phase == "wanted":
             if left <= 0:
-                # It waited longer than it may count, and was never believed.
+                # The grant expired before it arrived, so the client never acted on it.
                 return _ask(replace(client, may_be_granted=True))
             return replace(client, phase="held", term=said.term, left=left), ()
         case "granted" if client.phase == "held":

@@ -1,4 +1,4 @@
-"""One member's acceptor as a value: the product's own does the work; between two messages only its state is kept."""
+"""An immutable model of one acceptor. The real ``Acceptor`` handles each message; only its state is kept in between."""
 
 from collections import deque
 from typing import Any
@@ -13,14 +13,14 @@ from leaderlease.paxos.lease import Value, digest
 from leaderlease.paxos.messages import Release, Renew
 
 CEILING = 1 << 16
-"""Durable, so a promise below it needs no write; ``restarted`` puts another in its place."""
+"""The durable ballot ceiling. A promise below it needs no write. ``restarted`` uses a different one."""
 
 
 class Member(Struct, frozen=True):
-    """A register; ``writing`` is on its way to the disk.
+    """The state of an acceptor's register. ``writing`` is a record that is not yet durable.
 
     Attributes:
-        left: What remains of its timer; ``RELEASED`` where its holder has released it.
+        left: The time steps remaining on its timer, or ``RELEASED`` if the holder has released the lease.
     """
 
     promised: Ballot = ZERO
@@ -33,7 +33,7 @@ class Member(Struct, frozen=True):
     deferred: tuple[Any, ...] = ()
 
     def guards(self) -> str:
-        """Return the nonce for which the timer runs; empty where none does."""
+        """Return the nonce whose guard timer is running, or an empty string."""
         return self.value.nonce if self.value is not None and self.left > 0 else ""
 
 
@@ -57,12 +57,12 @@ def _thaw(member: Member) -> tuple[Acceptor, Register]:
 
 @remembered
 def member_step(member: Member, origin: str, message: Any, is_slow: bool) -> tuple[Any, ...]:
-    """Give an acceptor a message, or "written".
+    """Deliver a message, or the event "written", to an acceptor.
 
     Args:
-        is_slow: A record stays on its way to the disk until "written".
+        is_slow: Keep each write pending until "written" is delivered.
 
-    Returns: Its new state, its answers as (member that asked, answer), and what a release has freed.
+    Returns: The new state, the replies as (requesting member, reply), and the value that a release freed.
     """
     acceptor, register = _thaw(member)
     effects: list[Any] = []
@@ -91,7 +91,7 @@ def member_step(member: Member, origin: str, message: Any, is_slow: bool) -> tup
 
 
 def restarted(member: Member, highest: int) -> Member:
-    """Return what a new process finds; ``highest`` counter that anybody has used is below its ceiling (R5)."""
+    """Return the member's state after a restart. Its ceiling covers ``highest``, the highest counter in use (R5)."""
     kept = (member.accepted, member.accepted, member.value, member.left == RELEASED)
     records = () if member.value is None else (Record(KEY, *kept),)
     acceptor = Acceptor(EPOCH, records, highest, 0)

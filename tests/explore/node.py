@@ -1,6 +1,6 @@
 """A node as a value, as far as one lease needs it: the product's own ``handle``, and what carries its effects out.
 
-This is ``node/engine/grants/leases.py``, ``renewals.py``, ``releases.py`` and ``driver.py`` without clock and callbacks.
+This is ``grants/leases.py``, ``renewals.py``, ``releases.py`` and ``driver.py`` without clock and callbacks.
 Whatever would take longer than nothing is an event of its own: an answer, a look at a due time, or "no answer".
 """
 
@@ -45,7 +45,7 @@ from leaderlease.paxos.proposer import Attempt, Phase
 from support.phases import handle_checked
 
 LOOKS_MAX: Final = 2
-"""Short pauses of one node in one step of time."""
+"""The maximum number of short pauses per node and time step."""
 RANKS: Final = {member: rank for rank, member in enumerate(MEMBERS)}
 METHOD_OF: Final = {kind: "do" + re.sub("(?=[A-Z])", "_", kind.__name__).lower() for kind in get_args(effects.Effect)}
 """The method that carries out each effect, such as ``do_start_ballot`` for ``StartBallot``."""
@@ -53,9 +53,9 @@ METHOD_OF: Final = {kind: "do" + re.sub("(?=[A-Z])", "_", kind.__name__).lower()
 
 @remembered
 def node_step(number: int, node: Node, copy: Member, event: tuple[Any, ...]) -> tuple[Any, ...]:
-    """Give a node an event, the name of a method of ``Turn`` and its arguments.
+    """Apply an event to a node. The event is the name of a ``Turn`` method, followed by its arguments.
 
-    Returns: Its new state, and what it sends: (member or session, message).
+    Returns: The new state, and the outgoing messages as (member or session, message).
     """
     turn = Turn(number, node, copy)
     name, *args = event
@@ -65,7 +65,7 @@ def node_step(number: int, node: Node, copy: Member, event: tuple[Any, ...]) -> 
 
 
 class Turn:
-    """One event at a node, and all that follows at once."""
+    """The processing of one event at a node, including its immediate consequences."""
 
     def __init__(self, number: int, node: Node, copy: Member) -> None:
         self.member = MEMBERS[number]
@@ -77,7 +77,7 @@ class Turn:
         self.running = thaw(node.running.attempt) if node.running is not None else None
 
     def freeze(self) -> Node:
-        """Return the node as it is now."""
+        """Return an immutable snapshot of the node."""
         running = self.node.running
         if self.running is None or running is None:
             running = None
@@ -86,11 +86,11 @@ class Turn:
         return replace(self.node, lease=astuple(with_times(self.lease, 0)), running=running)
 
     def change(self, **changes: Any) -> None:
-        """Change what the node keeps besides the lease."""
+        """Update node fields other than the lease."""
         self.node = replace(self.node, **changes)
 
     def go_on(self) -> None:
-        """Take the events in order, and carry out what the lease wants done."""
+        """Process the queued events in order, and execute their effects."""
         while self.events:
             event, before = self.events.popleft(), self.lease
             self.lease, wanted = handle_checked(before, event, self.context())
@@ -101,7 +101,7 @@ class Turn:
                 getattr(self, METHOD_OF[type(effect)])(effect)
 
     def context(self) -> StepContext:
-        """Return what a step may look at besides."""
+        """Return the read-only context for ``step``."""
         copy, who = self.copy, self.lease.queue.next
         remaining_ms = copy.left * STEP_MS if copy.guards() else 0
         is_silent = who is not None and self.node.arrived[who.session] > 0
@@ -121,18 +121,18 @@ class Turn:
         )
 
     def tell(self, session: int, kind: str, nonce: str = "", **more: Any) -> None:
-        """Send something to a client."""
+        """Send a message to a client."""
         if session != NOBODY:
             self.sent.append((session, Said(kind, nonce, **more)))
 
     def tell_members(self, message: Any, *, is_for_all: bool = True) -> None:
-        """Send something to every member, or to every other one."""
+        """Send a message to all members, optionally excluding this one."""
         self.sent += [(member, message) for member in MEMBERS if is_for_all or member != self.member]
 
-    # --- what clients say ----------------------------------------------------------------------------------------
+    # --- messages from clients -----------------------------------------------------------------------------------
 
     def hear(self, session: int, said: Said, is_paused: bool) -> None:
-        """Take a message of a client."""
+        """Handle a message from a client."""
         if said.kind in ("ask", "keepalive"):
             heard, arrived = list(self.node.heard), list(self.node.arrived)
             heard[session], arrived[session] = said.age + 1, 0
@@ -151,13 +151,13 @@ class Turn:
             self.tell(session, "refused", said.nonce, request=said.request)
 
     def hear_ask(self, session: int, said: Said) -> None:
-        """Let a candidate in."""
+        """Admit a candidate."""
         holder = Holder(said.nonce[:1], "", said.nonce)
         who = Candidate(session, said.request, holder, True, DURATION_MS, held_term=said.term)
         self.events.append(events.AcquireRequested(who, self.node.last == said.nonce, said.nonce in self.node.gone))
 
     def hear_keepalive(self, session: int, said: Said) -> None:
-        """Renew what this session holds."""
+        """Renew the lease if this session holds it."""
         tenure = self.lease.tenure
         is_its = tenure is not None and tenure.session == session
         if tenure is None or not is_its or (not rule("S2") and self.running is not None):
@@ -169,20 +169,20 @@ class Turn:
             self.renew("keep", (tenure, session), said.age + 1, tenure.ballot, tenure.item)
 
     def hear_cancel(self, session: int, said: Said) -> None:
-        """Take a request back."""
+        """Cancel a request."""
         if rule("S5"):
             self.events.append(events.AcquireCancelled(session, said.request, True))
 
     def hear_drop(self, session: int, said: Said) -> None:
-        """Its client believes no more."""
+        """Handle a client's notice that it no longer holds the lease."""
         self.events.append(events.LeaseAbandoned(session, said.nonce))
 
     def hear_closed(self, session: int, said: Said) -> None:
-        """Its connection has ended."""
+        """Handle a closed client connection."""
         self.events.append(events.SessionClosed(session))
 
     def hear_release(self, session: int, said: Said) -> None:
-        """End a lease, whether it is served here or not."""
+        """Release a lease, whether or not this node serves it."""
         if is_known_here(self.lease, said.nonce):
             self.events.append(
                 events.ReleaseRequested(
@@ -192,10 +192,10 @@ class Turn:
         else:
             self.read("release", (session, said.nonce, said.is_holder))
 
-    # --- what members say ----------------------------------------------------------------------------------------
+    # --- messages from members -----------------------------------------------------------------------------------
 
     def answer(self, member: str, message: Any) -> None:
-        """Take an answer of an acceptor."""
+        """Handle a reply from an acceptor."""
         if isinstance(message, Renewed | Peeked):
             number = message.attempt if isinstance(message, Renewed) else message.request
             for poll in self.node.polls:
@@ -210,7 +210,7 @@ class Turn:
             self.after_step()
 
     def no_answer(self) -> None:
-        """Nothing that was asked is still on its way: every timeout ends."""
+        """Fire all timeouts, because no request or reply is still in flight."""
         for poll in self.node.polls:
             self.evaluate(poll, is_late=True)
         attempt, running = self.running, self.node.running
@@ -223,7 +223,7 @@ class Turn:
         self.end()
 
     def learn(self, message: Chosen) -> None:
-        """Take a hint of another node."""
+        """Handle another node's notice of a chosen value."""
         before, term, value = self.node.last, self.node.last_term, message.value
         self.change(last=value.nonce or before, counter=max(self.node.counter, message.ballot.counter))
         self.change(chosen=max(self.node.chosen, message.ballot), last_term=value.term if value.nonce else term)
@@ -243,7 +243,7 @@ class Turn:
             self.events.append(events.TimersStopped(ballot, value, is_local))
 
     def end_for_others(self, message: StepDown) -> None:
-        """Somebody has released a lease by its nonce."""
+        """Handle a third party's release of a lease by its nonce."""
         if is_known_here(self.lease, message.nonce):
             self.events.append(
                 events.ReleaseRequested(
@@ -252,24 +252,24 @@ class Turn:
             )
 
     def expired(self) -> None:
-        """This node's own timer has run out."""
+        """Handle the expiry of this node's own timer."""
         is_local = self.copy.accepted.member == self.member
         if is_local or not self.lease.is_idle():
             self.events.append(events.LeaseExpired(is_local))
 
     def forget(self) -> None:
-        """Renew no longer what is held here, and say nothing: as by a mistake in the program."""
+        """Simulate a bug: stop renewing the lease without notifying its holder."""
         self.lease = replace(self.lease, tenure=None)
 
     def look(self) -> None:
-        """A pause has ended."""
+        """Wake up after a pause."""
         self.change(looks=self.node.looks + 1)
         self.events.append(events.WakeTimerFired(self.lease.wake_ms))
 
     # --- ballots -------------------------------------------------------------------------------------------------
 
     def do_start_ballot(self, effect: effects.StartBallot) -> None:
-        """Begin a ballot, or go on with the prepared one."""
+        """Start a ballot, or continue the prepared one."""
         prepared = self.node.prepared if effect.is_prepared else None
         if effect.is_prepared:
             self.change(prepared=None)
@@ -294,7 +294,7 @@ class Turn:
         self.change(running=replace(self.node.running, awaited=effect.accepted))
 
     def after_step(self) -> None:
-        """Note when phase 2 begins, and end what is done."""
+        """Record the start of phase 2, and finish the ballot if it is complete."""
         attempt, running = self.running, self.node.running
         assert attempt is not None
         assert running is not None
@@ -304,7 +304,7 @@ class Turn:
             self.end()
 
     def end(self) -> None:
-        """Tell the lease how its ballot has ended."""
+        """Report the ballot's outcome to the lease state machine."""
         attempt, running = self.running, self.node.running
         assert attempt is not None
         assert running is not None
@@ -333,7 +333,7 @@ class Turn:
         )
 
     def do_abandon_ballot(self, effect: effects.AbandonBallot) -> None:
-        """Forget the ballot under way."""
+        """Abandon the ballot in progress."""
         attempt, self.running = self.running, None
         if attempt is not None and attempt.phase is Phase.ACCEPTING:
             self.do_stop_timers(effects.StopTimers(frozenset({attempt.ballot}), effect.value))
@@ -341,7 +341,7 @@ class Turn:
     # --- renewals and reads --------------------------------------------------------------------------------------
 
     def ask_all(self, what: str, told: Any, age: int) -> int:
-        """Begin a question, under the lowest number that is free."""
+        """Register a poll of all members under the lowest unused number, and return that number."""
         number = next(n for n in range(1, 99) if all(poll.number != n for poll in self.node.polls))
         self.change(polls=(*self.node.polls, Poll(number, what, told, age)))
         return number
@@ -352,11 +352,11 @@ class Turn:
         self.tell_members(Renew(EPOCH, number, ballot.member, ballot.incarnation, (item,)))
 
     def read(self, what: str, told: Any) -> None:
-        """Ask all who holds."""
+        """Ask all members for the current holder."""
         self.tell_members(Peek(EPOCH, KEY, self.ask_all(what, told, 0)))
 
     def evaluate(self, poll: Poll, *, is_late: bool) -> None:
-        """Count, and end a question that is decided."""
+        """Count the replies, and finish the poll once its result is known."""
         others = tuple(other for other in self.node.polls if other.number != poll.number)
         is_whole = is_late or len(poll.answers) == len(MEMBERS)
         if poll.what in ("keep", "confirm"):
@@ -376,7 +376,7 @@ class Turn:
         self.change(polls=others if is_whole else tuple(sorted((*others, poll), key=lambda other: other.number)))
 
     def count(self, poll: Poll, is_renewed: bool, is_refused: bool, is_doubted: bool) -> None:
-        """Answer whoever waits for a round."""
+        """Report the result of a renewal round to its requester."""
         if poll.what == "confirm":
             refused = Rejections.TOO_MANY if is_refused else Rejections.SOME if is_doubted else Rejections.NONE
             self.events.append(events.ConfirmationFinished(is_renewed, refused, poll.age))
@@ -387,7 +387,7 @@ class Turn:
             self.reacquire(poll)
 
     def reacquire(self, poll: Poll) -> None:
-        """Members refuse what is renewed here, if it still is."""
+        """Report a rejected renewal, if this node still renews that grant."""
         tenure: Tenure = poll.told[0]
         if self.lease.tenure is not None and self.lease.tenure.item == tenure.item:
             self.events.append(events.RenewalRejected(self.lease.tenure))
@@ -398,7 +398,7 @@ class Turn:
             self.sent.append((member, Accept(EPOCH, KEY, tenure.ballot, tenure.value)))
 
     def end_look(self, poll: Poll, reading: Any) -> None:
-        """Tell the queue what a majority says."""
+        """Report the result of a majority read to the lease's queue."""
         is_available = reading.state is not ReadState.UNAVAILABLE
         self.events.append(
             events.ReadFinished(
@@ -418,7 +418,7 @@ class Turn:
             self.tell(session, "refused", said.nonce, request=said.request)
 
     def end_release(self, poll: Poll, reading: Any) -> None:
-        """Release what another node serves, or may be winning (``Releases.release``)."""
+        """Release a lease that another node serves or may be acquiring (``Releases.release``)."""
         session, nonce, is_holder = poll.told
         value = reading.value if reading.value is not None and reading.value.nonce == nonce else None
         if reading.state is ReadState.UNAVAILABLE:
@@ -444,31 +444,31 @@ class Turn:
         self.renew("confirm", None, self.node.heard[effect.session], effect.ballot, item)
 
     def do_await_response(self, effect: effects.AwaitResponse) -> None:
-        """Ask a client whether it is there."""
+        """Check whether a client is still alive."""
         self.change(asked=self.node.asked | {effect.session})
         if effect.sends_probe:
             self.tell(effect.session, "asks")
 
     def do_start_read(self, effect: effects.StartRead) -> None:
-        """Ask a majority for the queue."""
+        """Start a majority read on behalf of the waiting candidates."""
         self.read("look", effect.is_complete)
 
     def do_begin_tenure(self, effect: effects.BeginTenure) -> None:
-        """Tell a client that it holds."""
+        """Notify a client that it was granted the lease."""
         tenure = effect.tenure
         self.tell(tenure.session, "granted", tenure.nonce, term=tenure.value.term, age=effect.seq - 1)
 
     def do_update_tenure(self, effect: effects.UpdateTenure) -> None:
-        """Tell a client that its new ballot has renewed it."""
+        """Notify a client that a new ballot has renewed its lease."""
         if effect.seq:
             self.tell(effect.tenure.session, "kept alive", effect.tenure.nonce, age=effect.seq - 1)
 
     def do_end_tenure(self, effect: effects.EndTenure) -> None:
-        """Tell a client that it holds no longer."""
+        """Notify a client that it has lost the lease."""
         self.tell(effect.tenure.session, "lost", effect.tenure.nonce)
 
     def do_deny_request(self, effect: effects.DenyRequest) -> None:
-        """Tell a client that it gets nothing."""
+        """Notify a client that its request was denied."""
         self.tell(effect.candidate.session, "refused", effect.candidate.nonce, request=effect.candidate.request)
 
     def do_fail_request(self, effect: effects.FailRequest) -> None:
@@ -482,12 +482,12 @@ class Turn:
         self.tell_members(Chosen(EPOCH, KEY, effect.ballot, effect.value, effect.reason), is_for_all=False)
 
     def do_stop_timers(self, effect: effects.StopTimers) -> None:
-        """Tell every member that a holder has released it."""
+        """Notify every member that the holder has released the lease."""
         for ballot in sorted(effect.ballots):
             self.tell_members(Release(EPOCH, KEY, ballot, digest(effect.value), effect.successor))
 
     def do_answer_release(self, effect: effects.AnswerRelease) -> None:
-        """Tell who asked for an end how it went."""
+        """Report the result of a release to its requester."""
         self.tell(effect.caller, "done", "again" if effect.code in ("quorum", "unknown") else "")
 
     def do_schedule_prepare(self, effect: effects.SchedulePrepare) -> None:

@@ -1,7 +1,7 @@
-"""Breadth first through every order of events, with checks in each state: what fails first has the fewest events.
+"""Breadth-first search of all event orders, checking each state. The first counterexample found is the shortest.
 
-Messages arrive in a fixed order; another order needs a slow link, and their number is bounded. Clients, faults and time
-come between any two messages.
+Messages arrive in a fixed order unless a link is slow, and the number of slow links is bounded. Client actions, faults
+and time steps can occur between any two messages.
 """
 
 import gc
@@ -41,21 +41,21 @@ from explore.world import (
 )
 
 PATIENCE: Final = 12
-"""Steps of time after which somebody must have the lease."""
+"""The number of time steps within which some client must acquire the lease."""
 LINKS: Final = (
     *((ANSWERS + i, f"m{i % 3} answers node {i // 3}", answer_node, (i // 3, i % 3)) for i in range(6)),
     *((REQUESTS + i, f"node {i // 3} asks m{i % 3}", ask_member, (i // 3, i % 3)) for i in range(6)),
     *((UP + i, f"node {i % 2} hears client {i // 2}", hear_client, (i // 2, i % 2)) for i in range(4)),
     *((DOWN + i, f"client {i // 2} hears node {i % 2}", hear_node, (i // 2, i % 2)) for i in range(4)),
 )
-"""Every link, the quickest first: (place, words, function, arguments)."""
+"""All links, fastest first, as (index, description, function, arguments)."""
 WISHES: Final = {"idle": "asks", "wanted": "cancels", "held": "stops", "ending": "has ended its work"}
 
 Move = tuple[str, dict[str, Any], Callable[..., None] | None, tuple[Any, ...]]
 
 
 class Found(Struct, frozen=True):
-    """What a search has found: ``problem`` is empty where nothing is wrong, and ``events`` lead to it."""
+    """The result of a search. ``problem`` is empty if all checks passed; otherwise ``events`` is the trace to it."""
 
     states: int
     depth: int
@@ -65,7 +65,7 @@ class Found(Struct, frozen=True):
 
 
 def _moves(world: World, faults: tuple[str, ...]) -> Iterator[Move]:
-    """Yield all that can happen next: (words, what changes in ``Past``, function, arguments)."""
+    """Yield every possible next event as (description, changes to ``Past``, function, arguments)."""
     past, is_first = world[PAST], True
     is_writing = any(member.writing is not None for member in world[:NODE])
     for place, words, function, arguments in LINKS:
@@ -121,14 +121,14 @@ def _has_to_renew(client: Any) -> bool:
     return client.phase in ("wanted", "held") and not client.has_spoken
 
 
-# --- what must hold --------------------------------------------------------------------------------------------------
+# --- invariants ------------------------------------------------------------------------------------------------------
 
 
 def check(world: World) -> None:
-    """Refuse a state that breaks a promise.
+    """Check the invariants of one state.
 
     Raises:
-        Violated: Two believe, or a lease is kept for one who has let it go.
+        Violated: Two clients act as the holder, or the lease is kept for a client that released or canceled it.
     """
     phases = [client.phase for client in world[CLIENT:REQUESTS]]
     if phases == ["held", "held"]:
@@ -145,18 +145,18 @@ def check(world: World) -> None:
 
 
 class Progress:
-    """Whether everything ends well from a state on, if nothing more fails; what is known to is remembered."""
+    """Checks liveness from a given state, assuming no further faults. States that passed are cached."""
 
     def __init__(self) -> None:
         self._good: set[int] = set()
         self.tail: list[str] = []
-        """What happened by itself in the last check."""
+        """The events of the last fault-free continuation."""
 
     def check(self, before: tuple[Any, ...], *, has_slow_disks: bool) -> None:
-        """Let everything go on: a holder keeps the lease, and if somebody wants it, somebody gets it.
+        """Continue without faults, and check that a holder keeps the lease, or that a waiting client acquires it.
 
         Raises:
-            Violated: Nobody gets it, or a holder loses it.
+            Violated: No waiting client acquires the lease, or a holder loses it.
         """
         clients = before[CLIENT:REQUESTS]
         is_kept = not before[PAST].is_released
@@ -187,7 +187,7 @@ class Progress:
         self._good.update(seen)
 
     def _go_on(self, world: World) -> bool:
-        """Do the next thing that happens by itself; return False if only time can pass."""
+        """Run the next fault-free event. Return False if nothing can happen until time passes."""
         for number, client in enumerate(world[CLIENT:REQUESTS]):
             if _has_to_renew(client) or client.phase == "ending":
                 wish = "has ended its work" if client.phase == "ending" else "renews"
@@ -231,20 +231,20 @@ def explore(
     is_pausing: bool = False,
     states_max: int = 1_000_000,
 ) -> Found:
-    """Search until a check fails, nothing new can happen, or ``states_max`` are known.
+    """Search until a check fails, all states are visited, or ``states_max`` states are reached.
 
     Args:
-        faults: How many may happen, of these ``kinds``: connection, restart, release (by somebody else), mistake (a
-            node forgets what it renews).
-        steps: How many steps of time may pass.
-        delays: How many links may be slow.
-        has_slow_disks: Check progress also where each write takes as long as a lease lasts.
-        are_writes_events: Let every write take its time.
-        is_pausing: Admit nobody new once the lease was granted.
+        faults: The maximum number of faults, of these ``kinds``: connection, restart, release (by a third party),
+            mistake (a node silently stops renewing).
+        steps: The maximum number of time steps.
+        delays: The maximum number of slow links.
+        has_slow_disks: Also check liveness when each write takes a full lease duration.
+        are_writes_events: Make the completion of each write a separate event.
+        is_pausing: Admit no new candidate after the first grant.
     """
     forget()
     first = tuple(begin(Past(faults, steps, delays, has_slow_disks=are_writes_events, is_pausing=is_pausing)))
-    gc.disable()  # Nothing here is a cycle, and looking for one takes a third of the time.
+    gc.disable()  # There are no reference cycles here, and the collector takes a third of the run time.
     try:
         return _explore(first, kinds, has_slow_disks, states_max)
     finally:

@@ -1,4 +1,4 @@
-"""What one node knows of the lease, as a value: times are distances, and a ballot under way is a tuple."""
+"""One node's immutable lease state. Times are relative to now, and a ballot in progress is stored as a tuple."""
 
 from typing import Any, Final
 
@@ -11,9 +11,9 @@ from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.proposer import Attempt
 
 NOW_MS: Final = 1_000_000
-"""It is always now; what is kept of a time is its distance."""
+"""The current time, which is constant. Stored times shift relative to it."""
 SOON_MS: Final = NOW_MS + 1
-"""Stands for each pause that is shorter than a step: it ends when nothing else moves."""
+"""Represents any pause shorter than a time step. Such a pause ends when no other event is pending."""
 DURATION_MS: Final = DURATION * STEP_MS
 NOBODY: Final = 0
 _FIXED: Final = ("key", "epoch", "quorum", "awaited")
@@ -21,13 +21,13 @@ _ATTEMPT: Final = tuple(name for name in Attempt.__slots__ if name not in _FIXED
 
 
 class Running(Struct, frozen=True):
-    """A ballot under way.
+    """A ballot in progress.
 
     Attributes:
-        session: Whose last message counts when phase 2 begins.
-        age: Of that message, plus one; 0 is none.
-        took: Steps since phase 2 began; -1 before it.
-        awaited: Of a standby, the ballot whose release it waits for.
+        session: The session from whose last message, as of the start of phase 2, the validity is counted.
+        age: The age of that message plus one, or 0 if there is none.
+        took: The time steps since phase 2 began, or -1 before phase 2.
+        awaited: For a standby, the ballot whose release it waits for.
     """
 
     attempt: tuple[Any, ...]
@@ -39,12 +39,12 @@ class Running(Struct, frozen=True):
 
 
 class Poll(Struct, frozen=True):
-    """A question to all members that no ballot is needed for: a round of renewals, or a read.
+    """A request to all members that needs no ballot: a renewal round or a read.
 
     Attributes:
-        what: keep (a keepalive), confirm, look (for the queue) or release.
-        told: What its end needs to know: the tenure, the client's message, whether all have to answer.
-        age: Of the message that the answer counts from, plus one.
+        what: keep (a keepalive), confirm, look (a read for the queue), admit or release.
+        told: Context for handling the result: the tenure, the client's message, or whether all members must reply.
+        age: One more than the age of the message from which the validity is counted.
     """
 
     number: int
@@ -56,19 +56,19 @@ class Poll(Struct, frozen=True):
 
 
 class Node(Struct, frozen=True):
-    """What one node knows of the lease.
+    """One node's state for the lease.
 
     Attributes:
-        lease: The fields of the product's ``Lease``.
-        prepared: A ballot whose phase 1 is done.
-        heard: By session, the age of the last message, plus one.
-        arrived: By session, steps since then.
-        asked: Sessions that are to be heard next.
-        last, last_term: Nonce and term of the last holder that was heard of.
+        lease: The fields of the real ``Lease``.
+        prepared: A ballot whose phase 1 is complete.
+        heard: For each session, the age of its last message plus one.
+        arrived: For each session, the time steps since that message arrived.
+        asked: The sessions whose next message the node is waiting for.
+        last, last_term: The nonce and term of the last known holder.
         chosen: The highest ballot that is known to have a majority.
-        gone: Nonces that were heard to release it.
-        boot: How often it was started.
-        looks: Short pauses that have ended in this step of time.
+        gone: The nonces that are known to have released the lease.
+        boot: How many times the node was started.
+        looks: The number of short pauses that have ended in this time step.
     """
 
     lease: tuple[Any, ...] = astuple(Lease(KEY))
@@ -106,14 +106,14 @@ def thaw(fields: tuple[Any, ...]) -> Attempt:
 
 
 def rounded(at_ms: float) -> float:
-    """Return a time as whole steps from now, or as soon."""
+    """Round a time down to whole steps from now, or to ``SOON_MS`` if it is less than one step ahead."""
     if at_ms <= NOW_MS:
         return NOW_MS if at_ms else 0
     return NOW_MS + (at_ms - NOW_MS) // STEP_MS * STEP_MS if at_ms - NOW_MS >= STEP_MS else SOON_MS
 
 
 def with_times(lease: Lease, later_ms: int) -> Lease:
-    """Return the lease as it is this much later, with its times rounded."""
+    """Return the lease after ``later_ms`` have passed, with its times rounded."""
 
     def at(time_ms: float) -> float:
         return rounded(max(NOW_MS, time_ms - later_ms)) if time_ms else 0
@@ -127,7 +127,7 @@ def with_times(lease: Lease, later_ms: int) -> Lease:
             reacquire_until_ms=at(tenure.reacquire_until_ms),
         )
     pending_releases = tuple(replace(release, due_ms=at(release.due_ms)) for release in lease.pending_releases)
-    # How many grants in a row, or failures, only changes the length of a pause.
+    # The exact number of consecutive grants or failures affects only the length of a pause.
     counts = {"consecutive_grants": min(1, lease.consecutive_grants), "failures": min(1, lease.failures)}
     times = {"check_ms": at(lease.check_ms), "wake_ms": at(lease.wake_ms)}
     standby = lease.standby and replace(lease.standby, due_ms=at(lease.standby.due_ms))

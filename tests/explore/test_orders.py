@@ -1,6 +1,6 @@
-"""Every order of events of one lease, on the product's own state machine, acceptor and ballots: no check may fail.
+"""Model checking of one lease across all event orders, using the real state machine, acceptor and proposer.
 
-``without`` leaves a rule out; its fault must then be found, or the search would prove nothing.
+``without`` disables a rule. The search must then find the resulting violation, or it would prove nothing.
 """
 
 from typing import Any
@@ -13,22 +13,22 @@ from explore.values import without
 CONNECTION, RESTART = ("connection",), ("restart",)
 
 
-def test_no_order_of_events_breaks_a_promise() -> None:
-    """Two clients ask, renew, cancel and release while time passes."""
+def test_invariants_hold_for_every_event_order_without_faults() -> None:
+    """Two clients request, renew, cancel and release the lease while time passes."""
     found = explore(steps=1)
     assert (found.problem, found.is_complete) == ("", True), found.events
 
 
 @pytest.mark.parametrize("kind", ["connection", pytest.param("restart", marks=pytest.mark.thorough), "release"])
-def test_one_fault_breaks_no_promise(kind: str) -> None:
-    """A lost connection, the restart of a node, or somebody else's release, at any moment."""
+def test_invariants_hold_with_one_fault_at_any_point(kind: str) -> None:
+    """The fault is a lost connection, a node restart, or a release by a third party."""
     found = explore(faults=1, kinds=(kind,), has_slow_disks=True)
     assert (found.problem, found.is_complete) == ("", True), found.events
 
 
 @pytest.mark.thorough
-def test_one_fault_while_time_passes_breaks_no_promise() -> None:
-    """The shortest schedules; the nightly run goes further."""
+def test_invariants_hold_with_one_fault_while_time_passes() -> None:
+    """This test covers only the shortest schedules. The nightly run searches deeper."""
     found = explore(faults=1, steps=1, states_max=60_000)
     assert found.problem == "", found.events
 
@@ -47,8 +47,8 @@ def test_one_fault_while_time_passes_breaks_no_promise() -> None:
         pytest.param({"are_writes_events": True, "states_max": 100_000}, id="writes"),
     ],
 )
-def test_more_at_once_breaks_no_promise(bounds: dict[str, Any]) -> None:
-    """All orders, or the shortest where there are too many."""
+def test_invariants_hold_with_combined_faults_and_delays(bounds: dict[str, Any]) -> None:
+    """The search covers all event orders, or only the shortest if there are too many."""
     found = explore(**bounds)
     assert found.problem == "", found.events
 
@@ -65,8 +65,7 @@ def test_more_at_once_breaks_no_promise(bounds: dict[str, Any]) -> None:
         ("S9", {"faults": 1, "kinds": CONNECTION}, "the lease is still held for client"),
     ],
 )
-def test_a_rule_that_is_left_out_is_missed(name: str, bounds: dict[str, Any], problem: str) -> None:
-    """The search finds the known fault."""
+def test_search_finds_violation_when_protocol_rule_is_disabled(name: str, bounds: dict[str, Any], problem: str) -> None:
     with without(name):
         found = explore(**bounds)
     assert problem in found.problem

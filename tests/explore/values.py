@@ -1,7 +1,7 @@
-"""What all parts of the exploration share: its units, the rules that can be left out, and values that are one object.
+"""Shared parts of the model checker: constants, rules that can be disabled, and value interning.
 
-Time passes in steps. A state holds what remains of a timer and the age of a message, never a clock reading, so the
-same states come back and the search ends.
+Time passes in steps. A state stores the remaining time of timers and the age of messages, never a clock reading, so
+states repeat and the search terminates.
 """
 
 from collections.abc import Callable, Iterator
@@ -26,13 +26,13 @@ _results: list[dict[Any, Any]] = []
 
 
 def rule(name: str) -> bool:
-    """Tell whether a rule is in force."""
+    """Return whether a rule is enabled."""
     return name not in _left_out
 
 
 @contextmanager
 def without(*names: str) -> Iterator[None]:
-    """Leave rules out; what was computed with them, or without, is forgotten."""
+    """Disable rules temporarily. Cached results are cleared on entry and exit."""
     _left_out.update(names)
     forget()
     try:
@@ -49,19 +49,19 @@ def forget() -> None:
 
 
 def one(value: Any) -> Any:
-    """Return the one object that stands for every value equal to this one."""
+    """Intern a value: return the canonical object that equals it."""
     return _known.setdefault((type(value), value), value)
 
 
 def remembered(function: Callable[..., tuple[Any, ...]]) -> Callable[..., tuple[Any, ...]]:
-    """Compute a pure function once for each combination of arguments; each part of its result is ``one``."""
+    """Memoize a pure function by the identity of its arguments, and intern each part of its result with ``one``."""
     results: dict[Any, Any] = {}
     _results.append(results)
 
     def call(*args: Any) -> tuple[Any, ...]:
         key = tuple(map(id, args))
         if (found := results.get(key)) is None:
-            # The arguments are kept, so nothing else can get their identities.
+            # Keep the arguments alive so that their ids are not reused.
             found = results[key] = (tuple(map(one, function(*args))), args)
         return found[0]  # type: ignore[no-any-return]
 
@@ -72,14 +72,14 @@ class Said(Struct, frozen=True):
     """A message between a client and a node.
 
     Attributes:
-        kind: Clients say ask, keepalive, cancel, release, drop and closed; nodes say granted, kept alive, asks, lost,
+        kind: Clients send ask, keepalive, cancel, release, drop and closed. Nodes send granted, kept alive, asks, lost,
             refused and done.
-        nonce: Whose request or lease; in "kept alive", the lease that the round carried (S1).
-        request: Number of the question.
-        term: In "ask", the one that the client holds, or 0.
-        age: Steps since the client sent it, or sent what the node counts from.
-        is_holder: Of a release: its work has ended.
-        is_renewed: Of "kept alive": a majority has acknowledged it.
+        nonce: Identifies the request or lease. In "kept alive", the lease that the renewal round included (S1).
+        request: The request number.
+        term: In "ask", the term that the client holds, or 0.
+        age: The time steps since the client sent this message, or the message from which the node counts validity.
+        is_holder: In "release", whether the holder sent it after stopping its work.
+        is_renewed: In "kept alive", whether a majority acknowledged the renewal.
     """
 
     kind: str

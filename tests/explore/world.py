@@ -1,6 +1,6 @@
-"""Two clients, the two nodes that serve them, three acceptors, and the messages between them: what happens, as values.
+"""The modeled system: two clients, the two nodes that serve them, three acceptors, and the messages between them.
 
-A world is a list of values, each the one object that stands for it; a state is the tuple of their identities.
+A world is a list of interned values. A state is the tuple of their identities.
 """
 
 from collections import deque
@@ -24,7 +24,7 @@ ANSWERS: Final = 13
 UP: Final = 19
 DOWN: Final = 23
 PAST: Final = 27
-"""Where the nodes, the clients and the links begin: node to acceptor and back, client to node and back."""
+"""Start indexes in a world: nodes, clients, and links (node to acceptor and back, client to node and back)."""
 
 World = list[Any]
 
@@ -34,15 +34,15 @@ class Violated(Exception):
 
 
 class Past(Struct, frozen=True):
-    """What may still happen, and what the checks have to remember.
+    """The remaining budget of faults, time steps and delays, and the history that the checks need.
 
     Attributes:
         slow: Links whose messages are overtaken by all others until one arrives.
-        has_slow_disks: Each write is an event of its own.
-        is_prompt: Every end has reached a node that lives, so nobody has to wait for it.
-        is_pausing: Nobody new is admitted once the lease was granted.
-        is_released: Somebody else has released the lease.
-        term: The highest that was granted.
+        has_slow_disks: Each write is a separate event.
+        is_prompt: Every release and cancellation has reached a live node, so no client has to wait for expiry.
+        is_pausing: No new candidate is admitted after the first grant.
+        is_released: A third party has released the lease.
+        term: The highest term granted.
     """
 
     faults: int
@@ -57,13 +57,13 @@ class Past(Struct, frozen=True):
 
 
 def begin(past: Past) -> World:
-    """Return the world before anything has happened."""
+    """Return the initial world."""
     clients = (Client("idle", "a" * 32, 0), Client("idle", "b" * 32, 1))
     return [one(value) for value in (*(Member(),) * 3, *(Node(),) * 2, *clients, *((),) * 20, past)]
 
 
 def note(world: World, **changes: Any) -> None:
-    """Change what the world remembers."""
+    """Update fields of the world's ``Past``."""
     world[PAST] = one(replace(world[PAST], **changes))
 
 
@@ -83,16 +83,16 @@ def guards(world: World, nonce: str) -> int:
     return sum(member.guards() == nonce for member in world[:NODE])
 
 
-# --- who does what with a message ------------------------------------------------------------------------------------
+# --- message delivery ------------------------------------------------------------------------------------------------
 
 
 def links_of(node: int) -> Iterable[int]:
-    """Return the places of a node's links to the acceptors and back."""
+    """Return the indexes of a node's links to and from the acceptors."""
     return *range(REQUESTS + 3 * node, REQUESTS + 3 * node + 3), *range(ANSWERS + 3 * node, ANSWERS + 3 * node + 3)
 
 
 def tell_node(world: World, number: int, *event: Any) -> None:
-    """Give a node an event, and all that its own acceptor makes of it; put what it sends on its links."""
+    """Deliver an event to a node, process its local acceptor's replies, and queue its outgoing messages."""
     todo = deque([event])
     while todo:
         before = world[NODE + number]
@@ -107,20 +107,20 @@ def tell_node(world: World, number: int, *event: Any) -> None:
                 todo += _at_member(world, number, to, message)
             elif isinstance(to, str):
                 if to == MEMBERS[2] and isinstance(message, Chosen | StepDown):
-                    continue  # No node is there.
+                    continue  # The third member is only an acceptor.
                 put(world, REQUESTS + 3 * number + MEMBERS.index(to), message)
             elif _is_connected(world, to - 1, number):
                 put(world, DOWN + 2 * (to - 1) + number, message)
 
 
 def _is_awaited(world: World, number: int, answer: Any) -> bool:
-    """Tell whether a node still waits for what is said of this ballot."""
+    """Return whether a node still waits for replies to this ballot."""
     running = world[NODE + number].running
     return running is not None and running.ballot == answer.ballot
 
 
 def _forget_polls(world: World, number: int, before: Node, sent: Any) -> None:
-    """Drop what belongs to a question that is over: its number may be used again."""
+    """Drop the messages of finished polls, because their numbers may be reused."""
     if before.polls is world[NODE + number].polls:
         return
     new = {_number_of(message) for _, message in sent}
@@ -137,7 +137,7 @@ def _number_of(message: Any) -> int:
 
 
 def _is_connected(world: World, client: int, node: int) -> bool:
-    """Tell whether what a node says now reaches a client; not on a connection whose end it has yet to hear of."""
+    """Return whether a message sent now reaches the client. It does not if a "closed" message is still in flight."""
     who = world[CLIENT + client]
     if not who.is_connected or who.node != node:
         return False
@@ -145,7 +145,7 @@ def _is_connected(world: World, client: int, node: int) -> bool:
 
 
 def _at_member(world: World, member: int, origin: str, message: Any) -> list[tuple[Any, ...]]:
-    """Let an acceptor take a message; return what the node in its process learns by that."""
+    """Deliver a message to an acceptor, and return the resulting events for the node in the same process."""
     is_slow = world[PAST].has_slow_disks
     world[member], answers, released = member_step(world[member], origin, message, is_slow)
     events: list[tuple[Any, ...]] = []
@@ -160,7 +160,7 @@ def _at_member(world: World, member: int, origin: str, message: Any) -> list[tup
 
 
 def ask_member(world: World, node: int, member: int) -> None:
-    """Let a member take the next message of a node."""
+    """Deliver a node's next message to a member."""
     message = take(world, REQUESTS + 3 * node + member)
     if isinstance(message, Chosen | StepDown):
         tell_node(world, member, "learn" if isinstance(message, Chosen) else "end_for_others", message)
@@ -170,32 +170,32 @@ def ask_member(world: World, node: int, member: int) -> None:
 
 
 def write(world: World, member: int) -> None:
-    """Let a record become durable."""
+    """Complete a member's pending write."""
     for event in _at_member(world, member, "", "written"):
         tell_node(world, member, *event)
 
 
 def answer_node(world: World, node: int, member: int) -> None:
-    """Let an answer of an acceptor arrive."""
+    """Deliver an acceptor's next reply to a node."""
     tell_node(world, node, "answer", MEMBERS[member], take(world, ANSWERS + 3 * node + member))
 
 
 def hear_client(world: World, client: int, node: int) -> None:
-    """Let a node take the next message of a client."""
+    """Deliver a client's next message to a node."""
     is_paused = world[PAST].is_pausing and world[PAST].term > 0
     tell_node(world, node, "hear", client + 1, take(world, UP + 2 * client + node), is_paused)
 
 
 def hear_node(world: World, client: int, node: int) -> None:
-    """Let a client take the next message of its node."""
+    """Deliver a node's next message to a client."""
     tell_client(world, client, take(world, DOWN + 2 * client + node))
 
 
 def tell_client(world: World, number: int, event: Any) -> None:
-    """Give a client an event, and put what it says on its links."""
+    """Deliver an event to a client, and queue its outgoing messages."""
     before = world[CLIENT + number]
     if event in ("cancels", "has ended its work") and world[UP + 2 * number + 1 - before.node]:
-        # A node that it has left does not know that yet, and may still get the lease for it.
+        # The previous node has not detected the disconnect yet, and may still acquire the lease for this client.
         note(world, is_prompt=False)
     after, sent = client_step(before, one(event))
     world[CLIENT + number] = after
@@ -218,7 +218,7 @@ def tell_client(world: World, number: int, event: Any) -> None:
 
 
 def pass_time(world: World) -> None:
-    """Let one step of time pass for everybody."""
+    """Advance the whole system by one time step."""
     if any(world[UP:DOWN]):
         note(world, is_prompt=False)
     for place in range(UP, PAST):
@@ -239,7 +239,7 @@ def pass_time(world: World) -> None:
 
 
 def restart(world: World, member: int) -> None:
-    """Restart an acceptor, and the node in the same process: only what was durable is left."""
+    """Restart an acceptor and the node in the same process. Only durable state survives."""
     nodes = world[NODE:CLIENT]
     highest = max(*(node.counter for node in nodes), *(each.promised.counter for each in world[:NODE]))
     world[member] = one(restarted(world[member], highest))
@@ -256,24 +256,24 @@ def restart(world: World, member: int) -> None:
 
 
 def release_for(world: World, client: int, node: int) -> None:
-    """Let somebody else release a lease by its nonce, at the node that serves it or at the other."""
+    """Release a client's lease by its nonce as a third party, at either node."""
     note(world, is_released=True)
     tell_node(world, node, "hear", 0, Said("release", world[CLIENT + client].nonce, is_holder=False), False)
 
 
 def make_forget(world: World, node: int) -> None:
-    """Let a node forget what it renews."""
+    """Make a node silently stop renewing its lease."""
     note(world, is_prompt=False)
     tell_node(world, node, "forget")
 
 
 def is_stuck(world: World, node: int) -> bool:
-    """Tell whether a node waits for answers that will not come."""
+    """Return whether a node waits for replies that will never arrive."""
     state = world[NODE + node]
     return bool(state.running or state.polls) and not any(world[place] for place in links_of(node))
 
 
 def is_due(world: World, node: int) -> bool:
-    """Tell whether a pause of a node has ended, or is shorter than a step of time."""
+    """Return whether a node's pause has ended or is shorter than a time step."""
     state = world[NODE + node]
     return 0 < state.state().wake_ms <= SOON_MS and state.looks < LOOKS_MAX

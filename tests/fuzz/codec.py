@@ -1,4 +1,4 @@
-"""Frames from anybody: typed messages that survive a round trip, or waiting, or a refusal with a sentence."""
+"""Fuzzes the codec. Any input must decode to messages that round-trip, stay buffered, or be rejected with a reason."""
 
 import struct
 from typing import Any
@@ -18,7 +18,7 @@ BALLOT = Ballot(300, "member-1", 7)
 HOLDER = Holder("pod", "uid", "0" * 32)
 VALUE = Value(3, HOLDER, 3_000, 5, 6, b"body")
 ENDS: tuple[tuple[Codec[Any, Any], Codec[Any, Any]], ...] = ((PEER, PEER), (NODE, CLIENT), (CLIENT, NODE))
-"""Who reads, and who writes what is read there."""
+"""Pairs of (receiving codec, sending codec)."""
 
 PEER_MESSAGES: tuple[Any, ...] = (
     session.Hello("peer", 1, 1, "cluster", "member-1", 1, "nonce", 1, "node-1", "h:1", "0.1", "", b"x"),
@@ -64,12 +64,12 @@ CLIENT_MESSAGES: tuple[Any, ...] = (
 
 
 def framed(body: bytes) -> bytes:
-    """Put any body into a frame whose header is right."""
+    """Wrap any body in a frame with a valid header."""
     return struct.pack(">IBI", len(body), FRAME_VERSION, google_crc32c.value(body)) + body
 
 
 def said(error: Exception) -> str:
-    """Return the sentence of a refusal."""
+    """Return the error's message, asserting that it is not empty."""
     assert str(error), "the error has no message"
     return str(error)
 
@@ -98,7 +98,7 @@ def _fed(codec: Codec[Any, Any], chunks: list[bytes]) -> tuple[list[Any], str]:
 
 
 def _has_a_broken_frame(stream: bytes) -> bool:
-    """Read frames once more, as the format says and by other code."""
+    """Return whether the stream has an invalid frame, using a parser that is independent of the codec."""
     while len(stream) >= HEADER_BYTES:
         length, version, checksum = struct.unpack(">IBI", stream[:HEADER_BYTES])
         body, stream = stream[HEADER_BYTES : HEADER_BYTES + length], stream[HEADER_BYTES + length :]
@@ -112,7 +112,7 @@ def _has_a_broken_frame(stream: bytes) -> bool:
 
 
 def changed(source: Source, tree: Any) -> Any:
-    """Return a tree of arrays with one thing in it changed: a value, its type, or the number of elements."""
+    """Return a tree of arrays with one mutation: a value, its type, or the number of elements."""
     if isinstance(tree, list) and tree and not source.chance(4):
         at = source.whole(0, len(tree) - 1)
         if source.chance(8):
@@ -138,7 +138,7 @@ def changed(source: Source, tree: Any) -> Any:
 
 
 def structured(source: Source, samples: tuple[Any, ...]) -> bytes:
-    """Return a body of some samples of which parts were changed."""
+    """Return a frame body built from mutated sample messages."""
     body = [msgspec.msgpack.decode(msgspec.msgpack.encode(source.choice(samples))) for _ in range(source.whole(1, 3))]
     tree: Any = body
     for _ in range(source.whole(0, 3)):
@@ -147,7 +147,7 @@ def structured(source: Source, samples: tuple[Any, ...]) -> bytes:
 
 
 def one_input(data: bytes) -> None:
-    """A stream, a body under a right checksum, or a message with parts changed; at one of the three kinds of end."""
+    """Feed one of the three codecs a raw stream, an arbitrary body with a valid checksum, or a mutated message."""
     source = Source(data)
     reader, writer = source.choice(ENDS)
     kind = source.whole(0, 2)
@@ -163,7 +163,7 @@ def one_input(data: bytes) -> None:
     assert failure or not _has_a_broken_frame(stream), "a frame that was never sent was accepted"
     in_pieces, failure_in_pieces = _fed(reader, pieces)
     assert bool(failure) == bool(failure_in_pieces), "the error depends on how the input is split"
-    # At once, messages in front of a damaged frame are lost with it; in pieces they may have come out before.
+    # In a single chunk, messages before a corrupt frame are lost with it. In pieces, they may be delivered first.
     assert received == in_pieces[: len(received)]
     assert failure or received == in_pieces, "the decoded messages depend on how the input is split"
     if in_pieces:

@@ -1,11 +1,10 @@
-"""A node's disk that was changed by nobody honest: a start refuses by name, or finds exactly what had been durable.
+"""Fuzzes a node's data directory. Startup must fail with an error that names it, or load exactly the durable state.
 
-What is damaged is the real thing: the files of a member's directory, closed in order or as a crash leaves them, with
-the log not yet in the database. One thing no start can see (``storage/wal.py`` says why): damage to exactly the last
-transaction of a log looks like a torn write, and a log that was cut like one that never grew. So each damage may cost
-the transactions that it touched at the end of the log, and a cut the ones behind it; what is then found is exactly what
-had been durable at some earlier instant, which peers recognise by the boot of the member (H24). Never another ballot,
-value, promise, ceiling or member.
+The target corrupts real files, either after a clean shutdown or as a crash leaves them, with the log not yet
+checkpointed. Two cases are undetectable (see ``storage/wal.py``): corruption of only the last transaction looks like a
+torn write, and a truncated log looks like a shorter log. So corruption may lose the affected transactions at the end of
+the log, and truncation may lose all later ones. The loaded state must then equal an earlier durable state, which peers
+detect from the member's boot record (H24). It must never contain a different ballot, value, promise, ceiling or member.
 """
 
 import shutil
@@ -23,7 +22,7 @@ from leaderlease.storage.inspect import inspect
 from support.disks import MEMBERS, Owner, configuration, record
 
 LOG_BYTES = 1 << 16
-"""Less than a directory here needs: in 8 MiB of zeros damage would hardly ever hit what is written."""
+"""Smaller than the data written here. In 8 MiB of zeros, corruption would almost never hit real data."""
 STATES_MAX = 100
 """More transactions than any directory here has."""
 BLANK = Loaded((), 0, None)
@@ -31,12 +30,12 @@ FILES = (DATABASE, wal_of(Path(DATABASE)).name)
 
 
 class Known(NamedTuple):
-    """What a directory held, and in what order it became durable."""
+    """The contents of a data directory, and the sequence of its durable states."""
 
     files: dict[str, bytes]
     identity: Identity
     states: tuple[Loaded, ...]
-    """After each transaction, oldest first; the last is what had been durable in the end."""
+    """The state after each transaction, oldest first."""
 
 
 def _state(records: dict[str, Record], ceiling: int) -> Loaded:
@@ -44,7 +43,7 @@ def _state(records: dict[str, Record], ceiling: int) -> Loaded:
 
 
 def _fill(directory: Path, *, crashed: bool) -> Known:
-    """Write a directory; take its files after an orderly end, or in the middle."""
+    """Populate a data directory, and capture its files after a clean shutdown or while it is still open."""
     owner = Owner()
     storage = owner.open(directory)
     done: list[int] = []
@@ -77,7 +76,7 @@ _scratch = tempfile.TemporaryDirectory(prefix="fuzz-disk-")
 
 def _all_known() -> list[Known]:
     if not _known:
-        # Only in a process that does nothing else.
+        # Changing this global is safe only because the fuzzer has its own process.
         storage_directory.LOG_BYTES = LOG_BYTES
         for number, crashed in enumerate((True, False)):
             _known.append(_fill(Path(_scratch.name) / f"filled-{number}", crashed=crashed))
@@ -85,9 +84,9 @@ def _all_known() -> list[Known]:
 
 
 def _damage(source: Source, data: bytes) -> tuple[bytes, int]:
-    """Flip bits, overwrite, cut off, zero a page, put one page in the place of another, or add to the end.
+    """Corrupt the data: flip bits, overwrite, truncate, zero a page, copy one page over another, or append.
 
-    Returns: The damaged bytes, and how many transactions at the end that may cost.
+    Returns: The corrupted bytes, and the maximum number of trailing transactions that may be lost.
     """
     damaged = bytearray(data)
     cost = 0
@@ -114,7 +113,7 @@ def _damage(source: Source, data: bytes) -> tuple[bytes, int]:
                 cost += 1
                 other = source.whole(0, len(damaged) - 1) // 4096 * 4096
                 copied = damaged[other : other + 4096]
-                # The last page of a file may be a part of one; nothing moves behind it.
+                # The last page may be partial. Replace only as many bytes, so that later data does not shift.
                 damaged[page : page + len(copied)] = copied
             case _:
                 damaged += source.take(source.whole(1, 64))
@@ -126,7 +125,7 @@ def _found(loaded: Loaded) -> Loaded:
 
 
 def one_input(data: bytes) -> None:
-    """Damage one or both files, look, start, and start again."""
+    """Corrupt one or both files, inspect the directory, and then open it twice."""
     source = Source(data)
     known = source.choice(_all_known())
     directory = Path(_scratch.name) / "tried"

@@ -1,4 +1,4 @@
-"""Real sockets inside one process: bytes go to a server, what comes back is read to its end, logged errors count."""
+"""Helpers that send bytes to an in-process server over real sockets, read its response, and collect logged errors."""
 
 import asyncio
 import logging
@@ -15,7 +15,7 @@ from leaderlease.node.node import Node
 T = TypeVar("T")
 CLUSTER = "6f1c1a52-6a3c-4b0f-8a0b-2f0c7d9e1a11"
 HANG_S = 45.0
-"""For one exchange: only so that a server that never answers is seen."""
+"""The timeout for one exchange. It only serves to detect a server that hangs."""
 METHODS = ("GET", "HEAD", "POST", "PUT", "OPTIONS", "DELETE", "PATCH", "TRACE", "get", "X")
 TEMPLATES: tuple[bytes, ...] = (
     b"GET / HTTP/1.1\r\nHost: a\r\n\r\n",
@@ -42,21 +42,21 @@ _STATUS = re.compile(rb"(?:\A|\n)HTTP/1\.1 (\d{3}) ")
 
 
 class Errors(logging.Handler):
-    """Keeps what was logged as an error: nothing that a client sends is one."""
+    """Collects logged errors. No client input may cause one."""
 
     def __init__(self) -> None:
         super().__init__(logging.ERROR)
         self.found: list[str] = []
 
     def emit(self, record: logging.LogRecord) -> None:
-        """Keep the text and the exception, unless it is that a client has left."""
+        """Record the message and exception, unless the cause is a client disconnect."""
         if record.exc_info and isinstance(record.exc_info[1], ConnectionError):
             return
         self.found.append(logging.Formatter().format(record))
 
 
 class World:
-    """A loop that runs while an input is tried, and a node of its own on it."""
+    """An event loop with one node. The loop runs only while an input is being tested."""
 
     def __init__(self) -> None:
         self.loop = asyncio.new_event_loop()
@@ -85,21 +85,21 @@ class World:
 
     @property
     def client_port(self) -> int:
-        """Where the node serves clients."""
+        """The port on which the node serves clients."""
         port: int = self.node.listeners.client_port
         return port
 
     def run(self, work: Coroutine[Any, Any, T]) -> T:
-        """Run until this has ended; a server that hangs is an error."""
+        """Run a coroutine to completion, and fail if the server hangs."""
         return self.loop.run_until_complete(asyncio.wait_for(work, HANG_S))
 
     def check(self) -> None:
-        """Expect that nothing was logged as an error."""
+        """Assert that no error was logged."""
         assert not self.errors.found, self.errors.found[0]
 
 
 async def answer_to(port: int, pieces: list[bytes]) -> bytes:
-    """Send pieces, close that half, and return all that comes back."""
+    """Send the pieces, half-close the connection, and return the complete response."""
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     found = b""
     try:
@@ -111,7 +111,7 @@ async def answer_to(port: int, pieces: list[bytes]) -> bytes:
         while data := await reader.read(1 << 16):
             found += data
     except (ConnectionError, OSError):
-        # Refused in the middle: what came before is the answer.
+        # The server closed the connection early, so return the response received so far.
         return found
     finally:
         writer.close()
@@ -119,7 +119,7 @@ async def answer_to(port: int, pieces: list[bytes]) -> bytes:
 
 
 async def answer_to_request(port: int, data: bytes) -> tuple[int, bytes]:
-    """Send one sound request and read its answer; a stream is read up to its headers."""
+    """Send one valid request, and return the status and body. For a streaming response, read only the headers."""
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     try:
         writer.write(data)
@@ -134,19 +134,19 @@ async def answer_to_request(port: int, data: bytes) -> tuple[int, bytes]:
 
 
 def statuses(answer: bytes) -> list[int]:
-    """Return the status of every answer in what came back."""
+    """Return the status code of every response in the data."""
     return [int(status) for status in _STATUS.findall(answer)]
 
 
 def check_answers(answer: bytes, allowed: frozenset[int]) -> None:
-    """Expect HTTP or nothing, and no status that tells of a bug."""
+    """Assert that the data is empty or HTTP, and contains only allowed status codes."""
     assert not answer or _STATUS.match(answer), f"the response is not HTTP: {answer[:80]!r}"
     found = statuses(answer)
     assert allowed.issuperset(found), f"{found}: {answer[:300]!r}"
 
 
 def sound_request(method: str, target: str, headers: dict[str, str], body: bytes) -> bytes:
-    """Write a request as a client does."""
+    """Serialize a valid HTTP request."""
     lines = [f"{method} {target} HTTP/1.1", "Host: a", *(f"{name}: {value}" for name, value in headers.items())]
     if body:
         lines.append(f"Content-Length: {len(body)}")
@@ -154,5 +154,5 @@ def sound_request(method: str, target: str, headers: dict[str, str], body: bytes
 
 
 def quoted(text: str) -> str:
-    """Write a part of a path."""
+    """Percent-encode a path segment."""
     return quote(text, safe="")

@@ -1,4 +1,4 @@
-"""The HTTP port of a real node: any bytes are answered in HTTP or not at all, what is sound gets the right answer."""
+"""Fuzzes a node's HTTP port. Arbitrary bytes get an HTTP response or none; valid requests get the correct response."""
 
 import json
 from functools import cache
@@ -38,7 +38,7 @@ def _world() -> Served:
 
 
 def one_input(data: bytes) -> None:
-    """Raw bytes in pieces, or a sound request whose answer is known."""
+    """Send raw bytes in pieces, or a valid request with a known response."""
     world, source = _world(), Source(data)
     if source.chance(2):
         cut = Source(source.take(6))
@@ -62,7 +62,7 @@ def _sound(world: Served, source: Source) -> None:
     target = f"/v1/leases/{quoted(namespace)}/{quoted(name)}"
     status, body = world.run(answer_to_request(world.port, sound_request("GET", target, {}, b"")))
     if not namespace or not name or {".", ".."} & {namespace, name} or set("/{}") & set(namespace + name):
-        # No path of ours: refused as such, whatever the sentence.
+        # This path matches no route, so any error message is acceptable.
         assert status in (400, 404), (target, status)
         return
     assert (status, _sentence(body)) == _expected(f"{namespace}/{name}"), (target, status, body)

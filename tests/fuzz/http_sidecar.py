@@ -1,7 +1,7 @@
-"""The sidecar's HTTP: the parser with a handler that gives everything back, and the API of a real sidecar.
+"""Fuzzes the sidecar's HTTP parser (with an echo handler) and the API of a real sidecar.
 
-Whatever comes: an answer in HTTP or none, no answer that tells of a bug, the cuts of the network mean nothing, and a
-sound request reaches its handler exactly as it was sent.
+Any input must get an HTTP response or none, and never a status that indicates a bug. The result must not depend on how
+the input is fragmented. A valid request must reach its handler unchanged.
 """
 
 import asyncio
@@ -57,7 +57,7 @@ def _give_back(request: Request) -> Response:
 
 
 class Served(World):
-    """The node, a sidecar that campaigns for ``shop/first`` there, and a server that gives requests back."""
+    """A node, a sidecar that campaigns for ``shop/first``, and an echo server."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -77,7 +77,7 @@ class Served(World):
         )
         self.sidecar = Sidecar(config)
         self._running = asyncio.get_running_loop().create_task(self.sidecar.run())
-        # No event tells of both.
+        # Poll, because no single event signals both conditions.
         while not self.sidecar.servers or not self.sidecar.views[0].is_leader():  # noqa: ASYNC110
             await asyncio.sleep(0.01)
         port: int = self.sidecar.servers[0]._servers[0].sockets[0].getsockname()[1]
@@ -90,7 +90,7 @@ def _world() -> Served:
 
 
 def one_input(data: bytes) -> None:
-    """Raw bytes to one of the two, or a sound request."""
+    """Send raw bytes or a valid request to the parser or to the sidecar's API."""
     world, source = _world(), Source(data)
     kind = source.whole(0, 3)
     match kind:
@@ -116,7 +116,7 @@ async def _is_alive(world: Served) -> bool:
 
 
 class Wire(asyncio.Transport):
-    """Keeps what the parser answers: between real sockets, an answer may be lost with a connection that is reset."""
+    """A fake transport that records responses. A real socket may lose a response when the connection is reset."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -125,38 +125,38 @@ class Wire(asyncio.Transport):
         self.is_paused = False
 
     def write(self, data: bytes | bytearray | memoryview) -> None:
-        """Keep it, unless it comes too late: asyncio throws that away, too."""
+        """Record the data. After a close, discard it as asyncio does."""
         if not self.is_closed:
             self.written += data
 
     def close(self) -> None:
-        """End."""
+        """Mark the transport as closed."""
         self.is_closed = True
 
     def write_eof(self) -> None:
-        """End it on this side."""
+        """Ignore the half-close."""
 
     def is_closing(self) -> bool:
-        """Tell whether it has ended."""
+        """Return whether the transport is closed."""
         return self.is_closed
 
     def is_reading(self) -> bool:
-        """Tell whether bytes may be delivered."""
+        """Return whether bytes may be delivered."""
         return not self.is_paused
 
     def pause_reading(self) -> None:
-        """Deliver none."""
+        """Stop delivering bytes."""
         self.is_paused = True
 
     def resume_reading(self) -> None:
-        """Deliver some."""
+        """Resume delivering bytes."""
         self.is_paused = False
 
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
-        """Need none: all is on its way."""
+        """Ignore the limits, because nothing is buffered."""
 
     def get_write_buffer_size(self) -> int:
-        """Say so."""
+        """Return 0, because nothing is buffered."""
         return 0
 
 
@@ -165,7 +165,7 @@ async def _parsed(world: Served, pieces: list[bytes]) -> bytes:
     connection = _Connection(world.echo_server, world.loop)
     connection.connection_made(wire)
     for piece in pieces:
-        # A turn of the loop pauses, answers or resumes. asyncio never delivers nothing: that would be the end.
+        # Run the loop until reading resumes. Skip empty pieces, because an empty read means EOF in asyncio.
         while wire.is_paused and not wire.is_closed:  # noqa: ASYNC110
             await asyncio.sleep(0)
         if piece and not wire.is_closed:
@@ -184,7 +184,7 @@ def _raw_to_parser(world: Served, source: Source) -> None:
     check_answers(at_once, ALLOWED)
     if len(raw) < min(BODY_BYTES_MAX, HEADER_BYTES_MAX):
         in_pieces = world.run(_parsed(world, cut.cuts(raw)))
-        # The sentence about what is no HTTP may be another: h11 looks at what it has.
+        # Compare only the statuses: h11's error message depends on how much input it has received.
         assert statuses(in_pieces) == statuses(at_once), "the response depends on how the request is split"
 
 
@@ -193,7 +193,7 @@ def _token(source: Source) -> str:
 
 
 def _sound(source: Source) -> tuple[bytes, object]:
-    """Return a request as a client writes it, and what its handler must get."""
+    """Return a valid serialized request, and the values that its handler must receive."""
     method, path = source.choice(METHODS[2:]), "/" + source.text(20)
     query = {source.text(5): source.text(5) for _ in range(source.whole(0, QUERY_FIELDS_MAX))}
     headers = {f"x-{_token(source)}": _token(source) for _ in range(source.whole(0, 4))}
@@ -208,7 +208,7 @@ def _sound(source: Source) -> tuple[bytes, object]:
 
 
 def _sound_to_parser(world: Served, source: Source) -> None:
-    """Some requests on one connection: each reaches its handler as it was sent, in their order."""
+    """Pipeline valid requests on one connection, and check that they reach the handler unchanged and in order."""
     cut = Source(source.take(6))
     requests = [_sound(source) for _ in range(source.whole(1, 3))]
     answer = world.run(_parsed(world, cut.cuts(b"".join(request for request, _ in requests))))

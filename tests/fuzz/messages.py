@@ -1,9 +1,9 @@
-"""Well-formed messages with any content, from peers and clients, at a whole node: refused, or weighed by the rules.
+"""Fuzzes a whole node with well-formed peer and client messages that have arbitrary content.
 
-The node is production code from its driver to its sessions; ``support.nodes`` stands for the network and the disk. A
-member that lies can take the quorum's time (this is no Byzantine agreement), but no message may end in an exception
-other than ``RemoteProtocolError``, and whatever comes: promises and accepted ballots of a register never go back, and
-no value changes without a higher ballot (R3, R4).
+The node is production code from its driver to its sessions; ``support.nodes`` fakes the network and the disk. The
+protocol is not Byzantine fault tolerant, so a lying member can stall the quorum. But no message may raise an exception
+other than ``RemoteProtocolError``, a register's promised and accepted ballots must never decrease, and no value may
+change without a higher ballot (R3, R4).
 """
 
 from typing import Any
@@ -19,14 +19,14 @@ from support.nodes import NAME, Client, Cluster, Node
 
 STEPS_MAX = 12
 REFUSALS_MAX = 100
-"""Within one step, of 5 s at the most: a member that took a lie for a ballot asks on, twice a second."""
+"""The limit for one step of at most 5 s. A member that adopted a forged ballot retries twice a second."""
 NAMES = (f"l/{NAME}", "l/shop/other")
-"""Registers of leases. What the others hold are bodies that only members write, and members do not lie."""
+"""Only lease registers are fuzzed. The other registers hold bodies that only trusted members write."""
 _encode, _decode = msgspec.msgpack.encode, msgspec.msgpack.decode
 
 
 def _taken(codec: Codec[Any, Any], body: bytes) -> list[Any]:
-    """Return what the codec takes out of a body."""
+    """Return the messages decoded from a frame body, or an empty list if it is rejected."""
     try:
         return codec.decoder().feed(framed(body))
     except RemoteProtocolError:
@@ -34,7 +34,7 @@ def _taken(codec: Codec[Any, Any], body: bytes) -> list[Any]:
 
 
 def _message(source: Source, codec: Codec[Any, Any], samples: tuple[Any, ...]) -> Any:
-    """Return a message that the codec takes: a sample, mostly about our register, with parts changed."""
+    """Return a mutated sample message, usually for the test register, or None if the codec rejects it."""
     tree = _decode(_encode(source.choice(samples[1:])))
     if len(tree) > 2:
         for at in (1, 2):
@@ -66,7 +66,7 @@ def _check(node: Node, before: dict[str, tuple[Any, Any, Any]]) -> None:
 
 
 def _run(cluster: Cluster, elapsed_ms: int) -> None:
-    """Let time pass; honest members may refuse what they are told because of a lie, as a connection would end."""
+    """Advance time, ignoring protocol errors that forged messages cause. These would only close a connection."""
     end_ms = cluster.now_ms + elapsed_ms
     for _ in range(REFUSALS_MAX):
         try:
@@ -78,7 +78,7 @@ def _run(cluster: Cluster, elapsed_ms: int) -> None:
 
 
 def one_input(data: bytes) -> None:
-    """Some messages to the first of three nodes, with time in between."""
+    """Send several messages to the first of three nodes, advancing time in between."""
     source = Source(data)
     cluster = Cluster()
     node = cluster[1]
@@ -104,7 +104,7 @@ def one_input(data: bytes) -> None:
             client = node.client("client")
         _run(cluster, source.choice((0, 0, 1, 40, 600, 5_000)))
         if node.ports.halted:
-            # R3: a rule and no fault. Nothing more is expected of this node.
+            # R3 requires the node to halt here, so this is not a failure.
             assert "two values under ballot" in node.ports.halted, node.ports.halted
             return
         _check(node, before)

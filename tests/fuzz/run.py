@@ -1,8 +1,8 @@
-"""Feed one target with what no honest program sends: ``python tests/fuzz/run.py TARGET --seconds 60 --seed 1``.
+"""Run one fuzz target: ``python tests/fuzz/run.py TARGET --seconds 60 --seed 1``.
 
-With atheris the inputs follow the branches that earlier ones reached; without it (no wheel for this Python) they are
-mutations of the target's samples, drawn from the seed. What breaks a property is printed as hexadecimal digits, and
-``--replay`` takes them. Ends with 0 only if every input kept every property.
+With atheris, fuzzing is coverage-guided. Without it (no wheel for this Python), the inputs are seeded random mutations
+of the target's samples. A failing input is printed in hexadecimal, for use with ``--replay``. The exit code is 0 only
+if no input violated a property.
 """
 
 import argparse
@@ -22,18 +22,18 @@ TESTS = Path(__file__).resolve().parent.parent
 TARGETS = ("codec", "messages", "http_node", "http_sidecar", "settings", "disk")
 INPUT_BYTES_MAX = 4_096
 HANG_S = 60
-"""For one input: a machine may be slow, but an input that takes a minute is one without an end."""
+"""The timeout for one input. Even on a slow machine, an input that takes a minute indicates a hang."""
 INSTRUMENTED = ("leaderlease", "h11")
 
 
 class Target(Protocol):
-    """A module of this folder."""
+    """The interface of a fuzz target module in this directory."""
 
     SAMPLES: tuple[bytes, ...]
     """Inputs to start from."""
 
     def one_input(self, data: bytes) -> None:
-        """Try one input; raise whatever shows that a property does not hold."""
+        """Test one input, and raise an exception if it violates a property."""
 
 
 def load(name: str) -> Target:
@@ -42,7 +42,7 @@ def load(name: str) -> Target:
 
 
 def mutate(randomness: random.Random, samples: tuple[bytes, ...]) -> bytes:
-    """Return a sample with some things changed, or noise."""
+    """Return a mutated sample, or random bytes."""
     data = bytearray(randomness.choice(samples) if samples and randomness.random() < 0.95 else b"")
     if not data:
         data = bytearray(randomness.randbytes(randomness.randrange(1, 200)))
@@ -70,7 +70,7 @@ def mutate(randomness: random.Random, samples: tuple[bytes, ...]) -> bytes:
 
 @contextlib.contextmanager
 def reported(name: str, data: bytes) -> Iterator[None]:
-    """Say how to see a failure again."""
+    """On failure, print the command that replays the input."""
     try:
         yield
     except BaseException as error:
@@ -80,7 +80,7 @@ def reported(name: str, data: bytes) -> Iterator[None]:
 
 
 def run_blind(name: str, target: Target, seconds: float, seed: int) -> None:
-    """Mutate without looking at what is reached."""
+    """Fuzz with random mutations, without coverage feedback."""
     randomness = random.Random(seed)
     end = time.monotonic() + seconds
     runs = 0
@@ -100,7 +100,7 @@ def run_blind(name: str, target: Target, seconds: float, seed: int) -> None:
 
 
 def run_guided(name: str, make: Callable[[], Target], seconds: float, seed: int) -> None:
-    """Let atheris mutate towards branches that were not reached yet; this ends the process."""
+    """Fuzz with coverage feedback from atheris, which exits the process when it finishes."""
     import atheris
 
     with atheris.instrument_imports(include=list(INSTRUMENTED), enable_loader_override=False):
@@ -121,7 +121,7 @@ def run_guided(name: str, make: Callable[[], Target], seconds: float, seed: int)
             (corpus / f"{number:04}").write_bytes(sample[:INPUT_BYTES_MAX])
         options = {
             "max_total_time": max(1, round(seconds)),
-            # 0 would be a seed of libFuzzer's own.
+            # With 0, libFuzzer would choose its own seed.
             "seed": seed + 1,
             "max_len": INPUT_BYTES_MAX,
             "timeout": HANG_S,
@@ -138,7 +138,7 @@ def run_guided(name: str, make: Callable[[], Target], seconds: float, seed: int)
 
 
 def has_atheris() -> bool:
-    """Tell whether inputs can be guided."""
+    """Return whether atheris is installed."""
     return importlib.util.find_spec("atheris") is not None
 
 
@@ -151,7 +151,7 @@ def main() -> int:
     parser.add_argument("--engine", choices=("guided", "blind"), default="guided" if has_atheris() else "blind")
     parser.add_argument("--replay", metavar="HEX", help="try this input alone")
     asked = parser.parse_args()
-    # The tests' folder and not this one, whose modules have names of the standard library's.
+    # Import from tests/, so that this directory's modules cannot shadow the standard library.
     sys.path[0] = str(TESTS)
     print(f"{asked.target}: seed {asked.seed}", flush=True)
     if asked.replay is not None:

@@ -1,7 +1,7 @@
-"""Everything that people write: flags, files, manifests, declarations. Taken as it was meant, or refused in words.
+"""Fuzzes user input: flags, files, manifests and declarations. It must be parsed correctly or rejected with a reason.
 
-A refusal is ``ConfigError`` or click's own error and says what is wrong. What is taken survives: durations and names as
-texts, manifests as YAML.
+A rejection must be a ``ConfigError`` or a click error that describes the problem. Accepted input must round-trip:
+durations and names as text, manifests as YAML.
 """
 
 import re
@@ -117,11 +117,11 @@ def _written(data: str) -> Path:
     return FILE
 
 
-# --- what is tried ----------------------------------------------------------------------------------------------
+# --- inputs -----------------------------------------------------------------------------------------------------
 
 
 def _texts(source: Source) -> None:
-    """Single values, as flags and fields hold them."""
+    """Fuzz the parsers for single flag and field values."""
     text = _mangled(source, source.choice(TEXTS))
     for parse in (
         lambda: _expect(parse_duration(text), lambda found: parse_duration(format_duration(found)) == found),
@@ -146,7 +146,7 @@ def _node_file(source: Source) -> None:
 
 
 def _node_values(source: Source) -> None:
-    """A file in which the values have other types than they should."""
+    """Fuzz a node's configuration file with values of the wrong type."""
     keys = [line.partition(" = ")[0] for line in NODE_FILE.splitlines()[:10]]
     values = (
         "1",
@@ -193,7 +193,7 @@ def _manifest(source: Source) -> None:
 
 
 def _reshaped(source: Source, tree: Any) -> Any:
-    """Return a tree of mappings and lists in which one place holds something else."""
+    """Return a tree of mappings and lists with one element replaced."""
     if isinstance(tree, dict) and tree and not source.chance(6):
         key = source.choice(tuple(tree))
         return {**tree, key: _reshaped(source, tree[key])}
@@ -235,7 +235,7 @@ def _injected(text: str) -> tuple[str, list[str]]:
 
 
 def _pod(source: Source) -> None:
-    """Annotations of any text, as the webhook gets them: strings, for the API server checks that."""
+    """Fuzz pod annotations. The values are always strings, because the API server enforces that."""
     pod = yaml.safe_load(MANIFEST)["spec"]["template"]
     annotations = pod["metadata"]["annotations"]
     key = source.choice((*annotations, "leaderlease.dev/port", "leaderlease.dev/run-as-user", "leaderlease.dev/x"))
@@ -249,7 +249,7 @@ def _quorum(source: Source) -> None:
 
 
 def _declared(source: Source) -> None:
-    """A LeaderLease of any content: the schema is ours, so another type is msgspec's error, and a value is ours."""
+    """Fuzz a LeaderLease spec. msgspec must reject wrong types, and our own validation must reject wrong values."""
     tree: dict[str, Any] = {**LEASE}
     for _ in range(source.whole(1, 3)):
         key = source.choice(tuple(LEASE))
@@ -264,7 +264,7 @@ def _declared(source: Source) -> None:
 
 
 def _spec(source: Source) -> None:
-    """A declaration that the codec takes, as ``declare`` sends it."""
+    """Fuzz a declaration that the codec accepts, as sent by ``declare``."""
     fields = msgspec.to_builtins(Spec(3_000, 0, ("a",), "Active", ("b",), ("c",), "", 2_000, 500, "Priority", 60_000))
     for _ in range(source.whole(1, 3)):
         fields = changed(source, fields)
@@ -300,11 +300,11 @@ KINDS: tuple[Callable[[Source], None], ...] = (
 )
 
 
-# --- how it is judged -------------------------------------------------------------------------------------------
+# --- checks -----------------------------------------------------------------------------------------------------
 
 
 def _mangled(source: Source, text: str) -> str:
-    """Return a text with some places changed."""
+    """Return the text with up to three random mutations."""
     data = bytearray(text.encode())
     for _ in range(source.whole(0, 3)):
         at = source.whole(0, len(data))
@@ -332,7 +332,7 @@ def _expect(found: Any, is_right: Callable[[Any], bool]) -> None:
 
 
 def _try(work: Callable[[], Any]) -> Any:
-    """Run; a refusal is judged, anything else that is raised is a finding."""
+    """Call a function and check the message of any rejection. Other exceptions propagate as failures."""
     try:
         return work()
     except ConfigError as error:
@@ -358,13 +358,13 @@ def _run(command: click.Command, arguments: list[str]) -> None:
             elif not context.protected_args and not context.args:
                 command.invoke(context)
 
-    # What a node would do with settings that are sound needs a disk and a network: it has tests of its own.
+    # Only validate the settings. Running a node needs a disk and a network, and is tested elsewhere.
     with mock.patch.object(node_command, "run_node", check_config):
         _try(work)
 
 
 def one_input(data: bytes) -> None:
-    """One thing that people write, with parts changed."""
+    """Test one mutated piece of user input."""
     source = Source(data)
     source.choice(KINDS)(source)
 

@@ -1,7 +1,7 @@
-"""Every target for some seconds, from the seed ``FUZZ_SEED``: what breaks a property is printed with how to replay it.
+"""Runs every fuzz target for a few seconds. A failing input is printed with the command that replays it.
 
-``FUZZ_SECONDS`` is for each target. Without the variables it is a short run from a seed that stays the same. Each
-target is a process of its own, for a guided fuzzer takes the process that it runs in.
+``FUZZ_SECONDS`` sets the time per target and ``FUZZ_SEED`` the seed. The default is a short run with a fixed seed. Each
+target runs in its own process, because a guided fuzzer takes over the process.
 """
 
 import os
@@ -18,7 +18,7 @@ from fuzz.source import Source
 SECONDS = float(os.environ.get("FUZZ_SECONDS", "4"))
 SEED = int(os.environ.get("FUZZ_SEED", "1"))
 START_S = 120
-"""For imports, samples and an end on a busy machine."""
+"""The time allowed for imports, samples and shutdown on a busy machine."""
 RUN = Path(__file__).with_name("run.py")
 
 
@@ -26,10 +26,10 @@ RUN = Path(__file__).with_name("run.py")
 @pytest.mark.longer
 @pytest.mark.timeout(SECONDS + START_S + HANG_S + 30)
 @pytest.mark.parametrize("target", TARGETS)
-def test_no_input_breaks_a_property(target: str, tmp_path: Path) -> None:
-    """Never a wrong answer, a crash or a hang: what is refused is refused by name, what is taken survives."""
+def test_fuzzing_finds_no_crash_hang_or_wrong_result(target: str, tmp_path: Path) -> None:
+    """Rejected input must produce a descriptive error, and accepted input must round-trip."""
     command = [sys.executable, str(RUN), target, "--seconds", f"{SECONDS:g}", "--seed", str(SEED)]
-    # A guided fuzzer ends its process without leave to clean up.
+    # A guided fuzzer exits without deleting its temporary files.
     environ = {**os.environ, "TMPDIR": str(tmp_path)}
     done = subprocess.run(
         command, env=environ, capture_output=True, text=True, timeout=SECONDS + START_S + HANG_S, check=False
@@ -39,17 +39,16 @@ def test_no_input_breaks_a_property(target: str, tmp_path: Path) -> None:
 
 
 class Broken:
-    """A target that refuses nothing and breaks on a byte."""
+    """A deliberately faulty fuzz target."""
 
     SAMPLES = (b"sound",)
 
     def one_input(self, data: bytes) -> None:
-        """Break."""
+        """Fail if the input contains the byte 0xff."""
         assert b"\xff" not in data, "the property"
 
 
-def test_a_broken_property_is_found_and_printed_with_its_input(capsys: pytest.CaptureFixture[str]) -> None:
-    """The line that is printed replays it."""
+def test_fuzzer_finds_failing_input_and_prints_replay_command(capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(AssertionError, match="the property"):
         run_blind("broken", Broken(), 60, 1)
     printed = capsys.readouterr().err
@@ -58,8 +57,8 @@ def test_a_broken_property_is_found_and_printed_with_its_input(capsys: pytest.Ca
 
 
 @pytest.mark.parametrize("target", TARGETS)
-def test_the_same_seed_makes_the_same_inputs(target: str) -> None:
-    """Without atheris a failure is found again by its seed alone."""
+def test_same_seed_generates_same_inputs(target: str) -> None:
+    """Without atheris, the seed alone is enough to reproduce a failure."""
     samples = load(target).SAMPLES
     first, second = ([mutate(source, samples) for _ in range(50)] for source in (random.Random(7), random.Random(7)))
     assert first == second
@@ -67,8 +66,8 @@ def test_the_same_seed_makes_the_same_inputs(target: str) -> None:
     assert all(0 < len(data) <= INPUT_BYTES_MAX for data in samples)
 
 
-def test_an_input_that_has_run_out_reads_as_zero() -> None:
-    """So every input is an input, and a shorter one is a simpler one."""
+def test_exhausted_fuzz_input_reads_as_zero() -> None:
+    """This makes every byte string a valid fuzz input, and shorter inputs simpler."""
     source = Source(b"\x03")
     assert (source.whole(1, 10), source.whole(5, 9), source.take(4), source.text(3), source.chance(2)) == (
         4,

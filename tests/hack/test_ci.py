@@ -1,4 +1,4 @@
-"""CI runs every level: ``.ci/run`` with programs on PATH that only note how they were called."""
+"""Checks that ``.ci/run`` runs every test level, using stub programs on PATH that only record their arguments."""
 
 import shutil
 import subprocess
@@ -45,19 +45,19 @@ def _run_ci(folder: Path, *arguments: str, failing: str = "") -> tuple[int, set[
     return done.returncode, set((folder / "calls").read_text().splitlines())
 
 
-def test_ci_runs_every_level(tmp_path: Path) -> None:
-    """A new level fails here until .ci/run names it."""
+def test_ci_runs_every_test_suite_except_nightly_ones(tmp_path: Path) -> None:
+    """When a new test level is added, this test fails until .ci/run includes it."""
     code, targets = _run_ci(tmp_path)
     assert code == 0
     assert {"test", "lint", *HOW_TO_ENABLE} - targets == ONLY_NIGHTLY
 
 
 @pytest.mark.parametrize("level", ["test", "chart", "apiserver", "e2e"])
-def test_ci_fails_if_a_level_fails_or_cannot_start(tmp_path: Path, level: str) -> None:
+def test_ci_fails_if_any_test_suite_fails(tmp_path: Path, level: str) -> None:
     assert _run_ci(tmp_path, failing=level)[0] == 1
 
 
-def test_the_nightly_run_has_every_part_and_fails_with_one(tmp_path: Path) -> None:
+def test_nightly_run_continues_after_failed_part_and_exits_nonzero(tmp_path: Path) -> None:
     code, targets = _run_ci(tmp_path, "nightly", failing="nightly-sim")
     assert code == 1
     assert {"nightly-sim", "nightly-cluster"} <= targets

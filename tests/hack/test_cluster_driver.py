@@ -1,4 +1,4 @@
-"""What the driver of the test cluster decides and refuses, without root and without a cluster."""
+"""Unit tests of the test cluster driver that need neither root nor a cluster."""
 
 import json
 import socket
@@ -29,17 +29,17 @@ def _claim(storage_class: str, host: str = "", **spec: str) -> dict[str, Any]:
     }
 
 
-def test_cgroup_v2_is_refused_by_name(tmp_path: Path) -> None:
+def test_cgroup_v2_is_rejected_with_clear_error(tmp_path: Path) -> None:
     (tmp_path / "cgroup.controllers").touch()
     with pytest.raises(ClusterError, match="uses cgroup v2"):
         cgroups.require_v1(tmp_path)
 
 
-def test_down_without_a_cluster_succeeds(tmp_path: Path) -> None:
+def test_down_command_succeeds_when_no_cluster_exists(tmp_path: Path) -> None:
     assert _drive(tmp_path / "none", "down").returncode == 0
 
 
-def test_a_folder_of_somebody_else_is_neither_used_nor_removed(tmp_path: Path) -> None:
+def test_folder_with_unrelated_files_is_neither_used_nor_removed(tmp_path: Path) -> None:
     (tmp_path / "thesis").touch()
     with pytest.raises(ClusterError, match="is taken"):
         ledger.begin(tmp_path)
@@ -48,21 +48,21 @@ def test_a_folder_of_somebody_else_is_neither_used_nor_removed(tmp_path: Path) -
     assert [path.name for path in tmp_path.iterdir()] == ["thesis"]
 
 
-def test_a_second_cluster_in_one_folder_is_refused(tmp_path: Path) -> None:
+def test_second_cluster_in_same_folder_is_rejected(tmp_path: Path) -> None:
     ledger.begin(tmp_path / "cluster")
     with pytest.raises(ClusterError, match="make cluster-down"):
         ledger.begin(tmp_path / "cluster")
 
 
 @pytest.mark.parametrize("record", ["", "7", '[["planet", "earth"]]', '[["cgroup", ""]]'])
-def test_a_damaged_record_removes_nothing(tmp_path: Path, record: str) -> None:
+def test_cleanup_removes_nothing_when_ledger_is_corrupt(tmp_path: Path, record: str) -> None:
     (tmp_path / ledger.RECORD).write_text(record)
     with pytest.raises(ClusterError, match="is damaged"):
         ledger.remove_all(tmp_path)
     assert (tmp_path / ledger.RECORD).exists()
 
 
-def test_down_keeps_a_mount_point_in_use_and_the_target_of_a_link(tmp_path: Path) -> None:
+def test_cleanup_keeps_nonempty_mount_point_and_symlink_target(tmp_path: Path) -> None:
     folder, used, unused = tmp_path / "cluster", tmp_path / "used", tmp_path / "unused"
     ledger.begin(folder)
     for point in (used, unused):
@@ -74,14 +74,14 @@ def test_down_keeps_a_mount_point_in_use_and_the_target_of_a_link(tmp_path: Path
     assert sorted(tmp_path.rglob("*")) == [used, used / "file"]
 
 
-def test_a_port_in_use_is_refused() -> None:
+def test_port_in_use_is_rejected() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]
         with pytest.raises(ClusterError, match=f"127.0.0.1:{port} is taken"):
             network.require_free_port("127.0.0.1", port)
 
 
-def test_a_fault_needs_a_complete_cluster_and_one_of_its_nodes(tmp_path: Path) -> None:
+def test_fault_injection_requires_complete_cluster_and_valid_node_name(tmp_path: Path) -> None:
     folder = tmp_path / "cluster"
     assert "no cluster is up" in _drive(folder, "node", "kill", "node-1").stderr
     ledger.begin(folder)
@@ -90,7 +90,7 @@ def test_a_fault_needs_a_complete_cluster_and_one_of_its_nodes(tmp_path: Path) -
     assert "the nodes are node-1, node-2" in _drive(folder, "node", "kill", "node-3").stderr
 
 
-def test_a_cluster_of_another_version_is_neither_used_nor_removed(tmp_path: Path) -> None:
+def test_cluster_with_different_version_is_neither_used_nor_removed(tmp_path: Path) -> None:
     folder = tmp_path / "cluster"
     ledger.begin(folder)
     Cluster(folder, name="unused", version="1.34", size=3).save()
@@ -99,7 +99,9 @@ def test_a_cluster_of_another_version_is_neither_used_nor_removed(tmp_path: Path
     assert Cluster.load(folder).version == "1.34"
 
 
-def test_an_installation_is_repeated_until_it_is_complete(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_tool_installation_is_retried_after_failure_and_cached_after_success(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv(programs.CACHE_VARIABLE, str(tmp_path))
 
     def fail(folder: Path) -> None:
@@ -114,14 +116,14 @@ def test_an_installation_is_repeated_until_it_is_complete(tmp_path: Path, monkey
     assert programs.cached("tool", "2.0", Path.mkdir) != folder
 
 
-def test_a_machine_without_conda_is_told_what_to_install(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_conda_error_suggests_installing_micromamba(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv(programs.CACHE_VARIABLE, str(tmp_path))
     monkeypatch.setenv("PATH", str(tmp_path))
     done = _drive(tmp_path / "cluster", "with-helm", "true")
     assert (done.returncode, "install micromamba" in done.stderr) == (1, True)
 
 
-def test_a_volume_is_bound_to_the_host_of_its_first_pod(tmp_path: Path) -> None:
+def test_local_volume_is_pinned_to_host_of_its_first_pod(tmp_path: Path) -> None:
     assert volumes.volume_for(_claim(volumes.LOCAL), tmp_path) is None
     volume = volumes.volume_for(_claim(volumes.LOCAL, "node-2"), tmp_path)
     assert volume is not None
@@ -129,16 +131,16 @@ def test_a_volume_is_bound_to_the_host_of_its_first_pod(tmp_path: Path) -> None:
     assert term["matchExpressions"] == [{"key": "kubernetes.io/hostname", "operator": "In", "values": ["node-2"]}]
 
 
-def test_a_movable_volume_needs_no_pod_and_has_no_host(tmp_path: Path) -> None:
+def test_movable_volume_is_provisioned_without_pod_or_node_affinity(tmp_path: Path) -> None:
     volume = volumes.volume_for(_claim(volumes.MOVABLE), tmp_path)
     assert volume is not None
     assert "nodeAffinity" not in json.dumps(volume)
 
 
 @pytest.mark.parametrize("claim", [_claim("fast", "node-1"), _claim(volumes.MOVABLE, volumeName="bound")])
-def test_a_bound_claim_or_one_of_another_class_gets_no_volume(tmp_path: Path, claim: dict[str, Any]) -> None:
+def test_no_volume_is_provisioned_for_bound_claim_or_other_storage_class(tmp_path: Path, claim: dict[str, Any]) -> None:
     assert volumes.volume_for(claim, tmp_path) is None
 
 
-def test_the_tests_ask_for_the_mark_that_the_driver_sets() -> None:
+def test_e2e_suite_and_driver_use_same_consent_configmap() -> None:
     assert kube.CONSENT == lifecycle.CONSENT

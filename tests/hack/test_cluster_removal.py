@@ -1,6 +1,6 @@
-"""``down`` removes what ``up`` made and nothing else, with real links, namespaces, cgroups and processes.
+"""Checks that ``down`` removes exactly what ``up`` created, using real links, namespaces, cgroups and processes.
 
-Each test has a network namespace that stands for the machine, so a real cluster may be up meanwhile.
+Each test uses its own network namespace in place of the machine, so a real cluster can run at the same time.
 """
 
 import os
@@ -32,7 +32,7 @@ programs.helm = programs.kubernetes = programs.pod_programs = images.pause_archi
 programs.install_system_packages = lambda: None
 sys.exit(cli.main(sys.argv[2:]))
 """
-"""The driver with stand-ins for the installed programs. Its API server never becomes ready."""
+"""The driver with stubs for the installed programs. Its API server never becomes ready."""
 
 
 @dataclass(frozen=True)
@@ -101,7 +101,7 @@ def _remains(entries: list[tuple[str, str]]) -> list[tuple[str, str]]:
     return [(kind, name) for kind, name in entries if ledger.KINDS[kind].exists(name)]
 
 
-def test_an_up_that_was_killed_is_removed_and_nothing_else(machine: Machine) -> None:
+def test_down_command_restores_machine_after_cluster_startup_is_killed(machine: Machine) -> None:
     before = machine.network()
     with machine.start("up") as up:
         try:
@@ -119,7 +119,7 @@ def test_an_up_that_was_killed_is_removed_and_nothing_else(machine: Machine) -> 
     assert machine.network() == before
 
 
-def test_a_temporary_cluster_is_removed_after_sigterm(machine: Machine) -> None:
+def test_temporary_cluster_is_removed_after_sigterm(machine: Machine) -> None:
     before = machine.network()
     with machine.start("with-cluster", "true") as driver:
         try:
@@ -134,7 +134,7 @@ def test_a_temporary_cluster_is_removed_after_sigterm(machine: Machine) -> None:
     assert machine.network() == before
 
 
-def test_an_up_that_failed_says_why_and_is_removed(machine: Machine) -> None:
+def test_failed_cluster_startup_reports_cause_and_can_be_cleaned_up(machine: Machine) -> None:
     before = machine.network()
     (machine.home / "etcd").unlink()
     code, said = machine.drive("up")
@@ -146,7 +146,7 @@ def test_an_up_that_failed_says_why_and_is_removed(machine: Machine) -> None:
 
 
 @pytest.mark.parametrize("address", ["10.99.0.7/24", "10.244.2.1/24", "10.1.2.3/8"])
-def test_up_refuses_addresses_that_are_taken_and_makes_nothing(machine: Machine, address: str) -> None:
+def test_cluster_startup_rejects_address_conflict_and_creates_nothing(machine: Machine, address: str) -> None:
     machine.run("ip", "address", "add", address, "dev", "lo")
     before = machine.network()
     code, said = machine.drive("up")
@@ -155,7 +155,7 @@ def test_up_refuses_addresses_that_are_taken_and_makes_nothing(machine: Machine,
     assert machine.network() == before
 
 
-def test_a_name_that_is_taken_is_refused_and_survives_down(machine: Machine) -> None:
+def test_existing_network_namespace_is_neither_claimed_nor_removed(machine: Machine) -> None:
     ledger.begin(machine.folder)
     with pytest.raises(ClusterError, match=f"{machine.namespace} is taken"):
         ledger.claim(machine.folder, "namespace", machine.namespace)
@@ -163,7 +163,7 @@ def test_a_name_that_is_taken_is_refused_and_survives_down(machine: Machine) -> 
     assert ledger.KINDS["namespace"].exists(machine.namespace)
 
 
-def test_down_passes_over_what_was_recorded_and_never_made(machine: Machine) -> None:
+def test_down_command_skips_resources_that_were_recorded_but_never_created(machine: Machine) -> None:
     ledger.begin(machine.folder)
     for kind in ("cgroup", "link", "namespace"):
         ledger.claim(machine.folder, kind, f"ll{secrets.token_hex(4)}")

@@ -1,4 +1,4 @@
-"""A checker is worth what it rejects: histories that each must refuse, and good ones that all accept."""
+"""The history checkers reject invalid histories and accept valid ones."""
 
 import json
 from pathlib import Path
@@ -54,8 +54,8 @@ GOOD = [
 ]
 
 
-def test_all_accept_a_good_history() -> None:
-    """A release, an expiry that the next holder waits out to the millisecond, and a term that nobody heard of."""
+def test_all_checkers_accept_valid_history() -> None:
+    """The history contains a release, a grant at the exact moment of an expiry, and a skipped term."""
     check_belief(GOOD)
     check_tokens(GOOD)
     check_fence(GOOD)
@@ -65,8 +65,7 @@ def test_all_accept_a_good_history() -> None:
     check_durability(GOOD, [{LEASE: 4}, {LEASE: 5}, {}])
 
 
-def test_belief_intervals_end_at_the_last_renewal_or_before() -> None:
-    """A release ends one early; silence ends one when its validity does."""
+def test_holding_interval_lasts_until_release_or_expiry() -> None:
     found = [(i.nonce, i.since_ms, i.until_ms) for i in belief_intervals(GOOD)]
     assert found == [("a", 100, 900), ("b", 905, 1905), ("c", 1905, 2905)]
 
@@ -89,8 +88,7 @@ def test_belief_intervals_end_at_the_last_renewal_or_before() -> None:
         ),
     ],
 )
-def test_belief_refuses(history: list[Event]) -> None:
-    """Two believe at one instant, or one believes again."""
+def test_belief_checker_rejects_overlapping_or_resumed_holders(history: list[Event]) -> None:
     with pytest.raises(Violation, match="belief"):
         check_belief(history)
 
@@ -104,8 +102,7 @@ def test_belief_refuses(history: list[Event]) -> None:
         pytest.param([believe(0, "a", 1, 1), believe(2, "b", 2, 3), believe(4, "c", 1, 5)], id="starts-again"),
     ],
 )
-def test_tokens_refuses(history: list[Event]) -> None:
-    """Terms that do not rise with every grant."""
+def test_token_checker_rejects_terms_that_do_not_increase(history: list[Event]) -> None:
     with pytest.raises(Violation, match="tokens"):
         check_tokens(history)
 
@@ -117,14 +114,13 @@ def test_tokens_refuses(history: list[Event]) -> None:
         pytest.param([write(0, "a", 1), write(1, "b", 1)], id="two-writers-under-one-term"),
     ],
 )
-def test_fence_refuses(history: list[Event]) -> None:
-    """Effects that interleave."""
+def test_fence_checker_rejects_stale_write_or_two_writers_in_one_term(history: list[Event]) -> None:
     with pytest.raises(Violation, match="tokens"):
         check_fence(history)
 
 
-def test_agreement_refuses_two_values_for_one_term() -> None:
-    """Whether two nodes say so or one, at different times."""
+def test_agreement_checker_rejects_two_holders_for_one_term() -> None:
+    """The conflicting reports can come from two nodes, or from one node at different times."""
     for node in ("node-0", "node-1"):
         with pytest.raises(Violation, match="agreement"):
             check_agreement([chosen(0, "a", 1), chosen(1, "b", 1, node)])
@@ -144,20 +140,19 @@ def test_agreement_refuses_two_values_for_one_term() -> None:
         pytest.param([believe(0, "a", 1, 10), believe(20, "a", 2, 30)], id="one-nonce-two-terms"),
     ],
 )
-def test_honesty_refuses(history: list[Event]) -> None:
-    """Answers that were not true."""
+def test_honesty_checker_rejects_contradictory_outcomes(history: list[Event]) -> None:
     with pytest.raises(Violation, match="honesty"):
         check_honesty(history)
 
 
-def test_honesty_accepts_a_grant_that_nobody_heard() -> None:
-    """Its answer was lost, it ended, and the nonce was denied later, or holds a later term."""
+def test_honesty_checker_accepts_grant_that_client_never_received() -> None:
+    """After such a grant expires, the same nonce may be denied or may be granted a later term."""
     check_honesty([heard(0, Kind.UNKNOWN, "a"), chosen(1, "a", 1), heard(2, Kind.DENIED, "a")])
     check_honesty([chosen(1, "a", 1), believe(2, "a", 3, 10), chosen(3, "a", 3)])
 
 
-def test_honesty_accepts_a_late_grant_only_if_told() -> None:
-    """A node that was cut off from a candidate elects it once more, after another node has served it."""
+def test_honesty_checker_accepts_late_grant_only_when_allowed() -> None:
+    """A node that was disconnected from a candidate can elect it again after another node has already served it."""
     history = [believe(0, "a", 1, 10), unbelieve(5, "a", 1), chosen(9, "a", 3), chosen(10, "a", 3, "node-1")]
     check_honesty(history, may_be_late=True)
     with pytest.raises(Violation, match="chosen for 3 of shop/billing after it believed"):
@@ -172,25 +167,23 @@ def test_honesty_accepts_a_late_grant_only_if_told() -> None:
         pytest.param([believe(2101, "a", 1, 3000)], id="too-late"),
     ],
 )
-def test_progress_refuses(history: list[Event]) -> None:
-    """A lease that is wanted, and not held in time after the faults stopped at 1000."""
+def test_progress_checker_rejects_lease_not_held_in_time_after_faults(history: list[Event]) -> None:
+    """The faults stop at 1000 ms, so the lease must be held at some time between then and 2100 ms."""
     with pytest.raises(Violation, match="progress"):
         check_progress(history, 1000, {LEASE: 1000}, 100)
 
 
-def test_progress_accepts_a_holder_that_never_lost_it() -> None:
-    """Held through the faults is held."""
+def test_progress_checker_accepts_lease_held_throughout_faults() -> None:
     check_progress([believe(0, "a", 1, 900), renewed(800, "a", 1, 1700)], 1000, {LEASE: 1000}, 100)
 
 
-def test_durability_refuses_a_term_that_only_a_minority_has() -> None:
-    """Two of three disks went back to term 0."""
+def test_durability_checker_rejects_term_stored_only_on_minority() -> None:
     with pytest.raises(Violation, match="durability"):
         check_durability([believe(0, "a", 1, 10)], [{LEASE: 1}, {LEASE: 0}, {}])
 
 
-def test_read_history_leaves_out_half_a_line(tmp_path: Path) -> None:
-    """A process that was killed while it wrote does not hide what it wrote before, nor what others wrote."""
+def test_read_history_ignores_incomplete_last_line(tmp_path: Path) -> None:
+    """A process that is killed while writing leaves an incomplete line. All complete lines must still be read."""
     fields = {"at_ms": 2.0, "kind": "believe", "lease": LEASE, "nonce": "a", "term": 1, "until_ms": 10.0}
     (tmp_path / "a").write_text(json.dumps(fields) + '\n{"at_ms": 3.0, "ki')
     (tmp_path / "b").write_text(json.dumps({"at_ms": 1.0, "kind": "denied", "lease": LEASE, "nonce": "b"}) + "\n")

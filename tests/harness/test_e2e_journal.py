@@ -1,4 +1,4 @@
-"""The journals of the end-to-end tests: what applications wrote becomes a history that the checkers judge."""
+"""Conversion of the end-to-end applications' journals into histories for the checkers."""
 
 import json
 from pathlib import Path
@@ -13,14 +13,14 @@ LEASE = "shop/billing"
 
 
 def write(folder: Path, pod: str, *lines: dict[str, object]) -> None:
-    """Append lines of one pod."""
+    """Append lines to a pod's journal."""
     with (folder / f"{pod}.jsonl").open("a") as file:
         for line in lines:
             file.write(json.dumps({"pod": pod, "uid": f"uid-{pod}", "node": "node-1", **line}) + "\n")
 
 
 def answer(at: float, term: int = 0, until: float = 0.0) -> dict[str, object]:
-    """Return an answer; one with a term says that its pod leads."""
+    """Return a journal line for a sidecar response. A nonzero ``term`` means that the pod is the leader."""
     return {
         "kind": "answer",
         "at": at,
@@ -36,8 +36,8 @@ def answer(at: float, term: int = 0, until: float = 0.0) -> dict[str, object]:
     }
 
 
-def test_hand_over_without_overlap_is_sound(tmp_path: Path) -> None:
-    """A stops at an answer, B begins later; the time between is leaderless."""
+def test_handover_without_overlap_passes_check(tmp_path: Path) -> None:
+    """Pod a stops leading before pod b starts, and the gap is reported as time without a leader."""
     write(tmp_path, "a", {"kind": "start", "at": 0}, answer(10, 1, 3000), answer(30, 1, 3020), answer(50))
     write(tmp_path, "b", answer(20), answer(60, 2, 3050))
     journal = Journal(tmp_path)
@@ -51,45 +51,43 @@ def test_hand_over_without_overlap_is_sound(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("rest", [[], [answer(70)]])
-def test_two_that_believe_are_found(tmp_path: Path, rest: list[dict[str, object]]) -> None:
-    """B begins before A has stopped; it does not matter whether A was heard of again."""
+def test_overlapping_leaders_are_detected(tmp_path: Path, rest: list[dict[str, object]]) -> None:
+    """Pod b starts leading before pod a stops. This is detected whether or not pod a writes another line."""
     write(tmp_path, "a", answer(10, 1, 3000), *rest)
     write(tmp_path, "b", answer(60, 2, 3050))
     with pytest.raises(Violation, match="both uid-a"):
         Journal(tmp_path).check()
 
 
-def test_end_of_an_application_ends_its_belief(tmp_path: Path) -> None:
-    """An application that ended believes nothing, however long its last answer was good for."""
+def test_application_stops_counting_as_leader_when_it_exits(tmp_path: Path) -> None:
+    """The application stops counting as the leader even if its sidecar's last response is still valid."""
     write(tmp_path, "a", answer(10, 1, 3000), {"kind": "end", "at": 40})
     write(tmp_path, "b", answer(60, 2, 3050))
     Journal(tmp_path).check()
 
 
-def test_killed_application_believes_until_its_last_answer_ends(tmp_path: Path) -> None:
-    """Nobody else may lead before; afterwards somebody may."""
+def test_new_leader_is_accepted_after_killed_leaders_validity_expires(tmp_path: Path) -> None:
     write(tmp_path, "a", answer(10, 1, 3000))
     write(tmp_path, "b", answer(3001, 2, 6000))
     Journal(tmp_path).check()
 
 
-def test_sidecar_that_goes_on_in_its_term_is_sound(tmp_path: Path) -> None:
-    """No answer for a while, then the same term: the lease was held all the time."""
+def test_sidecar_resuming_same_term_passes_check(tmp_path: Path) -> None:
+    """The sidecar is briefly unreachable and then reports the same term, so the pod held the lease throughout."""
     refused = {"kind": "answer", "at": 30, "asked": 29, "status": 0, "believes": False, "until": None, "lease": None}
     write(tmp_path, "a", answer(10, 1, 3000), refused, answer(500, 1, 3400))
     Journal(tmp_path).check()
 
 
-def test_term_that_does_not_rise_is_found(tmp_path: Path) -> None:
-    """Two pods under one term, one after the other, are a broken token."""
+def test_term_reused_by_second_pod_is_detected(tmp_path: Path) -> None:
+    """Two pods must not share a fencing token, even if they lead at different times."""
     write(tmp_path, "a", answer(10, 1, 3000), answer(50))
     write(tmp_path, "b", answer(60, 1, 3050))
     with pytest.raises(Violation, match="term 1"):
         Journal(tmp_path).check()
 
 
-def test_line_that_is_not_complete_is_read_later(tmp_path: Path) -> None:
-    """A line is taken when its end is there, and once."""
+def test_incomplete_line_is_read_exactly_once_after_completion(tmp_path: Path) -> None:
     file = tmp_path / "a.jsonl"
     text = json.dumps({"pod": "a", "uid": "u", "node": "n", **answer(10, 1, 3000)}) + "\n"
     file.write_text(text[:20])
@@ -112,7 +110,7 @@ def test_line_that_is_not_complete_is_read_later(tmp_path: Path) -> None:
     ],
     ids=["late", "campaigns at once", "elected again at once", "stepped down", "sidecar killed", "pod killed"],
 )
-def test_a_loss_is_told_from_other_ends_of_a_term(
+def test_lost_lease_is_distinguished_from_step_down_and_kill(
     tmp_path: Path, later: list[dict[str, object]], is_lost: bool
 ) -> None:
     write(tmp_path, "a", answer(10, 1, 2_900), answer(100, 1, 2_900), *later)

@@ -1,4 +1,4 @@
-"""The application of the cluster scenarios, and the check that notices two pods at work."""
+"""The application used in the cluster scenarios, and the check that detects two pods working at once."""
 
 import contextlib
 import http.client
@@ -27,8 +27,8 @@ from support.waiting import PATIENCE_S, until
     ],
     ids=["one after the other", "overlap", "within a long one", "the second still runs", "the first was killed"],
 )
-def test_overlap(times: list[tuple[int, int]], found: int) -> None:
-    """A job without an end counts from its beginning."""
+def test_overlap_ms_returns_longest_overlap_between_jobs(times: list[tuple[int, int]], found: int) -> None:
+    """A job without an end time overlaps earlier jobs that are still running, but not jobs that start later."""
     assert overlap_ms([Job("pod", "uid", 1, began, ended) for began, ended in times]) == found
 
 
@@ -39,8 +39,8 @@ def health(port: int) -> int:
         return connection.getresponse().status
 
 
-def test_the_application_is_unhealthy_from_sigterm_on(tmp_path: Path) -> None:
-    """Also during a job, and if the kernel offers the signal to the server's thread first."""
+def test_application_fails_health_check_after_sigterm(tmp_path: Path) -> None:
+    """SIGTERM must take effect during a job, even if the kernel tries to deliver it to the server thread first."""
     work, (port,) = Work("shop", tmp_path), free_ports(1)
     file = tmp_path / "leader.json"
     file.write_text(json.dumps({"is_leader": True, "term": 1, "valid_until_boottime_ms": 1e15}))

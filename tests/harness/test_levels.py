@@ -1,4 +1,4 @@
-"""A run that should have tested a level and did not has failed: a small suite with the real ``conftest.py``."""
+"""A test run fails if a required test level did not run. Uses a small sample suite with the real ``conftest.py``."""
 
 import os
 import shutil
@@ -58,16 +58,16 @@ def _run(folder: Path, *arguments: str, required: str = "") -> tuple[int, str]:
         ("chart", "chart", "0", 1),
     ],
 )
-def test_a_required_level_that_did_not_run_fails_the_run(
+def test_run_fails_if_required_test_level_did_not_run(
     tmp_path: Path, required: str, selected: str, workers: str, code: int
 ) -> None:
-    """Whether its tests were skipped, not selected, or do not exist; also where other processes run them."""
+    """The required tests may have been skipped or deselected, or may not exist. The check also works under xdist."""
     found, output = _run(tmp_path, "-n", workers, "-m", selected, required=required)
     assert found == code, output
 
 
-def test_a_misspelt_level_is_refused(tmp_path: Path) -> None:
-    """It would require nothing."""
+def test_misspelled_required_test_level_is_rejected(tmp_path: Path) -> None:
+    """Otherwise a typo would silently disable the requirement."""
     found, output = _run(tmp_path, required="proces")
     assert found == pytest.ExitCode.USAGE_ERROR
     assert "proces" in output

@@ -1,4 +1,4 @@
-"""Histories that no order explains are refused; also when many reports of one term were folded into two."""
+"""The linearizability checker, including how it reduces many reads of the same term to two operations."""
 
 import pytest
 
@@ -39,8 +39,8 @@ GOOD = [
 ]
 
 
-def test_grants_and_reports_that_overlap() -> None:
-    """A report that was asked for before a grant may still name the one before; a grant may never be heard of."""
+def test_concurrent_grants_and_reads_are_linearizable() -> None:
+    """A read that started before a grant may return the previous holder, and a grant may never reach its client."""
     check_linearizable(GOOD)
 
 
@@ -61,14 +61,14 @@ def test_grants_and_reports_that_overlap() -> None:
         "before it asked",
     ],
 )
-def test_what_no_order_explains_is_refused(late: Event) -> None:
-    """One event more, and there is no order any more."""
+def test_non_linearizable_history_is_rejected(late: Event) -> None:
+    """Each case adds one impossible event to a valid history."""
     with pytest.raises(Violation, match="linearizability"):
         check_linearizable([*GOOD, late])
 
 
-def test_many_reports_of_one_term_are_two_operations() -> None:
-    """The one that was asked for last and the one that came first say all that the others do."""
+def test_many_reads_of_one_term_are_reduced_to_two_operations() -> None:
+    """The first read to return and the last read to start imply the constraints of all the others."""
     many = [chosen(200 + i, 201 + i, "a", 1) for i in range(500)]
     reads = [op for op in operations(sorted([*GOOD, *many], key=lambda event: event.at_ms)) if op.kind == "read"]
     assert [(op.invoked, op.returned) for op in reads if op.term == 1] == [(80, 95), (850, 910)]

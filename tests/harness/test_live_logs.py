@@ -36,7 +36,7 @@ def answer(holder: str, at_ms: float, term: int, *, leads: bool) -> dict[str, An
         pytest.param(answer, lambda folder: Journal(folder).check(), id="journal"),
     ],
 )
-def test_handover_between_two_reads_is_an_overlap_only_if_the_holder_did_not_stop(
+def test_handover_while_logs_are_being_read_is_not_mistaken_for_overlap(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, line: Callable[..., Any], check: Callable[[Path], Any], stops: bool
 ) -> None:
     first, second = tmp_path / "a.jsonl", tmp_path / "b.jsonl"

@@ -1,4 +1,4 @@
-"""Losses of real processes are judged by the promise, with the pauses that were measured around them."""
+"""Checking whether leases lost by real processes violate the availability guarantee, given the measured pauses."""
 
 import math
 
@@ -19,28 +19,28 @@ def around(*troubles: Trouble) -> Surroundings:
 @pytest.mark.parametrize(
     "pause", [Pause("app", 19_000, 19_100), Pause("other", 18_000, 20_000), Pause("app", 10_000, 12_000)]
 )
-def test_a_pause_that_is_short_or_foreign_or_long_over_excuses_nothing(pause: Pause) -> None:
+def test_lease_loss_is_violation_if_pause_was_short_unrelated_or_long_ago(pause: Pause) -> None:
     with pytest.raises(Violation, match="shop/a"):
         weigh([LOST], around(pause)).check()
 
 
 @pytest.mark.parametrize("who", ["app", "n1", MACHINE])
-def test_a_long_pause_excuses_a_loss_even_if_it_ends_later(who: str) -> None:
+def test_lease_loss_during_long_pause_is_not_a_violation(who: str) -> None:
     losses = weigh([LOST], around(Pause(who, 19_000, 25_000)))
     assert (losses.broken, losses.excused, losses.longest_pause_ms) == ([], [LOST], 6_000)
 
 
-def test_a_run_that_the_promise_never_covered_says_so() -> None:
+def test_run_is_reported_as_not_tested_if_availability_guarantee_never_applied() -> None:
     assert "NOT TESTED" in str(weigh([LOST], around(Down("n1", 0), Down("n2", 0))))
     assert "NOT TESTED" not in str(weigh([LOST], around()))
 
 
-def test_a_loss_counts_at_the_soft_deadline_unless_it_was_noticed_before() -> None:
+def test_loss_time_is_soft_deadline_unless_holder_noticed_earlier() -> None:
     assert lost_at_ms(Timing(3_000), valid_until_ms=2_937, noticed_ms=9_000) == pytest.approx(2_337, abs=1)
     assert lost_at_ms(Timing(3_000), valid_until_ms=2_937, noticed_ms=1_000) == 1_000
 
 
-def test_a_node_is_down_only_between_its_processes() -> None:
+def test_node_counts_as_down_between_restarts_but_not_while_briefly_unready() -> None:
     answers = [0, 7, 0, 7, 0, 8, 8]
     readiness = Readiness("n0", iter(answers).__next__)
     for _ in answers:

@@ -1,4 +1,4 @@
-"""A mutant is found again after its function has moved to another file, and after the code was formatted anew."""
+"""A mutant still applies after its function is moved to another file or reformatted."""
 
 from pathlib import Path
 
@@ -28,8 +28,8 @@ class Acceptor:
 """
 
 
-def test_the_code_is_replaced_in_its_function_wherever_that_is(tmp_path: Path) -> None:
-    """Line breaks, comments, depth and commas before a bracket do not count; what is put there is as deep."""
+def test_mutant_applies_to_moved_and_reformatted_function(tmp_path: Path) -> None:
+    """Matching ignores line breaks, comments, indentation and trailing commas. The replacement is reindented."""
     (tmp_path / "other.py").write_text("class Acceptor2: pass\n")
     (tmp_path / "moved.py").write_text(CODE)
     path, text = MUTANT.applied(tmp_path)
@@ -40,8 +40,8 @@ def test_the_code_is_replaced_in_its_function_wherever_that_is(tmp_path: Path) -
 
 
 @pytest.mark.parametrize("text", ["", CODE + CODE.replace("with lock", "if True"), CODE.replace("b,", "d,")])
-def test_code_that_is_not_there_once_is_refused(tmp_path: Path, text: str) -> None:
-    """A mutant that changes nothing, or something else, would prove nothing."""
+def test_mutant_is_rejected_unless_its_code_matches_exactly_once(tmp_path: Path, text: str) -> None:
+    """A mutant that changes no code, or the wrong code, would prove nothing."""
     (tmp_path / "one.py").write_text(text)
     with pytest.raises(ValueError, match=r"Acceptor\.prepare"):
         MUTANT.applied(tmp_path)

@@ -20,7 +20,7 @@ from mutants.stale import undefined_names
         "E   assert 1 == 2\n--- Captured log call ---\nNameError: name 'lease' is not defined",
     ],
 )
-def test_an_error_about_a_name_or_signature_marks_the_mutant_as_broken(output: str) -> None:
+def test_mutant_is_marked_broken_on_undefined_name_or_signature_mismatch(output: str) -> None:
     assert verdict_of(1, output, is_overdue=False).startswith("BROKEN: ")
 
 
@@ -33,7 +33,7 @@ def test_an_error_about_a_name_or_signature_marks_the_mutant_as_broken(output: s
         "E   TypeError: '<' not supported between instances of 'NoneType' and 'int'",
     ],
 )
-def test_any_other_failure_kills_the_mutant(output: str) -> None:
+def test_mutant_is_marked_killed_on_ordinary_test_failure(output: str) -> None:
     assert verdict_of(1, output, is_overdue=False) == "killed"
 
 
@@ -43,7 +43,7 @@ def test_imports_builtins_and_enclosing_variables_count_as_defined() -> None:
 
 
 @pytest.mark.parametrize(("new", "problem"), [("return renamed", "undefined names: renamed"), ("return (", "syntax")])
-def test_a_replacement_that_cannot_run_is_not_applied(tmp_path: Path, new: str, problem: str) -> None:
+def test_mutant_with_undefined_name_or_syntax_error_is_rejected(tmp_path: Path, new: str, problem: str) -> None:
     (tmp_path / "one.py").write_text("def f(a):\n    return a\n")
     with pytest.raises(ValueError, match=problem):
         Mutant("stale", "R1a", "f", "return a", new, ()).applied(tmp_path)

@@ -1,4 +1,4 @@
-"""``make mutation`` names code and tests that exist, and leaves alone the code that sends signals."""
+"""``make mutation`` refers only to existing code and tests, and does not mutate code that sends signals."""
 
 import ast
 from itertools import chain
@@ -14,18 +14,18 @@ SIGNAL_CALLS = ("os.kill", "raise_signal", "pthread_kill", "send_signal", "subpr
 
 
 @pytest.mark.parametrize("group", GROUPS)
-def test_a_group_names_existing_functions_that_send_no_signals(group: str) -> None:
+def test_functions_in_mutation_group_exist_and_do_not_send_signals(group: str) -> None:
     for module, places in selected([group]).items():
         for place in places:
             code = ast.unparse(functions_of(module)[place])
             assert not any(call in code for call in SIGNAL_CALLS), place
 
 
-def test_the_selected_and_the_omitted_tests_exist() -> None:
+def test_all_included_and_excluded_test_paths_exist() -> None:
     assert [path for path in chain(LEFT_OUT, *TESTS_OF.values()) if not (TESTS / path).exists()] == []
 
 
 @pytest.mark.parametrize("name", ["unknown", "node/unknown/", "quorum.unknown", "storage/sqlite"])
-def test_a_name_without_code_or_without_tests_is_rejected(name: str) -> None:
+def test_mutation_target_without_code_or_tests_is_rejected(name: str) -> None:
     with pytest.raises(LookupError, match=r"unknown|storage"):
         selected([name])

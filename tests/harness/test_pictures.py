@@ -1,4 +1,4 @@
-"""The picture of a run shows what happened, and cries out when two believe."""
+"""The SVG timeline of a run shows holders and faults, and highlights overlapping holders."""
 
 from xml.etree import ElementTree
 
@@ -33,12 +33,12 @@ def draw(history: list[Event]) -> str:
 
 
 def parts(svg: str, style: str) -> list[ElementTree.Element]:
-    """Return the elements of one class."""
+    """Return the SVG elements that have the CSS class ``style``."""
     return [one for one in ElementTree.fromstring(svg).iter() if style in one.get("class", "").split()]
 
 
-def test_a_bar_for_each_belief_and_each_fault() -> None:
-    """It is XML; what lies outside of the picture is left out, and a fault of two links is in two rows."""
+def test_timeline_has_bar_for_each_term_and_fault() -> None:
+    """Faults outside the time range are omitted, and a fault that affects two links appears in two rows."""
     svg = draw(GOOD)
     tips = [one.text for one in ElementTree.fromstring(svg).iter() if one.tag.endswith("title")]
     assert tips.count("alice believes, term 1 at 1.000 s, for 1.200 s") == 1
@@ -50,21 +50,19 @@ def test_a_bar_for_each_belief_and_each_fault() -> None:
     assert "node 1" not in [one.text for one in parts(svg, "right")]
 
 
-def test_two_that_believe_are_marked() -> None:
-    """A good history has no mark, a bad one has one where they overlap."""
+def test_overlapping_holders_are_highlighted() -> None:
     assert not parts(draw(GOOD), "both")
     assert len(parts(draw(BAD), "both")) == 1
     assert overlaps(beliefs(BAD)) == [(2100, 2500)]
 
 
-def test_a_nonce_that_believes_again_is_drawn_twice() -> None:
-    """The checkers refuse such a history; the picture shows it."""
+def test_holder_that_resumes_after_stopping_gets_two_bars() -> None:
+    """The checkers reject a history in which a stopped holder resumes, but the timeline must still display it."""
     again = event(Kind.RENEWED, 3000, "a", 1, 3400)
     assert [(one.since_ms, one.until_ms) for one in beliefs([*GOOD[:3], again])] == [(1000, 2200), (3000, 3400)]
 
 
-def test_an_excerpt_is_the_busiest_part() -> None:
-    """It has as many seconds as asked for, and the same rows."""
+def test_excerpt_selects_busiest_window_of_requested_length() -> None:
     whole = Picture("all", GOOD, [Track(LEASE, "alice", {"a"})], [Span("node killed", ["node 0"], 2100, 2900)], 0, 9000)
     part = whole.excerpt(1.0)
     assert (part.begin_ms, part.end_ms) == (1600, 2600)

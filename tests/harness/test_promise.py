@@ -1,4 +1,4 @@
-"""The checker of the promise refuses the losses that docs/failures.md rules out, and no others."""
+"""The availability checker reports exactly those lease losses that violate the guarantee in docs/failures.md."""
 
 import pytest
 
@@ -70,55 +70,55 @@ EXCUSED: dict[str, list[Trouble]] = {
 
 
 @pytest.mark.parametrize("history", RULED_OUT)
-def test_a_loss_is_refused_when(history: str) -> None:
+def test_lease_loss_under_tolerated_faults_is_reported_as_violation(history: str) -> None:
     verdict = judge([LOSS], Surroundings([Members(THREE)], RULED_OUT[history]))
     assert (verdict.broken, verdict.excused) == ((LOSS,), ())
 
 
 @pytest.mark.parametrize("history", EXCUSED)
-def test_a_loss_is_excused_when(history: str) -> None:
+def test_lease_loss_is_allowed_when_faults_exceed_tolerated_limits(history: str) -> None:
     verdict = judge([LOSS], Surroundings([Members(THREE)], EXCUSED[history]))
     assert (verdict.broken, verdict.excused) == ((), (LOSS,))
 
 
-def test_two_of_five_nodes_excuse_nothing_and_three_do() -> None:
+def test_lease_loss_in_five_node_cluster_is_allowed_only_if_majority_fails() -> None:
     two = cut_off("a", FIVE) + cut_off("b", FIVE)
     assert judge([LOSS], Surroundings([Members(FIVE)], two)).broken
     assert not judge([LOSS], Surroundings([Members(FIVE)], two + cut_off("c", FIVE))).broken
 
 
 @pytest.mark.parametrize(("pause_ms", "is_refused"), [(500, True), (600, False)])
-def test_each_further_failed_node_leaves_less_time_for_pauses(pause_ms: int, is_refused: bool) -> None:
+def test_tolerated_pause_is_shorter_when_two_nodes_have_failed(pause_ms: int, is_refused: bool) -> None:
     troubles = [*cut_off("d", FIVE), *cut_off("e", FIVE), *everywhere(Pause, 59_000, 59_000 + pause_ms)]
     assert bool(judge([LOSS], Surroundings([Members(FIVE)], troubles)).broken) == is_refused
 
 
-def test_a_slow_network_excuses_a_loss() -> None:
+def test_lease_loss_is_allowed_when_network_is_slow() -> None:
     assert judge([LOSS], Surroundings([Members(THREE)], round_trip_ms=100)).broken
     assert not judge([LOSS], Surroundings([Members(THREE)], round_trip_ms=200)).broken
 
 
-def test_a_change_of_members_needs_both_majorities_and_their_disks() -> None:
+def test_guarantee_during_membership_change_requires_both_majorities_and_working_disks() -> None:
     members = [Members(THREE, until_ms=61_000), Members(FIVE, since_ms=59_000)]
     assert judge([LOSS], Surroundings(members, [Down("a", 0), Down("d", 0)])).broken
     assert not judge([LOSS], Surroundings(members, [Down("a", 0), Down("b", 0)])).broken
     assert not judge([LOSS], Surroundings(members, everywhere(Stall, 58_000, 61_000))).broken
 
 
-def test_a_removed_member_counts_as_one_that_is_down() -> None:
-    """The holder may have to try its endpoint before it finds a member."""
+def test_removed_member_counts_as_failed_node() -> None:
+    """The holder may try the removed member's endpoint before it finds a current member."""
     pauses = everywhere(Pause, 59_000, 59_900)
     assert judge([LOSS], Surroundings([Members(THREE)], pauses)).broken
     assert not judge([LOSS], Surroundings([Members(FIVE, until_ms=10_000), Members(THREE, 9_000)], pauses)).broken
 
 
-def test_new_ballots_for_thousands_of_leases_take_too_long() -> None:
+def test_lease_loss_is_allowed_when_thousands_of_leases_need_new_ballots() -> None:
     troubles = RULED_OUT["one node restarts after the other"]
     assert judge([LOSS], Surroundings([Members(THREE)], troubles, leases=300)).broken
     assert not judge([LOSS], Surroundings([Members(THREE)], troubles, leases=5_000)).broken
 
 
-def test_the_covered_time_leaves_out_an_outage_and_one_margin() -> None:
+def test_time_covered_by_guarantee_excludes_outage_and_one_renewal_margin() -> None:
     kept = Holding("app", "shop/x", Timing(3_000), since_ms=0, until_ms=60_000, is_lost=False)
     verdict = judge([kept, kept], Surroundings([Members(THREE)], [Down(name, 10_100, 20_000) for name in THREE]))
     assert (verdict.broken, verdict.excused) == ((), ())
@@ -128,6 +128,6 @@ def test_the_covered_time_leaves_out_an_outage_and_one_margin() -> None:
 @pytest.mark.parametrize(
     ("times", "margin_ms"), [((3_000, 0, 0), 1_337), ((1_000, 0, 0), 446), ((3_000, 2_000, 500), 1_500)]
 )
-def test_the_margins_are_those_of_the_manual(times: tuple[int, int, int], margin_ms: int) -> None:
+def test_renewal_margins_match_documented_values(times: tuple[int, int, int], margin_ms: int) -> None:
     assert round(Timing(*times).margin_ms) == margin_ms
     assert Timing(*times).interval_ms == pace_of(*times).period_ms

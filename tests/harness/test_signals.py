@@ -1,4 +1,4 @@
-"""The tests also pass where a shell made them ignore signals: in the background, and under nohup."""
+"""The tests also pass when the shell makes them ignore signals, as in a background job or under nohup."""
 
 import signal
 import subprocess
@@ -10,8 +10,8 @@ from support.signals import BACKGROUND, heard
 
 
 @pytest.mark.parametrize("number", BACKGROUND)
-def test_what_a_test_starts_hears_what_the_test_ignores(number: int) -> None:
-    """It ends by the signal, and this process goes on ignoring it."""
+def test_child_process_receives_signal_that_test_process_ignores(number: int) -> None:
+    """The signal terminates the child, and the test process continues to ignore it."""
     before = signal.signal(number, signal.SIG_IGN)
     try:
         with heard():

@@ -17,8 +17,7 @@ async def _ends(writer: asyncio.StreamWriter, reader: asyncio.StreamReader) -> b
         writer.close()
 
 
-async def test_half_a_request_does_not_last(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A request that is not complete in time is answered 408; a connection without one is closed."""
+async def test_incomplete_request_gets_408_and_idle_connection_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(http, "SWEEP_S", 0.01)
     monkeypatch.setattr(http, "REQUEST_TIMEOUT_S", 0.05)
     server = Server(lambda request: Response(200, b"{}"))
@@ -31,9 +30,7 @@ async def test_half_a_request_does_not_last(monkeypatch: pytest.MonkeyPatch) -> 
     server.close()
 
 
-async def test_bug_in_an_answer_is_a_500(caplog: pytest.LogCaptureFixture) -> None:
-    """An answer that fails unexpectedly is logged, and the connection and the process go on."""
-
+async def test_handler_exception_returns_500_and_keeps_connection_open(caplog: pytest.LogCaptureFixture) -> None:
     async def broken(request: http.Request) -> Response:
         raise KeyError("bug")
 
@@ -48,8 +45,8 @@ async def test_bug_in_an_answer_is_a_500(caplog: pytest.LogCaptureFixture) -> No
     server.close()
 
 
-async def test_stream_that_nobody_reads_ends(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A reader that does not keep up loses its stream, and memory does not grow with it."""
+async def test_stream_is_closed_when_client_stops_reading(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Otherwise, the send buffer would grow without limit."""
     left = asyncio.Event()
     writes: list[Callable[[bytes], None]] = []
     server = Server(lambda request: http.Stream(writes.append, left.set))
@@ -66,8 +63,7 @@ async def test_stream_that_nobody_reads_ends(monkeypatch: pytest.MonkeyPatch) ->
     server.close()
 
 
-async def test_quiet_stream_gets_comments(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A stream on which nothing happens shows that it lives."""
+async def test_idle_stream_sends_keepalive_comments(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(http, "SWEEP_S", 0.01)
     monkeypatch.setattr(http, "STREAM_COMMENT_S", 0.01)
     server = Server(lambda request: http.Stream(lambda write: write(b"data: x\n\n"), lambda: None))

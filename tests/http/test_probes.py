@@ -14,7 +14,7 @@ def readyz(*, quorum, query):
     return response.status, response.body.decode()
 
 
-def test_warnings_and_notes_leave_the_process_ready():
+def test_readyz_returns_200_despite_warnings_and_notes():
     assert readyz(quorum="ok", query={}) == (200, "ok\n")
 
 

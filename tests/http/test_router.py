@@ -48,12 +48,12 @@ def test_wrong_method_gets_405_with_the_methods_of_the_first_matching_route():
 
 
 @pytest.mark.parametrize("prefix", ["/", "/v1/items/"])
-def test_error_shortens_a_long_method_and_path(prefix):
+def test_long_method_and_path_are_truncated_in_error_message(prefix):
     with pytest.raises(HttpError) as caught:
         handle("X" * 1_000, prefix + "x" * 1_000)
     assert len(str(caught.value)) < 300
 
 
-def test_custom_split_can_keep_a_slash_in_a_segment():
+def test_custom_path_splitter_allows_slash_in_path_parameter():
     router = Router([Route(GET, "/NAME", lambda request, name: name)], split=lambda path: path.split("/", 1))
     assert handle("GET", "/shop/billing", router) == "shop/billing"

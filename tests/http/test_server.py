@@ -1,4 +1,4 @@
-"""The HTTP server between its clients and the rest of the process: nobody's requests keep anybody waiting."""
+"""The HTTP server: one client's requests must not block other clients or the rest of the process."""
 
 import asyncio
 import itertools
@@ -23,7 +23,7 @@ Story = Callable[[Connect], Coroutine[Any, Any, None]]
 
 @pytest.fixture(params=[asyncio.new_event_loop, uvloop.new_event_loop], ids=["asyncio", "uvloop"])
 def serve(request: pytest.FixtureRequest) -> Callable[[Callable[[Request], Answer], Story], None]:
-    """Run a story against a server, on the loop of the sidecar and on that of the nodes."""
+    """Run a client scenario against a server, on asyncio (as in the sidecar) and on uvloop (as in the nodes)."""
 
     async def told(handler: Callable[[Request], Answer], story: Story) -> None:
         server = Server(handler)
@@ -42,14 +42,14 @@ def serve(request: pytest.FixtureRequest) -> Callable[[Callable[[Request], Answe
 
 
 async def body(reader: asyncio.StreamReader) -> bytes:
-    """Read one answer and return its body."""
+    """Read one response and return its body."""
     head = await reader.readuntil(b"\r\n\r\n")
     length = next(line for line in head.lower().split(b"\r\n") if line.startswith(b"content-length:"))
     return await reader.readexactly(int(length.partition(b":")[2]))
 
 
-def test_each_request_has_a_turn_of_its_own(serve: Callable[..., None]) -> None:
-    """However many come at once, and on however many connections, everything else goes on after each of them."""
+def test_server_handles_at_most_one_request_per_event_loop_iteration(serve: Callable[..., None]) -> None:
+    """Other callbacks must be able to run between requests, even when several connections pipeline many of them."""
     turns: list[int] = []
     turn = itertools.count()
     now = next(turn)
@@ -77,8 +77,8 @@ def test_each_request_has_a_turn_of_its_own(serve: Callable[..., None]) -> None:
     assert len(turns) == len(set(turns)) == 400
 
 
-def test_who_does_not_read_gets_no_further_answer(serve: Callable[..., None]) -> None:
-    """Answers do not pile up in this process; when the client reads, it gets them all."""
+def test_server_pauses_responses_while_client_is_not_reading(serve: Callable[..., None]) -> None:
+    """Responses do not accumulate in the server. The client receives all of them once it resumes reading."""
     handled: list[str] = []
 
     def answer(request: Request) -> Answer:
@@ -87,7 +87,7 @@ def test_who_does_not_read_gets_no_further_answer(serve: Callable[..., None]) ->
 
     async def story(connect: Connect) -> None:
         reader, writer = await connect()
-        # A cast: uvloop's transports are no subclasses of asyncio's.
+        # The cast is needed because uvloop's transports do not subclass asyncio's.
         transport = cast(asyncio.ReadTransport, writer.transport)
         transport.pause_reading()
         writer.write(b"".join(GET % number for number in range(1, 101)))
@@ -104,10 +104,9 @@ def test_who_does_not_read_gets_no_further_answer(serve: Callable[..., None]) ->
     serve(answer, story)
 
 
-def test_nothing_is_answered_after_the_client_has_gone(
+def test_pending_requests_are_dropped_after_client_disconnects(
     serve: Callable[..., None], caplog: pytest.LogCaptureFixture
 ) -> None:
-    """What it had asked before is forgotten with it."""
     handled: list[str] = []
     began = asyncio.Event()
 
@@ -119,7 +118,7 @@ def test_nothing_is_answered_after_the_client_has_gone(
     async def story(connect: Connect) -> None:
         _, writer = await connect()
         sock = writer.get_extra_info("socket")
-        # Closed with a reset, as by a client that was killed with an unread answer.
+        # Close with a reset, like a client that is killed with an unread response.
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         writer.write(b"".join(GET % number for number in range(1, 301)))
         await began.wait()
@@ -136,8 +135,8 @@ def test_nothing_is_answered_after_the_client_has_gone(
     assert not caplog.records
 
 
-def test_who_sends_no_more_still_gets_every_answer(serve: Callable[..., None]) -> None:
-    """As `nc` does; then the connection ends."""
+def test_client_receives_all_responses_after_half_close(serve: Callable[..., None]) -> None:
+    """Tools such as `nc` close their sending side first. The server closes the connection after the last response."""
 
     async def story(connect: Connect) -> None:
         reader, writer = await connect()
@@ -151,8 +150,9 @@ def test_who_sends_no_more_still_gets_every_answer(serve: Callable[..., None]) -
 
 
 @pytest.mark.parametrize(("spare", "status"), [(0, b"200"), (1, b"431")])
-def test_bound_of_headers_holds_in_one_segment(serve: Callable[..., None], spare: int, status: bytes) -> None:
-    """It does not matter how the bytes arrive."""
+def test_header_size_limit_applies_to_whole_and_split_requests(
+    serve: Callable[..., None], spare: int, status: bytes
+) -> None:
     head = b"GET / HTTP/1.1\r\nHost: a\r\nX: %s\r\n\r\n"
     request = head % (b"x" * (http.HEADER_BYTES_MAX + spare - len(head % b"")))
 
@@ -168,8 +168,8 @@ def test_bound_of_headers_holds_in_one_segment(serve: Callable[..., None], spare
     serve(lambda request: Response(200, b""), story)
 
 
-def test_refused_client_hears_why_though_it_sends_on(serve: Callable[..., None]) -> None:
-    """The answer is not lost with what nobody has read."""
+def test_client_receives_413_even_if_it_keeps_sending_oversized_body(serve: Callable[..., None]) -> None:
+    """Unread request data must not cause the response to be lost when the connection closes."""
 
     async def story(connect: Connect) -> None:
         reader, writer = await connect()
@@ -181,8 +181,8 @@ def test_refused_client_hears_why_though_it_sends_on(serve: Callable[..., None])
     serve(lambda request: Response(200, b""), story)
 
 
-async def test_answer_that_nobody_takes_ends(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Else clients that do not read would use up all connections."""
+async def test_connection_is_closed_if_client_never_reads_response(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Otherwise clients that do not read could use up all connections."""
     monkeypatch.setattr(http, "SWEEP_S", 0.01)
     monkeypatch.setattr(http, "IDLE_TIMEOUT_S", 0.05)
     server = Server(lambda request: Response(200, b"x" * (64 << 20)))
@@ -199,7 +199,7 @@ async def test_answer_that_nobody_takes_ends(monkeypatch: pytest.MonkeyPatch) ->
 
 
 def _exchange(serve: Callable[..., None], request: bytes) -> bytes:
-    """Return all that the server answers to one request."""
+    """Send one request, and return the server's complete raw response."""
     answers: list[bytes] = []
 
     async def story(connect: Connect) -> None:
@@ -220,8 +220,8 @@ def test_request_with_large_cookies_is_answered(serve: Callable[..., None], size
     assert _exchange(serve, request).startswith(b"HTTP/1.1 200 ")
 
 
-def test_request_with_too_many_header_lines_is_refused(serve: Callable[..., None]) -> None:
-    """Parsing them would keep the event loop from renewing leases."""
+def test_request_with_too_many_header_lines_is_rejected(serve: Callable[..., None]) -> None:
+    """Parsing 15,000 headers would block the event loop and delay lease renewals."""
     request = b"GET / HTTP/1.1\r\nHost: a\r\n%s\r\n" % (b"a:\r\n" * 15_000)
     assert _exchange(serve, request).startswith(b"HTTP/1.1 431 ")
 
@@ -239,13 +239,13 @@ def test_request_with_too_many_header_lines_is_refused(serve: Callable[..., None
     ],
     ids=["repeated", "many fields", "request line", "absolute", "header name", "wrapped token", "chunk"],
 )
-def test_answer_to_a_bad_request_does_not_repeat_its_secret(serve: Callable[..., None], sent: bytes) -> None:
+def test_response_to_malformed_request_does_not_echo_secrets(serve: Callable[..., None], sent: bytes) -> None:
     answer = _exchange(serve, sent)
     assert answer.startswith(b"HTTP/1.1 ")
     assert b"hunter2" not in answer
 
 
-def test_a_stream_that_nobody_reads_is_closed_and_holds_up_no_writer(serve: Callable[..., None]) -> None:
+def test_unread_stream_is_closed_without_blocking_writer(serve: Callable[..., None]) -> None:
     writers: list[Callable[[bytes], None]] = []
 
     async def story(connect: Connect) -> None:

@@ -1,4 +1,4 @@
-"""Commands that start nodes of their own, run as people run them, and what they leave behind."""
+"""Fixtures that run commands such as ``dev`` and ``demo`` as subprocesses, and detect leftover processes and files."""
 
 import os
 import signal
@@ -15,19 +15,19 @@ from support.waiting import until
 
 
 class Command(Program):
-    """One ``leaderlease`` command; its temporary files and those of its children are below ``folder``."""
+    """A ``leaderlease`` subprocess. The process and its children create their temporary files under ``folder``."""
 
     def __init__(self, folder: Path, *arguments: str, **variables: str) -> None:
         super().__init__(arguments[0], folder / f"output-{len(list(folder.glob('output-*')))}")
         self.scratch = folder / "tmp"
         self.scratch.mkdir(exist_ok=True)
-        # Whatever the command starts inherits the mark, so that it can be found after its parent is gone.
+        # Descendants inherit this variable, so they can be found after their parent exits.
         self.mark = f"LL_TEST_MARK={folder}"
         environment = {**os.environ, "TMPDIR": str(self.scratch), "LL_TEST_MARK": str(folder), **variables}
         self.launch([sys.executable, "-m", "leaderlease", *arguments], environment)
 
     def processes(self) -> list[int]:
-        """Return every process that it, or a child of it, started and that still runs."""
+        """Return the PIDs of the command and its descendants that are still running."""
         found = []
         for entry in Path("/proc").iterdir():
             try:
@@ -38,7 +38,7 @@ class Command(Program):
         return found
 
     def said(self, text: str) -> None:
-        """Wait until it has printed a text."""
+        """Wait until the command has printed the text."""
         until(f"it prints {text!r}", lambda: text in self.output or not self.is_running)
         assert text in self.output
 
@@ -48,14 +48,14 @@ class Command(Program):
         return self.exit_code()
 
     def leaves_nothing(self) -> None:
-        """Make sure that no process runs and no temporary file is there."""
+        """Assert that no processes or temporary files remain."""
         until("its processes are gone", lambda: not self.processes())
         assert list(self.scratch.iterdir()) == []
 
 
 @pytest.fixture
 def command(tmp_path: Path) -> Iterator[Callable[..., Command]]:
-    """Start commands; kill what is left of them."""
+    """A function that starts commands. Their remaining processes are killed after the test."""
     started: list[Command] = []
 
     def start(*arguments: str, **variables: str) -> Command:
@@ -71,7 +71,7 @@ def command(tmp_path: Path) -> Iterator[Callable[..., Command]]:
 
 @pytest.fixture
 def first_port(tmp_path: Path) -> int:
-    """Return a port whose neighbours, as ``dev`` takes them, are free."""
+    """Return a base port for which all the ports that ``dev`` needs are free."""
     for _ in range(100):
         port = LocalQuorum(tmp_path / "unused", 1).nodes[0].client_port
         try:

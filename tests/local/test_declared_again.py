@@ -1,4 +1,4 @@
-"""A lease is declared anew while candidates wait for it: they wait under the new declaration, or not any more."""
+"""A changed declaration applies to candidates that are already waiting."""
 
 import asyncio
 from collections.abc import Iterator
@@ -17,7 +17,7 @@ WAIT_S = 10.0
 
 @pytest.fixture(scope="module")
 def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
-    """Three nodes that do not declare by themselves."""
+    """Three nodes with auto-declare disabled."""
     with LocalQuorum(tmp_path_factory.mktemp("quorum"), auto_declare=False) as found:
         yield found
 
@@ -30,10 +30,10 @@ def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
         (None, said.NOT_DECLARED),
     ],
 )
-async def test_candidate_that_is_not_admitted_any_more_waits_no_longer(
+async def test_waiting_candidate_is_rejected_when_declaration_no_longer_admits_it(
     quorum: LocalQuorum, change: dict[str, object] | None, what: str
 ) -> None:
-    """It is refused at once, and not elected when the holder goes; the holder goes on."""
+    """The candidate is rejected immediately, and the current holder keeps its lease."""
     async with (
         leaderlease.connect(quorum.endpoints[0]) as first,
         leaderlease.connect(quorum.endpoints[1]) as second,
@@ -53,8 +53,7 @@ async def test_candidate_that_is_not_admitted_any_more_waits_no_longer(
         await lease.release()
 
 
-async def test_candidate_that_waits_is_granted_the_new_duration(quorum: LocalQuorum) -> None:
-    """What was declared last counts, not what was declared when it began to wait."""
+async def test_waiting_candidate_is_granted_newly_declared_duration(quorum: LocalQuorum) -> None:
     async with (
         leaderlease.connect(quorum.endpoints[0]) as first,
         leaderlease.connect(quorum.endpoints[1]) as second,
@@ -65,7 +64,7 @@ async def test_candidate_that_waits_is_granted_the_new_duration(quorum: LocalQuo
         bob = asyncio.create_task(second.acquire(LEASE, "bob"))
         await until_candidate(second, LEASE, "bob")
         await admin.declare(LEASE, duration="1s")
-        # Only a majority has it by now. Bob's node applies its own copy, which it also lists.
+        # Only a majority is certain to have the new declaration, so wait until Bob's node has received it.
         await until_answer(lambda: second.declared(LEASE), lambda found: found[LEASE].duration_ms == 1_000, WAIT_S)
         await lease.release()
         granted = await asyncio.wait_for(bob, WAIT_S)

@@ -1,4 +1,4 @@
-"""``leaderlease demo`` as people run it."""
+"""``leaderlease demo``, run end to end."""
 
 import re
 import signal
@@ -19,9 +19,8 @@ Start = Callable[..., Any]
 WAIT_S = 40.0
 
 
-def test_piped_demo_tells_the_whole_story_in_plain_text(command: Start) -> None:
-    """It ends by itself with 0, tells every step, prints no escape codes, and leaves nothing."""
-    # Other tests run meanwhile, and may pause it for longer than a lease of 1 s allows. CI runs the default alone.
+def test_piped_demo_prints_every_step_in_plain_text_and_cleans_up(command: Start) -> None:
+    # Parallel tests can pause the demo for longer than a 1 s lease allows. CI runs the default duration separately.
     demo = command("demo", "--duration", "3s")
     assert demo.process.wait(WAIT_S) == 0, demo.output
     assert "\x1b" not in demo.output
@@ -38,7 +37,7 @@ def test_piped_demo_tells_the_whole_story_in_plain_text(command: Start) -> None:
 
 
 def test_demo_accepts_a_first_term_above_one(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Candidates that ask at the same moment can use up a term that none of them gets."""
+    """Competing candidates can consume a term without any of them being granted the lease."""
 
     class UsedQuorum(LocalQuorum):
         async def until_ready(self, timeout_s: float) -> None:
@@ -62,8 +61,7 @@ def test_demo_accepts_a_first_term_above_one(monkeypatch: pytest.MonkeyPatch) ->
         ("SIGKILL to node-", signal.SIGINT, 130),
     ],
 )
-def test_interrupted_demo_leaves_nothing(command: Start, stage: str, number: int, code: int) -> None:
-    """Ctrl-C and SIGTERM at any time end every process and remove every file."""
+def test_interrupted_demo_leaves_no_processes_or_files(command: Start, stage: str, number: int, code: int) -> None:
     demo = command("demo")
     demo.said(stage)
     assert demo.end(number) == code
@@ -72,15 +70,13 @@ def test_interrupted_demo_leaves_nothing(command: Start, stage: str, number: int
 
 
 def test_killed_demo_leaves_no_process(command: Start) -> None:
-    """Nodes and candidates do not outlive a demo that was killed."""
     demo = command("demo")
     demo.said(said.DEMO_LEADER)
     demo.end(signal.SIGKILL)
     until("its processes are gone", lambda: not demo.processes())
 
 
-def test_duration_that_no_demo_can_show_is_refused(command: Start) -> None:
-    """One sentence names the option, the value and what is allowed."""
+def test_demo_rejects_duration_that_is_too_short(command: Start) -> None:
     demo = command("demo", "--duration", "50ms")
     assert demo.process.wait(WAIT_S) == 2
     assert "--duration" in demo.output

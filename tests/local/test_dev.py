@@ -1,4 +1,4 @@
-"""``leaderlease dev`` as people run it, piped."""
+"""``leaderlease dev``, run as a subprocess with redirected output."""
 
 import contextlib
 import json
@@ -39,8 +39,9 @@ def _term(port: int) -> int:
         return int(lease.term)
 
 
-def test_terms_survive_a_restart_with_data(command: Start, tmp_path: Path, first_port: int) -> None:
-    """The second quorum on the same directory goes on with the next term, on the same ports without being told."""
+def test_terms_and_ports_survive_restart_with_same_data_directory(
+    command: Start, tmp_path: Path, first_port: int
+) -> None:
     data = str(tmp_path / "kept")
     first = command("dev", "--nodes", "1", "--port", str(first_port), "--data", data)
     first.said(said.DEV_IS_READY)
@@ -56,8 +57,7 @@ def test_terms_survive_a_restart_with_data(command: Start, tmp_path: Path, first
     second.leaves_nothing()
 
 
-def test_killed_node_is_started_again_and_sigterm_leaves_nothing(command: Start, first_port: int) -> None:
-    """It says which signal ended the node and that it runs again; then SIGTERM ends all of it."""
+def test_dev_restarts_killed_node_and_cleans_up_on_sigterm(command: Start, first_port: int) -> None:
     dev = command("dev", "--port", str(first_port))
     dev.said(said.DEV_IS_READY)
     nodes = [pid for pid in dev.processes() if b"node-1" in Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")]
@@ -83,8 +83,8 @@ def test_dev_and_its_nodes_survive_sighup(command: Start, first_port: int) -> No
 
 
 @pytest.mark.nightly
-def test_dev_ends_when_its_terminal_closes(tmp_path: Path, first_port: int) -> None:
-    """Otherwise it would keep its ports, where nobody sees it."""
+def test_dev_exits_when_its_terminal_closes(tmp_path: Path, first_port: int) -> None:
+    """Otherwise, the process would keep its ports open in the background."""
     window, terminal = os.openpty()
     words = ["setsid", "--ctty", *DEV, str(first_port), "--data", str(tmp_path), "-o", "json"]
     with subprocess.Popen(words, stdin=terminal, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as dev:
@@ -98,7 +98,7 @@ def test_dev_ends_when_its_terminal_closes(tmp_path: Path, first_port: int) -> N
 
 
 @pytest.mark.nightly
-def test_dev_serves_and_stops_although_nobody_reads_its_output(tmp_path: Path, first_port: int) -> None:
+def test_dev_serves_and_shuts_down_while_its_output_pipe_is_full(tmp_path: Path, first_port: int) -> None:
     with contextlib.closing(Pipe()) as pipe:
         words = [*DEV, str(first_port), "--data", str(tmp_path)]
         with subprocess.Popen(words, stdout=pipe.inlet, stderr=pipe.inlet) as dev:
@@ -115,16 +115,16 @@ def test_dev_serves_and_stops_although_nobody_reads_its_output(tmp_path: Path, f
                 dev.kill()
 
 
-def test_killed_dev_leaves_no_node(command: Start, tmp_path: Path, first_port: int) -> None:
-    """The kernel ends the nodes when the command is killed."""
+def test_nodes_exit_when_dev_is_killed(command: Start, tmp_path: Path, first_port: int) -> None:
+    """The kernel terminates the nodes when their parent dies."""
     dev = command("dev", "--port", str(first_port), "--data", str(tmp_path / "kept"))
     dev.said(said.DEV_IS_READY)
     dev.end(signal.SIGKILL)
     dev.leaves_nothing()
 
 
-def test_what_lies_in_the_current_folder_decides_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A project may have a queue.py; the nodes need that of Python."""
+def test_nodes_do_not_import_modules_from_working_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A project's own queue.py, for example, must not shadow the standard library module."""
     for name in ("queue", "logging", "leaderlease"):
         (tmp_path / f"{name}.py").write_text("raise SystemExit('imported by mistake')\n")
     monkeypatch.chdir(tmp_path)
@@ -132,8 +132,7 @@ def test_what_lies_in_the_current_folder_decides_nothing(tmp_path: Path, monkeyp
         assert _term(quorum.nodes[0].client_port) == 1
 
 
-def test_port_in_use_is_one_sentence(command: Start, first_port: int) -> None:
-    """It names the port and the option, and nothing was started."""
+def test_port_in_use_exits_2_and_names_port_and_option(command: Start, first_port: int) -> None:
     with socket.create_server(("127.0.0.1", first_port + 11)):
         dev = command("dev", "--port", str(first_port))
         assert dev.process.wait(20) == 2
@@ -143,8 +142,7 @@ def test_port_in_use_is_one_sentence(command: Start, first_port: int) -> None:
     dev.leaves_nothing()
 
 
-def test_json_is_one_transition_a_line(command: Start, first_port: int) -> None:
-    """Programs get transitions on standard output as JSON; what is for people goes elsewhere."""
+def test_json_output_has_one_transition_per_line(command: Start, first_port: int) -> None:
     dev = command("dev", "--nodes", "1", "--port", str(first_port), "-o", "json")
     dev.said(said.DEV_IS_READY)
     assert _term(first_port) == 1
@@ -154,8 +152,7 @@ def test_json_is_one_transition_a_line(command: Start, first_port: int) -> None:
     assert [(one["kind"], one["term"]) for one in transitions] == [("acquired", 1), ("released", 1)]
 
 
-def test_directory_of_another_size_is_refused(command: Start, tmp_path: Path, first_port: int) -> None:
-    """A quorum cannot change its size by being started with another one."""
+def test_data_directory_with_different_node_count_is_rejected(command: Start, tmp_path: Path, first_port: int) -> None:
     data = tmp_path / "kept"
     data.mkdir()
     (data / "cluster").write_text(f"5f0c9a1e-7c49-4f37-9f8b-2f2f2f2f2f2f {first_port}\n")

@@ -1,4 +1,4 @@
-"""Real nodes in era 1: terms are raised by the manual's command, and commands and metrics show every digit."""
+"""Large terms in era 1: the documented command increases terms, and the CLI and metrics show them unrounded."""
 
 import json
 import shlex
@@ -17,7 +17,9 @@ START = 1 << 40
 OLD_TERM = START + 5_000_000_001
 
 
-def test_one_command_raises_the_terms_within_the_era(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_documented_command_increases_next_term_without_changing_era(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     options = ("--era", "1", "--longest-grant", "0")
     with LocalQuorum(tmp_path, 1, options=options) as quorum, blocking.connect(quorum.endpoints) as client:
 

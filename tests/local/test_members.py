@@ -1,4 +1,4 @@
-"""Members are lost, replaced, added and removed while somebody holds a lease."""
+"""Loss, replacement and removal of members while a lease is held."""
 
 import asyncio
 import shutil
@@ -23,13 +23,13 @@ NO_MEMBER = 79
 
 @pytest.fixture
 def quorum(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[LocalQuorum]:
-    """Three nodes, by default as `leaderlease dev` has them."""
+    """Three nodes, by default with the options of `leaderlease dev`."""
     with LocalQuorum(tmp_path, options=getattr(request, "param", REPLACES)) as found:
         yield found
 
 
 async def _until(client: leaderlease.Client, epoch: int) -> Members:
-    """Wait until there is this epoch, and all its members can be asked."""
+    """Wait until the quorum reaches ``epoch`` and all members are reachable."""
     async with asyncio.timeout(WAIT_S):
         while True:
             found = await client.quorum.members()
@@ -39,7 +39,7 @@ async def _until(client: leaderlease.Client, epoch: int) -> Members:
 
 
 def _lose(quorum: LocalQuorum, node: LocalNode) -> int:
-    """Remove the directory of a running node, wait until it has left, and start it again."""
+    """Delete a running node's data directory, wait for it to exit, restart it, and return the exit code."""
     assert node.process is not None
     shutil.rmtree(node.data)
     code = node.process.wait(WAIT_S)
@@ -47,8 +47,8 @@ def _lose(quorum: LocalQuorum, node: LocalNode) -> int:
     return code
 
 
-async def test_a_node_whose_disk_was_lost_is_a_member_again_by_itself(quorum: LocalQuorum) -> None:
-    """The holder goes on under its term, and the next one gets the next."""
+async def test_node_with_lost_disk_rejoins_automatically(quorum: LocalQuorum) -> None:
+    """The holder keeps its term throughout, and the next holder gets the following term."""
     lost = quorum.nodes[2]
     async with leaderlease.connect(quorum.endpoints[:2]) as client:
         before = await client.quorum.members()
@@ -67,8 +67,8 @@ async def test_a_node_whose_disk_was_lost_is_a_member_again_by_itself(quorum: Lo
 
 
 @pytest.mark.parametrize("quorum", [("--join",)], ids=["join"], indirect=True)
-async def test_a_member_is_removed_and_leaves_with_a_code_of_its_own(quorum: LocalQuorum) -> None:
-    """Its clients go to the others; the same request again finds it done; the last member stays."""
+async def test_removed_member_exits_with_code_79(quorum: LocalQuorum) -> None:
+    """The holder keeps its lease, and repeating the removal by UUID has no further effect."""
     removed = quorum.nodes[0]
     async with leaderlease.connect(quorum.endpoints[1:]) as client, leaderlease.connect(quorum.endpoints) as its:
         lease = await its.acquire(LEASE, "alice", duration="10s")
@@ -83,8 +83,8 @@ async def test_a_member_is_removed_and_leaves_with_a_code_of_its_own(quorum: Loc
             await client.quorum.remove("node-0")
 
 
-def test_with_replace_damaged_a_removed_member_returns_as_a_learner(quorum: LocalQuorum) -> None:
-    """Under a new uuid, and without a vote."""
+def test_removed_member_rejoins_as_learner_with_replace_damaged_flag(quorum: LocalQuorum) -> None:
+    """The node rejoins with a new UUID and does not vote."""
     with blocking.connect(quorum.endpoints[1:]) as client:
         before = {node.uuid for node in client.quorum.members().nodes}
         client.quorum.remove("node-0")
@@ -92,8 +92,8 @@ def test_with_replace_damaged_a_removed_member_returns_as_a_learner(quorum: Loca
         assert [(node.name, node.role) for node in new] == [("node-0", "Learner")]
 
 
-def test_a_compaction_drops_released_leases_and_keeps_the_holder(quorum: LocalQuorum) -> None:
-    """Through the blocking client, with progress; a dropped name continues with a greater term."""
+def test_compaction_drops_released_leases_and_keeps_held_ones(quorum: LocalQuorum) -> None:
+    """A lease that was removed by compaction still gets a higher term when it is acquired again."""
     with blocking.connect(quorum.endpoints) as client, client.acquire(LEASE, "alice", duration="10s") as held:
         for number in range(5):
             client.acquire(f"jobs/job-{number}", "bob", duration="10s").release()
@@ -107,8 +107,8 @@ def test_a_compaction_drops_released_leases_and_keeps_the_holder(quorum: LocalQu
             assert again.term == 2
 
 
-async def test_a_client_removes_the_node_that_it_is_connected_to(quorum: LocalQuorum) -> None:
-    """It is sent to another node, where the name is no longer that of a member."""
+async def test_client_can_remove_the_node_it_is_connected_to(quorum: LocalQuorum) -> None:
+    """The client is redirected to another node, which no longer lists the removed node as a member."""
     async with leaderlease.connect(quorum.endpoints) as client:
         name = (await client.status()).name
         assert name not in {node.name for node in (await client.quorum.remove(name)).nodes}

@@ -17,7 +17,7 @@ sys.stdin.read()
 """
 
 
-def test_ports_that_one_process_has_chosen_but_not_opened_are_not_chosen_by_another(tmp_path: Path) -> None:
+def test_reserved_but_unbound_ports_are_not_chosen_by_another_process(tmp_path: Path) -> None:
     chosen = []
     with ExitStack() as stack:
         for _ in range(2):
@@ -27,6 +27,6 @@ def test_ports_that_one_process_has_chosen_but_not_opened_are_not_chosen_by_anot
     assert len(set(chosen)) == 18
 
 
-def test_process_that_has_used_up_a_block_gets_other_ports() -> None:
+def test_ports_stay_unique_after_first_port_block_is_exhausted() -> None:
     firsts = [free_ports() for _ in range(BLOCK_PORTS)]
     assert len({first + offset for first in firsts for offset in range(3)}) == 3 * BLOCK_PORTS

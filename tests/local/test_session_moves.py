@@ -1,4 +1,4 @@
-"""A holder's session moves to another node: what that node has told others must not delay the holder."""
+"""When a holder fails over to another node, that node's earlier denials of other candidates must not delay it."""
 
 import asyncio
 from pathlib import Path
@@ -9,13 +9,13 @@ from leaderlease.local.quorum import LocalQuorum
 LEASE = "shop/billing"
 
 
-async def test_holder_is_not_delayed_by_a_denial_at_its_new_node(tmp_path: Path) -> None:
-    """A candidate was denied at node 1 for the rest of the lease; the holder that moves there keeps its lease."""
+async def test_holder_keeps_lease_after_failover_to_node_that_denied_a_candidate(tmp_path: Path) -> None:
+    """A node has denied another candidate for the remaining lease time. This must not delay the holder's renewal."""
     with LocalQuorum(tmp_path) as quorum:
         first, second, third = quorum.endpoints
         async with leaderlease.connect([first, second, third]) as holder, leaderlease.connect([second]) as other:
             lease = await holder.acquire(LEASE, "alice", duration="2s")
-            # The candidate in the queue is what the node is busy with when the holder arrives.
+            # The node is busy with this queued candidate when the holder arrives.
             waiting = asyncio.create_task(other.acquire(LEASE, "bob", duration="2s"))
             assert not await other.try_acquire(LEASE, "charlie", duration="2s")
             quorum.kill(quorum.nodes[0])

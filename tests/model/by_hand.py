@@ -1,10 +1,10 @@
-"""Run one check of the model by hand, and see all that TLC says: states, time, and the counterexample if there is one.
+"""Run one model check and show TLC's full output: states, time, and any counterexample.
 
-    python tests/model/by_hand.py                   the names
-    python tests/model/by_hand.py noguard           a rule left out: the shortest schedule that breaks it
-    python tests/model/by_hand.py "all of time"     a large configuration, on all cores (see LARGE)
+    python tests/model/by_hand.py                   list the checks
+    python tests/model/by_hand.py noguard           disable a rule and show the shortest counterexample
+    python tests/model/by_hand.py "all of time"     run a large configuration on all cores (see LARGE)
 
-Ends with TLC's exit code.
+Exits with TLC's exit code.
 """
 
 import argparse
@@ -23,7 +23,7 @@ from support import tlc  # noqa: E402
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """The command line."""
+    """Run the check named on the command line, and return the exit code."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("name", nargs="?", default="", help="a configuration or a rule to leave out")
     parser.add_argument("--workers", type=int, default=os.cpu_count() or 1)

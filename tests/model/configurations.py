@@ -1,7 +1,7 @@
-"""What TLC is asked: which constants, which rule left out, and what must be violated then.
+"""The TLC configurations: their constants, the rule that each disables, and the expected violation.
 
-Time is counted in units of one Tick; with ``Skew = 1`` and ``Margin = 2`` acceptors wait, and holders believe, for
-``duration - 1`` of them.
+Time is measured in Tick steps. With ``Skew = 1`` and ``Margin = 2``, both an acceptor's timer and a holder's lease
+validity last ``duration - 1`` ticks.
 """
 
 from typing import NamedTuple
@@ -37,7 +37,7 @@ RULES = {
     "a drop is lost": Configuration("B12", 2, steps="tick renew restart undrop", old="a1", new="a1", floor=1),
     "drops are lost, one to three": Configuration("B12", 2, steps="tick undrop", old="a1", new="a1 a2 a3", floor=2),
 }
-"""Every one is exhaustive: all states that these constants allow, however long it goes on."""
+"""Each check is exhaustive: it covers all states that its constants allow, with no depth limit."""
 
 SMALL = Configuration("B12", 2)
 TIMED = Configuration("B12", 2, steps="tick")
@@ -113,7 +113,7 @@ MUTANTS = {
     "noseen": ("R1", "evidence lifts a guard that guards nothing",
                Configuration("B123", 3, never="1 2", clients="1 2 3", is_liveness=True), "temporal"),
 }  # fmt: skip
-"""Switch in Lease.tla -> rule, what it leaves out, where TLC looks, and what is violated then."""
+"""Maps each switch in Lease.tla to (rule, disabled clause, configuration, expected violation)."""
 
 SPARE = {
     "seenabove": ("R1", "evidence lies below the asking ballot", FOUR),
@@ -124,28 +124,31 @@ SPARE = {
     "replacenever": ("section 4", "a half-finished lease without an end is completed for whom it names",
                      Configuration("B112", 3, steps="restart vacate", never="1 2")),
 }  # fmt: skip
-"""Switch -> rule, what it leaves out, where TLC looks: nothing breaks, for these clauses have other reasons.
+"""Switches for clauses that safety does not need, mapped to (rule, disabled clause, configuration).
 
-seenabove: a node that shows a higher ballot has lost already, so the promise would be of no use.
-learnany: a read would count such a value as chosen, and the model has no reads.
-keepprom: holders would need a new ballot after each change.
-droprestarted: a member knows only in memory which registers were vacant at every source.
-replacenever: whoever asked for a permanent lock may be waiting, so it is not lost with a message.
+These clauses exist for other reasons:
+
+- seenabove: a node that presents a higher ballot has already lost, so the promise would be useless.
+- learnany: a read would count such a value as chosen, and the model has no reads.
+- keepprom: holders would need a new ballot after each membership change.
+- droprestarted: a member keeps only in memory which registers were vacant at every source.
+- replacenever: the requester of a permanent lock may be waiting, so a lost message must not lose the lock.
 
 These clauses have no switch:
 
-R1, the guard stands only in Prepare, and a peek is a hint: a second guard in Accept only delays (H15), and a peek
-changes no state. Directed tests cover both.
-R2, the duration is durable, and a node that lacks the value gets the full Accept: durations do not change in the model.
-R3, incarnations are durable, and jumps of more than 2^32 are refused: ``twovalues`` takes away what the first protects;
-the second limits the damage by a member that lies.
-R4, replies leave in order, and a failed batch never replies: a step is atomic here, and a reply without its record is
-``amnesia``.
-R5, clock readings are never stored: timers are what is left of them.
-R7, registers are deleted only by a compaction: ``dropany`` and ``nofloor`` show what a plain deletion does.
-R8, no vote for an unknown disk: that is ``amnesia``.
-K1, one set for each epoch, and K8, a removed member stays out: the sets are constants of the model.
-R9, a failed fsync is not tried again: what that could do is ``amnesia``.
+- R1, the guard applies only to Prepare, and a peek is a hint: a second guard in Accept only adds delay (H15), and a
+  peek changes no state. Directed tests cover both.
+- R2, the duration is durable, and a node that lacks the value gets the full Accept: durations are constant in the
+  model.
+- R3, incarnations are durable, and jumps of more than 2^32 are rejected: ``twovalues`` removes what the first protects.
+  The second limits the damage that a lying member can do.
+- R4, replies are sent in order, and a failed batch never replies: steps are atomic in the model, and ``amnesia`` covers
+  a reply without its record.
+- R5, clock readings are never stored: the model has only the remaining time of each timer.
+- R7, only a compaction deletes registers: ``dropany`` and ``nofloor`` show the effect of a plain deletion.
+- R8, an unknown disk does not vote: covered by ``amnesia``.
+- K1, each epoch has one member set, and K8, a removed member stays out: the sets are constants in the model.
+- R9, a failed fsync is not retried: ``amnesia`` covers the possible effect.
 """
 
 LIVENESS = {
@@ -170,17 +173,17 @@ LARGE = {
     "compaction, released": Configuration("B123", 3, steps="release", clients="1 2 3", new="a1", floor=2),
     "compaction of a permanent lock": Configuration("B112", 3, steps="vacate", never="1 2", new="a1 a2 a3", floor=2),
 }
-"""For a quiet machine: minutes to hours."""
+"""Checks that take minutes to hours on an idle machine."""
 
 QUICK = frozenset(
     {"three to one", "one to three", "compaction, one member", "a drop is lost"}
     | {"sealvotes", "copyone", "unopened", "notimercopy", "wholetimer", "dropany", "nofloor", "undropforgets"}
 )
-"""Checks of a second or two, which ``make model`` runs; ``make nightly`` runs the others."""
+"""Checks that take a second or two. ``make model`` runs these, and ``make nightly`` runs the others."""
 
 
 class Check(NamedTuple):
-    """One run of TLC: a configuration, and the rule that is left out, if any."""
+    """A TLC run, defined by a configuration and an optional rule to disable."""
 
     configuration: Configuration
     mutant: str = ""

@@ -1,7 +1,7 @@
-"""Traces in which one step was changed: each breaks one rule, and the model must refuse exactly that step.
+"""Traces with one altered step. Each violates one rule, and the model must reject exactly that step.
 
-A forgery takes a true trace and returns the changed one, cut off after the step that must be refused; or None where the
-trace has no place for it.
+A forgery takes a real trace and returns the altered one, truncated after the invalid step. It returns None if the trace
+has no suitable step.
 """
 
 from collections.abc import Callable, Iterator
@@ -15,17 +15,17 @@ from leaderlease.paxos.lease import Value
 from model.traces import Event, Trace
 
 STRANGER = "f" * 32
-"""A nonce that no trace has."""
+"""A nonce that does not occur in any recorded trace."""
 
 
 class Seen(NamedTuple):
-    """One step, and what stood before it.
+    """One step of a trace, and the state before it.
 
     Attributes:
-        at: Its position.
-        prom, ab, av: Of the acceptor that takes it: promised, accepted ballot and value.
-        top: The highest ballot that anybody has accepted.
-        ended: Nonces that have let go.
+        at: The index of the step.
+        prom, ab, av: The promised ballot, accepted ballot and accepted value of the acceptor that takes the step.
+        top: The highest ballot that any acceptor has accepted.
+        ended: The nonces that have stopped holding the lease.
     """
 
     at: int
@@ -52,19 +52,19 @@ def _steps(trace: Trace) -> Iterator[Seen]:
 
 
 def _forge(trace: Trace, at: int, *steps: Event) -> Trace:
-    """Return the trace up to position ``at``, ended by ``steps``."""
+    """Return the trace up to position ``at``, followed by ``steps``."""
     return replace(trace, events=[*trace.events[:at], *steps], owners=dict(trace.owners), values=dict(trace.values))
 
 
 def _above(trace: Trace, owner: str) -> tuple[Trace, Ballot]:
-    """Return a copy of the trace with a ballot above all others, prepared for ``owner``."""
+    """Return a copy of the trace and a new ballot that belongs to ``owner`` and is higher than all other ballots."""
     every = [item for event in trace.events for item in event.values() if isinstance(item, Ballot)]
     ballot = Ballot(max(ballot.counter for ballot in every) + 1, "forged", 1)
     return replace(trace, owners={**trace.owners, ballot: owner}, values=dict(trace.values)), ballot
 
 
 def guard_passed_over(trace: Trace) -> Trace | None:
-    """A member promises a stranger while its timer for the holder has just begun."""
+    """Forge a step in which a member promises a rival's ballot right after starting the holder's lease timer."""
     for seen in _steps(trace):
         event = seen.event
         if event["kind"] == "accept" and event["v"].holder is not None and event["ab"] >= seen.top:
@@ -80,7 +80,7 @@ def _is_released_next(trace: Trace, at: int) -> bool:
 
 
 def promise_given_twice(trace: Trace) -> Trace | None:
-    """A member promises the same ballot once more."""
+    """Forge a step in which a member promises the same ballot a second time."""
     for seen in _steps(trace):
         if seen.event["kind"] == "promise":
             return _forge(trace, seen.at + 1, seen.event)
@@ -88,7 +88,7 @@ def promise_given_twice(trace: Trace) -> Trace | None:
 
 
 def accepted_below_the_promise(trace: Trace) -> Trace | None:
-    """A member has promised a higher ballot, and accepts all the same."""
+    """Forge a step in which a member accepts a ballot lower than its promised ballot."""
     for seen in _steps(trace):
         event = seen.event
         if event["kind"] == "accept":
@@ -99,7 +99,7 @@ def accepted_below_the_promise(trace: Trace) -> Trace | None:
 
 
 def another_value_accepted(trace: Trace) -> Trace | None:
-    """What a member accepts is not what was proposed."""
+    """Forge a step in which a member accepts a value other than the proposed value."""
     for seen in _steps(trace):
         if seen.event["kind"] == "accept":
             value = msgspec.structs.replace(seen.event["v"], term=seen.event["v"].term + 1)
@@ -108,7 +108,7 @@ def another_value_accepted(trace: Trace) -> Trace | None:
 
 
 def two_values_under_one_ballot(trace: Trace) -> Trace | None:
-    """A ballot proposes a second value."""
+    """Forge a step in which a second value is proposed with the same ballot."""
     for seen in _steps(trace):
         if seen.event["kind"] == "propose":
             value = msgspec.structs.replace(seen.event["v"], term=seen.event["v"].term + 1)
@@ -117,7 +117,7 @@ def two_values_under_one_ballot(trace: Trace) -> Trace | None:
 
 
 def proposed_without_promises(trace: Trace) -> Trace | None:
-    """A ballot proposes, and a promise that its majority needed was never given."""
+    """Forge a step in which a value is proposed without promises from a majority."""
     for seen in _steps(trace):
         ballot = seen.event.get("b")
         if seen.event["kind"] == "propose":
@@ -131,7 +131,7 @@ def proposed_without_promises(trace: Trace) -> Trace | None:
 
 
 def term_not_counted_up(trace: Trace) -> Trace | None:
-    """A new holder gets the term of the one before."""
+    """Forge a step in which a new holder gets the same term as its predecessor."""
     holders: dict[int, str] = {}
     for seen in _steps(trace):
         value = seen.event.get("v")
@@ -143,7 +143,7 @@ def term_not_counted_up(trace: Trace) -> Trace | None:
 
 
 def restarted_without_its_promise(trace: Trace) -> Trace | None:
-    """A member comes back and has forgotten what it promised."""
+    """Forge a step in which a member restarts and forgets its promised ballot."""
     for seen in _steps(trace):
         if seen.event["kind"] == "restart" and seen.prom > ZERO:
             return _forge(trace, seen.at, {**seen.event, "prom": ZERO})
@@ -151,7 +151,7 @@ def restarted_without_its_promise(trace: Trace) -> Trace | None:
 
 
 def restarted_without_its_timer(trace: Trace) -> Trace | None:
-    """A member comes back and does not wait for the holder."""
+    """Forge a step in which a member restarts without starting the lease timer for the current holder."""
     for seen in _steps(trace):
         value = seen.event.get("v")
         if seen.event["kind"] == "restart" and value is not None and value.holder is not None:
@@ -160,7 +160,7 @@ def restarted_without_its_timer(trace: Trace) -> Trace | None:
 
 
 def waits_too_short(trace: Trace) -> Trace | None:
-    """A member's timer runs for half of what was agreed."""
+    """Forge a step in which a member sets its lease timer to only half of the lease duration."""
     for seen in _steps(trace):
         value = seen.event.get("v")
         if seen.event["kind"] == "accept" and value.holder is not None and value.duration_ms is not None:
@@ -169,7 +169,7 @@ def waits_too_short(trace: Trace) -> Trace | None:
 
 
 def renewed_under_a_broken_promise(trace: Trace) -> Trace | None:
-    """A member has promised a higher ballot to another nonce, and acknowledges a renewal of the lower one."""
+    """Forge a step in which a member acknowledges a renewal after promising a higher ballot to another candidate."""
     for seen in _steps(trace):
         if seen.event["kind"] == "promise" and seen.event["v"] is not None and seen.event["v"].holder is not None:
             ballot, nonce = seen.event["ab"], seen.event["v"].nonce
@@ -181,7 +181,7 @@ def renewed_under_a_broken_promise(trace: Trace) -> Trace | None:
 
 
 def believed_without_a_majority(trace: Trace) -> Trace | None:
-    """A client believes what was proposed, before anybody has accepted it."""
+    """Forge a step in which a client acts as the holder before any member has accepted the proposal."""
     for seen in _steps(trace):
         value = seen.event.get("v")
         is_first = seen.event["kind"] == "propose" and value not in [e.get("v") for e in trace.events[: seen.at]]
@@ -191,7 +191,10 @@ def believed_without_a_majority(trace: Trace) -> Trace | None:
 
 
 def believed_for_too_long(trace: Trace) -> Trace | None:
-    """A client believes for longer than its duration and the margin allow, as one that counts from the answer may."""
+    """Forge a step in which a client considers its lease valid for too long.
+
+    This could happen if the client measured the validity period from the reply instead of the request.
+    """
     for seen in _steps(trace):
         nonce = seen.event.get("c", "")
         if seen.event["kind"] == "believe" and (span_ms := trace.believes_ms(nonce)):
@@ -200,7 +203,7 @@ def believed_for_too_long(trace: Trace) -> Trace | None:
 
 
 def believed_after_its_end(trace: Trace) -> Trace | None:
-    """A client has let go, and believes once more."""
+    """Forge a step in which a client acts as the holder again after giving up the lease."""
     for seen in _steps(trace):
         if seen.event["kind"] == "let go":
             nonce = seen.event["c"]
@@ -210,7 +213,7 @@ def believed_after_its_end(trace: Trace) -> Trace | None:
 
 
 def released_while_it_holds(trace: Trace) -> Trace | None:
-    """A member stops its timer for a holder that has not let go."""
+    """Forge a step in which a member stops its lease timer although the holder has not released the lease."""
     for seen in _steps(trace):
         value = seen.event.get("v")
         if seen.event["kind"] == "accept" and value.holder is not None and value.nonce not in seen.ended:
@@ -219,7 +222,7 @@ def released_while_it_holds(trace: Trace) -> Trace | None:
 
 
 def opened_without_a_seal(trace: Trace) -> Trace | None:
-    """The first member opens the next epoch although nobody has sealed."""
+    """Forge a step in which a member starts the next epoch before any member has stopped voting in the old epoch."""
     for seen in _steps(trace):
         if seen.event["kind"] == "open":
             kept = [event for event in trace.events[: seen.at] if event["kind"] not in ("seal", "page", "interrupt")]
@@ -228,7 +231,7 @@ def opened_without_a_seal(trace: Trace) -> Trace | None:
 
 
 def _opened_otherwise(trace: Trace, **fields: object) -> Trace | None:
-    """Change the first opening, if it is no compaction and a client has believed before."""
+    """Alter the first "open" step, if it is not a compaction and a client has already held the lease."""
     has_believed = False
     for seen in _steps(trace):
         has_believed |= seen.event["kind"] == "believe"
@@ -239,17 +242,17 @@ def _opened_otherwise(trace: Trace, **fields: object) -> Trace | None:
 
 
 def opened_without_the_value(trace: Trace) -> Trace | None:
-    """A member opens with an empty register although a value was chosen."""
+    """Forge a step in which a member starts a new epoch with an empty register although a value was chosen."""
     return _opened_otherwise(trace, prom=ZERO, ab=ZERO, v=None)
 
 
 def opened_without_a_timer(trace: Trace) -> Trace | None:
-    """A member opens and does not wait for the holder."""
+    """Forge a step in which a member starts a new epoch without a lease timer for the current holder."""
     return _opened_otherwise(trace, left=0)
 
 
 def renewed_after_the_seal(trace: Trace) -> Trace | None:
-    """A member acknowledges a renewal in an epoch that it has left."""
+    """Forge a step in which a member acknowledges a renewal in an epoch in which it has stopped voting."""
     for seen in _steps(trace) if len(trace.members) > 1 else ():
         if seen.event["kind"] == "seal":
             break
@@ -259,7 +262,7 @@ def renewed_after_the_seal(trace: Trace) -> Trace | None:
 
 
 def dropped_after_its_use(trace: Trace) -> Trace | None:
-    """A member drops a value that it has accepted since the compaction."""
+    """Forge a step in which a member deletes a value that it accepted after the compaction."""
     for seen in _steps(trace):
         if seen.event["kind"] == "accept" and trace.floors[seen.event["ab"].epoch - 1]:
             return _forge(trace, seen.at + 1, {"kind": "drop", "a": seen.event["a"]})
@@ -267,7 +270,7 @@ def dropped_after_its_use(trace: Trace) -> Trace | None:
 
 
 def undropped_after_the_seal(trace: Trace) -> Trace | None:
-    """A dropped register comes back although a later write of that member is durable."""
+    """Forge a step in which a deleted register reappears although a later write by the same member is durable."""
     dropped: dict[str, Event] = {}
     for seen in _steps(trace):
         name = seen.event.get("a", "")
@@ -306,4 +309,4 @@ FORGERIES: dict[str, tuple[str, Forgery]] = {
         ("undrop", undropped_after_the_seal),
     )
 }
-"""Name -> the kind of step that must be refused, and who forges it."""
+"""Maps each name to (the kind of step that must be rejected, the forgery function)."""

@@ -1,4 +1,4 @@
-"""Worlds that write down what they did: the simulator's whole nodes, and the pure core of the directed tests."""
+"""Trace recorders for fully simulated nodes and for the Paxos core that the protocol unit tests use."""
 
 from typing import Any
 
@@ -18,11 +18,11 @@ from support.core import KEY
 from support.core import World as CoreWorld
 
 LEASES_MAX = 2
-"""Leases of one simulated run that are written down."""
+"""The number of leases recorded per simulated run."""
 
 
 class RecordingReferee(Referee):
-    """The simulator's referee, which also writes down the first leases of the run."""
+    """A ``Referee`` that also records traces for the first ``LEASES_MAX`` leases of a simulation."""
 
     def __init__(self, world: SimWorld) -> None:
         super().__init__(world)
@@ -33,13 +33,13 @@ class RecordingReferee(Referee):
         self.watcher = Watcher(self.traces, lambda: world.engine.now)
 
     def sent(self, node: Node, target: str, message: Any) -> None:
-        """Write down the pages of copies."""
+        """Record each ``CopyPage`` message that a node sends."""
         super().sent(node, target, message)
         if type(message) is CopyPage:
             self.watcher.sends_page(node.member, node.driver.acceptor)
 
     def began(self, node: Node, *, is_opening: bool = False) -> None:
-        """A life of a node begins: watch its acceptor and what its driver sends."""
+        """Instrument the acceptor and the driver of a node that has just started."""
         super().began(node, is_opening=is_opening)
         if node in self._watched:
             return
@@ -79,17 +79,17 @@ class RecordingReferee(Referee):
         driver.broadcast = watched_broadcast  # type: ignore[method-assign]
 
     def won(self, actor: Actor, campaign: Campaign) -> None:
-        """A nonce begins to believe."""
+        """Record that a client has acquired a lease."""
         super().won(actor, campaign)
         self._believes(actor, campaign)
 
     def renewed(self, actor: Actor, campaign: Campaign) -> None:
-        """A belief was prolonged."""
+        """Record that a client has renewed a lease."""
         super().renewed(actor, campaign)
         self._believes(actor, campaign)
 
     def stopped(self, actor: Actor, campaign: Campaign, how: str) -> None:
-        """A nonce believes no more."""
+        """Record that a client has stopped holding a lease."""
         super().stopped(actor, campaign, how)
         self.watcher.lets_go(LEASE + campaign.name, campaign.holder.nonce)
 
@@ -109,7 +109,7 @@ class RecordingReferee(Referee):
 
 
 def record(plan: Plan) -> tuple[Result, list[Trace]]:
-    """Run a plan and return what was found, and what its first leases went through."""
+    """Simulate ``plan``, and return the result and the traces of the first ``LEASES_MAX`` leases."""
     world = SimWorld(plan)
     referee = world.referee = RecordingReferee(world)
     result = world.run()
@@ -120,7 +120,7 @@ def record(plan: Plan) -> tuple[Result, list[Trace]]:
 
 
 class RecordingWorld(CoreWorld):
-    """A world of the directed tests that writes down the register ``KEY``."""
+    """A ``World`` for protocol unit tests that also records a trace of the register ``KEY``."""
 
     made: list["RecordingWorld"]
 
@@ -137,7 +137,7 @@ class RecordingWorld(CoreWorld):
         self.watcher.began(name, node.acceptor, node.clock_ms, node.rate)
 
     def send(self, source: str, target: str, message: Any, hops: int = 0) -> None:
-        """Write down what is proposed, renewed and released, in the order in which it is sent."""
+        """Record proposals, renewals and releases in the order in which they are sent."""
         super().send(source, target, message, hops)
         match message:
             case Accept():
@@ -152,19 +152,19 @@ class RecordingWorld(CoreWorld):
                 self.watcher.lets_go(message.key, self.trace.values[message.ballot].nonce)
 
     def begin(self, member: Any, nonce: str, intent: Any, key: str = KEY) -> Any:
-        """Remember for whom the ballot is."""
+        """Start a ballot, and record the candidate's nonce as the ballot's owner."""
         attempt = super().begin(member, nonce, intent, key)
         self.watcher.begins(key, attempt.ballot, nonce)
         return attempt
 
     def restart(self, *members: Any) -> None:
-        """Watch each new life."""
+        """Restart the members, and instrument their new acceptors."""
         super().restart(*members)
         for member in map(str, members):
             self._watch(member)
 
     def believe(self, who: Any, attempt: Any, sent_ms: int | None = None, rate: float = 1.0) -> bool:
-        """Write down that a holder takes its grant."""
+        """Record that a holder accepts its grant."""
         is_taken = super().believe(who, attempt, sent_ms, rate)
         if is_taken and attempt.decision is not None:
             self.watcher.believes(attempt.key, who.nonce, attempt.decision.value.term, 0)

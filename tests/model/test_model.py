@@ -1,6 +1,6 @@
-"""Level 5: TLC finds no fault in the rules, and finds one as soon as any of them is left out.
+"""Test level 5: TLC finds no violation with all rules enabled, but does when any required rule is disabled.
 
-``docs/testing.md`` says what the model covers.
+``docs/testing.md`` describes what the model covers.
 """
 
 import os
@@ -19,9 +19,9 @@ from support.tlc import Result
 pytestmark = pytest.mark.model
 
 TIMEOUT_S = 600
-"""Of one check; the longest takes half a minute of one quiet core."""
+"""The timeout for one check. The longest takes half a minute on an idle core."""
 AT_ONCE = min(4, os.cpu_count() or 1)
-"""Checks that run at once, each in a JVM with one worker: what is found first does not depend on a race."""
+"""The number of parallel checks. Each JVM has one worker, so the first violation found is deterministic."""
 
 
 def _nightly_unless_quick(names: Iterable[str]) -> list[object]:
@@ -32,7 +32,7 @@ def _nightly_unless_quick(names: Iterable[str]) -> list[object]:
 def results(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[dict[str, Future[Result]]]:
-    """The checks that the chosen tests want, a few at a time, in their order."""
+    """Run the checks that the selected tests need, a few at a time, in test order."""
     require("model", not (lack := tlc.missing()), lack)
     mine = [item for item in request.session.items if item.path == request.path]
     wanted = dict.fromkeys(item.callspec.params["name"] for item in mine if hasattr(item, "callspec"))
@@ -49,23 +49,22 @@ def results(
 
 @pytest.mark.timeout(2 * TIMEOUT_S)
 @pytest.mark.parametrize("name", _nightly_unless_quick(RULES))
-def test_the_rules_hold_in_every_reachable_state(name: str, results: dict[str, Future[Result]]) -> None:
-    """Agreement, belief, tokens and continuity hold in all of them."""
+def test_safety_invariants_hold_in_every_reachable_state(name: str, results: dict[str, Future[Result]]) -> None:
+    """The invariants are agreement, a single holder at a time, fencing tokens, and continuity."""
     _holds(name, results[name].result())
 
 
 @pytest.mark.nightly
 @pytest.mark.timeout(2 * TIMEOUT_S)
 @pytest.mark.parametrize("name", LIVENESS)
-def test_a_candidate_gets_the_lease_once_the_holder_has_stopped(name: str, results: dict[str, Future[Result]]) -> None:
-    """Under fairness, after the faults have stopped."""
+def test_candidate_eventually_acquires_lease_after_holder_stops(name: str, results: dict[str, Future[Result]]) -> None:
+    """The liveness check assumes fair scheduling and that faults eventually stop."""
     _holds(name, results[name].result())
 
 
 @pytest.mark.timeout(2 * TIMEOUT_S)
 @pytest.mark.parametrize("name", _nightly_unless_quick(MUTANTS))
-def test_a_rule_that_is_left_out_is_missed(name: str, results: dict[str, Future[Result]]) -> None:
-    """TLC finds a schedule that breaks the invariant which the rule protects."""
+def test_tlc_finds_expected_violation_when_rule_is_disabled(name: str, results: dict[str, Future[Result]]) -> None:
     rule, what, _, violated = MUTANTS[name]
     result = results[name].result()
     print(f"\n{name} ({rule}: {what}): {violated} broken after {result.distinct} states")
@@ -75,27 +74,28 @@ def test_a_rule_that_is_left_out_is_missed(name: str, results: dict[str, Future[
 @pytest.mark.nightly
 @pytest.mark.timeout(2 * TIMEOUT_S)
 @pytest.mark.parametrize("name", SPARE)
-def test_a_clause_that_safety_does_not_need_is_not_missed(name: str, results: dict[str, Future[Result]]) -> None:
-    """It is there for another reason; a model that says so would notice if that changed."""
+def test_invariants_still_hold_when_non_safety_clause_is_disabled(
+    name: str, results: dict[str, Future[Result]]
+) -> None:
+    """The clauses in ``SPARE`` are not needed for safety. This test fails if safety starts to depend on any of them."""
     _holds(name, results[name].result())
 
 
-def test_every_switch_of_the_model_has_a_test() -> None:
-    """A switch that nobody turns proves nothing."""
+def test_every_mutation_switch_in_tla_spec_is_tested() -> None:
     text = (tlc.SPEC / "Lease.tla").read_text()
     sets = re.findall(r"Mut \\cap \{([^}]*)\}", text)
     switches = set(re.findall(r'M\("(\w+)"\)', text)) | {word for one in sets for word in re.findall(r'"(\w+)"', one)}
     assert switches == MUTANTS.keys() | SPARE.keys()
 
 
-def test_every_rule_has_a_switch() -> None:
-    """``configurations.py`` names the clause of each switch, and says why others have none."""
+def test_every_modeled_rule_has_mutation_switch() -> None:
+    """``configurations.py`` lists the clause that each switch disables, and explains why some clauses have none."""
     named = {word for rule, *_ in MUTANTS.values() for word in re.findall(r"[RK]\d", rule)}
     assert named >= {f"R{number}" for number in range(1, 10)} | {"K2", "K3", "K4", "K6", "K7", "K9"}
 
 
-def test_a_report_begins_with_the_cause() -> None:
-    """TLC names it first; a Java stack of any length, or the steps that a trace printed, does not push it out."""
+def test_truncated_tlc_report_starts_with_error_message() -> None:
+    """A long Java stack trace or printed trace steps must not push the error out of the report."""
     steps = [f'<<"step", 1, {number}>>' for number in range(1_000)]
     stack = ["\tat tlc2.tool.impl.Tool.getNextStatesApplSwitch"] * 1_000
     output = ["TLC2 Version 2.15", *steps, "Error: java.lang.StackOverflowError", *stack, "7 states left on queue."]

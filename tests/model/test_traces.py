@@ -1,6 +1,6 @@
-"""What the code did is a behaviour of the model, step by step: the directed tests, and whole nodes in the simulator.
+"""Validates execution traces of protocol unit tests and simulated nodes against the TLA+ model, step by step.
 
-All traces of a kind are checked in one run of TLC. A trace in which one step was changed is refused at that step.
+All traces of one kind are checked in a single TLC run. A trace with one altered step must be rejected at that step.
 """
 
 import importlib
@@ -25,13 +25,13 @@ pytestmark = pytest.mark.model
 
 TIMEOUT_S = 400
 SEEDS = (*range(30), 35, 41, 79)
-"""35 and 41 have handovers, and 79 has a suspended client."""
+"""The simulation seeds. Seeds 35 and 41 include handovers, and seed 79 includes a suspended client."""
 ACTIVE_MS = 2_000
-"""How long the faults of a recorded run go on."""
+"""How long faults are injected in a recorded run."""
 OUTSIDE = {"old_disk"}
-"""Faults that the model knows nothing of: a disk that goes back in time is refused by the peers."""
+"""Faults that the model does not cover. Peers reject a rolled-back disk."""
 MODELLED = tuple(kind for kind in CHANGES if kind != "recover")
-"""A new era is another quorum, which the model does not have."""
+"""The membership changes that the model covers. Recovery is excluded because it creates a different quorum."""
 SOUGHT = {
     "drop": ("compact",),
     "undrop": ("compact",),
@@ -40,18 +40,18 @@ SOUGHT = {
     "seal": ("sleep",),
     "page": ("replace",),
 }
-"""A kind of step, and the changes among whose runs the first with such a step is checked."""
+"""Maps a kind of step to the membership changes to simulate. The first run that contains such a step is checked."""
 WEIGHTS = {"undrop": {**dict.fromkeys(STEPS, 0), "dropped registers": 10}}
-"""Where the interruptions aim while a rare kind is sought."""
+"""Interruption weights used while searching for a rare kind of step."""
 SEARCHED_MAX = 200
 STORIES = ("test_walkthrough", "test_r1", "test_r2", "test_r5", "test_r7", "test_release")
 
 Case = tuple[str, str, int | None]
-"""Module in ``tests/rules``, test, duration."""
+"""A test case: the module in ``tests/rules``, the test name and the lease duration."""
 
 
 def _cases() -> list[Case]:
-    """Return the tests of those files that take no fixture, with the values of their parameters."""
+    """Return the tests in ``STORIES`` that need no fixture, with their parameter values."""
     cases: list[Case] = []
     for file in STORIES:
         for name, function in inspect.getmembers(importlib.import_module(f"rules.{file}"), inspect.isfunction):
@@ -81,7 +81,7 @@ def _plan(seed: int) -> Plan:
 
 
 def _changed(seed: int, changes: tuple[str, ...]) -> tuple[Counter[str], list[Trace]]:
-    """Record one lease of a run whose members change."""
+    """Simulate a run with membership changes, and return its event counts and the trace of one lease."""
     plan = plan_of_changes(seed, changes, interruptions=0.1)
     plan.active_ms, plan.leases = 2 * ACTIVE_MS, plan.leases[:1]
     result, traces = recorders.record(plan)
@@ -89,7 +89,7 @@ def _changed(seed: int, changes: tuple[str, ...]) -> tuple[Counter[str], list[Tr
 
 
 def _play(case: Case) -> list[Trace]:
-    """Run a directed test in recording worlds."""
+    """Run a protocol unit test with ``RecordingWorld``, and return the recorded traces."""
     file, name, duration_ms = case
     module = importlib.import_module(f"rules.{file}")
     recorders.RecordingWorld.made = []
@@ -105,7 +105,7 @@ def _play(case: Case) -> list[Trace]:
 
 @pytest.fixture(scope="module")
 def stories(tmp_path_factory: pytest.TempPathFactory) -> dict[Case, list[Verdict]]:
-    """What TLC says of the directed tests."""
+    """Return TLC's results for the traces of the protocol unit tests."""
     played = {case: _play(case) for case in CASES}
     verdicts = iter(check([t for traces in played.values() for t in traces], tmp_path_factory.mktemp("t"), TIMEOUT_S))
     return {case: [next(verdicts) for _ in traces] for case, traces in played.items()}
@@ -113,10 +113,10 @@ def stories(tmp_path_factory: pytest.TempPathFactory) -> dict[Case, list[Verdict
 
 @pytest.fixture(scope="module")
 def runs() -> dict[int | str, tuple[Counter[str], list[Trace]]]:
-    """Seed -> what happened in the whole run, and traces of its first leases."""
+    """Return, for each seed, the run's event counts and the traces of its first leases."""
     found = {}
     for seed in SEEDS:
-        # What the simulator's own checkers say is for the swarm to judge; here every step up to there counts.
+        # The swarm tests assert on the simulator's own checkers. Here, only the recorded steps matter.
         result, traces = recorders.record(_plan(seed))
         found[seed] = (result.counts, traces)
     for kind, changes in SOUGHT.items():
@@ -130,8 +130,8 @@ def runs() -> dict[int | str, tuple[Counter[str], list[Trace]]]:
 
 @pytest.fixture(scope="module")
 def verdicts(runs: Any, tmp_path_factory: pytest.TempPathFactory) -> dict[int | str, list[Verdict]]:
-    """What TLC says of the simulated runs."""
-    # Apart: every trace of one run of TLC pays for the largest number of members and ballots among them.
+    """Return TLC's verdicts on the simulated runs."""
+    # Check the groups separately: in one TLC run, the largest member and ballot counts slow down every trace.
     groups = [[trace for key in keys for trace in runs[key][1]] for keys in (SEEDS, SOUGHT)]
     found = iter([one for group in groups for one in check(group, tmp_path_factory.mktemp("t"), TIMEOUT_S)])
     return {seed: [next(found) for _ in traces] for seed, (_, traces) in runs.items()}
@@ -139,7 +139,7 @@ def verdicts(runs: Any, tmp_path_factory: pytest.TempPathFactory) -> dict[int | 
 
 @pytest.fixture(scope="module")
 def forged(runs: Any, tmp_path_factory: pytest.TempPathFactory) -> dict[str, Verdict]:
-    """What TLC says of the forgeries: of each, the first that some simulated run has a place for."""
+    """Return TLC's verdict on each forgery, applied to the first suitable simulated trace."""
     true = [trace for _, traces in runs.values() for trace in traces]
 
     def places() -> Iterator[Trace]:
@@ -155,33 +155,33 @@ def forged(runs: Any, tmp_path_factory: pytest.TempPathFactory) -> dict[str, Ver
 
 @pytest.mark.timeout(TIMEOUT_S)
 @pytest.mark.parametrize("case", CASES, ids=lambda case: f"{case[1]}-{case[2]}" if case[2] != -1 else case[1])
-def test_what_a_directed_test_did_is_a_behaviour_of_the_model(case: Case, stories: dict[Case, list[Verdict]]) -> None:
-    """Each step of each acceptor, proposal, renewal and belief is one that the model allows."""
+def test_traces_of_protocol_unit_tests_conform_to_tla_model(case: Case, stories: dict[Case, list[Verdict]]) -> None:
+    """The model must allow every recorded step of the acceptors, proposers and holders."""
     assert stories[case]
     assert not [verdict.refused for verdict in stories[case] if not verdict.is_allowed]
 
 
 @pytest.mark.timeout(TIMEOUT_S)
 @pytest.mark.parametrize("seed", [*SEEDS, *SOUGHT])
-def test_what_simulated_nodes_did_is_a_behaviour_of_the_model(
+def test_traces_of_simulated_nodes_conform_to_tla_model(
     seed: int | str, verdicts: dict[int | str, list[Verdict]]
 ) -> None:
-    """Whole nodes on the production driver, under every fault: kills, restarts, partitions, bad disks and clocks."""
+    """The nodes run the production driver under crashes, restarts, partitions, and disk and clock faults."""
     assert not [verdict.refused for verdict in verdicts[seed] if not verdict.is_allowed]
 
 
 @pytest.mark.nightly
 @pytest.mark.timeout(2 * TIMEOUT_S)
-def test_mixed_changes_of_members_are_behaviours_of_the_model(tmp_path: Path) -> None:
-    """All kinds in any order, with crashes and partitions in their steps."""
+def test_traces_of_mixed_membership_changes_conform_to_tla_model(tmp_path: Path) -> None:
+    """The membership changes occur in any order and are interrupted by crashes and partitions."""
     traces = [trace for seed in range(30) for trace in _changed(seed, MODELLED)[1]]
     assert not [verdict.refused for verdict in check(traces, tmp_path, TIMEOUT_S) if not verdict.is_allowed]
 
 
-def test_the_simulated_runs_have_something_of_everything(
+def test_simulated_traces_cover_every_kind_of_step(
     runs: dict[int | str, tuple[Counter[str], list[Trace]]],
 ) -> None:
-    """Traces in which nothing happens would be allowed by any model."""
+    """Trace validation would pass trivially if the traces contained no meaningful steps."""
     traces = [trace for _, found in runs.values() for trace in found]
     kinds = Counter(event["kind"] for trace in traces for event in trace.events)
     values = [value for trace in traces for value in trace.values.values()]
@@ -198,13 +198,12 @@ def test_the_simulated_runs_have_something_of_everything(
 
 @pytest.mark.timeout(TIMEOUT_S)
 @pytest.mark.parametrize("name", FORGERIES)
-def test_a_trace_with_one_step_changed_is_refused_at_that_step(name: str, forged: dict[str, Verdict]) -> None:
-    """A check that accepts everything would prove nothing; the refusal names the step and its rules."""
+def test_trace_with_one_altered_step_is_rejected_at_that_step(name: str, forged: dict[str, Verdict]) -> None:
+    """This shows that trace validation can fail. The error names the step and the rules that it violates."""
     kind, verdict = FORGERIES[name][0], forged[name]
     assert (verdict.kind, verdict.steps) == (kind, verdict.total - 1), verdict
     assert RULES[kind] in verdict.refused
 
 
-def test_recording_changes_nothing() -> None:
-    """What is recorded is the run that the swarm runs."""
+def test_recording_does_not_change_simulation_result() -> None:
     assert recorders.record(_plan(1))[0].digest == World(_plan(1)).run().digest

@@ -1,12 +1,13 @@
-"""Traces of the code in the words of the model, and TLC's word on them.
+"""Translates execution traces to TLA+ and validates them with TLC.
 
-A ``Trace`` is what happened to one register: promises, acceptances, proposals, renewals, releases, restarts, beliefs,
-changes of members, and the time between them. ``check`` asks TLC about many at once (``spec/Trace.tla``): each must be
-a behaviour of the model, step by step. The first step that is not is named together with the rules that forbid it.
+A ``Trace`` is the history of one register: promises, acceptances, proposals, renewals, releases, restarts, the periods
+in which clients act as the holder, membership changes, and the time between these steps. ``check`` validates many
+traces in one TLC run (``spec/Trace.tla``). It reports the first step that the model does not allow, with the rules that
+forbid the step.
 
-Rule 1: the times of the code are compared and not taken over: the model's acceptors wait for as short, and its holders
-        believe for as long, as the worst clocks allow.
-Rule 2: a prefix of a behaviour is a behaviour, so long traces end after ``EVENTS_MAX`` steps.
+Rule 1: the implementation's timer values are checked against the model, not copied into it. The model uses the shortest
+        acceptor timers and the longest holder validity that worst-case clock drift allows.
+Rule 2: a prefix of a valid behavior is valid, so long traces are truncated after ``EVENTS_MAX`` steps.
 """
 
 import math
@@ -23,9 +24,9 @@ from support import tlc
 Event = dict[str, Any]
 
 EVENTS_MAX: Final = 1_500
-"""Steps of one trace that are checked."""
+"""The maximum number of steps checked per trace."""
 FOREVER: Final = 1_000_000
-"""``Forever`` of the model, in milliseconds."""
+"""The model's ``Forever`` constant, in milliseconds."""
 
 RULES: Final = {
     "time": "section 4",
@@ -47,20 +48,20 @@ RULES: Final = {
     "drop": "K9 (vacant at every source, not above the floor, unused since)",
     "undrop": "K9 (a crash brings back only what was dropped last)",
 }
-"""What a step of each kind has to keep to."""
+"""The rules that each kind of step must satisfy."""
 
 
 @dataclass
 class Trace:
-    """What happened to one register.
+    """The history of one register.
 
     Attributes:
-        name: For people.
-        members: Who votes in each epoch.
+        name: A label for error messages.
+        members: The voting members of each epoch.
         floors: The term floor of each epoch.
-        rho: Bound on the rate error of every clock.
-        owners: Ballot -> the nonce that it is prepared for; empty for nobody yet.
-        values: Ballot -> what was proposed under it.
+        rho: The bound on the rate error of every clock.
+        owners: Maps a ballot to the nonce that it was prepared for, or to an empty string if it has none yet.
+        values: Maps a ballot to its proposed value.
     """
 
     name: str
@@ -74,7 +75,7 @@ class Trace:
     now_ms: int = 0
 
     def add(self, now_ms: float, kind: str, **fields: Any) -> None:
-        """Append a step that was taken at this true time."""
+        """Append a step that occurred at ``now_ms`` on the drift-free reference clock."""
         if len(self.events) >= EVENTS_MAX:
             return
         passed = math.floor(now_ms) - self.now_ms
@@ -84,12 +85,12 @@ class Trace:
         self.events.append({"kind": kind, **fields})
 
     def waits_ms(self, nonce: str) -> int:
-        """Return for how long, in true time, the acceptor with the fastest clock guards for this nonce."""
+        """Return how long the acceptor with the fastest clock reserves the lease for ``nonce``, in real time."""
         spans = [v.duration_ms + v.lock_delay_ms for v in self._of(nonce) if v.duration_ms is not None]
         return math.floor(min(spans, default=0) / (1 + self.rho))
 
     def believes_ms(self, nonce: str) -> int:
-        """Return for how long, in true time, the holder with the slowest clocks believes, rounded up."""
+        """Return how long a holder with the slowest clock considers its lease valid, in real time and rounded up."""
         rho_ppm = round(self.rho * 1_000_000)
         durations = [v.duration_ms for v in self._of(nonce) if v.duration_ms is not None]
         spans = [validity_ms(d, rho_ppm) / (1 - self.rho) + 1 if self.margin else d for d in durations]
@@ -101,13 +102,13 @@ class Trace:
 
 @dataclass(frozen=True)
 class Verdict:
-    """What TLC says of one trace.
+    """TLC's result for one trace.
 
     Attributes:
-        steps: How many of its steps the model allows.
-        total: How many it has.
-        refused: The first step that the model does not allow, in words, and the rules that it must keep to; or empty.
-        kind: Of that step.
+        steps: The number of steps that the model allows.
+        total: The number of steps in the trace.
+        refused: A description of the first rejected step and its rules, or an empty string.
+        kind: The kind of the rejected step.
     """
 
     steps: int
@@ -117,20 +118,20 @@ class Verdict:
 
     @property
     def is_allowed(self) -> bool:
-        """Tell whether the whole trace is a behaviour of the model."""
+        """Whether the model allows the whole trace."""
         return not self.refused
 
 
 def check(traces: Sequence[Trace], work: Path, timeout_s: float) -> list[Verdict]:
-    """Ask TLC about every trace, in one run.
+    """Validate all traces in one TLC run.
 
     Args:
-        traces: At least one.
-        work: A folder for the files of this run.
-        timeout_s: Seconds.
+        traces: The traces to validate; at least one.
+        work: A directory for the files of this run.
+        timeout_s: The time limit for TLC, in seconds.
 
     Raises:
-        ValueError: TLC could not read what was written, or found an invariant broken: its report.
+        ValueError: TLC could not parse the traces or found a violated invariant. The message is its report.
     """
     work.mkdir(parents=True, exist_ok=True)
     writers = [_Writer(trace) for trace in traces]
@@ -160,7 +161,7 @@ def _short(item: Any) -> str:
 
 
 class _Writer:
-    """Writes one trace as a TLA+ record: ballots by rank, nonces and members by number."""
+    """Formats a trace as a TLA+ record. Ballots are replaced by their rank, and nonces and members are numbered."""
 
     def __init__(self, trace: Trace) -> None:
         self.trace = trace
@@ -175,7 +176,7 @@ class _Writer:
         self.members = {name: f'"n{number}"' for number, name in enumerate(names)}
 
     def text(self) -> str:
-        """Return the record."""
+        """Return the trace as a TLA+ record."""
         trace = self.trace
         ordered = sorted((ballot for ballot in self.ranks if ballot != ZERO), key=self.ranks.__getitem__)
         nevers = {value.nonce for value in trace.values.values() if value.is_permanent}
@@ -191,7 +192,7 @@ class _Writer:
         return "[" + ",\n".join(f"{name} |-> {text}" for name, text in fields.items()) + "]"
 
     def longest_ms(self) -> int:
-        """Return the longest belief."""
+        """Return the longest validity of any holder in the trace."""
         return max((self.trace.believes_ms(nonce) for nonce in self.nonces[1:]), default=1)
 
     def _event(self, event: Event) -> str:

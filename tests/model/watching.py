@@ -1,7 +1,7 @@
-"""Watch the acceptors, proposers and clients of a world and write down what they do, in the words of the model.
+"""Instruments acceptors, proposers and clients, and records their actions as steps of the model.
 
-Rule 1: an observer never changes the run: production's own objects run, and only their calls are looked at.
-Rule 2: an acceptor is looked at before and after each call, so one call that takes two steps is written as two.
+Rule 1: recording never changes the run. The production objects run as usual, and their calls are only observed.
+Rule 2: an acceptor is inspected before and after each call, so a call that takes two steps is recorded as two.
 """
 
 import math
@@ -17,19 +17,19 @@ from leaderlease.paxos.register import Learned
 from model.traces import FOREVER, Trace
 
 State = tuple[Ballot, Ballot, Value | None, int]
-"""What is promised, the accepted ballot and value, and when the timer ends."""
+"""The promised ballot, the accepted ballot and value, and the timer's expiry time."""
 
 
 class Watcher:
-    """Writes traces of some registers.
+    """Records the traces of selected registers.
 
     Args:
-        traces: Key -> its trace.
-        now_ms: True time.
+        traces: The trace for each register key.
+        now_ms: Returns the true time.
 
     Attributes:
-        sender: Member that sent the renewal which is handled now: a holder that moves is renewed by another node than
-            the one whose ballot it has, and attempts are numbered by whoever sends them.
+        sender: The member that sent the renewal being handled. Each sender numbers its own attempts, and after a holder
+            switches nodes, the sender is no longer the owner of the ballot.
     """
 
     def __init__(self, traces: Mapping[str, Trace], now_ms: Callable[[], float]) -> None:
@@ -45,13 +45,13 @@ class Watcher:
     # --- acceptors -----------------------------------------------------------------------------------------------
 
     def began(self, name: str, acceptor: Acceptor, clock: Callable[[], int], rate: float = 1.0) -> None:
-        """Watch this life of a member; a later one than the first starts from what the disk had."""
+        """Instrument a member that has just started. After a restart, also record the state that it loaded."""
         epoch, was_sealed = self._epochs.setdefault(name, (acceptor.epoch, False))
         learning = self._learning.pop(name, set())
         for key, trace in self.traces.items():
             promised, accepted, value, expires = _state(acceptor, key)
             was = self._before.get((name, key), (ZERO, ZERO, None, RELEASED))
-            # What was durable before the crash, and nobody was told.
+            # Record writes that became durable before the crash but were never acknowledged.
             step = {"a": name, "prom": accepted, "ab": accepted, "v": value, "left": FOREVER}
             if acceptor.epoch > epoch:
                 trace.add(self._now_ms(), "open", e=acceptor.epoch, **step)
@@ -67,7 +67,7 @@ class Watcher:
                 left = FOREVER if is_released else _left_ms(expires, clock(), rate)
                 trace.add(self._now_ms(), "restart", a=name, prom=promised, ab=accepted, v=value, left=left)
                 if is_released:
-                    # What the disk knows of it is as good as the same Release once more.
+                    # A release stored on disk is equivalent to receiving the same Release again.
                     trace.add(self._now_ms(), "release", a=name)
             self._before[name, key] = (promised, accepted, value, expires)
         if acceptor.epoch > epoch:
@@ -83,7 +83,7 @@ class Watcher:
                 trace.add(self._now_ms(), "seal", a=name)
 
     def sends_page(self, name: str, acceptor: Acceptor) -> None:
-        """A member shows its registers to one that copies. A page that repeats the last one is left out."""
+        """Record that a member sends a ``CopyPage``, unless its content is the same as in the previous page."""
         if acceptor.epoch > 1 or (acceptor.epoch and acceptor.is_sealed):
             for key, trace in self.traces.items():
                 page = (self._epochs[name], _state(acceptor, key)[1], key in acceptor.guarded, acceptor.is_vacant(key))
@@ -95,7 +95,7 @@ class Watcher:
         carry_timers, drop = acceptor.carry_timers, acceptor.drop
 
         def watched_open(*args: Any) -> None:
-            # The last part of an opening; nothing is answered between ``open`` and this.
+            # This is the last step of opening an epoch. No request is answered between ``open`` and here.
             carry_timers(*args)
             self._epochs[name] = (acceptor.epoch, False)
             for key, trace in self.traces.items():
@@ -209,12 +209,12 @@ class Watcher:
     # --- proposers -----------------------------------------------------------------------------------------------
 
     def begins(self, key: str, ballot: Ballot, nonce: str) -> None:
-        """A member starts an attempt."""
+        """Record the candidate's nonce as the owner of a new ballot."""
         if key in self.traces:
             self.traces[key].owners[ballot] = nonce
 
     def proposes(self, msg: Accept, intent: Intent | None, has_released: Callable[[str], bool]) -> None:
-        """A member sends an Accept; the first one under its ballot is the proposal."""
+        """Record the first Accept of a ballot as its proposal."""
         trace = self.traces.get(msg.key)
         if trace is None or trace.values.get(msg.ballot) == msg.value:
             return
@@ -224,7 +224,7 @@ class Watcher:
         trace.add(self._now_ms(), "propose", b=msg.ballot, v=msg.value)
 
     def renews(self, msg: Renew) -> None:
-        """A member sends a renewal to the others."""
+        """Record that a member sends a renewal."""
         attempt = (self.sender, msg.attempt)
         if attempt in self._sent:
             return
@@ -238,13 +238,13 @@ class Watcher:
     # --- clients -------------------------------------------------------------------------------------------------
 
     def lets_go(self, key: str, nonce: str) -> None:
-        """A client has stopped believing, or never will believe."""
+        """Record that a client has stopped holding the lease, or never will hold it."""
         trace = self.traces.get(key)
         if trace is not None and any(value.nonce == nonce for value in trace.values.values()):
             trace.add(self._now_ms(), "let go", c=nonce)
 
     def believes(self, key: str, nonce: str, term: int, left_ms: float) -> None:
-        """A client believes for another ``left_ms`` of true time."""
+        """Record that a client considers its lease valid for another ``left_ms`` of real time."""
         if key in self.traces:
             left = FOREVER if left_ms == math.inf else max(0, math.floor(left_ms))
             self.traces[key].add(self._now_ms(), "believe", c=nonce, t=term, left=left)
@@ -256,7 +256,7 @@ def _state(acceptor: Acceptor, key: str) -> State:
         return (acceptor._floor, ZERO, None, RELEASED)
     # K5: a promise of an earlier epoch is below every ballot that can still come, so it need not be erased.
     promised = register.promised if register.promised.epoch == acceptor.epoch else register.accepted
-    # The model does not tell a timer that was released from one that has run out.
+    # The model does not distinguish a released timer from an expired one.
     return (promised, register.accepted, register.value, register.expires_ms or RELEASED)
 
 
@@ -265,7 +265,7 @@ def _is_released(value: Value | None, expires_ms: int) -> bool:
 
 
 def _left_ms(expires_ms: int, clock_ms: int, rate: float) -> int:
-    """Return what is left of a timer in true time, rounded up."""
+    """Return a timer's remaining time, corrected for clock drift and rounded up."""
     if expires_ms == NEVER:
         return FOREVER
     return min(FOREVER, math.ceil(max(0, expires_ms - clock_ms) / rate) + 1)

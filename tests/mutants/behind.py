@@ -8,17 +8,17 @@ def _test(name: str) -> tuple[str, ...]:
 
 
 BALLOTS = _test("new_ballots_do_not_wait_for_a_hung_member")
-LEAVES = _test("a_holder_leaves_a_hung_node_early_if_its_leases_need_new_ballots")
-LACKS = _test("a_holder_asks_further_nodes_while_its_new_node_lacks_one_of_its_leases")
+LEAVES = _test("holder_leaves_hung_node_early_if_its_leases_need_new_ballots")
+LACKS = _test("holder_keeps_lease_that_is_missing_on_its_new_node")
 
 BEHIND: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     ("a divided round waits for a hung member", "S12", "Renewals._check_quorum",
      "round_.asks and not round_.is_divided", "False", BALLOTS),
     ("a divided round starts ballots at once", "S12", "_divided_ms", "min(DIVIDED_MS, ", "min(0, ",
-     _test("a_member_that_is_a_little_slower_causes_no_rush_of_ballots")),
+     _test("slightly_slow_member_does_not_trigger_new_ballots")),
     ("a divided round stops listening", "S12", "Renewals._turn_to_ballots",
      " if not ask.session.tenures and not ask.session.waits", "",
-     _test("a_divided_round_still_counts_a_slow_member_while_no_ballot_succeeds")),
+     _test("slow_member_completes_renewal_majority_while_new_ballots_fail")),
     ("a divided resume waits for a hung member", "S12", "Renewals._turn_to_ballots",
      "not ask.session.tenures and not ask.session.waits", "False", LEAVES),
     ("an outbid holder waits for a hung member", "S12", "Driver._after_step",
@@ -30,12 +30,12 @@ BEHIND: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     ("a holder trusts a node that resumes some leases", "S12", "SessionCore.has_gaps",
      " or self._resumes.failed > 0", "", LACKS),
     ("a holder trusts a node that renews some leases", "S12", "SessionCore.has_gaps", "self.trust.has_gaps or ", "",
-     _test("a_holder_asks_other_nodes_if_its_own_reaches_no_majority_for_one_of_its_leases")),
+     _test("holder_keeps_lease_for_which_its_own_node_has_no_majority")),
     ("a stalled node starts no ballot for a holder", "S12", "start_attempt",
      "context.is_stalled and not candidate.held_term", "context.is_stalled",
-     _test("a_node_whose_disk_stalls_gets_a_holder_a_new_ballot_from_the_others")),
+     _test("node_with_stalled_disk_completes_new_ballot_through_other_members")),
     ("a holder that has just come is not sent away", "S11", "Session.send_away", "is_listening or ", "",
-     _test("a_holder_that_has_just_come_to_a_node_hears_that_it_has_no_majority")),
+     _test("newly_connected_holder_is_redirected_when_node_has_no_majority")),
     ("a holder skips the nodes that failed in its last search", "S11", "Dialing.found", "self._failed.clear()", "pass",
-     _test("a_node_that_refused_in_the_last_search_is_dialed_in_its_turn")),
+     _test("node_that_refused_connection_is_retried_in_next_failover")),
 )  # fmt: skip

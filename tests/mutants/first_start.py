@@ -6,11 +6,11 @@ EXPLORE: Final = "node/lifecycle/test_explore.py::test_"
 
 
 def _short(scenario: str) -> str:
-    return f"{EXPLORE}short_sequences[{scenario}]"
+    return f"{EXPLORE}short_admin_action_sequences_cause_only_documented_violations[{scenario}]"
 
 
 def _refused(sequence: str) -> str:
-    return f"{EXPLORE}no_quorum_begins[{sequence}]"
+    return f"{EXPLORE}unsafe_bootstrap_attempts_create_no_new_quorum[{sequence}]"
 
 
 def _directed(name: str) -> str:
@@ -58,7 +58,8 @@ _MUTANTS: Final = (
      "(settings.era > facts.latest_era if facts.disk.configuration else settings.era != facts.latest_era)",
      _refused("earlier-era")),
     ("a node with a mark lets another one found with it", "F4", "is_ready",
-     " and facts.settings.era > facts.latest_era", "", _directed("a_blank_node_with_a_mark_is_not_ready_for_that_era")),
+     " and facts.settings.era > facts.latest_era",
+     "", _directed("wiped_node_does_not_bootstrap_an_era_in_which_it_was_already_a_member")),
     ("a restart forgets the mark", "F4", "note_own_disk", "mark=facts.mark",
      "mark=replace(facts, memory=type(facts.memory)()).mark", _short("learner")),
     ("--known-clusters bars no era", "F4", "Facts.latest_era", "max(self.mark, self.listed)", "self.mark",
@@ -91,7 +92,7 @@ _MUTANTS: Final = (
      "max(one.mark, one.listed)", "one.listed", _short("chart-later")),
     ("a node without --era refuses the era of its disk", "F7", "decide",
      "facts.settings.era > configuration.era", "facts.settings.era != configuration.era",
-     f"{EXPLORE}a_founding_needs_no_other_step"),
+     f"{EXPLORE}bootstrap_and_recovery_form_quorum_without_extra_steps"),
     ("the record ends with its installation", "F7", "observe", "if record is None:",
      "if record is None or record.installation != site.installation:", _short("chart-in-the-dark")),
     ("founders need no permit", "F7", "_as_founder", "if settings.await_permit and", "if False and",
@@ -108,7 +109,7 @@ _MUTANTS: Final = (
      " and _first(facts.memory.locks_flag_era, era) == era", "", _short("locks")),
     ("only its own disk tells a node that --locks-ended is left over", "F8", "hear",
      "if peer.locks_flag_era is not None:", "if False:",
-     f"{EXPLORE}a_blank_founder_hears_that_locks_ended_is_left_over"),
+     f"{EXPLORE}leftover_locks_ended_flag_does_not_unblock_locks_after_next_recovery"),
     ("a founder drops the permanent locks of its disk", "F9", "_survives", "value.is_permanent", "False",
      _short("locks")),
     ("a founder drops the declarations of its disk", "F9", "_survives", "key.startswith(SPEC) or ", "",
@@ -116,46 +117,47 @@ _MUTANTS: Final = (
     ("the oldest declaration survives", "F9", "merge", "key=_order", "key=_order, reverse=True",
      _short("declarations")),
     ("a late founder does not enter the cluster that lists it", "F1", "_as_listed_member", "if not found:", "if True:",
-     _directed("a_blank_node_that_a_founded_cluster_lists_copies_from_a_member")),
+     _directed("empty_node_listed_in_existing_cluster_copies_state_from_member")),
     ("a restored blank disk enters the cluster that lists it", "F5", "_as_listed_member", " or facts.is_barred", "",
-     _directed("a_restored_blank_disk_does_not_enter_the_cluster_that_lists_it")),
+     _directed("node_restored_from_empty_snapshot_does_not_rejoin_under_old_identity")),
     ("a node copies from a stopped member", "F5", "_members", " and peer.state != STOPPED", "",
-     _directed("a_node_does_not_copy_from_a_member_that_is_stopped_or_of_an_earlier_era")),
+     _directed("node_does_not_copy_from_stopped_or_outdated_member")),
     ("a node copies from an era that was given up", "F4", "_members",
      " and peer.configuration.era >= facts.latest_era", "",
-     _directed("a_node_does_not_copy_from_a_member_that_is_stopped_or_of_an_earlier_era")),
+     _directed("node_does_not_copy_from_stopped_or_outdated_member")),
     ("a member votes although it asks for a later era", "F1", "decide",
      "facts.settings.era > configuration.era", "False",
-     _directed("a_member_resumes_after_one_try_unless_it_asks_for_a_later_era")),
+     _directed("member_resumes_after_trying_peers_once_unless_later_era_is_requested")),
     ("a node that asks for a later era joins an earlier one", "F1", "_as_blank", "latest.era < settings.era", "False",
-     _directed("a_blank_node_with_join_learns_from_the_latest_member")),
+     _directed("empty_node_joins_using_newest_configuration")),
     ("a learner continues the copy of another cluster", "F1", "_as_blank",
-     "facts.memory.copied[0] != latest.cluster", "False", _directed("a_learner_keeps_only_a_copy_of_the_same_cluster")),
+     "facts.memory.copied[0] != latest.cluster",
+     "False", _directed("learner_keeps_copied_data_only_if_it_came_from_same_cluster")),
     ("a mark of another cluster counts", "F4", "hear", "if not is_related(facts, peer):", "if False:",
-     _directed("a_blank_node_exits_when_its_peers_belong_to_another_cluster")),
+     _directed("empty_node_exits_when_its_peers_belong_to_another_cluster")),
     ("a founder of a later era exits after the timeout", "F3", "_as_founder", "not settings.era and ", "",
-     _directed("only_the_first_start_of_a_cluster_gives_up_waiting")),
+     _directed("bootstrap_timeout_applies_only_to_first_start_of_cluster")),
     ("founders need not have the same --peers", "F3", "obstacle", "if peer.founders and", "if False and",
-     _directed("a_founder_with_other_settings_is_not_ready")),
+     _directed("bootstrap_waits_for_peer_with_mismatched_settings")),
     ("founders need not have the same --era", "F3", "obstacle", "if not is_same:", "if False:",
-     _directed("a_founder_with_other_settings_is_not_ready")),
+     _directed("bootstrap_waits_for_peer_with_mismatched_settings")),
     ("a name alone makes a voter a founder", "F3", "_is_founder", "address == peer.address", "True",
-     _directed("an_old_machine_with_the_name_of_a_founder_is_not_that_founder")),
+     _directed("recovery_is_blocked_when_node_with_same_name_still_votes_at_old_address")),
     ("a founder without --cluster ignores members", "F3", "hear", "peer.mark > NO_ERA", "False",
-     _directed("a_blank_node_without_cluster_is_no_founder_after_it_has_heard_a_member")),
+     _directed("empty_node_without_cluster_uid_does_not_bootstrap_after_contacting_member")),
     ("a founder forgets the members of the disk that it has set aside", "F3", "addresses_to_dial",
-     ", *facts.memory.addresses", "", _directed("a_founder_dials_its_former_members_and_those_that_others_name")),
+     ", *facts.memory.addresses", "", _directed("starting_node_dials_former_members_and_addresses_learned_from_peers")),
     ("a damaged disk of an unknown era is given up", "F4", "asks_to_found", "if facts.disk.is_damaged:", "if False:",
-     _directed("a_damaged_disk_is_given_up_only_if_a_record_shows_an_earlier_era")),
+     _directed("bootstrap_sets_corrupt_disk_aside_only_with_evidence_of_earlier_era")),
     ("a voter that is behind stops the disk that replaced a member", "F5", "_expects_another_disk",
-     " or theirs.epoch < mine.epoch", "", _directed("only_a_voter_that_is_not_behind_can_expect_another_disk")),
+     " or theirs.epoch < mine.epoch", "", _directed("only_up_to_date_voter_can_prove_that_disk_was_replaced")),
     ("a removed member stops before the next ones have copied", "F5", "_expects_another_disk", ", *theirs.before", ",",
-     _directed("only_a_voter_that_is_not_behind_can_expect_another_disk")),
+     _directed("only_up_to_date_voter_can_prove_that_disk_was_replaced")),
     ("any permit lets founders found", "F7", "_as_founder",
      "facts.permit != Permit(settings.era, tuple(sorted(identities)))", "facts.permit is None",
-     _directed("founders_under_an_operator_need_the_permit_for_their_era_and_disks")),
+     _directed("bootstrap_waits_for_operator_permit_matching_era_and_disks")),
     ("the first era adopts the registers of another cluster", "F9", "_as_founder", "settings.era > 0", "True",
-     _directed("the_first_era_adopts_nothing_from_a_leftover_copy")),
+     _directed("first_bootstrap_does_not_reuse_leftover_registers")),
 )  # fmt: skip
 
 LIFECYCLE: Final = tuple((*mutant, (test,)) for *mutant, test in _MUTANTS)

@@ -17,12 +17,12 @@ def _node(name: str) -> tuple[str, ...]:
     return (f"node/engine/grants/test_resume.py::test_{name}",)
 
 
-PAUSE = _links("a_holder_stays_when_all_nodes_pause")
-ONE_REQUEST = _links("one_request_renews_all_leases_while_the_old_connection_stays_open")
-IN_PARTS = _links("a_new_node_is_asked_for_a_few_leases_at_a_time_and_the_others_are_resumed_again")
-SENT_AWAY = _links("a_holder_that_is_sent_away_stays_until_another_node_renews")
-EARLIER = _links("nodes_of_earlier_releases_get_no_new_message")
-ONLY_THE_HOLDER = _node("it_renews_only_the_nonce_and_term_that_hold")
+PAUSE = _links("holder_keeps_its_node_and_leases_when_all_nodes_pause")
+ONE_REQUEST = _links("one_resume_request_renews_all_leases_while_old_connection_stays_open")
+IN_PARTS = _links("leases_move_to_new_node_in_batches_while_the_rest_stay_renewed")
+SENT_AWAY = _links("holder_stays_connected_after_goaway_while_other_nodes_are_down")
+EARLIER = _links("resume_request_is_not_sent_to_older_nodes")
+ONLY_THE_HOLDER = _node("resume_does_not_renew_with_wrong_name_nonce_or_term")
 
 MOVING: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     ("a holder closes a silent connection", "S11", "SessionCore.tick", "if not self.is_holder and (", "if (", PAUSE),
@@ -36,52 +36,53 @@ MOVING: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      "best if core.reason_to_leave(now) or not core.trust.is_confirmed else None", "best", ONE_REQUEST),
     ("a holder waits for a new node that is cut off", "S11", "Links._choose_replacement",
      " or not core.trust.is_confirmed else", " else",
-     _links("a_holder_passes_a_node_that_is_cut_off_after_its_own_was_killed")),
+     _links("holder_skips_partitioned_node_after_its_own_node_is_killed")),
     ("a spare without a majority is kept", "S11", "Links._handle_spare_message",
      '"" if message.has_majority else NO_MAJORITY', '""',
-     _links("a_node_that_knows_that_it_has_no_majority_is_passed_at_once")),
+     _links("holder_immediately_skips_node_that_reports_no_majority")),
     ("a failed keepalive raises no doubt", "S11", "SessionCore._on_kept_alive", "self.trust.is_confirmed = False",
      "pass",
-     _links("a_holder_asks_others_when_its_node_fails_to_renew_and_says_no_more")),
+     _links("holder_switches_nodes_when_renewal_fails_without_goaway")),
     ("a late keepalive gets the whole time", "S11", "Trust.late_ms",
      "max(waited_ms, elapsed_ms(self._basis, now) - pace.period_ms)", "waited_ms",
-     _links("a_keepalive_that_was_sent_late_gets_less_time")),
+     _links("keepalive_sent_late_has_shorter_timeout")),
     ("head starts ignore the time that is left", "S11", "Dialing.next",
      "_holders(wait_ms)", "100",
-     _links("the_last_of_many_endpoints_is_dialed_in_time")),
+     _links("holder_reaches_last_of_many_endpoints_before_losing_lease")),
     ("a load balancer is dialed once", "S11", "Dialing._connection_limit", "SAME_ENDPOINT_MAX if", "1 if",
-     _links("a_load_balancer_is_dialed_again_while_earlier_connections_hang")),
+     _links("load_balancer_is_redialed_while_earlier_connections_hang")),
     ("a holder's next turn waits for attempts that hang", "S11", "Dialing.next",
-     " or (is_holder and self._failed)", "", _links("a_node_that_refused_is_dialed_again_while_another_attempt_hangs")),
+     " or (is_holder and self._failed)", "", _links("refused_connection_is_retried_while_another_attempt_hangs")),
     ("a holder starts over at a busy node", "S11", "SessionCore.hello_timeout_ms",
-     "HOLDER_HELLO_TIMEOUT_MS if", "HELLO_TIMEOUT_MS if", _links("a_holder_waits_for_the_hello_of_a_busy_node")),
+     "HOLDER_HELLO_TIMEOUT_MS if", "HELLO_TIMEOUT_MS if", _links("holder_waits_for_hello_from_busy_node")),
     ("a new node is asked for all leases at once", "S11", "SessionCore._move_more",
      " and len(self._moving) < MOVING_MAX", "", IN_PARTS),
     ("leases that wait for their turn are resumed once", "S11", "SessionCore.tick",
      "self._resume(now)", "self._resumes.stop()", IN_PARTS),
     ("a lease that needs a ballot waits for its turn", "S11", "SessionCore._on_resumed",
-     "self._send_acquire(campaign, now)", "pass", _links("leases_that_need_a_new_ballot_do_not_wait_for_their_turn")),
+     "self._send_acquire(campaign, now)", "pass", _links("leases_that_need_new_ballot_bypass_the_batch_limit")),
     ("an earlier node is asked to resume", "S11", "SessionCore._on_hello",
      " if hello.level >= wire.RESUME_LEVEL else {}", "", EARLIER),
     ("an earlier spare is asked to resume", "S11", "Link.can_resume",
      " and self.hello.level >= wire.RESUME_LEVEL", "", EARLIER),
     ("a holder dials although it has a reserve", "S11", "Links._search",
      "if asked and not self._is_searching:", "if False:",
-     _reserve("a_holder_moves_without_a_new_connection_and_opens_the_next_one_later")),
+     _reserve("holder_fails_over_to_reserve_connection_and_later_opens_a_new_one")),
     ("a silent reserve is kept", "S11", "Links._keep_reserve", "if link.is_probed:", "if False:",
-     _reserve("the_reserve_is_kept_alive_and_replaced_when_it_is_silent")),
+     _reserve("reserve_connection_is_kept_alive_and_replaced_when_unresponsive")),
     ("the reserve is at the current node", "S11", "Links._keep_reserve", " and one.hello.member != member", "",
-     _reserve("a_node_that_is_of_no_use_is_not_kept_and_is_tried_less_and_less_often")),
+     _reserve("unusable_reserve_connection_is_closed_and_retried_with_backoff")),
     ("a spare of another cluster is used", "R8a", "Links._handle_spare_message",
-     "self.core.why_unusable(message)", '""', _links("a_node_of_another_cluster_hears_no_nonce")),
+     "self.core.why_unusable(message)", '""', _links("resume_request_is_not_sent_to_node_of_another_cluster")),
     ("a resumed lease counts from the answer", "R6c H16", "SessionCore.count",
-     "asked.seq, asked.basis, now", "asked.seq, now, now", _links("r6_a_resumed_lease_counts_from_the_send")),
+     "asked.seq, asked.basis, now",
+     "asked.seq, now, now", _links("r6_validity_of_resumed_lease_starts_when_request_is_sent")),
     ("a lease that failed to resume is extended", "R6b H34", "Resumes.answered",
-     " if campaign.name not in names", "", _links("r6_a_lease_that_the_answer_names_is_not_extended")),
+     " if campaign.name not in names", "", _links("r6_lease_that_node_cannot_resume_is_not_extended")),
     ("a node resumes another nonce", "S11", "_duration_held", "value.holder.nonce == nonce and ", "", ONLY_THE_HOLDER),
     ("a node resumes another term", "S11", "_duration_held", "value.term == term and ", "", ONLY_THE_HOLDER),
     ("a node resumes an expired lease", "S11", "_duration_held",
-     " or not register.is_live(now_ms)", "", _node("it_brings_no_lease_back")),
+     " or not register.is_live(now_ms)", "", _node("resume_does_not_revive_expired_released_or_preempted_lease")),
     ("a node resumes the lease of another pod", BESIDES, "_duration_held",
-     " and pod_uid in (None, value.holder.pod_uid)", "", _node("a_pod_resumes_only_its_own_leases")),
+     " and pod_uid in (None, value.holder.pod_uid)", "", _node("pod_can_resume_only_its_own_leases")),
 )  # fmt: skip

@@ -1,4 +1,4 @@
-"""Where members are dialled, how often, and what they announce (F3, F11)."""
+"""The addresses at which members are dialed, the retry interval, and the addresses they announce (F3, F11)."""
 
 import asyncio
 import contextlib
@@ -28,7 +28,7 @@ from support.waiting import until_async
 
 
 class End:
-    """The peer connections of one node, and what they report."""
+    """A node's peer layer, with a record of the link changes and client endpoints that it reports."""
 
     def __init__(self, name: str, address: str, stored: dict[str, str], level: int = LEVEL, **configured: str) -> None:
         self.address = address
@@ -72,7 +72,7 @@ async def listening(*ends: End) -> AsyncIterator[None]:
         await until_async(lambda: not any(end.peers._accepted for end in ends))
 
 
-def test_the_last_address_comes_first_and_those_of_other_nodes_are_left_out() -> None:
+def test_last_used_address_is_dialed_first_and_other_nodes_addresses_are_skipped() -> None:
     known = {"announced": "announced:1", "configured": "configured:1", "stored": "stored:1"}
     assert addresses_to_dial(**known, last_used="stored:1", taken=()) == ["stored:1", "announced:1", "configured:1"]
     assert addresses_to_dial(**known, last_used="", taken={"stored:1"}) == ["announced:1", "configured:1"]
@@ -91,20 +91,20 @@ def test_the_last_address_comes_first_and_those_of_other_nodes_are_left_out() ->
         ("0.0.0.0:7400", "0.0.0.0:7401", 0, ""),
     ],
 )
-def test_a_node_announces_an_address_that_can_be_dialled(
+def test_node_announces_dialable_address_instead_of_wildcard(
     listen: str, peer: str, bound_port: int, announced: str
 ) -> None:
     assert own_endpoint("a", listen_client=listen, peer_address=peer, bound_port=bound_port).address == announced
 
 
-def test_a_loopback_address_does_not_leave_its_machine() -> None:
+def test_loopback_address_is_not_announced_to_remote_hosts() -> None:
     loopback, other = MemberEndpoint("a", "127.0.0.1:7400"), MemberEndpoint("a", "10.0.0.1:7400")
     assert [endpoint_for_remote(one, is_local=True) for one in (loopback, other)] == [loopback, other]
     assert [endpoint_for_remote(one, is_local=False) for one in (loopback, other)] == [MemberEndpoint("a"), other]
 
 
 @pytest.mark.parametrize("right", ["configured", "stored", "announced"])
-async def test_a_member_is_found_at_whichever_address_is_right(right: str) -> None:
+async def test_member_is_reached_at_configured_stored_or_announced_address(right: str) -> None:
     at_a, at_b, nowhere = addresses(3)
     stored = {"a": at_a, "b": at_b if right == "stored" else nowhere}
     a, b = End("a", at_a, stored, b=at_b if right == "configured" else nowhere), End("b", at_b, stored)
@@ -116,7 +116,7 @@ async def test_a_member_is_found_at_whichever_address_is_right(right: str) -> No
         assert a.peers.address_of(a.peers.links["b"].member) == at_b
 
 
-async def test_members_that_swapped_their_addresses_find_each_other() -> None:
+async def test_members_reconnect_after_swapping_addresses() -> None:
     at_a, at_b, at_c = addresses(3)
     stored, now = {"a": at_b, "b": at_a, "c": at_c}, {"a": at_a, "b": at_b, "c": at_c}
     ends = [End(name, now[name], stored, LEVEL, **now) for name in now]
@@ -126,8 +126,8 @@ async def test_members_that_swapped_their_addresses_find_each_other() -> None:
         await until_async(lambda: all(end.reaches(*now.keys() - {end.peers.member}) for end in ends), 10)
 
 
-async def test_the_search_for_a_missing_member_does_not_disturb_the_member_that_has_its_address() -> None:
-    """The address is written in another way, so only the open connection shows that it is the same."""
+async def test_dialing_missing_member_does_not_disconnect_member_at_same_address() -> None:
+    """One address uses ``localhost`` and the other an IP, so only connecting reveals that both lead to one node."""
     at_a, at_b = addresses(2)
     stored = {"a": at_a, "b": at_b, "c": at_b.replace("127.0.0.1", "localhost")}
     a, b = End("a", at_a, stored), End("b", at_b, stored)
@@ -139,8 +139,8 @@ async def test_the_search_for_a_missing_member_does_not_disturb_the_member_that_
         assert (a.changes, a.peers.links["c"].last_error) == ([("b", True)], "")
 
 
-async def test_a_call_for_another_member_replaces_no_connection() -> None:
-    """The caller cannot always know that two addresses lead to one node."""
+async def test_connection_meant_for_another_member_does_not_replace_existing_one() -> None:
+    """The dialing node cannot always know that two addresses belong to the same node."""
     b = End("b", "b:1", {"a": "a:1", "b": "b:1", "c": "c:1"})
     hello = End("a", "a:1", {"a": "a:1", "b": "b:1", "c": "c:1"}).peers.directory.hello()
     calls = {member: b.peers.accept() for member in "bc"}
@@ -149,7 +149,7 @@ async def test_a_call_for_another_member_replaces_no_connection() -> None:
     assert b.peers._inbound == {"a": calls["b"]}
 
 
-async def test_a_node_that_dials_itself_reports_no_cloned_disk() -> None:
+async def test_node_that_dials_itself_does_not_report_cloned_disk() -> None:
     (at_a,) = addresses(1)
     a = End("a", at_a, {"a": at_a, "b": at_a.replace("127.0.0.1", "localhost")})
     async with listening(a):
@@ -157,7 +157,7 @@ async def test_a_node_that_dials_itself_reports_no_cloned_disk() -> None:
         assert await until_async(lambda: a.peers.links["b"].last_error) == "this address leads to this node itself"
 
 
-async def test_an_address_that_never_answers_hides_no_other() -> None:
+async def test_unresponsive_address_does_not_block_other_addresses_of_member() -> None:
     at_a, at_b = addresses(2)
     with socket.create_server(("127.0.0.1", 0)) as hanging:
         stored = {"a": at_a, "b": f"127.0.0.1:{hanging.getsockname()[1]}"}
@@ -166,19 +166,19 @@ async def test_an_address_that_never_answers_hides_no_other() -> None:
             a.peers.start()
             await until_async(lambda: a.reaches("b"))
             await until_async(lambda: a.peers.links["b"]._calls == 1)
-            assert a.changes == [("b", True)], "the end of the other attempt changes nothing"
+            assert a.changes == [("b", True)], "the other attempt's failure must not affect the link"
 
 
-async def test_the_address_in_peers_belongs_to_the_member_with_that_name() -> None:
+async def test_configured_address_applies_to_current_member_but_not_its_replacement() -> None:
     a = End("a", "a:1", {"a": "a:1", "b": "old:1"}, b="new:1")
     assert [a.peers.configured_address(Member(uuid, "b", "old:1")) for uuid in ("b", "heir")] == ["new:1", ""]
 
 
 @pytest.mark.parametrize("fault", ["refuses", "drops packets", "has no name server"])
-async def test_a_missing_member_is_dialled_every_two_seconds_at_each_address(
+async def test_missing_member_is_dialed_at_each_address_at_least_every_two_seconds(
     fault: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """In virtual time. A wiped founder listens for only 2.5 s before it may begin a second quorum."""
+    """A wiped node listens for only 2.5 s before it may bootstrap a second quorum. The test uses virtual time."""
     time = VirtualTime(monkeypatch)
     dialled: dict[int, list[float]] = defaultdict(list)
 
@@ -206,10 +206,10 @@ async def test_a_missing_member_is_dialled_every_two_seconds_at_each_address(
     }
     assert longest_s.keys() == {1, 2, 3}
     assert max(longest_s.values()) < 2
-    assert max(map(len, dialled.values())) < 150, "the pauses grow"
+    assert max(map(len, dialled.values())) < 150, "the retries must back off"
 
 
-async def test_a_node_tells_clients_where_the_latest_members_serve() -> None:
+async def test_node_announces_endpoints_of_current_members_to_clients() -> None:
     stored = dict(zip("abc", addresses(3), strict=True))
     a, b, c = (End(name, stored[name], stored, level) for name, level in (("a", LEVEL), ("b", LEVEL), ("c", 2)))
     own, others = MemberEndpoint("a", "a:7400"), MemberEndpoint("b", "b:7400")
@@ -226,7 +226,7 @@ async def test_a_node_tells_clients_where_the_latest_members_serve() -> None:
         assert a.told == Endpoints((others,))
 
 
-async def test_the_learners_of_one_change_connect_to_each_other() -> None:
+async def test_learners_added_together_connect_to_each_other() -> None:
     at = dict(zip("abc", addresses(3), strict=True))
     a, b, c = (End(name, at[name], {"a": at["a"]}) for name in at)
     async with listening(a, b, c):

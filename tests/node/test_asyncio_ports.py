@@ -1,4 +1,4 @@
-"""The real ports of a node (``node/asyncio_ports.py``): which clock guards a lease, and what a halt does."""
+"""A node's real clock, timers and halt callback (``node/asyncio_ports.py``)."""
 
 import asyncio
 import socket
@@ -11,8 +11,8 @@ from leaderlease.node import asyncio_ports as world
 from leaderlease.node.asyncio_ports import LATE_S, AsyncioPorts, LateTimer, raw_ms, raw_us, read_first
 
 
-def test_h31_h32_an_acceptor_waits_by_the_clock_that_nobody_sets_or_slews() -> None:
-    """R5, section 4: CLOCK_MONOTONIC_RAW, in whole milliseconds, rounded down; never the wall clock."""
+def test_acceptor_uses_raw_monotonic_clock() -> None:
+    """Unlike the wall clock, CLOCK_MONOTONIC_RAW is never set or slewed (H31, H32, R5, section 4)."""
     assert time.CLOCK_MONOTONIC_RAW == world.CLOCK
     before = time.clock_gettime_ns(time.CLOCK_MONOTONIC_RAW)
     readings = (raw_ms() * 1_000_000, raw_us() * 1_000)
@@ -20,15 +20,15 @@ def test_h31_h32_an_acceptor_waits_by_the_clock_that_nobody_sets_or_slews() -> N
     assert all(before - 1_000_000 <= reading <= after for reading in readings)
 
 
-async def test_a_halt_reaches_whoever_stops_the_process_r9() -> None:
-    """R9: proof of a bug ends this process, with its reason."""
+async def test_halt_passes_reason_to_shutdown_callback() -> None:
+    """A node that detects a protocol violation must exit and report the reason (R9)."""
     reasons: list[str] = []
     AsyncioPorts(reasons.append).halt("two values under one ballot")
     assert reasons == ["two values under one ballot"]
 
 
-async def test_a_timer_waits_its_whole_time() -> None:
-    """R1: in milliseconds, and never less: a guard that is looked at too early still stands."""
+async def test_timer_is_scheduled_for_full_delay() -> None:
+    """A timer that fired early would find that the lease has not expired yet (R1)."""
     loop = asyncio.get_running_loop()
     timer = AsyncioPorts(lambda reason: None).call_later(60_000, lambda: None)
     assert isinstance(timer, LateTimer)
@@ -37,8 +37,8 @@ async def test_a_timer_waits_its_whole_time() -> None:
 
 
 @pytest.mark.parametrize("is_task", [False, True], ids=["a timer", "a task"])
-def test_s6_who_has_answered_is_heard_before_a_timer_that_was_held_up(is_task: bool) -> None:
-    """A node that looked at thousands of leases is late for everything; nobody was silent for that."""
+def test_pending_replies_are_read_before_overdue_timeout_fires(is_task: bool) -> None:
+    """A node that was busy with thousands of leases must not mistake its own delay for an unresponsive peer (S6)."""
 
     async def wait() -> list[str]:
         loop, heard = asyncio.get_running_loop(), list[str]()
@@ -52,7 +52,7 @@ def test_s6_who_has_answered_is_heard_before_a_timer_that_was_held_up(is_task: b
                 AsyncioPorts(lambda reason: None).call_later(
                     10, lambda: (heard.append("time is up"), ended.set_result(None))
                 )
-            # Everything else waits for this, as for a long look at many leases.
+            # Block the event loop, as a scan of many leases would.
             loop.call_soon(lambda: (time.sleep(0.01 + 2 * LATE_S), theirs.send(b"answer")))
             if is_task:
                 await asyncio.sleep(0.01)

@@ -1,4 +1,4 @@
-"""What waits for a slow reader is bounded (``node/connection.py``), over real sockets."""
+"""The bound on a connection's write buffer (``node/connection.py``), tested over real sockets."""
 
 import asyncio
 
@@ -17,11 +17,11 @@ from support.waiting import until_async
 
 MESSAGE = Accept(1, "s/shop/lock", Ballot(1, "b", 1), Value(1, None, None, body=bytes(512 << 10)))
 MESSAGES_MAX = 256
-"""128 MiB: more than any kernel keeps for one connection."""
+"""The maximum number of messages to send. They total 128 MiB, which exceeds any kernel's socket buffers."""
 
 
-async def test_who_reads_nothing_is_dropped_when_too_much_waits_for_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    """What it costs its node is bounded; what is under the bound waits for it."""
+async def test_stalled_reader_is_disconnected_when_write_buffer_exceeds_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The limit bounds the memory used per connection. Below the limit, messages stay buffered."""
     monkeypatch.setattr(node_connection, "WRITE_BUFFER_BYTES_MAX", 4 << 20)
     loop = asyncio.get_running_loop()
     owner = Caller(PEER)
@@ -48,8 +48,8 @@ async def test_who_reads_nothing_is_dropped_when_too_much_waits_for_it(monkeypat
         await until_async(lambda: reader.connection._transport is owner.connection._transport is None)
 
 
-async def test_r9_who_may_not_speak_writes_nothing() -> None:
-    """Its member may have begun another life: nothing that is queued goes out, and the connection ends."""
+async def test_connection_closes_without_sending_when_node_loses_ownership_of_its_disk() -> None:
+    """Another process may already be running as this member, so queued messages must not be sent (R9)."""
     loop = asyncio.get_running_loop()
     answers = [True]
     owner = Caller(PEER)
@@ -63,7 +63,7 @@ async def test_r9_who_may_not_speak_writes_nothing() -> None:
         answers[0] = False
         speaker.push(Refused("b", "too late"))
         speaker.refuse("c", "too late")
-        assert isinstance(await reader.next(), str), "it closed, and nothing came before that"
+        assert isinstance(await reader.next(), str), "expected the connection to close without another message"
     finally:
         listening.close()
         reader.connection.drop("the test has ended")

@@ -1,4 +1,4 @@
-"""More connections than a node has descriptors for, and connections that say nothing (``node/descriptors.py``)."""
+"""How a node handles idle connections and more connections than it has file descriptors (``node/descriptors.py``)."""
 
 import asyncio
 import contextlib
@@ -26,7 +26,7 @@ SELF = Hello("node", PROTOCOL_MIN, PROTOCOL_MAX)
 
 @pytest.fixture
 def limits(monkeypatch: pytest.MonkeyPatch) -> list[int]:
-    """The soft and the hard limit of open files, as ``raise_descriptor_limit`` finds and leaves them."""
+    """Fake the soft and hard limits on open files with a list that ``raise_descriptor_limit`` reads and updates."""
     now = [1024, 1024]
     monkeypatch.setattr(resource, "getrlimit", lambda what: tuple(now))
     monkeypatch.setattr(resource, "setrlimit", lambda what, new: now.__setitem__(slice(None), new))
@@ -44,19 +44,19 @@ def limits(monkeypatch: pytest.MonkeyPatch) -> list[int]:
         (256, 256, 256, 128),
     ],
 )
-def test_the_bound_follows_the_limit(
+def test_connection_limit_is_derived_from_open_file_limit(
     limits: list[int], soft: int, hard: int, soft_after: int, connections: int
 ) -> None:
-    """The soft limit is what a container runtime happened to leave; the hard one is what is allowed."""
+    """The soft limit is an arbitrary default of the container runtime, so the node raises it within the hard limit."""
     limits[:] = soft, hard
     assert raise_descriptor_limit() == connections
     assert limits == [soft_after, hard]
 
 
-async def test_one_too_many_is_told_and_a_crowd_is_dropped(
+async def test_connections_over_limit_are_first_rejected_with_error_then_dropped(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Who says hello hears why; the rest costs no descriptor, and the log has one line for all of them."""
+    """Dropped connections use no file descriptor, and the node logs a single warning for all of them."""
     monkeypatch.setattr(node_server, "TOLD_MAX", 2)
     caplog.set_level(logging.WARNING, "leaderlease.server")
     node = Cluster()[1]
@@ -71,7 +71,7 @@ async def test_one_too_many_is_told_and_a_crowd_is_dropped(
         silent = [await call(listening, CLIENT) for _ in range(2)]
         await until_async(lambda: len(server._connections) == 5)
         dropped = await call(listening, CLIENT)
-        assert isinstance(await dropped.next(), str), "nobody waits for its hello"
+        assert isinstance(await dropped.next(), str), "the node must close it without waiting for a hello"
         silent[0].connection.push(Hello("client", PROTOCOL_MIN, PROTOCOL_MAX))
         answer = await silent[0].next()
         assert isinstance(answer, Refused)
@@ -84,10 +84,10 @@ async def test_one_too_many_is_told_and_a_crowd_is_dropped(
         await until_async(lambda: not server._connections)
 
 
-async def test_a_silent_handshake_ends_as_soon_as_a_silent_hello(
+async def test_stalled_tls_handshake_is_closed_after_hello_timeout(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    """It lived for a minute, and no bound counted it."""
+    """Otherwise the connection would stay open for a minute without counting toward any limit."""
     monkeypatch.setattr("leaderlease.node.listeners.HELLO_TIMEOUT_S", 0.2)
     authority = trustme.CA()
     leaf = authority.issue_cert("127.0.0.1")

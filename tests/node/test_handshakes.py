@@ -1,4 +1,4 @@
-"""A crowd of TLS clients at one node (``node/handshakes.py``)."""
+"""Tests for how a node paces the TLS handshakes of many clients (``node/handshakes.py``)."""
 
 import asyncio
 import contextlib
@@ -19,7 +19,7 @@ from support.waiting import until_async
 
 
 class Port:
-    """A listening port that records in which turn of the loop each handshake begins."""
+    """A listening port that records the event loop iteration in which each handshake begins."""
 
     def __init__(self, stack: contextlib.ExitStack) -> None:
         authority = trustme.CA()
@@ -38,7 +38,7 @@ class Port:
         return asyncio.Protocol()
 
     def connect(self, *, is_silent: bool = False) -> socket.socket:
-        """Connect and send the first flight, without a turn of the loop."""
+        """Connect and send the ClientHello without yielding to the event loop."""
         client, out = self._stack.enter_context(socket.create_connection(self.address, 20)), ssl.MemoryBIO()
         with contextlib.suppress(ssl.SSLWantReadError):
             self.client_tls.wrap_bio(ssl.MemoryBIO(), out, server_hostname="localhost").do_handshake()
@@ -64,7 +64,7 @@ async def port() -> AsyncIterator[Port]:
     await until_async(lambda: not made.handshakes._under_way)
 
 
-async def test_the_loop_turns_between_a_few_handshakes(port: Port) -> None:
+async def test_node_yields_to_event_loop_between_groups_of_handshakes(port: Port) -> None:
     for _ in range(10 * GROUP_MAX):
         port.connect()
     await port.until_begun(10 * GROUP_MAX)
@@ -72,9 +72,7 @@ async def test_the_loop_turns_between_a_few_handshakes(port: Port) -> None:
     assert min(later - turn for turn, later in pairwise(Counter(port.begun))) == KEY_EXCHANGE_TURNS
 
 
-async def test_a_node_begins_one_handshake_at_a_time_while_it_is_short_of_cpu_time(
-    port: Port, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_cpu_starved_node_starts_one_handshake_at_a_time(port: Port, monkeypatch: pytest.MonkeyPatch) -> None:
     for _ in range(10 * GROUP_MAX):
         port.connect()
     await port.until_begun(GROUP_MAX + 3, is_starved=True)
@@ -85,7 +83,7 @@ async def test_a_node_begins_one_handshake_at_a_time_while_it_is_short_of_cpu_ti
 
 
 @pytest.mark.parametrize("is_behind", [False, True])
-async def test_the_newest_client_goes_first_only_when_the_node_is_behind(
+async def test_newest_client_is_served_first_only_when_node_is_overloaded(
     port: Port, monkeypatch: pytest.MonkeyPatch, is_behind: bool
 ) -> None:
     monkeypatch.setattr(handshakes, "BEHIND_S", -1 if is_behind else math.inf)
@@ -102,10 +100,10 @@ async def test_the_newest_client_goes_first_only_when_the_node_is_behind(
     assert served == (arrivals[::-1] if is_behind else arrivals)
 
 
-async def test_old_clients_that_have_given_up_leave_the_queue_of_a_node_that_is_behind(
+async def test_overloaded_node_removes_disconnected_clients_from_queue(
     port: Port, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Otherwise they would fill it for as long as new clients arrive."""
+    """Otherwise, stale connections would occupy the queue for as long as new clients arrive."""
     monkeypatch.setattr(handshakes, "BEHIND_S", -1)
     for _ in range(GROUP_MAX):
         port.connect().close()
@@ -115,7 +113,7 @@ async def test_old_clients_that_have_given_up_leave_the_queue_of_a_node_that_is_
     assert not port.handshakes._queue
 
 
-async def test_clients_that_are_silent_or_gone_cost_no_handshake(port: Port) -> None:
+async def test_no_handshake_is_started_for_silent_or_disconnected_clients(port: Port) -> None:
     for _ in range(2 * GROUP_MAX):
         port.connect(is_silent=True)
         port.connect().close()
@@ -125,7 +123,7 @@ async def test_clients_that_are_silent_or_gone_cost_no_handshake(port: Port) -> 
     assert len(port.begun) == 1
 
 
-async def test_waiting_clients_are_bounded_and_closed_with_the_port(
+async def test_waiting_clients_are_limited_and_disconnected_when_port_closes(
     port: Port, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(handshakes, "WAITING_MAX", 1)

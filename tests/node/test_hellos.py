@@ -1,4 +1,4 @@
-"""R8, H24, H28: who is talked to, checked on both ends of a connection between members (``node/peers.py``)."""
+"""Tests for the identity checks at both ends of a peer connection (``node/peers.py``; R8, H24, H28)."""
 
 import asyncio
 from typing import Any
@@ -23,13 +23,13 @@ CONFIGURATION = Configuration("cluster", 1, tuple(Member(name, f"node-{name}", "
 
 
 def hello_of(member: str, incarnation: int = 1, cluster: str = "cluster") -> Hello:
-    """Return what a member says."""
+    """Return the hello message that the member would send."""
     boot = f"{member}/{incarnation}"
     return Hello("peer", PROTOCOL_MIN, PROTOCOL_MAX, cluster, member, incarnation, boot, 1, f"node-{member}")
 
 
 class End:
-    """Member a, without sockets, and what it heard."""
+    """The peer layer of member "a", without sockets. Records received messages and link changes."""
 
     def __init__(self) -> None:
         self.storage = MemoryStorage(MemoryDisk("a"))
@@ -46,7 +46,7 @@ class End:
         )
 
     def remembered(self) -> dict[str, int]:
-        """Return the incarnations that are durable."""
+        """Return the incarnation stored on disk for each peer."""
         self.storage.flush()
         return {member: boot.incarnation for member, boot in self.storage.peers().items()}
 
@@ -63,8 +63,8 @@ STRANGERS = pytest.mark.parametrize(
 
 
 @STRANGERS
-async def test_h28_whom_this_member_dialled_is_checked_before_it_can_be_asked(hello: Hello) -> None:
-    """R8: another cluster, a stranger, another member than the one that was dialled, and a copy of this one's disk."""
+async def test_h28_outbound_connection_rejects_unexpected_peer(hello: Hello) -> None:
+    """The cases are another cluster, an unknown node, the wrong member, and a clone of this node's disk (R8)."""
     end = End()
     link = end.peers.links["b"]
     connection = Connection(asyncio.get_running_loop(), PEER, link)
@@ -73,30 +73,30 @@ async def test_h28_whom_this_member_dialled_is_checked_before_it_can_be_asked(he
     assert (link.is_up, end.changes, end.heard, end.remembered()) == (False, [], [], {})
 
 
-async def test_h24_whom_this_member_dialled_is_remembered_durably_and_can_be_asked() -> None:
-    """R8: and once its connection is lost it cannot, which is told once."""
+async def test_h24_outbound_hello_persists_incarnation_and_brings_link_up() -> None:
+    """A lost connection is reported once, and a later hello with an older incarnation is rejected (R8)."""
     end = End()
     link = end.peers.links["b"]
     connection = link.connection = Connection(asyncio.get_running_loop(), PEER, link)
     end.peers.send("b", Ping(1, 2))
-    assert _sent(connection) == [], "nothing goes to a member that has not said who it is"
+    assert _sent(connection) == [], "nothing may be sent before the peer's hello"
     link.on_hello(connection, hello_of("b", 3))
     assert (link.is_up, end.changes, end.remembered()) == (True, [("b", True)], {"b": 3})
     for message in (Ping(1, 2), Renew(1, 1, "a", 1, ())):
         end.peers.send("b", message)
-    assert [type(message) for message in _sent(connection)] == [Renew, Ping], "renewals wait for nobody"
+    assert [type(message) for message in _sent(connection)] == [Renew, Ping], "renewals are sent first"
     link.on_message(connection, Pong(1, 2, 3))
     assert end.heard == [("b", Pong(1, 2, 3))]
     for _ in range(2):
         link.on_closed(connection, "gone")
     assert end.changes == [("b", True), ("b", False)]
     link.on_hello(connection, hello_of("b", 2))
-    assert not link.is_up, "its disk went back in time"
+    assert not link.is_up, "an older incarnation means that the disk was rolled back"
 
 
 @pytest.mark.parametrize("hello", [hello_of("b", cluster="another"), hello_of("z"), hello_of("a")])
-async def test_h28_who_dials_is_checked_before_it_is_heard(hello: Hello) -> None:
-    """R8: what it asks is not weighed, and nothing is remembered of it."""
+async def test_h28_inbound_connection_rejects_unexpected_peer(hello: Hello) -> None:
+    """The peer's messages are ignored and its incarnation is not stored (R8)."""
     end = End()
     connection = end.peers.accept()
     end.peers.on_hello(connection, hello)
@@ -104,8 +104,8 @@ async def test_h28_who_dials_is_checked_before_it_is_heard(hello: Hello) -> None
     assert (connection.member, end.heard, end.remembered(), end.peers.is_asked()) == ("", [], {}, False)
 
 
-async def test_h24_who_dials_is_remembered_and_answered_on_its_latest_connection() -> None:
-    """R8: the end of an earlier one changes nothing."""
+async def test_h24_inbound_peer_incarnation_is_persisted_and_replies_use_latest_connection() -> None:
+    """Closing an earlier connection from the same peer has no effect (R8)."""
     end = End()
     first, second = end.peers.accept(), end.peers.accept()
     for connection in (first, second):
@@ -121,8 +121,8 @@ async def test_h24_who_dials_is_remembered_and_answered_on_its_latest_connection
     assert not end.peers.is_asked()
 
 
-async def test_h24_a_member_whose_disk_was_copied_is_neither_asked_nor_heard_nor_answered() -> None:
-    """R8: from the moment of the proof on, also on the connections of its other copy that are open already."""
+async def test_h24_member_with_cloned_disk_is_quarantined() -> None:
+    """As soon as a cloned disk is detected, traffic also stops on the open connections to the original node (R8)."""
     end = End()
     link, dialled_us, copy = end.peers.links["b"], end.peers.accept(), end.peers.accept()
     dialled = link.connection = Connection(asyncio.get_running_loop(), PEER, link)
@@ -144,8 +144,8 @@ async def test_h24_a_member_whose_disk_was_copied_is_neither_asked_nor_heard_nor
 
 
 @pytest.mark.parametrize("is_dialled", [False, True], ids=["it dials", "it is dialled"])
-async def test_h24_the_life_before_is_neither_asked_nor_heard_when_the_next_one_is_met(is_dialled: bool) -> None:
-    """R8: a disk that is copied while its node runs begins as that node's next boot, and contradicts nothing."""
+async def test_h24_previous_incarnation_is_ignored_once_a_newer_one_connects(is_dialled: bool) -> None:
+    """A clone of a running node's disk starts as the next incarnation, so it looks like a normal restart (R8)."""
     end = End()
     link, dialled_us, again = end.peers.links["b"], end.peers.accept(), end.peers.accept()
     dialled = link.connection = Connection(asyncio.get_running_loop(), PEER, link)
@@ -162,8 +162,8 @@ async def test_h24_the_life_before_is_neither_asked_nor_heard_when_the_next_one_
     assert (end.heard, link.is_up, end.peers.is_asked()) == ([], is_dialled, not is_dialled)
 
 
-async def test_connections_of_others_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Whoever is one too many is refused, member or not; one that has gone leaves its place."""
+async def test_inbound_peer_connections_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The connection limit applies even to cluster members. Closing a connection frees its slot."""
     monkeypatch.setattr(node_peers, "INBOUND_MAX", 1)
     end = End()
     first, second = end.peers.accept(), end.peers.accept()
@@ -176,7 +176,7 @@ async def test_connections_of_others_are_bounded(monkeypatch: pytest.MonkeyPatch
 
 
 class Ears:
-    """Takes what a connection hands on."""
+    """Records the callbacks from a connection."""
 
     def __init__(self) -> None:
         self.hellos: list[Any] = []
@@ -184,13 +184,13 @@ class Ears:
         self.closed: asyncio.Future[str] = asyncio.get_running_loop().create_future()
 
     def on_hello(self, connection: Connection, hello: Hello | Refused) -> None:
-        """Take the hello; a refusal ends the test's connection."""
+        """Record the hello, and close the connection if it is a refusal."""
         self.hellos.append(hello)
         if isinstance(hello, Refused):
             connection.close(hello.text)
 
     def on_message(self, connection: Connection, message: Any) -> None:
-        """Take a message; one of them closes."""
+        """Record a message. ``Ping(9, 9)`` closes the connection and ``Ping(8, 8)`` raises a protocol error."""
         self.messages.append(message)
         if message == Ping(9, 9):
             connection.close("asked to")
@@ -198,12 +198,12 @@ class Ears:
             raise RemoteProtocolError("nobody sends that")
 
     def on_closed(self, connection: Connection, reason: str) -> None:
-        """Take the end."""
+        """Record why the connection closed."""
         self.closed.set_result(reason)
 
 
 async def _pair() -> tuple[Ears, Connection, asyncio.Server]:
-    """Return the listening end's ears, and a connection to it that says nothing by itself."""
+    """Return a server's recorder, a client connection that has sent nothing yet, and the server."""
     loop = asyncio.get_running_loop()
     listening, dialling = Ears(), Ears()
     server = await loop.create_server(lambda: Connection(loop, PEER, listening), "127.0.0.1", 0)
@@ -222,10 +222,10 @@ async def _pair() -> tuple[Ears, Connection, asyncio.Server]:
     ],
     ids=["no hello first", "unexpected message", "no hello in time"],
 )
-async def test_a_connection_that_breaks_the_protocol_ends(
+async def test_protocol_violation_closes_connection(
     monkeypatch: pytest.MonkeyPatch, messages: list[Any], hellos: int, heard: list[Any], reason: str
 ) -> None:
-    """R8: nothing before the hello is looked at, and nothing after the breach is handed on."""
+    """No message is delivered before the hello or after the violation (R8)."""
     monkeypatch.setattr(node_connection, "HELLO_TIMEOUT_S", 0.05 if not messages else 60.0)
     ears, connection, server = await _pair()
     try:
@@ -239,8 +239,8 @@ async def test_a_connection_that_breaks_the_protocol_ends(
         server.close()
 
 
-async def test_h26_a_peer_that_says_nothing_counts_as_gone() -> None:
-    """R6: whatever TCP says of its connection; what is heard meanwhile puts that off."""
+async def test_h26_silent_peer_is_disconnected() -> None:
+    """A silent peer is disconnected even if TCP reports no error. Any received data resets the timeout (R6)."""
     end = End()
     link = end.peers.links["b"]
     ears, connection, server = await _pair()

@@ -1,4 +1,4 @@
-"""No connection holds the event loop: budgets, the order of messages, and readers that are behind."""
+"""Tests that no connection monopolizes the event loop: budgets, message priority and slow readers."""
 
 import asyncio
 from collections.abc import Callable
@@ -26,7 +26,7 @@ RENEW = Renew(1, 1, "1", 1, ())
 
 
 class Socket:
-    """A transport whose reads the test cuts. A real socket cannot promise what one read holds."""
+    """A fake transport that lets the test control exactly which messages arrive in each read."""
 
     def __init__(self, connection: Connection, codec: Codec[Any, Any]) -> None:
         self.connection, self._codec, self._decoder = connection, codec, codec.decoder()
@@ -61,7 +61,7 @@ class Socket:
 
 
 class Served:
-    """A server whose clock stands still, and the requests that it has handled."""
+    """A server with a frozen clock that records the requests it handles."""
 
     def __init__(self) -> None:
         self.cluster = Cluster()
@@ -85,7 +85,7 @@ class Served:
         await until_async(lambda: len(self.handled) >= count)
 
 
-async def test_s10_all_clients_share_the_messages_of_one_turn() -> None:
+async def test_s10_clients_share_one_message_budget_per_loop_iteration() -> None:
     served, other = Served(), wire.StatusRequest(1)
     for _ in range(3):
         served.client().read(*FLOOD)
@@ -97,14 +97,14 @@ async def test_s10_all_clients_share_the_messages_of_one_turn() -> None:
     await served.handles(3 * len(FLOOD) + 1)
 
 
-async def test_s10_slow_requests_end_a_turn_early() -> None:
+async def test_s10_request_handling_yields_when_time_budget_is_used_up() -> None:
     served = Served()
     served.after_each = lambda message: served.cluster.run(1)
     served.client().read(*FLOOD)
     assert served.handled == FLOOD[: TURN_US // 1_000]
 
 
-async def test_s10_a_keepalive_passes_the_waiting_requests_but_no_cancel() -> None:
+async def test_s10_keepalive_is_handled_before_queued_requests_except_cancellations() -> None:
     served = Served()
     client, later = served.client(), [wire.CancelRequest(1, True), wire.KeepAlive(2), wire.KeepAlive(3)]
     client.read(*FLOOD)
@@ -115,13 +115,13 @@ async def test_s10_a_keepalive_passes_the_waiting_requests_but_no_cancel() -> No
     assert served.handled[-4:] == [FLOOD[-1], *later]
 
 
-async def test_s11_a_request_to_resume_passes_all_waiting_requests() -> None:
+async def test_s11_resume_request_is_handled_before_all_queued_requests() -> None:
     served, resume = Served(), wire.ResumeRequest(1, ((NAME, ALICE.nonce, 1),))
     served.client().read(*FLOOD, wire.CancelRequest(1, True), resume)
     assert served.handled[0] == resume
 
 
-async def test_a_flood_of_keepalives_is_cut_short_and_counts_by_its_leases() -> None:
+async def test_excess_keepalives_are_dropped_and_the_rest_are_throttled_by_lease_count() -> None:
     served = Served()
     client = served.client()
     client.read(wire.StatusRequest(1))
@@ -133,7 +133,7 @@ async def test_a_flood_of_keepalives_is_cut_short_and_counts_by_its_leases() -> 
     assert [message.seq for message in served.handled] == list(range(100 - KEEPALIVES_MAX, 100))
 
 
-async def test_s9_a_release_behind_a_flood_is_handled_although_its_client_has_left() -> None:
+async def test_s9_queued_release_is_handled_after_client_disconnects() -> None:
     served, release = Served(), wire.ReleaseRequest(0, NAME, ALICE.nonce)
     client = served.client()
     client.read(*FLOOD, release)
@@ -142,7 +142,7 @@ async def test_s9_a_release_behind_a_flood_is_handled_although_its_client_has_le
     assert served.handled == [*FLOOD, release]
 
 
-async def test_a_connection_is_not_read_while_too_much_waits(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_reading_pauses_while_backlog_exceeds_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(node_inbox, "BACKLOG_BYTES_MAX", 1_000)
     served = Served()
     flooding, quiet = served.client(), served.client()
@@ -154,7 +154,7 @@ async def test_a_connection_is_not_read_while_too_much_waits(monkeypatch: pytest
     assert flooding.connection.inbox.turns.backlog_bytes == 0
 
 
-async def test_s10_a_flood_of_reads_waits_for_the_members_and_others_do_not() -> None:
+async def test_s10_read_flood_is_throttled_without_blocking_other_clients() -> None:
     served, other = Served(), wire.GetRequest(0, "shop/other")
     flood = [wire.GetRequest(number, NAME) for number in range(OPEN_MAX + 2 * FLOOD_MIN)]
     served.client().read(*flood)
@@ -166,7 +166,7 @@ async def test_s10_a_flood_of_reads_waits_for_the_members_and_others_do_not() ->
     await served.handles(len(flood) + 1)
 
 
-async def test_the_requests_of_a_client_that_does_not_read_wait_until_it_does() -> None:
+async def test_requests_are_deferred_until_slow_client_reads_responses() -> None:
     served = Served()
     client = served.client()
     client.connection.pause_writing()
@@ -176,7 +176,7 @@ async def test_the_requests_of_a_client_that_does_not_read_wait_until_it_does() 
     await until_async(lambda: sum(isinstance(answer, wire.Leases) for answer in client.written) == 3)
 
 
-async def test_a_message_that_fails_ends_only_its_own_connection() -> None:
+async def test_handler_exception_closes_only_the_affected_connection() -> None:
     served, reported = Served(), []
     asyncio.get_running_loop().set_exception_handler(lambda loop, context: reported.append(context["exception"]))
     served.after_each = lambda message: {}[0] if isinstance(message, wire.StatusRequest) else None
@@ -187,13 +187,13 @@ async def test_a_message_that_fails_ends_only_its_own_connection() -> None:
     assert (flooding.is_aborted, failing.is_aborted, len(reported)) == (False, True, 1)
 
 
-async def test_s10_a_renewal_passes_the_waiting_messages_of_a_member() -> None:
+async def test_s10_renewal_is_handled_before_queued_peer_messages() -> None:
     owner = Caller(PEER)
     Socket(owner.connection, PEER).read(*[Peek(1, KEY, number) for number in range(1_000)], RENEW)
     assert [type(await owner.next()) for _ in range(3)] == [wire.Hello, Renew, Peek]
 
 
-async def test_a_message_that_fits_into_no_frame_does_not_cost_the_others() -> None:
+async def test_oversized_message_does_not_prevent_sending_other_messages() -> None:
     member = Socket(Caller(PEER).connection, PEER)
     member.connection.push(Accept(1, KEY, Ballot(1, "b", 1), Value(1, None, None, body=bytes(1 << 20))))
     member.connection.push_urgent(RENEW)
@@ -201,8 +201,8 @@ async def test_a_message_that_fits_into_no_frame_does_not_cost_the_others() -> N
     assert member.written == [RENEW]
 
 
-async def test_s10_a_renewal_passes_bulk_data_that_a_member_has_not_read() -> None:
-    """Over a real socket, with 12 MiB of values."""
+async def test_s10_renewal_is_sent_before_bulk_data_queued_for_slow_peer() -> None:
+    """The test sends 12 MiB of values over a real socket."""
     values = [
         Accept(1, KEY, Ballot(number, "b", 1), Value(1, None, None, body=bytes(1_024))) for number in range(12_000)
     ]

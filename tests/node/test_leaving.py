@@ -1,4 +1,4 @@
-"""How a node leaves (``node/node.py``, rule 3): clients first, and a vote for what they ask elsewhere."""
+"""Tests for node shutdown: the node redirects its clients, then keeps voting briefly (``node/node.py``, rule 3)."""
 
 import asyncio
 from pathlib import Path
@@ -20,12 +20,12 @@ from support.nodes import CLUSTER
 from support.waiting import until_async
 
 FAR_S = 1_000_000.0
-"""Longer than any test: whatever waits for it waits until the clock is set."""
+"""A delay longer than any test. It elapses only when the test advances the clock."""
 ADDRESS = "127.0.0.1:1"
 
 
 async def _serving(data: Path) -> tuple[Node, "asyncio.Task[None]"]:
-    """Start the first of three members; the others are not there."""
+    """Start only the first member of a three-node cluster."""
     loop = asyncio.get_running_loop()
     storage = open_storage(data, loop.call_soon_threadsafe, lambda error: None)
     names = {storage.identity.member: ("n1", ADDRESS), "u2": ("n2", ADDRESS), "u3": ("n3", ADDRESS)}
@@ -63,10 +63,10 @@ async def _is_told_to_leave(node: Node, client: Caller) -> None:
     await until_async(lambda: node.server is not None and not node.server._connections)
 
 
-async def test_a_node_that_leaves_answers_members_when_its_clients_have_gone(
+async def test_stopping_node_keeps_answering_peers_after_clients_disconnect(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """They ask others for their leases, which may need its vote; it goes when its time is up."""
+    """Clients move to other nodes, which may still need the stopping node's vote. The node exits after ``LINGER_S``."""
     monkeypatch.setattr(node_module, "LINGER_S", FAR_S)
     loop = asyncio.get_running_loop()
     node, task = await _serving(tmp_path / "data")
@@ -84,10 +84,9 @@ async def test_a_node_that_leaves_answers_members_when_its_clients_have_gone(
     assert await peer.next() == said.CLOSED
 
 
-async def test_a_node_that_leaves_and_that_nobody_can_ask_stays_for_nobody(
+async def test_stopping_node_exits_immediately_if_no_peer_is_connected(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """No member has dialled it: nobody would hear its vote."""
     monkeypatch.setattr(node_module, "LINGER_S", FAR_S)
     node, task = await _serving(tmp_path / "data")
     client = await _greeted(node.listeners.clients, is_peer=False)

@@ -1,4 +1,4 @@
-"""The node as a process (``node/node.py``, ``node/server.py``): which disk it takes, when it stops, whom it serves."""
+"""Tests for a node's data directory checks, shutdown and client admission (``node/node.py``, ``node/server.py``)."""
 
 import asyncio
 from pathlib import Path
@@ -46,8 +46,8 @@ async def _run_once(config: NodeConfig) -> None:
         await task
 
 
-async def test_h24_a_node_does_not_run_on_the_disk_of_another(tmp_path: Path) -> None:
-    """R8: neither under another name, nor for another cluster; its own it takes again."""
+async def test_h24_node_rejects_data_directory_of_another_node_or_cluster(tmp_path: Path) -> None:
+    """The original node can still use the directory afterwards (R8)."""
     await _run_once(_config(tmp_path / "data"))
     with pytest.raises(WrongDirectory, match="n1"):
         await _run_once(_config(tmp_path / "data", name="n2"))
@@ -56,10 +56,10 @@ async def test_h24_a_node_does_not_run_on_the_disk_of_another(tmp_path: Path) ->
     await _run_once(_config(tmp_path / "data"))
 
 
-async def test_a_rule_that_a_message_of_a_peer_breaks_ends_the_process_r9(
+async def test_r9_invariant_violation_while_handling_peer_message_stops_node(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """R9: it is proof of a bug, and the connection to the peer must not swallow it."""
+    """A violation indicates a bug, so the peer connection must not swallow the exception."""
     node, task = await _serving(_config(tmp_path / "data"))
     assert node.sessions is not None
     driver = node.sessions.driver
@@ -69,7 +69,7 @@ async def test_a_rule_that_a_message_of_a_peer_breaks_ends_the_process_r9(
 
     monkeypatch.setattr(driver, "on_message", break_a_rule)
     node._on_peer_message("n2", Ping(1, 2))
-    assert driver.is_stopped, "at once, and not when it gets to clean up"
+    assert driver.is_stopped, "the driver must stop immediately, before cleanup"
     with pytest.raises(InvariantViolated):
         async with asyncio.timeout(WAIT_S):
             await task
@@ -90,8 +90,8 @@ def _hello(role: str = "client", low: int = PROTOCOL_MIN, high: int = PROTOCOL_M
         (_hello(low=0, high=PROTOCOL_MIN - 1), False),
     ],
 )
-async def test_h28_h36_whom_the_client_port_serves(hello: Hello, is_served: bool) -> None:
-    """R8: clients of this cluster that speak this protocol; a member of the quorum has another port."""
+async def test_h28_h36_client_port_rejects_wrong_role_cluster_or_protocol(hello: Hello, is_served: bool) -> None:
+    """Peers are rejected on the client port because they must use the peer port (R8)."""
     node = Cluster()[1]
     server = Server(node.sessions, lambda: _hello("node"), node.authenticator)
     connection = server.accept()
@@ -102,15 +102,15 @@ async def test_h28_h36_whom_the_client_port_serves(hello: Hello, is_served: bool
     assert not node.sessions.open_sessions
 
 
-async def test_a_node_that_leaves_or_is_full_takes_no_new_client() -> None:
-    """And those that it has are sent to others."""
+async def test_node_rejects_new_clients_when_full_or_shutting_down() -> None:
+    """During shutdown, connected clients are redirected to other nodes."""
     node = Cluster()[1]
     server = Server(node.sessions, lambda: _hello("node"), node.authenticator, connections_max=2)
     connections = [server.accept() for _ in range(3)]
     for connection in connections:
         server.on_made(connection)
     server.on_hello(connections[0], _hello())
-    assert connections[0].context is None, "three are open, and two are allowed"
+    assert connections[0].context is None, "three connections are open, but the limit is two"
     server.on_closed(connections[0], "refused")
     server.on_hello(connections[1], _hello())
     assert connections[1].context is not None

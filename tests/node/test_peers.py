@@ -1,4 +1,4 @@
-"""How members find each other, and when they part, over real sockets."""
+"""Tests for how members connect to and disconnect from each other over real sockets."""
 
 import asyncio
 import logging
@@ -17,30 +17,30 @@ from support.waiting import until_async
 
 NAMES = ("a", "b", "c")
 OLD_ADDRESS = "127.255.255.254"
-"""Where nobody listens: an answer of the DNS from before a restart."""
+"""An address with no listener. It simulates a stale DNS record after a restart."""
 
 
 @dataclass
 class End:
-    """One member: its connections, and who of the others it can ask."""
+    """One member, with its connections and the set of peers it can reach."""
 
     name: str
     peers: Peers
     server: asyncio.Server
     makers: list[Any]
-    """The first makes the protocols of those who dial this member's address."""
+    """The first item is the protocol factory for incoming connections."""
     up: set[str] = field(default_factory=set)
 
 
 async def listen() -> tuple[asyncio.Server, int, list[Any]]:
-    """Listen anywhere; what is put into the list makes the protocols."""
+    """Listen on a free port. The caller adds the protocol factory to the returned list."""
     makers: list[Any] = []
     server = await asyncio.get_running_loop().create_server(lambda: makers[0](), "127.0.0.1", 0)
     return server, server.sockets[0].getsockname()[1], makers
 
 
 async def members(old: str = "") -> list[End]:
-    """Make three members that do not dial yet; ``old`` is one whose name leads nowhere."""
+    """Create three members without connecting them. The member named by ``old`` gets a stale address."""
     listening = {name: await listen() for name in NAMES}
     hosts = {name: OLD_ADDRESS if name == old else "127.0.0.1" for name in NAMES}
     found = tuple(Member(name, f"node-{name}", f"{hosts[name]}:{listening[name][1]}") for name in NAMES)
@@ -56,7 +56,7 @@ async def members(old: str = "") -> list[End]:
 def make_peers(
     configuration: Configuration, name: str, boot_nonce: str = "boot", *, role: str = "peer", address: str = ""
 ) -> Peers:
-    """Make the connections of one member."""
+    """Create the peer layer of one member."""
     storage = MemoryStorage(MemoryDisk(name), boot_nonce=boot_nonce)
     hello = Hello(role, PROTOCOL_MIN, PROTOCOL_MAX, "cluster", name, 1, boot_nonce, 1, name, address=address)
     return Peers(
@@ -71,12 +71,12 @@ def make_peers(
 
 
 def follow(end: End) -> Any:
-    """Return what keeps the set of an end up to date."""
+    """Return a callback that keeps ``end.up`` current."""
     return lambda member, is_up: end.up.add(member) if is_up else end.up.discard(member)
 
 
 async def part(ends: list[End], *copies: Peers) -> None:
-    """Close everything, also what was accepted in the last moment."""
+    """Close all servers and connections, including those accepted during shutdown."""
     everybody = [*copies, *(end.peers for end in ends)]
     for end in ends:
         end.server.close()
@@ -86,8 +86,8 @@ async def part(ends: list[End], *copies: Peers) -> None:
     await until_async(lambda: not any(peers._accepted for peers in everybody))
 
 
-async def test_a_member_whose_name_is_out_of_date_is_dialled_where_it_came_from() -> None:
-    """Its own dialling is enough (rule 4): both others can ask it, though its address leads nowhere."""
+async def test_member_with_stale_address_is_reached_at_its_source_address() -> None:
+    """The peers learn the member's real address from its incoming connections (rule 4)."""
     ends = await members(old="c")
     try:
         for end in ends:
@@ -97,10 +97,10 @@ async def test_a_member_whose_name_is_out_of_date_is_dialled_where_it_came_from(
         await part(ends)
 
 
-async def test_a_member_that_does_not_listen_gets_a_warning_only_after_the_start(
+async def test_unreachable_peer_is_logged_as_warning_only_after_startup_period(
     caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """In a first start, each member closes its port for a moment while it writes its disk."""
+    """On first startup, each member briefly closes its port while it initializes its disk."""
     caplog.set_level(logging.INFO, "leaderlease.peers")
     monkeypatch.setattr(peers_module, "STARTING_S", 3_600)
     ends = await members()
@@ -119,8 +119,8 @@ async def test_a_member_that_does_not_listen_gets_a_warning_only_after_the_start
         await part(ends)
 
 
-async def test_a_member_is_joined_when_all_others_talk_with_it_both_ways() -> None:
-    """To be able to ask everybody is not enough: who cannot ask it would lose it as a vote."""
+async def test_member_counts_as_joined_once_connected_to_all_peers_in_both_directions() -> None:
+    """Outbound connections are not enough: a peer that cannot reach the member cannot get its vote."""
     ends = await members()
     a, b, c = ends
     try:
@@ -137,8 +137,7 @@ async def test_a_member_is_joined_when_all_others_talk_with_it_both_ways() -> No
         await part(ends)
 
 
-async def test_a_member_that_nobody_can_ask_need_not_stay_to_vote() -> None:
-    """It is asked as soon as one member has dialled it."""
+async def test_is_asked_returns_true_only_after_a_peer_connects() -> None:
     ends = await members()
     a, b, _ = ends
     try:
@@ -149,8 +148,8 @@ async def test_a_member_that_nobody_can_ask_need_not_stay_to_vote() -> None:
         await part(ends)
 
 
-async def test_h24_a_copy_that_dials_ends_what_is_open_with_its_original() -> None:
-    """R8: of two copies of a disk none is known to be the right one, so neither is asked, heard or answered again."""
+async def test_h24_inbound_connection_from_clone_also_disconnects_original() -> None:
+    """The peers cannot determine which copy of the disk is genuine, so they reject both (R8)."""
     ends = await members()
     a, b, c = ends
     copy = make_peers(a.peers.directory.configuration, "b", "boot of the copy")
@@ -169,8 +168,8 @@ async def test_h24_a_copy_that_dials_ends_what_is_open_with_its_original() -> No
         await part(ends, copy)
 
 
-async def test_h24_a_copy_that_answers_ends_what_its_original_has_dialled() -> None:
-    """R8: whoever stands at the address of a member is the one that is met first, or not."""
+async def test_h24_outbound_connection_to_clone_also_disconnects_original() -> None:
+    """The original connects first, and then the clone answers at the member's address (R8)."""
     ends = await members()
     a, b, _ = ends
     copy = make_peers(a.peers.directory.configuration, "b", "boot of the copy")
@@ -186,8 +185,8 @@ async def test_h24_a_copy_that_answers_ends_what_its_original_has_dialled() -> N
         await part(ends, copy)
 
 
-async def test_a_lost_member_is_not_dialled_while_its_heir_answers_at_its_address() -> None:
-    """An answering node keeps the latest connection of a peer, so the heir would be cut off before it has copied."""
+async def test_lost_member_is_not_dialed_while_its_replacement_uses_its_address() -> None:
+    """A node keeps only the latest connection from each peer, so dialing would interrupt the replacement's catch-up."""
     ends = await members()
     a, _, c = ends
     configuration = a.peers.directory.configuration
@@ -207,8 +206,8 @@ async def test_a_lost_member_is_not_dialled_while_its_heir_answers_at_its_addres
         await part(ends, heir)
 
 
-async def test_a_node_that_starts_sealed_dials_the_next_members_and_their_sources() -> None:
-    """K3: it has missed an epoch, so it has never dialled either. Its old links have not begun, and are dropped."""
+async def test_node_that_missed_an_epoch_links_to_new_and_previous_members() -> None:
+    """The node starts between epochs and has never connected to any peer. Links to obsolete peers are dropped (K3)."""
     ends = await members()
     a, b, c = ends[0].peers.directory.configuration.members
     gone = Member("gone", "node-gone", c.address)
@@ -220,8 +219,8 @@ async def test_a_node_that_starts_sealed_dials_the_next_members_and_their_source
         await part(ends, late)
 
 
-async def test_a_learner_stays_known_through_a_change_and_a_broken_link() -> None:
-    """Its own connection stands all the time, so it would never introduce itself again."""
+async def test_learner_is_remembered_across_membership_change_and_link_failure() -> None:
+    """The learner's outgoing connection stays open, so it would not introduce itself again if the node forgot it."""
     ends = await members()
     a, _, c = ends
     configuration = a.peers.directory.configuration

@@ -1,4 +1,4 @@
-"""The client port (``node/server.py``): silent clients, and how a node sends its clients away."""
+"""Tests for the client port (``node/server.py``): idle timeouts, and redirecting clients at shutdown."""
 
 import asyncio
 
@@ -21,8 +21,8 @@ async def _client(listening: asyncio.Server, name: str) -> Caller:
     return client
 
 
-async def test_a_client_that_is_silent_is_dropped_and_its_session_ends() -> None:
-    """Or its candidates would be elected when it has gone; the others stay, and each look is followed by the next."""
+async def test_silent_client_is_disconnected_and_its_session_closed() -> None:
+    """Otherwise, a dead client could be elected. The test runs twice to verify that the check is periodic."""
     cluster = Cluster()
     node = cluster[1]
     hello = Hello("node", PROTOCOL_MIN, PROTOCOL_MAX)
@@ -33,7 +33,7 @@ async def test_a_client_that_is_silent_is_dropped_and_its_session_ends() -> None
             silent, talking = await _client(listening, name), await _client(listening, "talking")
             theirs = next(iter(server._connections))
             cluster.run(PERIOD_MS)
-            assert len(node.sessions.open_sessions) == 2, "neither has been silent for long"
+            assert len(node.sessions.open_sessions) == 2, "neither client has reached the idle timeout"
             theirs._last_heard_s -= SILENCE_MAX_S + 1
             cluster.run(PERIOD_MS)
             assert not theirs.is_open
@@ -50,7 +50,7 @@ async def test_a_client_that_is_silent_is_dropped_and_its_session_ends() -> None
 
 
 def _crowded(cluster: Cluster, clients: int) -> Server:
-    """Return a server whose connections have no socket, so that they keep their messages."""
+    """Return a server whose connections have no sockets, so outgoing messages stay queued."""
     server = Server(cluster[1].sessions, lambda: Hello("node", PROTOCOL_MIN, PROTOCOL_MAX), cluster[1].authenticator)
     for _ in range(clients):
         server.on_made(server.accept())
@@ -62,8 +62,8 @@ def _told(server: Server) -> int:
 
 
 @pytest.mark.parametrize(("clients", "group"), [(7, 3), (1_001, 51)])
-async def test_clients_leave_in_groups(clients: int, group: int) -> None:
-    """Each is told once, and a large number takes no longer."""
+async def test_clients_are_redirected_in_batches_on_shutdown(clients: int, group: int) -> None:
+    """Each client is notified once, and draining finishes within ``DRAIN_MAX_S`` for any number of clients."""
     cluster = Cluster()
     server, at_the_end = _crowded(cluster, clients), []
     assert server.leave(lambda: at_the_end.append(_told(server)))
@@ -75,8 +75,8 @@ async def test_clients_leave_in_groups(clients: int, group: int) -> None:
 
 
 @pytest.mark.parametrize("is_member", [False, True])
-async def test_all_clients_leave_when_the_node_cannot_renew(is_member: bool) -> None:
-    """It was removed, or loses its majority meanwhile."""
+async def test_all_clients_are_redirected_immediately_when_node_cannot_renew(is_member: bool) -> None:
+    """The node has either been removed from the cluster or lost its majority while draining."""
     cluster = Cluster()
     server, driver = _crowded(cluster, 20), cluster[1].driver
     server.leave(is_member=is_member)

@@ -1,4 +1,4 @@
-"""The HTTP port of a real node, as people and programs read it."""
+"""Tests for the HTTP endpoints of a real node."""
 
 import asyncio
 import http.client
@@ -30,7 +30,7 @@ def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
 
 
 def fetch(quorum: LocalQuorum, path: str) -> tuple[int, str]:
-    """Return status and body of one GET at the first node."""
+    """Send a GET request to the first node and return the status and body."""
     try:
         with urllib.request.urlopen(f"http://127.0.0.1:{quorum.nodes[0].http_port}{path}", timeout=10) as answer:
             return answer.status, answer.read().decode()
@@ -40,7 +40,7 @@ def fetch(quorum: LocalQuorum, path: str) -> tuple[int, str]:
 
 
 def readiness(port: int) -> str:
-    """Return what ``/readyz`` says, ready or not."""
+    """Return the body of ``/readyz``, regardless of the status code."""
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=10)
     try:
         connection.request("GET", "/readyz")
@@ -50,12 +50,11 @@ def readiness(port: int) -> str:
 
 
 def read(quorum: LocalQuorum, path: str) -> Any:
-    """Return the JSON of one GET."""
+    """Send a GET request and return the parsed JSON body."""
     return json.loads(fetch(quorum, path)[1])
 
 
-def test_health_says_ok_and_in_detail_why(quorum: LocalQuorum) -> None:
-    """``/readyz?verbose`` names each check."""
+def test_health_endpoints_return_ok_and_verbose_lists_each_check(quorum: LocalQuorum) -> None:
     assert fetch(quorum, "/livez") == (200, "ok\n")
     assert fetch(quorum, "/readyz") == (200, "ok\n")
     status, body = fetch(quorum, "/readyz?verbose")
@@ -64,8 +63,8 @@ def test_health_says_ok_and_in_detail_why(quorum: LocalQuorum) -> None:
     assert body.splitlines() == [f"[+] {name}: ok" for name in names]
 
 
-async def test_not_ready_before_clients_are_served(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A node alone has its majority at once; what opens a connection after "ready" must find the port open."""
+async def test_node_is_not_ready_until_client_port_is_open(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A single node has a majority immediately, but must not report ready before clients can connect."""
     (port,) = free_ports(1)
     address = f"127.0.0.1:{port}"
     alone = NodeConfig(
@@ -99,8 +98,8 @@ async def test_not_ready_before_clients_are_served(tmp_path: Path, monkeypatch: 
         await node.stop()
 
 
-def test_the_quorum_is_described_by_names_and_not_by_positions(quorum: LocalQuorum) -> None:
-    """Peers are objects; there is nothing of the wire in the answer."""
+def test_quorum_endpoint_returns_json_objects_with_named_fields(quorum: LocalQuorum) -> None:
+    """The response must not expose wire format details such as positional arrays or request IDs."""
     found = read(quorum, "/v1/quorum")
     assert "request" not in found
     assert (found["members_total"], found["members_healthy"], found["can_lose"], found["epoch"]) == (3, 3, 1, 1)
@@ -112,8 +111,8 @@ def test_the_quorum_is_described_by_names_and_not_by_positions(quorum: LocalQuor
     )
 
 
-async def test_leases_are_shown_without_what_only_their_holder_may_know(quorum: LocalQuorum) -> None:
-    """A list from this node, one lease from a majority, and no nonce anywhere (H19)."""
+async def test_lease_endpoints_show_holder_but_hide_nonce(quorum: LocalQuorum) -> None:
+    """Listing uses one node's data, and fetching one lease uses a quorum read. The metrics omit the nonce too (H19)."""
     async with leaderlease.connect(quorum.endpoints) as client, client.lead("shop/billing", "alice") as lease:
         status, body = fetch(quorum, "/v1/leases/shop/billing")
         one = json.loads(body)
@@ -136,15 +135,15 @@ async def test_leases_are_shown_without_what_only_their_holder_may_know(quorum: 
         ("/v2", 404, "'/v2'"),
     ],
 )
-def test_a_question_without_an_answer_gets_a_sentence(quorum: LocalQuorum, path: str, status: int, what: str) -> None:
-    """Which name, and what would be right."""
+def test_error_response_names_unknown_or_invalid_resource(
+    quorum: LocalQuorum, path: str, status: int, what: str
+) -> None:
     found, body = fetch(quorum, path)
     assert found == status
     assert what in body
 
 
-def test_nothing_can_be_written(quorum: LocalQuorum) -> None:
-    """The port is read only."""
+def test_lease_endpoint_rejects_write_methods(quorum: LocalQuorum) -> None:
     port = quorum.nodes[0].http_port
     for method in ("POST", "PUT", "DELETE"):
         request = urllib.request.Request(f"http://127.0.0.1:{port}/v1/leases/shop/billing", b"{}", method=method)
@@ -164,10 +163,10 @@ def test_nothing_can_be_written(quorum: LocalQuorum) -> None:
         ("127.0.0.1", "application/json", {"remove": ["node-1"], "dry_run": True}, 200, '"epoch":1'),
     ],
 )
-def test_members_are_changed_by_who_is_on_this_machine_and_means_it(
+def test_membership_change_requires_loopback_host_and_valid_json_request(
     quorum: LocalQuorum, host: str, kind: str, body: dict[str, Any], status: int, what: str
 ) -> None:
-    """A page in a browser can neither send JSON unasked nor come under this name."""
+    """The checks on the Host and Content-Type headers prevent a web page from sending this request."""
     connection = http.client.HTTPConnection("127.0.0.1", quorum.nodes[0].http_port, timeout=10)
     try:
         headers = {"Host": f"{host}:{quorum.nodes[0].http_port}", "Content-Type": kind}
@@ -186,15 +185,15 @@ def test_unknown_parameters_are_ignored(quorum: LocalQuorum, path: str, query: s
     assert fetch(quorum, f"{path}?{query}")[0] == 200
 
 
-async def test_prefix_applies_beside_an_unknown_parameter(quorum: LocalQuorum) -> None:
+async def test_prefix_filter_still_applies_with_unknown_parameter(quorum: LocalQuorum) -> None:
     async with leaderlease.connect(quorum.endpoints) as client, client.lead("one/a", "x"), client.lead("two/a", "x"):
         assert [item["name"] for item in read(quorum, "/v1/leases?_=1&prefix=one/")["items"]] == ["one/a"]
         assert read(quorum, "/v1/leases/two/a?_=1")["state"] == "held"
 
 
 @pytest.mark.parametrize(("query", "status"), [("dry_run=true", 400), ("dryRun=All", 400), ("_=1", 200)])
-def test_dry_run_in_the_query_of_a_change_is_refused(quorum: LocalQuorum, query: str, status: int) -> None:
-    """Only the body can ask for a dry run, so ignoring the parameter would start a real change."""
+def test_membership_change_rejects_dry_run_query_parameter(quorum: LocalQuorum, query: str, status: int) -> None:
+    """A dry run can only be requested in the body, so ignoring the query parameter would apply a real change."""
     connection = http.client.HTTPConnection("127.0.0.1", quorum.nodes[0].http_port, timeout=10)
     try:
         connection.request("POST", f"/v1/members?{query}", "{}", {"Content-Type": "application/json"})
@@ -203,7 +202,7 @@ def test_dry_run_in_the_query_of_a_change_is_refused(quorum: LocalQuorum, query:
         connection.close()
 
 
-async def test_s10_large_answers_are_built_in_different_turns_of_the_event_loop() -> None:
+async def test_s10_concurrent_scrapes_are_rendered_in_separate_loop_iterations() -> None:
     web = Web(cast(Node, SimpleNamespace(certificates=None, sessions=None)))
     scrapes = [asyncio.ensure_future(web.handle(Request("GET", "/metrics", {}, {}, b""))) for _ in range(5)]
     finished = [0]

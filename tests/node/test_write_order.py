@@ -29,10 +29,10 @@ async def _format_disks(folder: Path, addresses: dict[str, str]) -> None:
         await asyncio.to_thread(disk.close)
 
 
-async def test_s9_a_release_is_written_to_the_peers_before_it_is_confirmed(
+async def test_s9_release_is_sent_to_peers_before_it_is_acknowledged(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The client does not repeat a confirmed release, so a kill between the writes must not lose it."""
+    """Clients do not retry an acknowledged release, so the peers must receive it even if the node then crashes."""
     written: list[type] = []
     encode = Codec.encode_many
 
@@ -55,6 +55,6 @@ async def test_s9_a_release_is_written_to_the_peers_before_it_is_confirmed(
             await lease.release()
         assert written == [Release, Release, Done]
     finally:
-        # Nobody may connect while a port closes: asyncio would leave that socket open.
+        # Stop the peers first: asyncio leaks a socket that connects while the port is closing.
         await asyncio.gather(*(node.peers.stop() for node in nodes if node.peers))
         await asyncio.gather(*(node.stop() for node in nodes))

@@ -1,4 +1,4 @@
-"""A quorum, two sidecars, a failover between them, and a Prometheus that saw all of it."""
+"""A fixture that runs a quorum and two sidecars through a failover while Prometheus scrapes them."""
 
 import contextlib
 import urllib.request
@@ -14,12 +14,12 @@ from support.sidecars import Sidecars
 
 RULES = Path(__file__).parents[2] / "charts/leaderlease/files/rules.yaml"
 SCRAPES = 4
-"""Before and after the failover, so that every rate has something to be made of."""
+"""The minimum number of scrapes before and after the failover, so that every rate has enough samples."""
 
 
 @dataclass
 class Plant:
-    """What is observed.
+    """The Prometheus server and sample scrapes of the monitored system.
 
     Attributes:
         node: A scrape of one node, as text.
@@ -43,7 +43,7 @@ def _see(prometheus: Prometheus, count: int, selector: str) -> None:
 
 @pytest.fixture(scope="session")
 def plant(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Plant]:
-    """The holder is killed once; the other sidecar leads then."""
+    """Start the monitored system, kill the leading sidecar, and wait until Prometheus has recorded the failover."""
     folder = tmp_path_factory.mktemp("observed")
     with (
         LocalQuorum(folder / "quorum", 3) as quorum,

@@ -1,4 +1,4 @@
-"""docs/metrics.md tells every metric as it is, and a scrape stays small and quick whatever a node knows."""
+"""Tests that docs/metrics.md matches the exported metrics, and that scrapes stay small and fast with many leases."""
 
 import re
 import shutil
@@ -33,11 +33,11 @@ ROOT = Path(__file__).parents[2]
 ROW = re.compile(r"^\| `(\w+)` \| (\w+) \| (.*?) \| (.+) \|$", re.MULTILINE)
 LEASES = 10_000
 MISNAMED = "leaderlease_acceptors_total"
-"""A gauge that ends like a counter: etcd's users look for such a name, and promtool complains."""
+"""A gauge with a counter suffix. promtool flags the name, but etcd users expect it."""
 
 
 class Told(NamedTuple):
-    """One row of the page."""
+    """The type and labels of one metric, as listed in docs/metrics.md."""
 
     kind: str
     labels: frozenset[str]
@@ -85,16 +85,16 @@ def _holder(number: int) -> Holder:
 
 
 @pytest.mark.process
-def test_the_page_tells_what_nodes_and_sidecars_serve(plant: Any) -> None:
-    """Names, types and labels of real scrapes; what needs TLS is checked below."""
+def test_metrics_docs_match_node_and_sidecar_scrapes(plant: Any) -> None:
+    """Names, types and labels are compared. The certificate metrics need TLS and have a separate test."""
     page = _page()
     needs_tls = {name for name in page["Node"] if "_certificate_" in name}
     assert not _disagreements(page["Node"], _scraped(plant.node), needs_tls)
     assert not _disagreements(page["Sidecar"], _scraped(plant.sidecar), set())
 
 
-def test_the_page_tells_what_the_operator_serves() -> None:
-    """Its own registry, and the gauges that it reads when it is scraped."""
+def test_metrics_docs_match_operator_metrics() -> None:
+    """The comparison includes the gauges that the operator computes at scrape time."""
     metrics = Metrics()
     folder = ROOT / "operator/leaderlease/controller"
     source = "".join(path.read_text() for path in folder.rglob("*.py"))
@@ -108,8 +108,8 @@ def test_the_page_tells_what_the_operator_serves() -> None:
 
 
 @pytest.mark.process
-def test_promtool_finds_nothing_to_complain_of(plant: Any) -> None:
-    """Names, units and help texts follow the conventions, with one exception."""
+def test_metrics_pass_promtool_check(plant: Any) -> None:
+    """Names, units and help texts follow the Prometheus conventions, except for ``MISNAMED``."""
     require("process", shutil.which("promtool"), "no promtool (Debian: prometheus)")
     for text in (plant.node, plant.sidecar):
         command = ["promtool", "check", "metrics"]
@@ -118,8 +118,11 @@ def test_promtool_finds_nothing_to_complain_of(plant: Any) -> None:
         assert not complaints
 
 
-def test_a_lost_member_and_its_learner_are_counted() -> None:
-    """A member is lost only while a learner has its name; the learner is behind until it has copied."""
+def test_metrics_report_lost_member_and_its_replacement_learner() -> None:
+    """A member is reported as lost only while a learner has the same name.
+
+    The learner is reported as behind until it has finished copying the data.
+    """
     cluster = Cluster()
 
     def read() -> list[float]:
@@ -135,8 +138,8 @@ def test_a_lost_member_and_its_learner_are_counted() -> None:
     assert read() == [1, 1, 0]
 
 
-def test_leases_that_are_held_have_series_first(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Names that were used once and withdrawn have none, however early they stand in the list."""
+def test_withdrawn_leases_do_not_count_toward_limit_on_per_lease_metrics(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Withdrawn leases get no time series, even if their names sort first."""
     cluster = Cluster(1)
     node = cluster[1]
     node.sessions.declarations.is_automatic = False
@@ -167,8 +170,7 @@ def test_leases_that_are_held_have_series_first(monkeypatch: pytest.MonkeyPatch)
     assert re.findall(r'\nleaderlease_has_leader\{lease="(.*?)"', _served(node)) == ["zzz"]
 
 
-def test_a_scrape_of_many_leases_is_small() -> None:
-    """Series of single leases stop at the cap, and the rest is counted."""
+def test_per_lease_series_are_capped_and_dropped_series_are_counted() -> None:
     cluster = Cluster(1)
     node = cluster[1]
     client = node.client()
@@ -184,22 +186,22 @@ def test_a_scrape_of_many_leases_is_small() -> None:
     assert f'\nleaderlease_leases{{state="held"}} {LEASES}.0\n' in text
 
 
-def test_a_scrape_does_not_visit_every_vacant_lease(monkeypatch: pytest.MonkeyPatch) -> None:
-    """With a million of them, it would delay keepalives for longer than a short lease lasts."""
+def test_scrape_does_not_iterate_over_all_vacant_leases(monkeypatch: pytest.MonkeyPatch) -> None:
+    """With a million vacant leases, a full scan would delay keepalives long enough for short leases to expire."""
     monkeypatch.setattr("leaderlease.node.metrics.LEASE_SERIES_MAX", 2)
     cluster = Cluster(1)
     for number in range(10):
         cluster[1].client().acquire(_holder(number), name=f"shop/lease-{number}")
     cluster.run(2_000)
-    # A visit to this register would fail.
+    # Reading this register would raise an exception.
     monkeypatch.setitem(cluster[1].driver.acceptor.registers, "l/shop/lease-9", object())
     text = _served(cluster[1])
     assert '\nleaderlease_leases{state="vacant"} 10.0\n' in text
     assert "\nleaderlease_lease_series_dropped 8.0\n" in text
 
 
-def test_who_waits_for_what_nobody_holds_is_seen() -> None:
-    """A lease that a majority cannot decide: nobody leads, a candidate waits, and both are in the metrics."""
+def test_metrics_report_leaderless_lease_with_waiting_candidate() -> None:
+    """Two of three nodes are down, so the waiting candidate cannot be elected."""
     cluster = Cluster()
     held = cluster[1].client()
     held.acquire(_holder(1))
@@ -225,8 +227,8 @@ def test_who_waits_for_what_nobody_holds_is_seen() -> None:
     assert 'leaderlease_peer_disconnects_total{peer="2"} 1.0' in text
 
 
-def test_terms_that_holders_did_not_end_are_told_apart() -> None:
-    """A job each minute lets go by itself, again and again; a holder that is gone did not."""
+def test_term_taken_metric_reports_expiry_but_not_voluntary_release() -> None:
+    """A periodic job that releases its lease after every run must not look like a failing holder."""
     cluster = Cluster()
     taken = 'leaderlease_term_taken{lease="lock",namespace="shop"}'
     for number in range(HISTORY_MAX):
@@ -236,7 +238,7 @@ def test_terms_that_holders_did_not_end_are_told_apart() -> None:
         assert f"{taken} 0.0" in _served(cluster[1]) or number >= HISTORY_MAX // 2
         client.release(_holder(number))
         cluster.run()
-    assert taken not in _served(cluster[1]), "what was before is not known any more"
+    assert taken not in _served(cluster[1]), "the series is omitted once the history is truncated"
     client = cluster[1].client()
     client.acquire(_holder(99))
     cluster.run()
@@ -245,7 +247,7 @@ def test_terms_that_holders_did_not_end_are_told_apart() -> None:
     assert f"{taken} {HISTORY_MAX + 1}.0" in _served(cluster[1])
 
 
-def test_the_taken_term_is_exact_after_terms_have_jumped() -> None:
+def test_term_taken_metric_is_correct_after_minimum_term_is_increased() -> None:
     cluster = Cluster()
     client, successor = cluster[1].client(), cluster[1].client()
     client.acquire(_holder(1), duration_ms=60_000)
@@ -260,8 +262,7 @@ def test_the_taken_term_is_exact_after_terms_have_jumped() -> None:
     assert 'leaderlease_term_taken{lease="lock",namespace="shop"} 1.0' in _served(cluster[1])
 
 
-def test_clock_rates_of_peers_are_served() -> None:
-    """What pings have told over minutes is a gauge for each peer that was asked for long enough."""
+def test_peer_clock_rate_metrics_are_exported_after_enough_pings() -> None:
     cluster = Cluster()
     driver = cluster[1].driver
     assert "\nleaderlease_clock_rate_error_ppm{" not in _served(cluster[1])
@@ -275,8 +276,8 @@ def test_clock_rates_of_peers_are_served() -> None:
     assert float(rate[1]) == pytest.approx(300, abs=float(doubt[1]))
 
 
-def test_ends_of_certificates_are_those_in_use(tmp_path: Path) -> None:
-    """Files that cannot be used change nothing but say so; good ones count."""
+def test_certificate_metrics_reflect_certificates_in_use(tmp_path: Path) -> None:
+    """Invalid certificate files are reported but do not change the expiry metrics. Valid files count as a reload."""
     authority = trustme.CA()
     files = issue_files(authority, tmp_path)
     context = tls.server_context(*files, require_client=True)

@@ -1,4 +1,4 @@
-"""What pings tell of other members' clocks."""
+"""Tests for estimating the clock rates of peers from pings."""
 
 import random
 
@@ -15,11 +15,11 @@ from leaderlease.node.engine.core.peerstats import (
 
 PING_US = 500_000
 EPOCH_US = 7_000_000_000
-"""Clocks of two machines have nothing in common."""
+"""An arbitrary offset, because the clocks of two machines have unrelated origins."""
 
 
 def _pinged(ppm: float, seconds: int, *, seed: int = 1, lag_max_us: int = 400) -> ClockRate:
-    """Return what pings see of a clock that runs ``ppm`` faster, each way with a delay of its own."""
+    """Simulate pings to a peer whose clock runs ``ppm`` faster, with an independent delay in each direction."""
     chance = random.Random(seed)
     clock = ClockRate()
     for sent_us in range(0, seconds * 1_000_000, PING_US):
@@ -30,8 +30,8 @@ def _pinged(ppm: float, seconds: int, *, seed: int = 1, lag_max_us: int = 400) -
 
 
 @pytest.mark.parametrize("ppm", [-800, -30, 0, 30, 250, 5_000])
-def test_the_rate_is_found_within_its_doubt(ppm: int) -> None:
-    """Five minutes of pings with delays of up to 0.4 ms each way tell the rate to a few ppm."""
+def test_estimated_clock_rate_is_within_reported_uncertainty(ppm: int) -> None:
+    """Five minutes of pings with one-way delays of up to 0.4 ms determine the rate to within 10 ppm."""
     found = _pinged(ppm, 300).error()
     assert found is not None
     assert abs(found.ppm - ppm) <= found.doubt_ppm
@@ -39,22 +39,22 @@ def test_the_rate_is_found_within_its_doubt(ppm: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_a_bad_network_makes_the_doubt_larger_and_not_the_error(seed: int) -> None:
-    """With delays of up to 80 ms each way the truth still lies within what the doubt admits."""
+def test_estimate_stays_within_reported_uncertainty_under_heavy_jitter(seed: int) -> None:
+    """The one-way delays are random and as high as 80 ms."""
     found = _pinged(0, 600, seed=seed, lag_max_us=80_000).error()
     assert found is not None
     assert abs(found.ppm) <= found.doubt_ppm
 
 
-def test_nothing_is_told_before_there_is_a_minute_of_answers() -> None:
-    """A rate over seconds would be noise that wakes people."""
+def test_no_clock_rate_is_reported_with_less_than_a_minute_of_samples() -> None:
+    """A rate measured over a few seconds would be noisy enough to trigger false alerts."""
     assert ClockRate().error() is None
     assert _pinged(500, SPAN_MIN_US // 1_000_000 - 10).error() is None
     assert _pinged(500, SPAN_MIN_US // 1_000_000 + 20).error() is not None
 
 
-def test_a_few_bad_answers_change_nothing() -> None:
-    """A peer that was stopped between reading its clock and answering is one sample among many."""
+def test_clock_rate_estimate_tolerates_outliers() -> None:
+    """An outlier occurs when a peer is paused between reading its clock and replying."""
     clock = _pinged(40, 600)
     samples = clock._samples
     for i in range(0, len(samples), 7):
@@ -64,8 +64,8 @@ def test_a_few_bad_answers_change_nothing() -> None:
     assert found.ppm == pytest.approx(40, abs=10)
 
 
-def test_memory_is_bounded_and_the_past_is_forgotten() -> None:
-    """After its window a clock that was corrected is sound again."""
+def test_sample_window_is_bounded_and_old_samples_expire() -> None:
+    """One full window after a clock is corrected, the estimated error is close to zero again."""
     clock = _pinged(900, 3_600)
     assert len(clock._samples) == BUCKETS_MAX
     begins_us = 3_600_000_000
@@ -78,15 +78,15 @@ def test_memory_is_bounded_and_the_past_is_forgotten() -> None:
 
 
 @pytest.mark.parametrize("trip_us", [-1, TRIP_MAX_US + 1])
-def test_an_answer_that_cannot_be_or_is_too_slow_is_no_sample(trip_us: int) -> None:
-    """What a peer sends is never trusted: it echoes our reading, or does not."""
+def test_sample_with_negative_or_excessive_round_trip_is_discarded(trip_us: int) -> None:
+    """The round-trip time is computed from a timestamp that the peer echoes, so it cannot be trusted."""
     clock = ClockRate()
     clock.observe(1_000_000, 1_000_000 + trip_us, 5)
     assert not clock._samples
 
 
-def test_a_lost_connection_starts_the_clock_anew() -> None:
-    """The same member may come back on another machine, whose clock says something else."""
+def test_disconnect_resets_clock_rate_estimate() -> None:
+    """The member may reconnect from another machine with a different clock."""
     stats = PeerStats()
     for sent_us in range(0, 120_000_000, PING_US):
         stats.answered(sent_us, sent_us + 200, EPOCH_US + sent_us)

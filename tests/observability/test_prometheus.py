@@ -1,4 +1,4 @@
-"""Every query of the dashboard and of the rules, asked of a real Prometheus that scraped real nodes and sidecars."""
+"""Runs every dashboard and rule query against a real Prometheus that has scraped real nodes and sidecars."""
 
 import re
 from collections.abc import Iterator
@@ -36,11 +36,11 @@ def _why_empty(metrics: set[str]) -> list[str]:
 
 
 @pytest.mark.process
-def test_every_query_is_answered_and_has_data(plant: Any) -> None:
-    """No query is refused, and each has data unless it asks for what cannot be here."""
+def test_every_query_succeeds_and_returns_data(plant: Any) -> None:
+    """Alerts and queries for the metrics in ``WITHOUT_DATA`` may return empty results."""
     empty = []
     for name, expression in _expressions():
-        assert "$" not in expression, f"{name}: nobody fills in {expression}"
+        assert "$" not in expression, f"{name}: unresolved variable in {expression}"
         series = plant.prometheus.query_range(expression, WINDOW_S)
         is_alert = name.startswith("LeaderLease") and "ALERTS" not in expression
         if not series and not is_alert and not _why_empty(dashboard.metrics_of(expression)):
@@ -49,19 +49,19 @@ def test_every_query_is_answered_and_has_data(plant: Any) -> None:
 
 
 @pytest.mark.process
-def test_every_metric_that_is_asked_for_exists(plant: Any) -> None:
-    """Also in alerts, which are empty while all is well: a misspelt metric would be silent for ever."""
+def test_every_queried_metric_exists(plant: Any) -> None:
+    """Alert queries are empty on a healthy system, so a misspelled metric name would otherwise go unnoticed."""
     asked = {metric for _, expression in _expressions() for metric in dashboard.metrics_of(expression)}
     there = set(plant.prometheus.ask("label/__name__/values"))
     missing = {name for name in asked - there if not _why_empty({name})}
     assert not missing
     excused = {why for pattern, why in WITHOUT_DATA.items() for name in there if re.fullmatch(pattern, name)}
-    assert excused <= {ALL_WELL, NOT_YET}, "an exception without need"
+    assert excused <= {ALL_WELL, NOT_YET}, "WITHOUT_DATA lists a metric that has data"
 
 
 @pytest.mark.process
-def test_the_rules_are_evaluated_without_errors(plant: Any) -> None:
-    """Prometheus itself runs every rule on what it scraped, and no critical alert fires after one failover."""
+def test_rules_evaluate_without_errors(plant: Any) -> None:
+    """The test also checks that a single failover does not fire a critical alert."""
     rules = [rule for group in plant.prometheus.ask("rules")["groups"] for rule in group["rules"]]
     assert len(rules) == len(dashboard.rules())
     assert not [(rule["name"], rule["lastError"]) for rule in rules if rule.get("lastError")]
@@ -69,8 +69,8 @@ def test_the_rules_are_evaluated_without_errors(plant: Any) -> None:
 
 
 @pytest.mark.process
-def test_the_fail_over_is_in_the_metrics(plant: Any) -> None:
-    """What people look for after an incident: who leads now, under which term, and that the first holder was lost."""
+def test_metrics_record_failover(plant: Any) -> None:
+    """The metrics show the new leader, its term, and the expiry of the previous holder's lease."""
     query = plant.prometheus.query
     leaders = query("leaderlease_is_leader == 1")
     assert [(one["metric"]["pod"], one["metric"]["lease"]) for one in leaders] == [("billing-1", "billing")]
@@ -82,8 +82,7 @@ def test_the_fail_over_is_in_the_metrics(plant: Any) -> None:
 
 
 @pytest.mark.process
-def test_labels_of_a_scrape_and_of_the_table_of_alerts_agree(plant: Any) -> None:
-    """The series with which promtool tests the alerts have the labels of real ones."""
+def test_alert_test_cases_use_only_labels_of_real_series(plant: Any) -> None:
     for series in {series for case in CASES for series in case.series}:
         name, labels = series.split("{", 1)
         if _why_empty({name}):
@@ -94,8 +93,8 @@ def test_labels_of_a_scrape_and_of_the_table_of_alerts_agree(plant: Any) -> None
         assert set(re.findall(r"(\w+)=", labels)) <= allowed, f"{name} has {sorted(allowed)}"
 
 
-def test_the_dashboard_is_whole() -> None:
-    """Fixed uid, variables for data source, quorum and namespace, ids once, and no panel over another."""
+def test_dashboard_definition_is_well_formed() -> None:
+    """The dashboard has a fixed UID, the expected variables, unique panel IDs and no overlapping panels."""
     whole = dashboard.dashboard()
     assert whole["uid"] == "leaderlease"
     variables = {one["name"]: one for one in whole["templating"]["list"]}
@@ -119,6 +118,5 @@ def test_the_dashboard_is_whole() -> None:
     "row",
     ["Quorum health", "Leases", "Latency", "Renewals and sessions", "Disk", "Peers", "Operator", "Sidecars"],
 )
-def test_the_dashboard_has_the_row(row: str) -> None:
-    """People find each part of the system."""
+def test_dashboard_has_row_for_each_subsystem(row: str) -> None:
     assert row in [panel["title"] for panel in dashboard.panels("row")]

@@ -1,4 +1,4 @@
-"""The alerts of the chart: each fires when it must and is quiet when it must be, and has a page of what to do."""
+"""Tests that each alert in the chart fires only when it should and has a runbook."""
 
 import re
 import shutil
@@ -53,13 +53,13 @@ def _unit_test(case: Case, series: Series, expected: list[dict[str, Any]], name:
 
 @pytest.mark.process
 def test_promtool_accepts_the_rules() -> None:
-    """Every expression parses, and no rule is there twice."""
+    """Every expression parses, and no rule is duplicated."""
     _promtool("check", "rules", str(RULES))
 
 
 @pytest.mark.process
-def test_every_alert_fires_with_its_series_and_is_quiet_with_others(tmp_path: Path) -> None:
-    """Expressions, hold times, labels and texts are as the table says, by promtool's own evaluation."""
+def test_every_alert_fires_only_for_expected_series(tmp_path: Path) -> None:
+    """promtool checks the expressions, ``for`` durations, labels and annotations against ``CASES``."""
     tests = []
     for case in CASES:
         tests.append(_unit_test(case, case.series, _expected(case), f"{case.alert} fires"))
@@ -70,18 +70,18 @@ def test_every_alert_fires_with_its_series_and_is_quiet_with_others(tmp_path: Pa
     _promtool("test", "rules", str(file))
 
 
-def test_the_table_knows_every_alert_and_severity() -> None:
-    """A new alert needs series with which it fires, and some with which it does not."""
+def test_every_alert_and_severity_has_a_test_case() -> None:
+    """Each alert needs input series that trigger it and input series that do not."""
     known = {(PREFIX + case.alert, severity) for case in CASES for severity in case.severities}
     assert known == {(rule["alert"], rule["labels"]["severity"]) for rule in ALERTS}
     assert all(case.quiet for case in CASES)
 
 
 @pytest.mark.parametrize("rule", ALERTS, ids=lambda rule: f"{rule['alert']}-{rule['labels']['severity']}")
-def test_alert_says_what_people_need(rule: dict[str, Any]) -> None:
-    """Severity, a summary, a description, and the page of this very alert, by a link and by a command.
+def test_alert_has_severity_summary_description_and_runbook(rule: dict[str, Any]) -> None:
+    """Each alert links to its own runbook with both a URL and a ``kubectl exec`` command.
 
-    The command runs in a pod that the alert does not report as down.
+    The command must not run in the component that the alert is about, because that component may be down.
     """
     assert rule["labels"]["severity"] in ("critical", "warning", "info")
     assert set(rule["annotations"]) == {"summary", "description", "runbook", "runbook_url"}
@@ -96,14 +96,13 @@ def test_alert_says_what_people_need(rule: dict[str, Any]) -> None:
 
 @pytest.mark.parametrize("name", NAMES)
 def test_runbook_has_every_section(name: str) -> None:
-    """Who is woken finds what it means, and these sections."""
     text = (RUNBOOKS / f"{name}.md").read_text()
     assert text.startswith(f"# {PREFIX}{name}\n")
     assert tuple(re.findall(r"^## (.*)$", text, re.MULTILINE)) == SECTIONS
 
 
-def test_no_runbook_is_without_its_alert() -> None:
-    """Pages of alerts that are gone would only mislead."""
+def test_runbooks_and_their_index_match_the_alerts() -> None:
+    """A runbook for an alert that no longer exists would be misleading."""
     assert sorted(page.stem for page in RUNBOOKS.glob("*.md") if page.stem != "README") == NAMES
     index = (RUNBOOKS / "README.md").read_text()
     assert sorted(set(re.findall(r"\]\((\w+)\.md\)", index))) == NAMES

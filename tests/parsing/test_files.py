@@ -1,4 +1,4 @@
-"""Files as people, editors and Windows save them (``parsing/files.py``)."""
+"""Tests for reading text files with different encodings and line endings (``parsing/files.py``)."""
 
 import codecs
 from pathlib import Path
@@ -20,13 +20,13 @@ SAVED = {
     "without a BOM, big-endian": lambda text: text.encode("utf-16-be"),
     "in UTF-32": lambda text: text.encode("utf-32"),
 }
-"""How a text is saved -> what is in the file."""
+"""Maps each way of saving a file to a function that encodes text that way."""
 TEXTS = st.text(st.characters(exclude_characters="\r\0", exclude_categories=["Cs"])).map("a".__add__)
 
 
 @pytest.mark.parametrize("how", SAVED)
-def test_a_text_is_the_same_however_it_was_saved(how: str) -> None:
-    """Rule 1: marks, encodings and line ends are none of its content."""
+def test_decoded_text_is_independent_of_encoding_and_line_endings(how: str) -> None:
+    """Byte order marks are stripped and line endings are normalized (rule 1)."""
 
     @given(TEXTS, st.sampled_from(["\n", "\r\n", "\r"]))
     def check(text: str, end: str) -> None:
@@ -36,16 +36,16 @@ def test_a_text_is_the_same_however_it_was_saved(how: str) -> None:
 
 
 @given(st.binary(max_size=64))
-def test_any_bytes_are_a_text_or_are_refused(content: bytes) -> None:
-    """Rule 2: nothing else comes out."""
+def test_arbitrary_bytes_decode_or_raise_config_error(content: bytes) -> None:
+    """No other exception may escape from ``decode`` (rule 2)."""
     try:
         assert "\r" not in decode(content, "a file", 64)
     except ConfigError:
         assert content
 
 
-def test_what_is_no_text_is_refused_by_its_line(tmp_path: Path) -> None:
-    """A code page is never guessed; a file that is too large is not read to its end."""
+def test_undecodable_oversized_or_missing_file_is_rejected(tmp_path: Path) -> None:
+    """The reader never guesses a code page, and does not read an oversized file to the end."""
     path = tmp_path / "node.toml"
     path.write_bytes("a = 1\nb = 'Zürich'\n".encode("latin-1"))
     with raises(ConfigError, f"--config {path}", "line 2", "UTF-8"):
@@ -57,15 +57,17 @@ def test_what_is_no_text_is_refused_by_its_line(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("how", SAVED)
-def test_a_token_is_the_same_however_it_was_saved(tmp_path: Path, how: str) -> None:
-    """Line ends and blanks around it are none of it."""
+def test_token_is_independent_of_file_encoding(tmp_path: Path, how: str) -> None:
+    """Whitespace and line endings around the token are stripped."""
     (tmp_path / "token").write_bytes(SAVED[how](" abc.def\r\n\n"))
     assert read_token(tmp_path / "token") == "abc.def"
 
 
 @pytest.mark.parametrize(("content", "token"), [(b"", ""), (b"\n", ""), (b"a b\n", "a b"), (b"\xff", "\ufffd")])
-def test_the_content_of_a_token_file_is_left_to_the_node(tmp_path: Path, content: bytes, token: str) -> None:
-    """A node without authentication admits a sidecar whose file is empty."""
+def test_empty_or_malformed_token_is_passed_through_for_node_to_validate(
+    tmp_path: Path, content: bytes, token: str
+) -> None:
+    """A node without authentication accepts a sidecar whose token file is empty."""
     (tmp_path / "token").write_bytes(content)
     assert read_token(tmp_path / "token") == token
 
@@ -73,8 +75,8 @@ def test_the_content_of_a_token_file_is_left_to_the_node(tmp_path: Path, content
 @pytest.mark.parametrize(
     "content", [b"-----BEGIN EC PRIVATE KEY-----\n", b"x" * (TOKEN_BYTES_MAX + 1)], ids=["key", "large"]
 )
-def test_what_is_no_token_is_passing_trouble(tmp_path: Path, content: bytes) -> None:
-    """It is not sent, and a client tries again."""
+def test_private_key_or_oversized_token_file_raises_os_error(tmp_path: Path, content: bytes) -> None:
+    """The file content is never sent to a node. Clients treat ``OSError`` as transient and retry."""
     (tmp_path / "token").write_bytes(content)
     with raises(OSError, "must contain a token"):
         read_token(tmp_path / "token")

@@ -1,4 +1,4 @@
-"""Hosts and ports as people type them (``parsing/hosts.py``)."""
+"""Tests for parsing hosts and ports from user input (``parsing/hosts.py``)."""
 
 import ipaddress
 
@@ -32,8 +32,7 @@ BLANKS = st.sampled_from(["", " ", "\t", "\r\n"])
         ("${HOST}:7400", ("${HOST}", 7400)),
     ],
 )
-def test_addresses(text: str, found: tuple[str, int]) -> None:
-    """Names and addresses of both families."""
+def test_parse_address_accepts_hostnames_ipv4_and_ipv6(text: str, found: tuple[str, int]) -> None:
     assert parse_address(text, "--listen-peer") == found
 
 
@@ -46,14 +45,16 @@ def test_addresses(text: str, found: tuple[str, int]) -> None:
         "a b:1", "a=b:1", "http://h:1", "h:1:2", "[h]x:1", "[]:1", ":1", "h", "h:", "h:x", "h:65536", "a\nb:1",
     ],
 )  # fmt: skip
-def test_what_is_no_host_is_refused(text: str) -> None:
-    """Rule 2: the rest of a list is never part of a host; the field and the value are named."""
+def test_malformed_address_is_rejected(text: str) -> None:
+    """An address list with an invalid separator must not be parsed as a single host.
+
+    The error message includes the option and the value (rule 2).
+    """
     with raises(ConfigError, "--listen-peer: ", repr(text), "127.0.0.1:7400"):
         parse_address(text, "--listen-peer")
 
 
-def test_hosts_are_bounded() -> None:
-    """A name in the DNS has 253 characters at most."""
+def test_hostname_length_is_limited_to_253_characters() -> None:
     assert is_host("h" * 253)
     assert is_host("h" * 253 + ".")
     assert not is_host("h" * 254)
@@ -61,16 +62,16 @@ def test_hosts_are_bounded() -> None:
 
 
 @given(HOSTS, PORTS, BLANKS)
-def test_a_port_may_be_left_out_where_there_is_a_usual_one(host: str, port: int, blank: str) -> None:
-    """The same host, however much is written around it."""
+def test_endpoint_without_port_uses_default_port(host: str, port: int, blank: str) -> None:
+    """Whitespace around the endpoint is ignored."""
     assert parse_endpoint(f"{blank}{host}:{port}{blank}", "endpoint", 7400) == (host, port)
     assert parse_endpoint(f"{blank}{host}{blank}", "endpoint", 7400) == (host, 7400)
     assert parse_address(f"{host}:{port}", "--peers") == parse_listen(f"{host}:{port}", "--listen") == (host, port)
 
 
 @given(st.ip_addresses(v=6), PORTS)
-def test_addresses_of_ipv6_stand_in_brackets(address: ipaddress.IPv6Address, port: int) -> None:
-    """Without them nobody can tell whether the last part is a port."""
+def test_ipv6_endpoint_requires_brackets(address: ipaddress.IPv6Address, port: int) -> None:
+    """Without brackets, the last group of the address could be mistaken for a port."""
     assert parse_endpoint(f"[{address}]:{port}", "endpoint", 7400) == (str(address), port)
     assert parse_endpoint(f"[{address}]", "endpoint", 7400) == (str(address), 7400)
     with raises(ConfigError, "endpoint: ", repr(str(address)), "[v6-address]:port"):
@@ -78,16 +79,14 @@ def test_addresses_of_ipv6_stand_in_brackets(address: ipaddress.IPv6Address, por
 
 
 @pytest.mark.parametrize("text", [":7400", "*:7400", " :7400\n"])
-def test_no_host_is_every_address(text: str) -> None:
-    """Where something listens; nobody can connect to it."""
+def test_empty_or_wildcard_host_is_valid_only_for_listening(text: str) -> None:
     assert parse_listen(text, "--listen") == ("", 7400)
     with raises(ConfigError, "--peers a: ", repr(text)):
         parse_address(text, "--peers a")
 
 
 @given(st.text(max_size=30))
-def test_what_is_taken_is_a_host_and_a_port(text: str) -> None:
-    """Any text is one, or is refused by name."""
+def test_arbitrary_text_parses_to_valid_address_or_raises_config_error(text: str) -> None:
     for parse in (parse_address, parse_listen, lambda text, field: parse_endpoint(text, field, 7400)):
         try:
             host, port = parse(text, "--field")

@@ -1,4 +1,4 @@
-"""Manifests are read as kubectl reads them, and a change loses nothing (``parsing/manifests.py``)."""
+"""Tests that manifests are parsed as kubectl parses them and edited without loss (``parsing/manifests.py``)."""
 
 import copy
 import json
@@ -19,9 +19,9 @@ SCALARS = (
     "'it''s'", "'08'", "08", "0755", "0o17", "1e3", "1_000", "12:30", "2026-01-02", "yes", "~", "3", "3.10", "-0.0",
     "true", "Zürich", "a b", "|\n      two\n      lines", "{a: [1, 2], 'b': \"c\"}",
 )  # fmt: skip
-"""As they stand in a manifest."""
+"""YAML values, written exactly as they appear in a manifest."""
 ESCAPES = ('"\\u0085x"', '"\\u2028x"', '"\\x07"', ">-\n      one\n      line")
-"""Those that other writers would spell differently."""
+"""Values that other YAML writers would serialize differently."""
 INTEGER_MIN, INTEGER_MAX = -(2**63), 2**64 - 1
 """kubectl reads an integer outside these bounds as a float."""
 INTEGERS = st.integers(INTEGER_MIN, INTEGER_MAX)
@@ -40,14 +40,14 @@ spec:
 
 
 def rewritten(text: str, before: Any, after: Any) -> str:
-    """Return a changed document, whose layout must have been kept."""
+    """Rewrite a document, assert that its layout was preserved, and return the new text."""
     written, is_kept = rewrite(text, before, after)
     assert is_kept, written
     return written
 
 
 def changed(body: Any) -> Any:
-    """Return a manifest with something new in a mapping, and at both ends of a list."""
+    """Return a copy of the manifest with new mapping entries and new items at both ends of a list."""
     found = copy.deepcopy(body)
     found["metadata"]["labels"] = {"release": "08", "on": "yes", "count": "7", "text": "two\nlines\n"}
     found["spec"]["containers"][0]["env"] = [{"name": "A", "value": "true"}]
@@ -57,8 +57,8 @@ def changed(body: Any) -> Any:
 
 
 @pytest.mark.parametrize("scalar", [*SCALARS, *ESCAPES])
-def test_a_change_elsewhere_leaves_every_scalar_as_it_was_written(scalar: str) -> None:
-    """Rule 2: to the letter, and so to every program that reads it."""
+def test_rewrite_preserves_exact_text_of_unchanged_values(scalar: str) -> None:
+    """Identical text guarantees that every YAML parser still reads the same value (rule 2)."""
     text = POD.replace("{}", scalar)
     before = load(text, "the input")
     after = changed(before)
@@ -69,31 +69,30 @@ def test_a_change_elsewhere_leaves_every_scalar_as_it_was_written(scalar: str) -
 
 
 @given(st.dictionaries(st.text(max_size=8), st.one_of(st.text(), INTEGERS, st.booleans(), st.none()), max_size=4))
-def test_whatever_is_written_is_read_again(values: dict[str, Any]) -> None:
-    """Texts that look like numbers, switches or comments stay texts."""
+def test_written_values_survive_round_trip(values: dict[str, Any]) -> None:
+    """Strings that look like numbers, booleans or comments must remain strings."""
     before = load("a: 1\n", "the input")
     after = {**before, "b": values, "c": list(values.values())}
     assert load(rewritten("a: 1\n", before, after), "the output") == after
 
 
 @pytest.mark.parametrize(("exact", "rounded"), [(INTEGER_MIN, INTEGER_MIN - 1), (INTEGER_MAX, INTEGER_MAX + 2)])
-def test_an_integer_that_kubectl_would_round_is_not_written(exact: int, rounded: int) -> None:
-    """Rule 4. ``INTEGER_MAX + 1`` is a power of two, which a float holds exactly."""
+def test_rewrite_rejects_integer_that_kubectl_would_round(exact: int, rounded: int) -> None:
+    """The test uses ``INTEGER_MAX + 2`` because a float can represent ``INTEGER_MAX + 1`` exactly (rule 4)."""
     assert rewritten("a: 1\n", {"a": 1}, {"a": exact}) == f"a: {exact}\n"
     with raises(ConfigError, "JSON"):
         rewrite("a: 1\n", {"a": 1}, {"a": rounded})
 
 
 @pytest.mark.parametrize("lists", ["- x\n", "  - x\n", "    - x\n"])
-def test_lists_keep_their_place_below_their_key(lists: str) -> None:
-    """People and kustomize indent them, kubectl does not."""
+def test_new_list_matches_indentation_of_existing_lists(lists: str) -> None:
+    """List items are indented in some manifests, but not in the output of kubectl."""
     text = f"a:\n{lists}b:\n{lists}"
     before = load(text, "the input")
     assert rewritten(text, before, {**before, "c": ["x"]}) == f"{text}c:\n{lists}"
 
 
-def test_what_aliases_stand_for_changes_in_one_place_only() -> None:
-    """The other places say what they said."""
+def test_editing_aliased_value_does_not_affect_its_other_uses() -> None:
     text = "x: &env\n- name: A\n  value: '1'\nfirst: {env: *env}\nsecond:\n  <<: {env: *env}\n  more: 1\n"
     before = load(text, "the input")
     for place in ("x", "first", "second"):
@@ -104,8 +103,7 @@ def test_what_aliases_stand_for_changes_in_one_place_only() -> None:
         assert load(rewritten(text, before, after), "the output") == after
 
 
-def test_json_stays_json() -> None:
-    """With the blanks or tabs that it had."""
+def test_rewrite_preserves_json_format_and_indentation() -> None:
     for indent in ("\t", 2):
         text = json.dumps({"a": ["ü", 1.5]}, indent=indent, ensure_ascii=False) + "\n"
         before = load(text, "the input")
@@ -123,15 +121,14 @@ def test_json_stays_json() -> None:
         ("a0: &a0 [x]\n" + "".join(f"a{n}: &a{n} [{','.join([f'*a{n - 1}'] * 9)}]\n" for n in range(1, 9)), "1000000"),
     ],
 )
-def test_what_cannot_work_is_refused(text: str, what: str) -> None:
-    """Rule 3: quickly, whatever it would become."""
+def test_malformed_yaml_and_alias_bombs_are_rejected(text: str, what: str) -> None:
+    """The input must be rejected quickly, no matter how large it would be when expanded (rule 3)."""
     with raises(ConfigError, "the input", what):
         load(text, "the input")
 
 
 @given(st.lists(st.sampled_from(["a: 1\n", "# x\n", "", "b: |\n  ---\n", "--- # y\n", "---\n"]), max_size=8))
-def test_a_stream_is_split_without_a_loss(parts: list[str]) -> None:
-    """What nobody changes is written as it was read."""
+def test_splitting_stream_into_documents_is_lossless(parts: list[str]) -> None:
     text = "".join(parts)
     assert "".join(split_documents(text)) == text
     assert "".join(document.text for document in read_documents(text, "the input")) == text
@@ -151,16 +148,16 @@ def test_a_stream_is_split_without_a_loss(parts: list[str]) -> None:
         (r'''"it\'s"''', "it's"),
     ],
 )
-def test_values_are_those_that_kubectl_reads(text: str, value: Any) -> None:
+def test_yaml_values_are_parsed_as_kubectl_parses_them(text: str, value: Any) -> None:
     assert load(text, "the input") == value
 
 
-def test_a_second_document_is_refused_where_one_is_expected() -> None:
+def test_load_rejects_multiple_documents() -> None:
     with raises(ConfigError, "the file", "line 3"):
         load("a: 1\n---\nb: 2\n", "the file")
 
 
-def test_a_form_that_cannot_be_edited_is_written_again_with_its_meaning() -> None:
+def test_document_is_reformatted_if_it_cannot_be_edited_in_place() -> None:
     before, after = {"a": None, "b": 1}, {"a": {"c": "d"}, "b": 1}
     written, is_kept = rewrite("? a\nb: 1\n", before, after)
     assert (load(written, "the output"), is_kept) == (after, False)

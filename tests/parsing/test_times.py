@@ -1,4 +1,4 @@
-"""Times as people write them (``parsing/times.py``)."""
+"""Tests for parsing and formatting durations (``parsing/times.py``)."""
 
 import math
 
@@ -53,16 +53,16 @@ from support.refusals import names, raises
         (3_600, 3_600_000),
     ],
 )
-def test_durations_as_people_write_them(text: str | float | None, expected_ms: int | None) -> None:
-    """Texts with units, and numbers that are seconds."""
+def test_parse_duration_accepts_common_formats(text: str | float | None, expected_ms: int | None) -> None:
+    """A number without a unit is interpreted as seconds."""
     assert parse_duration(text) == expected_ms
 
 
 @pytest.mark.parametrize(
     "text", ["99ms", "0s", "1h1ms", "61m", 0, 0.0994, 3_601, "-3", -3, "inf", float("inf"), 1e308, 10**400]
 )
-def test_durations_outside_the_bounds_are_refused(text: str | float) -> None:
-    """The field, the value, the bounds, and the way to a lock without an end, which other fields do not have."""
+def test_out_of_range_duration_is_rejected(text: str | float) -> None:
+    """The error names the field and its range, and suggests ``never`` for a permanent lock."""
     with raises(ConfigError, "duration: ", "from 100ms to 1h", "never"):
         parse_duration(text)
 
@@ -91,8 +91,8 @@ def test_durations_outside_the_bounds_are_refused(text: str | float) -> None:
         float("nan"),
     ],
 )
-def test_what_is_no_time_is_refused(text: object) -> None:
-    """Also a unit after digits of another alphabet, and a number that is longer than any time."""
+def test_malformed_duration_is_rejected(text: object) -> None:
+    """The cases include non-ASCII digits followed by a unit, and extremely long numbers."""
     with raises(ConfigError, "duration: ", "1m30s", "never"):
         parse_duration(text)
     with raises(ConfigError, "--wait: ", "1m30s") as caught:
@@ -100,15 +100,15 @@ def test_what_is_no_time_is_refused(text: object) -> None:
     assert "never" not in str(caught.value)
 
 
-def test_a_duration_may_have_so_many_characters_and_no_more() -> None:
-    """A bound with a name, so that no number is beyond arithmetic."""
+def test_duration_string_length_is_limited() -> None:
+    """The limit keeps the number small enough to convert without overflow."""
     assert parse_duration("1s".rjust(TIME_CHARS_MAX, "0")) == 1_000
     with pytest.raises(ConfigError, match="0001s"):
         parse_duration("1s".rjust(TIME_CHARS_MAX + 1, "0"))
 
 
-def test_a_span_has_bounds_of_its_own_and_may_be_0() -> None:
-    """Both bounds belong to it."""
+def test_parse_span_accepts_only_zero_or_value_within_range() -> None:
+    """Both bounds are inclusive."""
     assert [parse_span(text, "lock_delay", 50, 2_000) for text in ("0s", 0, "50ms", 0.05, "2s")] == [
         0,
         0,
@@ -129,14 +129,12 @@ def test_a_span_has_bounds_of_its_own_and_may_be_0() -> None:
      (90_000, "90s"), (120_000, "2m"), (3_600_000, "1h"), (3_660_000, "61m"), (60_000, "1m"), (0, "0s"),
      (1_234_567, "1234.567s"), (999, "999ms"), (-1, "-1ms")],
 )  # fmt: skip
-def test_durations_are_written_as_people_do(duration_ms: int | None, text: str) -> None:
-    """The largest unit without a rest, and never a rounded one."""
+def test_format_duration_picks_readable_unit_without_rounding(duration_ms: int | None, text: str) -> None:
     assert format_duration(duration_ms) == text
 
 
 @given(st.integers(100, 3_600_000))
-def test_one_time_has_many_spellings(duration_ms: int) -> None:
-    """In every one it is the same, for a lease and for whoever waits."""
+def test_equivalent_duration_formats_parse_to_same_value(duration_ms: int) -> None:
     minutes, rest = divmod(duration_ms, 60_000)
     spellings = (
         *(format_duration(duration_ms), f"{duration_ms}ms", f"{duration_ms / 1_000}", f"{duration_ms / 1_000}s"),
@@ -148,8 +146,8 @@ def test_one_time_has_many_spellings(duration_ms: int) -> None:
 
 
 @given(st.one_of(st.text(max_size=12), st.from_regex(r"[0-9a-zA-Z. ]{1,8}", fullmatch=True)))
-def test_any_text_is_a_time_or_is_refused_by_name(text: str) -> None:
-    """What is taken can be written down and read again."""
+def test_arbitrary_text_parses_to_duration_or_raises_config_error(text: str) -> None:
+    """Every accepted duration can be formatted and parsed back to the same value."""
     try:
         found = parse_duration(text, "--duration")
     except ConfigError as error:
@@ -158,8 +156,8 @@ def test_any_text_is_a_time_or_is_refused_by_name(text: str) -> None:
         assert parse_duration(format_duration(found)) == found
 
 
-def test_time_limits_have_bounds_of_their_own() -> None:
-    """Both bounds belong to them; one that is endless takes infinity, and the error names what is written."""
+def test_parse_seconds_enforces_given_range() -> None:
+    """Both bounds are inclusive. Infinity is accepted only if there is no upper bound."""
     assert [parse_seconds(text, "--wait", 0, math.inf) for text in ("0", "0s", 2.5, "1e3", "inf")] == [
         *(0, 0, 2.5, 1_000, math.inf)
     ]

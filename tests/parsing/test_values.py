@@ -1,4 +1,4 @@
-"""Lists, numbers and switches as people type and save them (``parsing/values.py``)."""
+"""Tests for parsing lists, integers and booleans from user input (``parsing/values.py``)."""
 
 import pytest
 from hypothesis import given
@@ -26,21 +26,21 @@ ENDS = st.sampled_from([",", ", ", " ", ";", "\n", "\r\n", " ,\t", ",\n  "])
         "a=h:1\u00a0b=h:2\u2028c=h:3",
     ],
 )
-def test_a_list_ends_its_items_at_whatever_people_put_between_them(text: str) -> None:
-    """Rule 1: one list, however it was typed, folded or saved."""
+def test_split_list_accepts_commas_semicolons_whitespace_and_json(text: str) -> None:
+    """A list must parse the same way regardless of how it was typed, wrapped or saved (rule 1)."""
     assert split_list(text) == ["a=h:1", "b=h:2", "c=h:3"]
 
 
 @given(ITEMS, ENDS, ENDS)
-def test_every_list_of_items_comes_back(items: list[str], first: str, last: str) -> None:
-    """Also with an end before the first one and behind the last."""
+def test_split_list_is_inverse_of_joining_with_any_separator(items: list[str], first: str, last: str) -> None:
+    """Leading and trailing separators are ignored."""
     for text in (first.join(items), f"{last}{first.join(items)}{last}"):
         assert split_list(text) == items
 
 
 @given(ITEMS)
-def test_items_may_hold_blanks_where_names_may(items: list[str]) -> None:
-    """Commas, semicolons and line ends still stand between them."""
+def test_split_phrases_keeps_spaces_inside_items(items: list[str]) -> None:
+    """Commas, semicolons and line breaks still act as separators."""
     names = [f"{item} x" for item in items]
     for between in (",", ", ", ";", "\n", "\r\n"):
         assert split_phrases(between.join(names)) == names
@@ -51,21 +51,19 @@ def test_items_may_hold_blanks_where_names_may(items: list[str]) -> None:
     [("true", True), ("Yes", True), (" on\n", True), ("1", True), (True, True), ("false", False), ("NO", False),
      ("off", False), ("0", False), (False, False)],
 )  # fmt: skip
-def test_switches(text: str | bool, is_wanted: bool) -> None:
-    """What YAML, TOML, shells and people call yes and no."""
+def test_parse_switch_accepts_common_boolean_spellings(text: str | bool, is_wanted: bool) -> None:
     assert parse_switch(text, "--bootstrap") is is_wanted
 
 
 @pytest.mark.parametrize("value", ["", "maybe", "truefalse", 2, None, [True]])
-def test_what_is_no_switch_is_refused(value: object) -> None:
-    """Nobody has to guess what an empty value means."""
+def test_invalid_boolean_is_rejected(value: object) -> None:
+    """An empty value is rejected because its meaning would be ambiguous."""
     with raises(ConfigError, "--bootstrap: ", repr(value), "true or false"):
         parse_switch(value, "--bootstrap")
 
 
 @given(st.integers(-(10**6), 10**6), st.sampled_from(["", " ", "\n"]))
-def test_whole_numbers_within_their_bounds(number: int, blank: str) -> None:
-    """The bounds belong to them."""
+def test_integer_is_accepted_only_within_inclusive_range(number: int, blank: str) -> None:
     text = f"{blank}{number}{blank}"
     if -5 <= number <= 1_000:
         assert parse_digits(text, "--priority", 1_000, -5) == number
@@ -75,8 +73,8 @@ def test_whole_numbers_within_their_bounds(number: int, blank: str) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "-", "1.5", "1e3", "1_0", "٣", "²", "0x1", "1 2", "9" * 5_000])
-def test_what_is_no_whole_number_is_refused(text: str) -> None:
-    """Also digits of another alphabet, and a number that is too long to be read."""
+def test_malformed_integer_is_rejected(text: str) -> None:
+    """The cases include non-ASCII digits and a number that is too long to convert."""
     with raises(ConfigError, "--port: ", "a whole number from 1 to 65535"):
         parse_digits(text, "--port", 65_535, 1)
 
@@ -84,8 +82,8 @@ def test_what_is_no_whole_number_is_refused(text: str) -> None:
 @pytest.mark.parametrize(
     "value", ["x" * 10_000, 10**5_000, [["x"] * 100] * 100, object()], ids=["text", "number", "lists", "object"]
 )
-def test_an_error_shows_any_value_and_stays_short(value: object) -> None:
-    """A wrong value may be anything, and as large as memory."""
+def test_error_message_stays_short_for_any_value(value: object) -> None:
+    """An invalid value can have any type and size."""
     with raises(ConfigError, "--field: ", "must be shorter") as caught:
         refuse("--field", value, "shorter")
     assert len(str(caught.value)) < 1_000

@@ -1,4 +1,4 @@
-"""One acceptor at the edges of its rules: pages, digests, ceilings, and what is written to the disk."""
+"""Tests for edge cases of a single acceptor: paging, digests, ballot ceilings and disk writes."""
 
 import pytest
 
@@ -34,7 +34,7 @@ VALUE = Value(1, ALICE, 1_000)
 
 
 def _persist(acceptor: Acceptor, effects: list[Effect], now_ms: int = 0) -> list[Effect]:
-    """Complete the disk; return what is answered."""
+    """Complete all pending disk writes and return the replies."""
     answers: list[Effect] = []
     waiting = list(effects)
     while waiting:
@@ -61,18 +61,21 @@ def _with(*keys: str) -> Acceptor:
 # --- promises and the disk --------------------------------------------------------------------------------------
 
 
-def test_a_promise_that_goes_to_the_disk_keeps_what_was_accepted_r4() -> None:
-    """R4, R5: the record of a promise holds ballot and value, for a record replaces the one before it."""
+def test_r4_persisted_promise_includes_accepted_ballot_and_value() -> None:
+    """Each record replaces the previous one on disk, so a promise must not omit the accepted value (R4, R5)."""
     acceptor = _with(KEY)
     (persist, *_) = acceptor.handle("4", Prepare(1, KEY, ballot_of(24), ALICE.nonce), 1)
     assert persist == Persist(Record(KEY, ballot_of(24), ballot_of(11), VALUE))
     restarted = Acceptor(1, [persist.record], 0, 2)  # type: ignore[union-attr, list-item]
-    assert restarted.registers[KEY].is_live(1_000), "a value that is lost guards nobody"
+    assert restarted.registers[KEY].is_live(1_000), "the acceptor must still consider the lease held after a restart"
 
 
 @pytest.mark.parametrize(("counter", "is_volatile"), [(99, True), (100, True), (101, False)])
-def test_a_durable_ceiling_covers_its_own_counter_and_no_more_r5(counter: int, is_volatile: bool) -> None:
-    """R5, H5: up to the ceiling a promise costs no fsync; above it, its own record is durable first."""
+def test_r5_promise_requires_disk_write_only_above_persisted_ballot_ceiling(counter: int, is_volatile: bool) -> None:
+    """The acceptor reserves ballot counters on disk up to a ceiling, so promises up to that ceiling need no fsync.
+
+    A promise for a higher ballot is persisted before the reply is sent (H5).
+    """
     acceptor = Acceptor(1, [], 0, 0)
     acceptor.persisted(Ceiling(100), 0)
     effects = acceptor.handle("4", Prepare(1, KEY, Ballot(counter, "4", 1), BOB.nonce), 0)
@@ -81,8 +84,8 @@ def test_a_durable_ceiling_covers_its_own_counter_and_no_more_r5(counter: int, i
     assert isinstance(effects[0], Persist) is not is_volatile
 
 
-def test_a_ceiling_never_goes_down_r5() -> None:
-    """R5: an older block that is reported late takes nothing back."""
+def test_r5_ballot_ceiling_never_decreases() -> None:
+    """The acceptor may be notified late that the disk write of an older, lower ballot ceiling has completed."""
     acceptor = Acceptor(1, [], 0, 0)
     acceptor.persisted(Ceiling(100), 0)
     acceptor.persisted(Ceiling(50), 0)
@@ -90,8 +93,7 @@ def test_a_ceiling_never_goes_down_r5() -> None:
 
 
 @pytest.mark.parametrize(("counter", "asks"), [(CEILING_BLOCK // 2, False), (CEILING_BLOCK // 2 + 1, True)])
-def test_the_next_ceiling_is_asked_for_when_half_of_a_block_is_left_r5(counter: int, asks: bool) -> None:
-    """R5: early, and once: not with every promise of the second half."""
+def test_r5_next_ballot_range_is_reserved_when_half_of_current_range_is_used(counter: int, asks: bool) -> None:
     acceptor = Acceptor(1, [], CEILING_BLOCK, 0)
     ballot = Ballot(CEILING_BLOCK + 1, "1", 1)
     _persist(acceptor, acceptor.handle("1", Prepare(1, KEY, ballot, ALICE.nonce), 0))
@@ -102,16 +104,15 @@ def test_the_next_ceiling_is_asked_for_when_half_of_a_block_is_left_r5(counter: 
     assert asked == ([Ceiling(reserved + counter)] if asks else [])
 
 
-def test_an_exact_repeat_is_answered_to_whoever_repeats_and_writes_nothing_r3() -> None:
-    """R3: durable already, so it only restarts the timer."""
+def test_r3_duplicate_accept_is_acknowledged_without_disk_write() -> None:
+    """The value is already durable, so the acceptor only restarts the timer and replies to the sender."""
     acceptor = _with(KEY)
     accept = Accept(1, KEY, ballot_of(11), VALUE)
     assert acceptor.handle("5", accept, 400) == [Respond("5", Accepted(KEY, ballot_of(11)))]
     assert acceptor.registers[KEY].expires_ms == 1_401
 
 
-def test_a_register_begins_with_nothing() -> None:
-    """Nothing promised, nothing accepted, nothing that a renewal could name; and the digest of nothing is 0."""
+def test_new_register_has_no_promise_value_or_digest() -> None:
     register = Register()
     assert (register.promised, register.accepted, register.value) == (ZERO, ZERO, None)
     assert (register.digest, register.fingerprint, register.expires_ms) == (b"", 0, RELEASED)
@@ -131,10 +132,10 @@ def test_a_register_begins_with_nothing() -> None:
     ],
     ids=["below the promise", "above the promise", "same counter as the promise", "different value"],
 )
-def test_a_renewal_of_something_else_is_refused_or_wants_the_value_r2(
+def test_r2_acceptor_rejects_renewal_or_requests_value_if_ballot_is_unknown(
     number: int, value: Value, expected: Renewed
 ) -> None:
-    """R2: below the promise it is a refusal; above, the proposer should send the value (NEED_VALUE)."""
+    """A ballot below the promised ballot is rejected. For a higher ballot, the acceptor replies with NEED_VALUE."""
     acceptor = _with(KEY)
     _persist(acceptor, acceptor.handle("4", Prepare(1, KEY, ballot_of(35), ALICE.nonce), 0))
     ballot = ballot_of(number)
@@ -142,8 +143,8 @@ def test_a_renewal_of_something_else_is_refused_or_wants_the_value_r2(
     assert acceptor.renew(Renew(1, 7, ballot.member, 1, (item,)), 1) == expected
 
 
-def test_each_item_of_a_batch_is_weighed_on_its_own_r2() -> None:
-    """R2, H34: what is not held here does not spoil what is."""
+def test_r2_items_in_renewal_batch_are_handled_independently() -> None:
+    """One unknown lease must not prevent the renewal of the others (H34)."""
     acceptor = _with("l/a", "l/b")
     items = tuple(RenewItem(key, counter, digest(VALUE)) for key, counter in (("l/x", 1), ("l/a", 1), ("l/b", 2)))
     assert acceptor.renew(Renew(1, 7, "1", 1, items), 500) == Renewed(7, unknown=(0,))
@@ -168,10 +169,8 @@ def test_each_item_of_a_batch_is_weighed_on_its_own_r2() -> None:
         ("l/c", 1, [], ""),
     ],
 )
-def test_catch_up_comes_in_pages_without_gaps_or_repeats(
-    after: str, limit: int, keys: list[str], next_after: str
-) -> None:
-    """H30: in key order; each page says where the next begins, the last says nothing."""
+def test_catch_up_pages_have_no_gaps_or_duplicates(after: str, limit: int, keys: list[str], next_after: str) -> None:
+    """Pages are sorted by key, and every page except the last contains a cursor for the next one (H30)."""
     acceptor = _with("l/c", "l/a", "l/b")
     (effect,) = acceptor.sync("2", SyncRequest(1, 5, after, limit))
     assert isinstance(effect, Respond)
@@ -183,23 +182,22 @@ def test_catch_up_comes_in_pages_without_gaps_or_repeats(
     )
 
 
-def test_a_page_is_bounded_whatever_is_asked_for() -> None:
-    """The bound has a name."""
+def test_sync_page_size_is_capped_regardless_of_requested_limit() -> None:
     acceptor = Acceptor(1, [], 0, 0)
     for number in range(SYNC_PAGE_MAX + 1):
         acceptor._register(f"l/{number:04}")
     (effect,) = acceptor.sync("2", SyncRequest(1, 5, "", 10**9))
-    assert effect == Respond("2", SyncPage(5, (), f"l/{SYNC_PAGE_MAX - 1:04}")), "promises alone are no values"
+    assert effect == Respond("2", SyncPage(5, (), f"l/{SYNC_PAGE_MAX - 1:04}")), "registers without values are omitted"
 
 
-def test_a_digest_is_what_a_message_can_hold() -> None:
-    """All of 64 bits, and not one more: msgpack has no larger integers."""
+def test_digest_uses_exactly_64_bits() -> None:
+    """MessagePack cannot encode larger integers."""
     digests = [_with(f"l/{number}" * 40).digest for number in range(64)]
     assert 1 << 63 <= max(digests) < 1 << 64
 
 
-def test_the_digest_is_that_of_the_disk_whatever_the_order_of_the_writes() -> None:
-    """H30: two nodes with the same registers agree, also after a restart; another key, ballot or value differs."""
+def test_digest_depends_on_stored_state_but_not_on_write_order() -> None:
+    """The digest survives a restart, and changes if any key, ballot or value differs (H30)."""
     acceptor = _with("l/a", "l/b")
     _accept(acceptor, "l/a", 91, Value(2, BOB, 1_000))
     records = [Record(key, one.promised, one.accepted, one.value) for key, one in acceptor.registers.items()]
@@ -207,7 +205,7 @@ def test_the_digest_is_that_of_the_disk_whatever_the_order_of_the_writes() -> No
     assert acceptor.digest == restarted.digest != 0
     alone = _with("l/a")
     assert alone.digest == Acceptor(1, [Record("l/a", ballot_of(11), ballot_of(11), VALUE)], 0, 0).digest
-    assert alone.digest >> 32, "64 bits, and not 32"
+    assert alone.digest >> 32, "the digest should use more than 32 bits"
     other = Acceptor(1, [], 0, 0)
     _accept(other, "l/a", 91, Value(2, BOB, 1_000))
     _accept(other, "l/b", 21)
@@ -219,16 +217,14 @@ def test_the_digest_is_that_of_the_disk_whatever_the_order_of_the_writes() -> No
         assert differs.digest != acceptor.digest
 
 
-def test_live_registers_are_those_whose_guard_stands() -> None:
-    """At this instant: a timer that ends is not counted any more, nor is what was never held."""
+def test_live_registers_exclude_expired_and_vacant_leases() -> None:
     acceptor = _with("l/a", "l/b")
     _accept(acceptor, "l/b", 92, Value(2, None, 1_000))
     assert [key for key, _ in acceptor.live(1_000)] == ["l/a"]
     assert list(acceptor.live(1_001)) == []
 
 
-def test_what_is_left_of_a_timer() -> None:
-    """Nothing where nobody holds, None where no time ends it, and never less than nothing."""
+def test_remaining_time_is_zero_when_vacant_or_expired_and_none_when_permanent() -> None:
     acceptor = _with("l/a")
     _accept(acceptor, "l/b", 22, Value(1, ALICE, None))
     _accept(acceptor, "l/c", 33, Value(1, None, 1_000))
@@ -236,8 +232,8 @@ def test_what_is_left_of_a_timer() -> None:
     assert left == [[1_000, None, 0], [0, None, 0]]
 
 
-def test_s10_keys_are_in_order_also_those_that_came_after_a_page() -> None:
-    """They are sorted once, and what is new finds its place."""
+def test_s10_keys_added_after_first_listing_are_returned_in_order() -> None:
+    """The keys are sorted only once, and later keys are inserted into the sorted list."""
     acceptor = _with("l/c", "l/a")
     assert list(acceptor.keys_after("")) == ["l/a", "l/c"]
     acceptor._register("l/b")

@@ -1,4 +1,4 @@
-"""Steps of the core that handle several registers or sources: none of them is skipped."""
+"""Tests that operations on multiple registers or sources process every one of them."""
 
 from leaderlease.paxos.acceptor import Acceptor
 from leaderlease.paxos.ballot import ZERO
@@ -10,13 +10,13 @@ from support.acceptors import BALLOT, HIGHER, SECOND, VALUE, holding
 from support.core import BOB
 
 
-def test_r2_a_refused_item_does_not_acknowledge_the_rest_of_its_renewal() -> None:
+def test_r2_every_failed_item_in_renewal_batch_is_reported() -> None:
     records = [Record("l/promised", HIGHER, BALLOT, VALUE), Record("l/taken", HIGHER, HIGHER, Value(2, BOB))]
     items = tuple(RenewItem(key, BALLOT.counter, digest(VALUE)) for key in ("l/new", "l/promised", "l/taken") * 2)
     assert Acceptor(1, records, 0, 0).renew(Renew(1, 7, "3", 1, items), 0) == Renewed(7, (1, 2, 4, 5), (0, 3))
 
 
-def test_k3_a_plan_has_the_registers_of_every_source() -> None:
+def test_k3_copy_plan_includes_registers_from_every_source() -> None:
     own, copies = holding(), {"l/a": Copy(), "l/b": Copy()}
     for key, copy in copies.items():
         copy.take(copy_page(holding(key), CopyRequest(1, 0), 0), own, 0)
@@ -24,13 +24,13 @@ def test_k3_a_plan_has_the_registers_of_every_source() -> None:
     assert planned.copies == {key: Copied(key, BALLOT, VALUE) for key in copies}
 
 
-def test_k3_an_epoch_opens_with_the_registers_after_one_that_is_removed() -> None:
+def test_k3_opening_epoch_applies_remaining_entries_after_removing_a_register() -> None:
     acceptor = holding("l/a", "l/c")
     acceptor.open(2, {"l/a": Copied("l/a", ZERO, None), "l/b": Copied("l/b", BALLOT, VALUE)}, 0)
     assert (sorted(acceptor.registers), acceptor.digest) == (["l/b", "l/c"], holding("l/b", "l/c").digest)
 
 
-def test_k3_the_order_of_changes_survives_the_removal_of_stale_entries() -> None:
+def test_k3_change_log_keeps_order_when_stale_entries_are_pruned() -> None:
     changes = Changes(0)
     for key in ("a", "b", *"c" * 2 * STALE_MAX):
         changes.note(key)

@@ -1,4 +1,4 @@
-"""How one member copies the registers of another: pages, differences, and what it must write (K3)."""
+"""Tests for copying registers between members: paging, comparison and the required writes (K3)."""
 
 import pytest
 
@@ -19,7 +19,7 @@ def _read_page(copy: Copy, source: Acceptor, own: Acceptor) -> CopyPage:
 
 
 @pytest.mark.parametrize(("excess", "is_full"), [(0, False), (1, True)])
-def test_a_page_is_full_once_its_keys_and_bodies_exceed_the_limit(excess: int, is_full: bool) -> None:
+def test_page_is_full_once_keys_and_bodies_exceed_byte_limit(excess: int, is_full: bool) -> None:
     half = COPY_BYTES_MAX // 2
     entries = (
         Copied("s/a", ZERO, None),
@@ -33,20 +33,20 @@ def test_a_page_is_full_once_its_keys_and_bodies_exceed_the_limit(excess: int, i
     assert (page.entries, page.is_end) == ((entries[:3], False) if is_full else (entries, True))
 
 
-def test_only_the_first_page_starts_a_copy_even_if_the_source_is_empty() -> None:
+def test_only_first_page_from_empty_source_has_is_from_start_flag() -> None:
     copy, source, own = Copy(), holding(), holding()
     assert [_read_page(copy, source, own).is_from_start for _ in range(2)] == [True, False]
 
 
 @pytest.mark.parametrize("is_compacting", [False, True])
-def test_k9_a_copy_knows_whether_its_source_is_compacting(is_compacting: bool) -> None:
+def test_k9_register_copy_records_whether_source_node_is_compacting(is_compacting: bool) -> None:
     copy, source = Copy(), holding()
     source.open(2, {}, 0, is_compacting=is_compacting)
     _read_page(copy, source, holding())
     assert copy.is_compacting is is_compacting
 
 
-def test_a_copy_reports_its_progress() -> None:
+def test_register_copy_progress_is_updated_after_each_page() -> None:
     count = COPY_PAGE_MAX + 1
     copy, source, own = Copy(), holding(*(f"l/{number}" for number in range(count))), holding()
     assert (copy.registers, copy.has_ended) == (0, False)
@@ -56,7 +56,7 @@ def test_a_copy_reports_its_progress() -> None:
     assert (copy.registers, copy.has_ended, copy.is_first_pass) == (count, True, False)
 
 
-def test_registers_that_the_source_lacks_are_found_in_bounded_steps() -> None:
+def test_registers_missing_from_source_are_detected_in_batches() -> None:
     keys = ["l/a", "l/b", "l/c"]
     copy, own = Copy(), Acceptor(1, [Record(key, BALLOT, BALLOT, VALUE) for key in keys], 0, 0)
     _read_page(copy, holding(), own)
@@ -64,7 +64,7 @@ def test_registers_that_the_source_lacks_are_found_in_bounded_steps() -> None:
     assert (copy.compare(own, 2), list(copy.differing)) == (True, keys)
 
 
-def test_a_register_no_longer_differs_once_the_reader_has_accepted_the_same_value() -> None:
+def test_register_matches_source_node_after_same_value_is_accepted_locally() -> None:
     copy, own = Copy(), holding()
     _read_page(copy, holding(KEY), own)
     assert list(copy.differing) == [KEY]
@@ -73,7 +73,7 @@ def test_a_register_no_longer_differs_once_the_reader_has_accepted_the_same_valu
     assert not copy.differing
 
 
-def test_a_register_that_the_source_removes_leaves_the_copy() -> None:
+def test_register_removed_on_source_node_is_removed_from_local_copy() -> None:
     copy, source, own = Copy(), holding(KEY), holding(KEY)
     _read_page(copy, source, own)
     source.open(2, {KEY: Copied(KEY, ZERO, None)}, 0)
@@ -81,7 +81,7 @@ def test_a_register_that_the_source_removes_leaves_the_copy() -> None:
     assert (copy.entries, list(copy.differing)) == ({}, [KEY])
 
 
-def test_k4_exactly_the_values_and_ballots_that_a_member_lacks_are_written_before_it_opens() -> None:
+def test_k4_only_missing_values_and_ballots_are_written_before_epoch_opens() -> None:
     copies = [
         Copied("l/gone", ZERO, None),
         Copied("l/same", BALLOT, VALUE),

@@ -1,4 +1,4 @@
-"""What an acceptor keeps and discards when it seals one epoch and opens the next (K2, K4, K5, K9)."""
+"""Tests for the state that an acceptor preserves or discards during an epoch change (K2, K4, K5, K9)."""
 
 import pytest
 
@@ -13,12 +13,12 @@ from support.acceptors import BALLOT, EXPIRY_MS, HIGHER, SECOND, VALUE, changed_
 from support.core import BOB, KEY
 
 
-def test_k2_the_seal_is_stored_in_the_form_of_a_register() -> None:
+def test_k2_sealing_an_epoch_persists_next_configuration() -> None:
     value = Value(2, holder=None, duration_ms=None, body=encode_configuration(SECOND))
     assert holding().seal(SECOND) == [Persist(Record("m/sealed", ZERO, ZERO, value))]
 
 
-def test_k3_a_sealed_member_writes_no_release_that_could_replace_a_copied_record() -> None:
+def test_k3_releases_are_not_persisted_between_sealing_and_opening_next_epoch() -> None:
     acceptor = holding(KEY)
     release(acceptor, KEY)
     acceptor.seal(SECOND)
@@ -27,25 +27,25 @@ def test_k3_a_sealed_member_writes_no_release_that_could_replace_a_copied_record
     assert acceptor.notes(10) == [Record(KEY, BALLOT, BALLOT, VALUE, released=True)]
 
 
-def test_k5_a_restart_keeps_the_promises_of_its_epoch_only() -> None:
+def test_k5_restart_keeps_only_promises_of_current_epoch() -> None:
     lower, promised = (Ballot(first_counter(2) + number, "3", 1) for number in (1, 2))
     acceptor = Acceptor(2, [Record("l/old", HIGHER, ZERO, None), Record(KEY, promised, ZERO, None)], 0, 0)
     assert list(acceptor.registers) == [KEY]
     assert acceptor.handle("3", Accept(2, KEY, lower, VALUE), 0) == [Respond("3", Nack(KEY, lower, promised))]
 
 
-def test_k5_an_epoch_cannot_open_twice_and_forget_its_promises() -> None:
+def test_k5_opening_same_epoch_twice_raises_invariant_violation() -> None:
     with pytest.raises(InvariantViolated):
         holding().open(1, {}, 0)
 
 
-def test_k6_an_epoch_opens_without_a_ceiling() -> None:
+def test_k6_opening_epoch_resets_ballot_ceiling() -> None:
     acceptor = Acceptor(1, [], 500, 0)
     acceptor.open(2, {}, 0)
     assert acceptor.ceiling == 0
 
 
-def test_k3_opening_reports_only_the_registers_that_the_copy_changes() -> None:
+def test_k3_opening_epoch_reports_only_changed_registers() -> None:
     acceptor, newer = holding("l/same", "l/newer", "l/gone"), Value(2, BOB)
     cursor = acceptor.changes.last
     copies = [Copied("l/same", BALLOT, VALUE), Copied("l/newer", HIGHER, newer), Copied("l/gone", ZERO, None)]
@@ -53,7 +53,7 @@ def test_k3_opening_reports_only_the_registers_that_the_copy_changes() -> None:
     assert changed_since(acceptor, cursor) == ["l/newer", "l/gone"]
 
 
-def test_k4_a_lease_that_had_expired_only_here_is_guarded_again() -> None:
+def test_k4_locally_expired_lease_is_reactivated_if_still_held_on_source_node() -> None:
     acceptor = holding(KEY)
     acceptor.expire(KEY, 5_000)
     acceptor.open(2, {KEY: Copied(KEY, BALLOT, VALUE)}, 5_000)
@@ -61,14 +61,14 @@ def test_k4_a_lease_that_had_expired_only_here_is_guarded_again() -> None:
     assert acceptor.registers[KEY].remaining_ms(5_000) == EXPIRY_MS
 
 
-def test_k4_a_lease_that_a_source_knows_as_released_cannot_be_renewed() -> None:
+def test_k4_lease_released_on_source_node_cannot_be_renewed_in_new_epoch() -> None:
     acceptor = holding(KEY)
     acceptor.open(2, {KEY: Copied(KEY, BALLOT, VALUE, released=True)}, 0)
     assert acceptor.is_vacant(KEY)
     assert not renews(acceptor, KEY, 0)
 
 
-def test_k4_a_lease_that_is_released_after_the_plan_gets_no_new_timer() -> None:
+def test_k4_timer_of_released_lease_is_not_restored_in_new_epoch() -> None:
     acceptor = holding(KEY)
     release(acceptor, KEY)
     acceptor.open(2, {}, 0)
@@ -77,7 +77,7 @@ def test_k4_a_lease_that_is_released_after_the_plan_gets_no_new_timer() -> None:
     assert not renews(acceptor, KEY, 0)
 
 
-def test_k9_a_lease_that_has_expired_at_every_source_is_dropped_and_cannot_be_renewed() -> None:
+def test_k9_lease_expired_on_all_source_nodes_is_dropped_and_cannot_be_renewed() -> None:
     acceptor = holding(KEY)
     acceptor.open(2, {KEY: Copied(KEY, BALLOT, VALUE, is_vacant=True)}, 10, is_compacting=True)
     assert not renews(acceptor, KEY, 10)

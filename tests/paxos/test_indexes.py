@@ -1,4 +1,4 @@
-"""The indexes of an acceptor: vacant leases, releases, keys in order, and the order of changes."""
+"""Tests for an acceptor's indexes: vacant leases, pending releases, sorted keys and the change log."""
 
 import pytest
 
@@ -12,7 +12,7 @@ from support.acceptors import BALLOT, EXPIRY_MS, HIGHER, VALUE, accept, changed_
 from support.core import KEY
 
 
-def test_k9_a_lease_is_vacant_only_when_its_timer_has_ended() -> None:
+def test_k9_lease_becomes_vacant_only_when_its_timer_expires() -> None:
     acceptor = holding(KEY)
     acceptor.expire(KEY, EXPIRY_MS - 1)
     assert not acceptor.is_vacant(KEY)
@@ -20,7 +20,7 @@ def test_k9_a_lease_is_vacant_only_when_its_timer_has_ended() -> None:
     assert acceptor.is_vacant(KEY)
 
 
-def test_k9_a_lease_that_is_renewed_at_the_instant_of_its_expiry_is_not_vacant() -> None:
+def test_k9_lease_renewed_exactly_at_expiry_is_not_vacant() -> None:
     acceptor = holding(KEY)
     acceptor.expire(KEY, EXPIRY_MS)
     assert renews(acceptor, KEY, EXPIRY_MS)
@@ -28,7 +28,7 @@ def test_k9_a_lease_that_is_renewed_at_the_instant_of_its_expiry_is_not_vacant()
     assert not acceptor.expired
 
 
-def test_k4_followers_learn_of_a_release_after_the_expiry() -> None:
+def test_k4_release_after_expiry_is_recorded_in_change_log() -> None:
     acceptor = holding(KEY)
     acceptor.expire(KEY, EXPIRY_MS)
     cursor = acceptor.changes.last
@@ -36,7 +36,7 @@ def test_k4_followers_learn_of_a_release_after_the_expiry() -> None:
     assert changed_since(acceptor, cursor) == [KEY]
 
 
-def test_k9_only_leases_count_for_the_highest_term() -> None:
+def test_k9_highest_term_ignores_non_lease_registers() -> None:
     acceptor = holding()
     accept(acceptor, MEMBER_KEY, BALLOT, Value(9))
     assert acceptor.term_max == 0
@@ -52,7 +52,7 @@ def test_releases_are_written_in_bounded_batches() -> None:
     assert [[record.key for record in acceptor.notes(2)] for _ in range(3)] == [keys[:2], keys[2:], []]
 
 
-def test_only_the_latest_releases_that_overtake_their_accepts_are_remembered() -> None:
+def test_acceptor_limits_number_of_releases_buffered_ahead_of_their_accept() -> None:
     acceptor = holding(KEY)
     ballots = [Ballot(2 + number, "3", 1) for number in range(RELEASED_EARLY_MAX + 1)]
     for ballot in ballots:
@@ -72,14 +72,14 @@ def test_each_key_is_listed_once_and_in_order_during_and_after_a_compaction() ->
     assert list(acceptor.keys_after("")) == ["l/again", "l/held"]
 
 
-def test_a_member_that_has_caught_up_gets_an_empty_page_and_keeps_its_cursor() -> None:
+def test_caught_up_member_gets_empty_page_and_same_cursor() -> None:
     acceptor = holding(KEY)
     last = acceptor.changes.last
     assert acceptor.sync("2", SyncRequest(1, 7, "", 10, last)) == [Respond("2", SyncPage(7, (), "", last, last))]
 
 
 @pytest.mark.parametrize(("superseded", "kept"), [(3 + STALE_MAX, 3 + STALE_MAX), (4 + STALE_MAX, 0)])
-def test_superseded_changes_are_pruned_only_above_their_bound(superseded: int, kept: int) -> None:
+def test_superseded_changes_are_pruned_only_above_threshold(superseded: int, kept: int) -> None:
     """Pruning reads all entries, so it must be rare."""
     changes = Changes(0)
     for key in "abc" + "c" * superseded:
@@ -88,8 +88,8 @@ def test_superseded_changes_are_pruned_only_above_their_bound(superseded: int, k
     assert len(entries) - len(registers) == kept
 
 
-def test_a_disk_that_stays_behind_does_not_collect_releases() -> None:
-    """Each term is released before it is durable here, and the queue of the register never empties."""
+def test_pending_releases_do_not_accumulate_when_disk_lags() -> None:
+    """Each term is released before its write completes, and the register's write queue never drains."""
     acceptor = holding(KEY)
     register = acceptor.registers[KEY]
     for number in range(2, 10):
@@ -101,7 +101,7 @@ def test_a_disk_that_stays_behind_does_not_collect_releases() -> None:
             assert register.released_early == {Ballot(left, "3", 1) for left in range(number - 2, number + 1)}
 
 
-def test_s7_a_release_does_not_apply_to_another_ballot_that_is_being_written() -> None:
+def test_s7_release_does_not_affect_pending_write_with_different_ballot() -> None:
     acceptor = holding(KEY)
     acceptor.handle("3", Accept(1, KEY, HIGHER, VALUE), 0)
     release(acceptor, KEY)

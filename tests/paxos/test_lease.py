@@ -1,4 +1,4 @@
-"""Values and the timing law at their edges; the rules that rest on them are in ``rules/``."""
+"""Tests for the limits of lease values and for the validity formula. The protocol rules are tested in ``rules/``."""
 
 import pytest
 
@@ -29,16 +29,15 @@ from support.refusals import raises
         (100_000_000, 0, 98_000_000.0),
     ],
 )
-def test_validity_is_what_the_protocol_says_to_the_millisecond(
+def test_validity_matches_protocol_formula_to_the_millisecond(
     duration_ms: int, rho_ppm: int, expected_ms: float
 ) -> None:
-    """R6, H31: d (1-ρ)/(1+ρ), less 2 % or 20 ms, whichever is more; rounded down, and never below nothing."""
+    """Validity is d (1-ρ)/(1+ρ) minus the larger of 2% of d and 20 ms, rounded down and never negative (R6, H31)."""
     found = validity_ms(duration_ms, rho_ppm)
     assert (found, type(found)) == (expected_ms, float)
 
 
-def test_validity_without_an_end() -> None:
-    """A classic lock is valid for ever; ρ has no say."""
+def test_validity_of_permanent_lock_is_infinite() -> None:
     assert validity_ms(None) == float("inf")
 
 
@@ -51,8 +50,8 @@ def test_validity_without_an_end() -> None:
         Value(1, ALICE, 100, 0),
     ],
 )
-def test_values_at_the_bounds_are_stored(value: Value) -> None:
-    """H20: the bounds themselves are allowed."""
+def test_boundary_values_are_accepted(value: Value) -> None:
+    """The limits are inclusive (H20)."""
     check_value(value)
 
 
@@ -69,12 +68,11 @@ def test_values_at_the_bounds_are_stored(value: Value) -> None:
         (Value(1, Holder("a", "", "0" * 33)), ("nonce", "32")),
     ],
 )
-def test_values_beyond_the_bounds_are_refused(value: Value, what: tuple[str, ...]) -> None:
-    """H20: the field, its value and what is allowed."""
+def test_out_of_range_values_are_rejected(value: Value, what: tuple[str, ...]) -> None:
+    """The error names the field, its value and the allowed range (H20)."""
     with raises(ConfigError, *what):
         check_value(value)
 
 
-def test_a_vacant_lease_has_no_nonce() -> None:
-    """A held one has that of its holder."""
+def test_nonce_is_empty_when_vacant_and_matches_holder_when_held() -> None:
     assert (Value(1).nonce, Value(1, ALICE).nonce) == ("", ALICE.nonce)

@@ -1,10 +1,11 @@
-"""The pure core under any schedule that hypothesis thinks of: loss, reordering, duplicates, crashes, bent clocks.
+"""Stateful Hypothesis tests of the Paxos core under loss, reordering, duplication, crashes and clock drift.
 
-The rules of the machine are steps of the world; what must never happen is watched by the referee of ``support``:
-agreement, promise, durability, honesty, belief and tokens. A client here does what ``client/core/session.py`` promises: it
-counts from before its own send, renews while it believes, and never believes again what it has once stopped believing.
+Each rule advances the simulation by one step, and the referee in ``support`` checks the safety properties (named
+agreement, promise, durability, honesty, belief and tokens). The simulated clients behave like
+``client/core/session.py``. They measure validity from just before sending a request, renew while the lease is valid,
+and never resume a term that they have lost.
 
-Clocks run anywhere within ρ = 10 %, so that a missing margin shows. ``HYPOTHESIS_PROFILE=long`` looks further.
+Clock rates vary by up to ρ = 10% to expose missing safety margins. Set ``HYPOTHESIS_PROFILE=long`` for a longer run.
 """
 
 import os
@@ -24,7 +25,7 @@ RHO = RHO_PPM_WITHOUT_RAW_CLOCK / 1e6
 DURATION_MS = 1_000
 TRIES = 3
 WIRE_MAX = 80
-"""Messages under way; the oldest are lost beyond that."""
+"""The maximum number of messages in flight. If there are more, the oldest messages are dropped."""
 NAMES = ("alice", "bob", "charlie")
 
 _common = {
@@ -43,7 +44,7 @@ SUBSET = st.integers(0, 31)
 
 @dataclass
 class Client:
-    """One life of a candidate: one nonce, and at most one term that it ever believes."""
+    """One incarnation of a candidate. It has one nonce and holds at most one term."""
 
     me: Holder
     rate: float
@@ -54,7 +55,7 @@ class Client:
 
 
 class Core(RuleBasedStateMachine):
-    """Acceptors, proposers and holders, and a network that may do anything but lie."""
+    """Acceptors, proposers and holders on a network that can lose, delay or duplicate messages, but not alter them."""
 
     @initialize(
         size=st.sampled_from([3, 3, 3, 5]),
@@ -73,20 +74,20 @@ class Core(RuleBasedStateMachine):
         self.clients = {name: Client(holder(name), self.rates[name]) for name in NAMES}
         self.prepared: list[tuple[int, Attempt]] = []
 
-    # --- what is picked -----------------------------------------------------------------------------------------
+    # --- helpers ---
 
     def _member(self, point: int) -> int:
         return point % self.size + 1
 
     def _some(self, subset: int, member: int) -> set[int]:
-        """Return a majority at least, mostly just that, with ``member`` in it."""
+        """Return a majority that includes ``member``, occasionally with one extra member."""
         others = [number for number in range(1, self.size + 1) if number != member]
         start = subset % len(others)
         turned = others[start:] + others[:start]
         return {member, *turned[: majority(self.size) - 1 + (subset > 24)]}
 
     def _heal(self, members: set[int]) -> None:
-        """Start what is down and let slow disks finish: else most stories would end with the first crash."""
+        """Restart crashed members and flush their disks. Otherwise, most runs would stall after the first crash."""
         for member in members:
             if not self.world[member].is_up:
                 self.world.restart(member)
@@ -108,7 +109,7 @@ class Core(RuleBasedStateMachine):
 
     @rule(point=POINTS, who=WHO, subset=SUBSET, elapsed_ms=st.sampled_from([0, 0, 250, 950, 1_112, 1_250]))
     def ask_a_majority(self, point: int, who: str, subset: int, elapsed_ms: int) -> None:
-        """As a node does it: again under a higher ballot after a refusal, and with nobody else disturbing."""
+        """Try to acquire the lease with no other messages in flight, retrying with a higher ballot if preempted."""
         self.world.advance(elapsed_ms)
         member = self._member(point)
         client = self.clients[who]
@@ -185,7 +186,7 @@ class Core(RuleBasedStateMachine):
     def _believe(self, client: Client, grant: tuple[int, Attempt], sent_ms: int) -> None:
         world = self.world
         if client.held is not None and client.until_ms <= world.now_ms:
-            return  # R6: dead for this term.
+            return  # R6: an expired term cannot be resumed.
         if world.believe(client.me, grant[1], sent_ms, client.rate):
             client.held = grant
             client.until_ms = world.referee.beliefs[KEY].until_ms
@@ -235,7 +236,7 @@ class Core(RuleBasedStateMachine):
     def _answered(self, round_: Round) -> set[str]:
         world = self.world
         for envelope in list(world.wire):
-            # Answers to renewals arrive at once or never: what matters is when their requests did.
+            # Renewal replies arrive immediately or never, because only the arrival time of the request matters.
             if (
                 getattr(envelope.message, "attempt", None) == round_.renew.attempt
                 and envelope.message.__class__ is not Renew
@@ -278,7 +279,7 @@ class Core(RuleBasedStateMachine):
 
     @rule(who=WHO)
     def die(self, who: str) -> None:
-        """Its process is gone, and with it its belief; the lease stays."""
+        """Kill the client process. It stops acting as the holder but does not release the lease."""
         client = self.clients[who]
         self.world.referee.released(client.me.nonce, KEY)
         if self.duration_ms is not None:
@@ -294,7 +295,7 @@ class Core(RuleBasedStateMachine):
 
     @rule(subset=SUBSET, point=POINTS)
     def settle(self, subset: int, point: int) -> None:
-        """Let everything arrive among a majority; the rest stays under way."""
+        """Deliver all messages within one majority and leave the rest in flight."""
         world = self.world
         some = {str(member) for member in self._some(subset, self._member(point))}
         for _ in range(200):
@@ -305,7 +306,7 @@ class Core(RuleBasedStateMachine):
 
     @rule(kind=st.sampled_from([Prepare, Promise, Accept, Accepted, Renew]), point=POINTS, is_lost=st.booleans())
     def one_kind(self, kind: type, point: int, is_lost: bool) -> None:
-        """Deliver or lose what is under way of one kind to one member."""
+        """Deliver or drop all in-flight messages of one type that are addressed to one member."""
         (self.world.drop if is_lost else self.world.deliver)(kind, to={self._member(point)})
 
     @rule(point=POINTS, how=st.sampled_from(["crash", "restart", "restart", "restart all", "restart all"]))
@@ -317,7 +318,7 @@ class Core(RuleBasedStateMachine):
 
     @rule(point=POINTS, is_manual=st.booleans())
     def disk(self, point: int, is_manual: bool) -> None:
-        """Complete one record of a disk that is slow from now on, or all of one that is not."""
+        """Make a disk slow and complete one write, or make it fast and complete all writes."""
         self.world[self._member(point)].disk.is_manual = is_manual
         self._sync(self._member(point), is_manual)
 
@@ -338,7 +339,7 @@ class Core(RuleBasedStateMachine):
 
     @rule(point=POINTS)
     def advance_to_the_end_of_a_timer(self, point: int) -> None:
-        """The moment at which an acceptor lets go, and not a millisecond later."""
+        """Advance the clock to the exact moment when an acceptor's timer expires."""
         node = self.world[self._member(point)]
         register = node.acceptor.registers.get(KEY)
         if register is not None and register.value is not None:
@@ -346,7 +347,7 @@ class Core(RuleBasedStateMachine):
             if left_ms:
                 self.world.advance(int(left_ms / node.rate) + 1)
 
-    # --- what must hold -----------------------------------------------------------------------------------------
+    # --- invariants ---
 
     @invariant()
     def no_proof_of_a_bug(self) -> None:
@@ -356,7 +357,7 @@ class Core(RuleBasedStateMachine):
 
 
 class Stories(Core):
-    """The same with the large steps only: fewer schedules, and each goes further."""
+    """A variant of ``Core`` with only high-level steps, which tries fewer interleavings but reaches deeper states."""
 
     ask = propose = prepare_ahead = repeat = take_grants = take_renewals = repair = None  # type: ignore[assignment]
     deliver = settle = one_kind = disk = catch_up = die = None  # type: ignore[assignment]

@@ -1,4 +1,4 @@
-"""The first configuration, and the value that holds it; who votes is ``rules/test_r8.py``."""
+"""Tests for cluster configurations and their encoding. Voting rights are tested in ``rules/test_r8.py``."""
 
 import msgspec
 import pytest
@@ -21,29 +21,30 @@ from support.refusals import raises
 ONE, TWO = ("node-1", "h:1"), ("node-2", "h:2")
 
 
-def test_everybody_computes_the_same_first_configuration() -> None:
-    """Epoch 1, members sorted by uuid, whatever the order in which they are named."""
+def test_first_configuration_is_independent_of_member_order() -> None:
+    """The configuration has epoch 1, and its members are sorted by UUID."""
     found = first_configuration("c", {"b": TWO, "a": ONE})
     assert found == first_configuration("c", {"a": ONE, "b": TWO})
     assert found == Configuration("c", 1, (Member("a", *ONE), Member("b", *TWO)))
 
 
 @pytest.mark.parametrize("count", [0, MEMBERS_MAX + 1])
-def test_no_member_or_too_many_are_refused(count: int) -> None:
-    """The bound has a name."""
+def test_configuration_with_zero_or_too_many_members_is_rejected(count: int) -> None:
     with pytest.raises(ConfigError) as caught:
         first_configuration("c", {f"{number:02}": ONE for number in range(count)})
     assert str(caught.value) == f"members: the number of members must be from 1 to 15, got {count}"
 
 
-def test_as_many_members_as_are_allowed_are_allowed() -> None:
-    """Both bounds belong to it."""
+def test_minimum_and_maximum_member_counts_are_accepted() -> None:
     for count in (1, MEMBERS_MAX):
         assert len(first_configuration("c", {f"{number:02}": ONE for number in range(count)}).members) == count
 
 
-def test_the_first_value_of_the_member_register_is_the_same_at_every_member() -> None:
-    """R8: nobody proposed it: its ballot is below all that a life of a member can use, and it does not end."""
+def test_initial_membership_value_is_identical_on_every_member() -> None:
+    """Each member computes the initial membership value locally instead of proposing it.
+
+    The value never expires, and its ballot is lower than any proposer's ballot (R8).
+    """
     configuration = first_configuration("c", {"b": TWO, "a": ONE})
     ballot, value = configuration_value(configuration)
     assert ballot == Ballot(1, "a", 0)
@@ -53,15 +54,15 @@ def test_the_first_value_of_the_member_register_is_the_same_at_every_member() ->
 
 
 def test_members_are_found_by_uuid_and_by_name() -> None:
-    """A stranger is nobody, and so is a member of the epoch before."""
+    """The lookup does not return members of the previous epoch."""
     second = first_configuration("c", {"a": ONE}).next([Member("b", *TWO)])
     assert second == Configuration("c", 2, (Member("b", *TWO),), (Member("a", *ONE),))
     assert second.member("b") == second.named("node-2") == second.named("b") == Member("b", *TWO)
     assert second.member("a") is None
 
 
-def test_the_bytes_of_a_configuration_are_those_of_earlier_versions_unless_it_has_a_floor() -> None:
-    """R8: both compare them in each hello, and the member register holds them."""
+def test_configuration_encoding_is_backward_compatible_without_minimum_term() -> None:
+    """Peers compare the encoded configuration during each handshake and store it in the membership register (R8)."""
     first = first_configuration("c", {"a": ONE})
     assert msgspec.msgpack.decode(encode_configuration(first)) == ["c", 1, [["a", *ONE]], []]
     raised = msgspec.structs.replace(first, floor=7)
@@ -69,12 +70,11 @@ def test_the_bytes_of_a_configuration_are_those_of_earlier_versions_unless_it_ha
 
 
 @pytest.mark.parametrize("members", [[], [Member("a", "x", "h:1"), Member("b", "x", "h:2")]])
-def test_a_next_configuration_has_members_each_of_its_own_name(members: list[Member]) -> None:
-    """None would decide nothing, and by a name people could mean either."""
+def test_next_configuration_rejects_empty_member_list_and_duplicate_names(members: list[Member]) -> None:
     with raises(ConfigError, "members"):
         first_configuration("c", {"a": ONE}).next(members)
 
 
-def test_the_terms_of_a_new_era_start_above_those_of_earlier_eras() -> None:
+def test_terms_of_new_era_start_above_those_of_earlier_eras() -> None:
     configuration = first_configuration("cluster", {"1": ("node-1", "")}, era=3)
     assert (configuration.era, configuration.floor) == (3, 3 << 40)

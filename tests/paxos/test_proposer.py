@@ -1,4 +1,4 @@
-"""One attempt at the edges of its rules: decisions in every field, repeats, refusals, and evidence that comes late."""
+"""Tests for edge cases of a single ballot attempt: decisions, retransmissions, rejections and late evidence."""
 
 import pytest
 
@@ -79,18 +79,17 @@ def _live(attempt: Attempt, member: str, number: int, who: Holder) -> list[tuple
         (Write(b"x", after=1), None, None),
     ],
 )
-def test_every_decision_is_the_one_of_the_protocol_in_every_field_r7(
+def test_r7_decide_returns_expected_value_for_each_intent(
     intent: Intent, seen: Value | None, expected: Decision | None
 ) -> None:
-    """R7, H13, H18, H19, H20: whose value, which term, which duration; and whether the caller gets what it wanted."""
+    """Each case checks the holder, term and duration, and whether the request succeeds (H13, H18, H19, H20)."""
     assert decide(intent, seen) == expected
 
 
 # --- phase 1 ----------------------------------------------------------------------------------------------------
 
 
-def test_nothing_is_named_before_it_is_proposed() -> None:
-    """A digest names a value: there is none yet, and then it is that of the value and stays."""
+def test_digest_is_empty_until_value_is_proposed() -> None:
     attempt = _attempt()
     assert (attempt.digest, attempt.decision, attempt.intent) == (b"", None, None)
     _promise(attempt, "1")
@@ -101,20 +100,20 @@ def test_nothing_is_named_before_it_is_proposed() -> None:
     assert attempt.digest == digest(Value(1, BOB, 1_000))
 
 
-def test_a_member_that_promised_after_all_counts_as_no_guard_r1() -> None:
-    """R1: its timer ended, or evidence lifted it; it is not among those that somebody must be waited for."""
+def test_r1_promise_overrides_lease_held_reply_from_same_member() -> None:
+    """A promise shows that the member no longer considers the lease held, so the proposer need not wait for expiry."""
     attempt = _attempt("12345")
     _live(attempt, "2", 13, ALICE)
     assert set(attempt.guarded) == {"2"}
     _promise(attempt, "2", 13, Value(1, ALICE, 1_000))
     assert attempt.guarded == {}
     _live(attempt, "2", 13, ALICE)
-    assert attempt.guarded == {}, "a late copy of the refusal takes the promise not back"
+    assert attempt.guarded == {}, "a delayed Guarded reply must not undo the promise"
 
 
 @pytest.mark.parametrize("what", ["ballot", "member"])
-def test_a_guard_of_another_attempt_or_of_a_stranger_says_nothing_r6(what: str) -> None:
-    """R6, R8: answers count for the attempt that they name, from members alone."""
+def test_r6_lease_held_reply_for_other_ballot_or_from_non_member_is_ignored(what: str) -> None:
+    """Only replies to the current ballot from current members are counted (R6, R8)."""
     attempt = _attempt()
     ballot = ballot_of(43) if what == "ballot" else attempt.ballot
     live = Guarded(KEY, ballot, 500, ballot_of(13), Value(1, ALICE, 1_000))
@@ -122,8 +121,11 @@ def test_a_guard_of_another_attempt_or_of_a_stranger_says_nothing_r6(what: str) 
     assert (attempt.guarded, attempt.reported) == ({}, {})
 
 
-def test_a_guard_that_is_heard_twice_may_still_be_lifted_r1() -> None:
-    """R1: only a member that has weighed the evidence is unmoved by it, and a repeat before it has not."""
+def test_r1_duplicate_lease_held_reply_is_not_treated_as_final() -> None:
+    """A ``Guarded`` reply is final only after the member has received the evidence of a newer holder.
+
+    The duplicate reply in this test was sent before the evidence.
+    """
     attempt = _attempt("123")
     _live(attempt, "2", 13, ALICE)
     _live(attempt, "2", 13, ALICE)
@@ -131,13 +133,13 @@ def test_a_guard_that_is_heard_twice_may_still_be_lifted_r1() -> None:
         1, KEY, ballot_of(53), BOB.nonce, (Evidence(ballot_of(13), ALICE.nonce), Evidence(ballot_of(24), CHARLIE.nonce))
     )
     assert _live(attempt, "3", 24, CHARLIE) == [("2", shown)]
-    assert attempt.outcome is None, "2 is asked again, and 1 has not answered"
+    assert attempt.outcome is None, "member 2 is being retried and member 1 has not replied"
     _promise(attempt, "1")
-    assert attempt.outcome is None, "2 may still promise"
+    assert attempt.outcome is None, "member 2 may still promise"
 
 
-def test_a_guard_of_another_value_is_shown_the_evidence_again_r1() -> None:
-    """R1: what stands there now was not weighed yet."""
+def test_r1_prepare_is_resent_with_evidence_when_member_reports_different_holder() -> None:
+    """The member has not yet compared its newly accepted value with the evidence that a later holder exists."""
     attempt = _attempt("123")
     _live(attempt, "2", 13, ALICE)
     (first,) = _live(attempt, "3", 35, CHARLIE)
@@ -153,13 +155,13 @@ def test_a_guard_of_another_value_is_shown_the_evidence_again_r1() -> None:
             (Evidence(ballot_of(24), BOB.nonce), Evidence(ballot_of(35), CHARLIE.nonce)),
         ),
     )
-    assert (attempt.outcome, attempt.unmoved) == (None, set()), "not unmoved: asked again"
+    assert (attempt.outcome, attempt.unmoved) == (None, set()), "member 2 should be retried"
     assert _live(attempt, "2", 24, BOB) == []
-    assert attempt.unmoved == {"2"}, "now it has weighed it"
+    assert attempt.unmoved == {"2"}, "member 2 has seen the evidence and still considers the lease held"
 
 
-def test_guards_and_refusals_together_are_a_refusal() -> None:
-    """Somebody else is ahead: waiting for the timers alone would not help."""
+def test_mix_of_lease_held_and_nack_replies_counts_as_preemption() -> None:
+    """Another proposer has a higher ballot, so waiting for the lease to expire would not be enough."""
     attempt = _attempt("123")
     _live(attempt, "2", 13, ALICE)
     attempt.on_nack("3", Nack(KEY, attempt.ballot, ballot_of(64)))
@@ -170,8 +172,8 @@ def test_guards_and_refusals_together_are_a_refusal() -> None:
     assert guards.outcome is Outcome.LIVE
 
 
-def test_a_repeat_of_phase_1_asks_only_those_that_have_not_answered() -> None:
-    """A promise, a guard and a refusal are answers; the question is the first one, byte for byte."""
+def test_prepare_is_resent_only_to_members_that_have_not_replied() -> None:
+    """Promise, Guarded and Nack all count as replies. The resent message is identical to the original."""
     attempt = _attempt("1234567")
     _promise(attempt, "1")
     _live(attempt, "2", 13, ALICE)
@@ -179,11 +181,11 @@ def test_a_repeat_of_phase_1_asks_only_those_that_have_not_answered() -> None:
     assert attempt.repeat() == [(member, Prepare(1, KEY, ballot_of(53), BOB.nonce)) for member in "4567"]
 
 
-# --- refusals after phase 1 -------------------------------------------------------------------------------------
+# --- rejections after phase 1 ---
 
 
-def test_a_prepared_ballot_is_lost_when_too_few_promises_are_left() -> None:
-    """Phase 1 in advance: a higher ballot at one member of five leaves a majority, at three it does not."""
+def test_prepared_ballot_is_preempted_when_majority_sends_nack() -> None:
+    """With five members, the ballot survives two Nack replies but not three."""
     attempt = _attempt("12345", nonce="")
     for member in "123":
         _promise(attempt, member)
@@ -195,21 +197,21 @@ def test_a_prepared_ballot_is_lost_when_too_few_promises_are_left() -> None:
     assert (attempt.outcome, attempt.phase, attempt.preempted_by) == (Outcome.PREEMPTED, Phase.DONE, ballot_of(74))
 
 
-def test_who_has_accepted_has_accepted_r6() -> None:
-    """R6, H34: a refusal of a repeat, by a member that accepted before, takes its acceptance not back."""
+def test_r6_later_nack_does_not_cancel_earlier_acceptance() -> None:
+    """A member can accept a value and then reject a retransmission of the same Accept (H34)."""
     attempt = _attempt("123", intent=Acquire(BOB, 1_000))
     _promise(attempt, "1")
     _promise(attempt, "3")
     attempt.on_accepted("1", Accepted(KEY, attempt.ballot))
     for member in "12":
         attempt.on_nack(member, Nack(KEY, attempt.ballot, ballot_of(64)))
-        assert attempt.outcome is None, "3 may still accept"
+        assert attempt.outcome is None, "member 3 may still accept"
     attempt.on_accepted("3", Accepted(KEY, attempt.ballot))
     assert attempt.outcome is Outcome.CHOSEN
 
 
-def test_an_accepting_ballot_is_lost_when_a_majority_refuses() -> None:
-    """The highest ballot that was heard of is the one to go beyond."""
+def test_phase_2_is_preempted_when_majority_rejects() -> None:
+    """The attempt records the highest competing ballot, which the next ballot must exceed."""
     attempt = _attempt("123", intent=Acquire(BOB, 1_000))
     _promise(attempt, "1")
     _promise(attempt, "3")
@@ -220,8 +222,8 @@ def test_an_accepting_ballot_is_lost_when_a_majority_refuses() -> None:
     assert attempt.repeat() == []
 
 
-def test_phase_2_goes_to_all_and_its_repeat_to_the_rest() -> None:
-    """The same Accept, to members that have not accepted, whether they promised or not."""
+def test_accept_is_sent_to_all_members_and_resent_only_if_unacknowledged() -> None:
+    """A member receives the Accept even if it did not promise."""
     attempt = _attempt("123", intent=Acquire(BOB, 1_000))
     _promise(attempt, "1")
     sent = _promise(attempt, "3", 13, Value(6, ALICE, 1_000))
@@ -238,16 +240,16 @@ def test_phase_2_goes_to_all_and_its_repeat_to_the_rest() -> None:
     ("counter", "expected"),
     [(0, 8), (7, 8), (8, 9), (7 + COUNTER_JUMP_MAX, 8 + COUNTER_JUMP_MAX), (8 + COUNTER_JUMP_MAX, 8)],
 )
-def test_the_next_ballot_is_above_what_was_seen_unless_that_is_poison_r3(counter: int, expected: int) -> None:
-    """R3, H12: never back, and no jump beyond the bound, which belongs to it."""
+def test_r3_next_ballot_exceeds_observed_ballot_unless_jump_is_too_large(counter: int, expected: int) -> None:
+    """The counter never decreases, and a jump of exactly ``COUNTER_JUMP_MAX`` is allowed (H12)."""
     proposer = Proposer("1", 3)
     proposer.counter = 7
     proposer.observe(Ballot(counter, "2", 1))
     assert proposer.next_ballot() == Ballot(expected, "1", 3)
 
 
-def test_a_refused_ballot_waits_for_nobody_who_is_not_connected() -> None:
-    """One member hangs and another has a higher promise, as after a restart: the next ballot can go at once."""
+def test_proposer_does_not_wait_for_disconnected_member_after_nack() -> None:
+    """One member is unreachable and another has a higher promise, so the next ballot can start immediately."""
     attempt = Attempt(KEY, ballot_of(1), 1, quorum_of("123"), ALICE.nonce, Acquire(ALICE, 1_000), frozenset("12"))
     attempt.start()
     attempt.on_promise("1", Promise(KEY, attempt.ballot, ZERO, None))
@@ -256,21 +258,21 @@ def test_a_refused_ballot_waits_for_nobody_who_is_not_connected() -> None:
     assert attempt.outcome is Outcome.PREEMPTED
 
 
-def test_r1_a_higher_ballot_of_the_same_holder_is_not_sent_as_evidence() -> None:
+def test_r1_prepare_is_not_resent_when_higher_ballot_has_same_holder() -> None:
     attempt = _attempt()
     _live(attempt, "1", 11, ALICE)
     assert _live(attempt, "2", 22, ALICE) == []
     assert attempt.outcome is Outcome.LIVE
 
 
-def test_a_ballot_without_a_majority_of_promises_cannot_be_kept_for_later() -> None:
+def test_ballot_without_majority_of_promises_cannot_be_saved_for_later() -> None:
     attempt = _attempt()
     _promise(attempt, "1")
     with pytest.raises(InvariantViolated):
         attempt.keep()
 
 
-def test_phase_2_is_preempted_when_one_member_refuses_and_the_third_is_unreachable() -> None:
+def test_phase_2_is_preempted_when_one_member_rejects_and_another_is_unreachable() -> None:
     attempt = Attempt(KEY, ballot_of(53), 1, quorum_of("123"), BOB.nonce, Acquire(BOB, 1_000), frozenset("12"))
     for member in "12":
         _promise(attempt, member)

@@ -1,4 +1,4 @@
-"""What a set of answers means, and how it is said; the rules that rest on it are in ``rules/``."""
+"""Tests for vote counting and quorum error messages. The protocol rules are tested in ``rules/``."""
 
 import pytest
 
@@ -22,8 +22,8 @@ from support.refusals import raises
         ("xyz", "", Tally.PENDING),
     ],
 )
-def test_a_tally_says_what_can_still_become_of_an_attempt(yes: str, no: str, expected: Tally) -> None:
-    """R6, H34: who said yes once has said yes, and strangers say nothing."""
+def test_tally_reports_won_lost_or_pending(yes: str, no: str, expected: Tally) -> None:
+    """A yes vote cannot be withdrawn, and votes from non-members are ignored (R6, H34)."""
     assert quorum_of("12345").tally(yes, no) is expected
 
 
@@ -32,8 +32,8 @@ def test_a_tally_says_what_can_still_become_of_an_attempt(yes: str, no: str, exp
     [("12345", "12345", 2), ("1234", "12345", 1), ("123", "12345", 0), ("12", "12345", -1), ("", "12345", -3),
      ("1xyz", "1", 0)],
 )  # fmt: skip
-def test_how_many_may_still_fail(healthy: str, members: str, expected: int) -> None:
-    """Less than none where no majority is left."""
+def test_can_lose_returns_number_of_tolerable_failures(healthy: str, members: str, expected: int) -> None:
+    """The result is negative if the majority is already lost."""
     assert quorum_of(members).can_lose(healthy) == expected
 
 
@@ -46,17 +46,14 @@ def test_how_many_may_still_fail(healthy: str, members: str, expected: int) -> N
         ("x", "1", "0 of 1 nodes answer, 1 is needed"),
     ],
 )
-def test_what_is_missing_is_said_in_words(answered: str, members: str, text: str) -> None:
-    """One node answers, two answer; one is needed, two are."""
+def test_missing_quorum_message_has_correct_counts_and_plurals(answered: str, members: str, text: str) -> None:
     assert quorum_of(members).missing(answered) == text
 
 
-def test_members_are_listed_in_one_order_by_everybody() -> None:
-    """Whatever the order in which they are named."""
+def test_members_are_sorted_regardless_of_input_order() -> None:
     assert quorum_of("3142").ordered == tuple("1234")
 
 
-def test_a_quorum_needs_a_member() -> None:
-    """Nobody is no majority of nobody."""
+def test_empty_quorum_is_rejected() -> None:
     with raises(ConfigError, "members"):
         quorum_of("")

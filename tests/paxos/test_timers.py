@@ -1,4 +1,4 @@
-"""F10: which times a source reports, and which timers a member opens with."""
+"""Tests for how the remaining time of a lease is copied from source members into a new epoch (F10)."""
 
 import pytest
 from msgspec.structs import replace
@@ -53,37 +53,39 @@ def _learner() -> Acceptor:
 
 
 @pytest.mark.parametrize(("own_ms", "other_ms", "end_ms"), [(100, 400, 1_402), (400, 100, 1_401)])
-def test_a_member_opens_with_the_longer_time_of_two_sources(own_ms: int, other_ms: int, end_ms: int) -> None:
+def test_new_epoch_uses_longer_remaining_time_of_two_sources(own_ms: int, other_ms: int, end_ms: int) -> None:
     own = _renewed_at(own_ms)
     assert _open(own, [_read(_renewed_at(other_ms), own, 500)], 600) == end_ms - 600
 
 
-def test_a_new_member_counts_from_the_receipt_on_its_own_clock() -> None:
+def test_new_member_measures_remaining_time_from_receipt_on_its_own_clock() -> None:
     own, copies = _learner(), [Copy(), Copy()]
     for copy, renewed_ms in zip(copies, (100, 400), strict=True):
         copy.take(copy_page(_renewed_at(renewed_ms), copy.request(1, 2), 500), own, 70_000)
     assert _open(own, copies, 70_300) == 902 - 300
 
 
-def test_the_time_includes_the_lock_delay() -> None:
+def test_copied_remaining_time_includes_lock_delay() -> None:
     own = _learner()
     records = [Record(KEY, BALLOT, BALLOT, Value(1, ALICE, 1_000, lock_delay_ms=5_000))]
     assert _open(own, [_read(_sealed(Acceptor(1, records, 0, 0)), own, 2_000) for _ in "12"], 2_000) == 4_002
 
 
-def test_of_three_sources_the_majority_with_the_shorter_time_counts() -> None:
+def test_new_epoch_uses_median_remaining_time_of_three_sources() -> None:
     own = _renewed_at(100)
     copies = [_read(_renewed_at(renewed_ms), own, 900) for renewed_ms in (900, 300)]
     assert _open(own, copies, 900) == 402
 
 
 @pytest.mark.parametrize(("later_ms", "is_disputed"), [(DISPUTE_MS - 1, False), (DISPUTE_MS, True)])
-def test_sources_dispute_a_timer_only_if_their_times_are_far_apart(later_ms: int, is_disputed: bool) -> None:
+def test_timer_is_marked_disputed_only_if_source_nodes_differ_by_threshold_or_more(
+    later_ms: int, is_disputed: bool
+) -> None:
     own = _renewed_at(0)
     assert plan(own, SECOND, [_read(_renewed_at(later_ms), own, 500)], 500, is_source=True).is_disputed is is_disputed
 
 
-def test_a_lease_that_was_copied_in_advance_gets_the_time_after_sealing() -> None:
+def test_lease_copied_early_uses_remaining_time_reported_after_old_epoch_closes() -> None:
     own, sources_, copies = _learner(), [holding(KEY), holding(KEY)], [Copy(), Copy()]
     for copy, source in zip(copies, sources_, strict=True):
         _page(copy, source, own, 100)
@@ -92,8 +94,8 @@ def test_a_lease_that_was_copied_in_advance_gets_the_time_after_sealing() -> Non
     assert _open(own, copies, 900) == 902
 
 
-def test_a_source_does_not_count_before_it_has_reported_its_timers() -> None:
-    """The request was sent in advance, and answered after sealing."""
+def test_source_does_not_count_toward_majority_until_it_reports_timers() -> None:
+    """The first request is sent before the source node stops voting in the old epoch, but is handled afterwards."""
     own, source, copy = _sealed(holding(KEY)), _renewed_at(0), Copy()
     _page(copy, source, own, epoch=0)
     assert (sources(SECOND, {"1": own_state(own), "2": copy}), copy.lacks_timers(2)) == ((), True)
@@ -101,8 +103,8 @@ def test_a_source_does_not_count_before_it_has_reported_its_timers() -> None:
     assert (sources(SECOND, {"1": own_state(own), "2": copy}), copy.lacks_timers(2)) == (("1", "2"), False)
 
 
-def test_times_from_before_a_seal_are_read_again() -> None:
-    """The source was open in the second epoch, and renewed the lease before it sealed that."""
+def test_timers_are_read_again_after_source_node_stops_voting_in_its_epoch() -> None:
+    """After the first read, the source node renews the lease in epoch 2 and then stops voting in that epoch."""
     own, source, copy = _learner(), holding(KEY), Copy()
     source.open(2, {}, 0)
     _page(copy, source, own)
@@ -117,7 +119,7 @@ def test_times_from_before_a_seal_are_read_again() -> None:
     assert (copy.below, copy.reported.ends_ms) == (0, {KEY: 1_702})
 
 
-def test_no_timer_is_missed_although_leases_end_between_the_pages() -> None:
+def test_no_timer_is_skipped_when_leases_are_released_between_pages() -> None:
     keys = [f"l/{number}" for number in range(2 * TIMERS_PAGE_MAX + 10)]
     own, source, copy = _learner(), _sealed(holding(*keys)), Copy()
     pages = [_page(copy, source, own)]
@@ -131,7 +133,7 @@ def test_no_timer_is_missed_although_leases_end_between_the_pages() -> None:
 
 
 @pytest.mark.parametrize("is_noticed", [False, True])
-def test_a_lease_that_has_expired_at_all_sources_stays_vacant(is_noticed: bool) -> None:
+def test_lease_expired_at_all_sources_stays_vacant(is_noticed: bool) -> None:
     own, copies = _learner(), []
     for source in (_renewed_at(0), _renewed_at(0)):
         if is_noticed:
@@ -143,7 +145,7 @@ def test_a_lease_that_has_expired_at_all_sources_stays_vacant(is_noticed: bool) 
 
 @pytest.mark.parametrize("is_new", [False, True])
 @pytest.mark.parametrize(("is_vacant", "left_ms"), [(False, EXPIRY_MS), (True, 0)])
-def test_a_source_that_reports_no_time_counts_as_a_whole_duration(is_new: bool, is_vacant: bool, left_ms: int) -> None:
+def test_held_lease_gets_full_duration_if_source_reports_no_timers(is_new: bool, is_vacant: bool, left_ms: int) -> None:
     own, old, copy = _learner() if is_new else _renewed_at(0), _renewed_at(0), Copy()
     if is_vacant:
         old.expire(KEY, 5_000)
@@ -151,20 +153,20 @@ def test_a_source_that_reports_no_time_counts_as_a_whole_duration(is_new: bool, 
     assert _open(own, [copy, _read(_renewed_at(0), own, 5_000)] if is_new else [copy], 5_000) == left_ms
 
 
-def test_the_timer_of_the_holders_earlier_ballot_counts() -> None:
+def test_new_epoch_preserves_timer_from_earlier_ballot_of_same_holder() -> None:
     own, other = _renewed_at(900), holding(KEY)
     accept(other, KEY, HIGHER)
     assert _open(own, [_read(_sealed(other), own, 1_100)], 1_100) == 801
 
 
-def test_the_timer_of_an_earlier_holder_does_not_bring_its_successor_back() -> None:
+def test_previous_holder_timer_does_not_reactivate_expired_lease_of_next_holder() -> None:
     own, other = _renewed_at(900), holding(KEY)
     accept(other, KEY, HIGHER, Value(2, BOB, 1_000))
     assert _open(own, [_read(_sealed(other), own, 1_100)], 1_100) == 0
 
 
 @pytest.mark.parametrize("is_new", [False, True])
-def test_a_permanent_lock_stays_permanent_and_is_never_disputed(is_new: bool) -> None:
+def test_permanent_lock_stays_permanent_in_new_epoch(is_new: bool) -> None:
     def locked() -> Acceptor:
         return _sealed(Acceptor(1, [Record(KEY, BALLOT, BALLOT, Value(1, Holder("a", "", "a" * 32), None))], 0, 0))
 
@@ -175,14 +177,14 @@ def test_a_permanent_lock_stays_permanent_and_is_never_disputed(is_new: bool) ->
 
 
 @pytest.mark.parametrize("is_new", [False, True])
-def test_the_time_of_an_open_source_counts_from_the_own_opening(is_new: bool) -> None:
-    """The source renews the holder while this member writes its copy."""
+def test_copied_timer_starts_when_epoch_opens_if_source_is_already_in_new_epoch(is_new: bool) -> None:
+    """The source node may keep renewing the lease while the local member writes the copied registers to disk."""
     own, source = _learner() if is_new else _renewed_at(0), holding(KEY)
     source.open(2, {}, 0)
     assert _open(own, [_read(source, own, 400)], 9_000) == 602
 
 
-def test_an_expired_lease_loses_the_promise_of_the_previous_epoch() -> None:
+def test_new_epoch_discards_old_promise_of_expired_lease() -> None:
     own = _sealed(Acceptor(1, [Record(KEY, HIGHER, BALLOT, VALUE)], 0, 0))
     own.expire(KEY, 5_000)
     assert _open(own, [], 5_000) == 0
@@ -190,7 +192,7 @@ def test_an_expired_lease_loses_the_promise_of_the_previous_epoch() -> None:
 
 
 @pytest.mark.parametrize(("cluster", "is_sealed"), [(FIRST.cluster, True), ("the next era", False)])
-def test_only_a_seal_of_its_own_cluster_ends_the_epoch_of_a_member(cluster: str, is_sealed: bool) -> None:
+def test_seal_record_from_another_cluster_is_ignored(cluster: str, is_sealed: bool) -> None:
     own = first_configuration(cluster, {"1": ("node-1", "")})
     acceptor = Acceptor(own.epoch, [seal_record(SECOND)], 0, 0, cluster=own.cluster)
     assert (acceptor.is_sealed, acceptor.next is not None) == (is_sealed, is_sealed)

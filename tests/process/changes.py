@@ -1,6 +1,7 @@
-"""Changes of the members of a real quorum, in steps that never wait for long: other faults go on between them.
+"""Membership changes on a real quorum, split into short steps so that other faults can run in between.
 
-Each is a generator that yields what it waits for, and ends when every node is a member again and ready.
+Each change is a generator that yields a description of the condition it is waiting for. It finishes when every node is
+a ready member again.
 """
 
 import asyncio
@@ -14,11 +15,11 @@ from support.processes import Node, Quorum
 
 Change = Iterator[str]
 ASK_S = 0.5
-"""How long one step waits for a node. The change continues there, and the same request finds it again."""
+"""The timeout for one step. The membership change continues on the node, and a repeated request resumes waiting."""
 
 
 def _ask(quorum: Quorum, question: Callable[[leaderlease.Client], Awaitable[Members]]) -> Generator[str, None, Members]:
-    """Repeat a request until it succeeds, as an administrator does while links and nodes fail."""
+    """Retry a request until it succeeds, as an administrator would during network and node failures."""
 
     async def ask() -> Members:
         async with leaderlease.connect(quorum.endpoints(), wait=ASK_S, timeout=ASK_S) as client:
@@ -65,14 +66,14 @@ def _admit(quorum: Quorum, nodes: list[Node], instead_of: list[str]) -> Change:
 
 
 def replace(quorum: Quorum, node: Node) -> Change:
-    """A machine is exchanged: its node is killed, and one with an empty disk takes its place."""
+    """Replace a machine: kill its node and admit a new one with an empty disk."""
     old = yield from _uuids(quorum, "Member", [node])
     node.kill()
     yield from _admit(quorum, [node], old)
 
 
 def lose_disk(quorum: Quorum, node: Node) -> Change:
-    """The directory of a running node disappears. The node must notice that and leave; then it is replaced."""
+    """Delete a running node's data directory, wait for the node to exit, and replace it."""
     old = yield from _uuids(quorum, "Member", [node])
     while not node.is_ready():
         yield f"{node.name} to be ready"
@@ -82,7 +83,7 @@ def lose_disk(quorum: Quorum, node: Node) -> Change:
 
 
 def resize(quorum: Quorum, node: Node) -> Change:
-    """This node and the one before it are removed, end by themselves, and return with empty disks."""
+    """Remove ``node`` and the preceding node, wait for both to exit, and add them back with empty disks."""
     nodes = [node, quorum.nodes[quorum.nodes.index(node) - 1]]
     old = yield from _uuids(quorum, "Member", nodes)
     yield from _ask(quorum, lambda client: client.quorum.change(remove=old, timeout=ASK_S))

@@ -1,6 +1,7 @@
-"""Everything at once: real nodes and candidates live through a schedule of faults that a seed alone decides.
+"""Runs real nodes and candidates through a schedule of overlapping faults that is generated from a seed.
 
-What the machine makes of it differs from run to run. ``test_chaos.py`` runs it: ``make chaos MINUTES=5 SEED=7``.
+The schedule is deterministic, but process timing varies between runs. ``test_chaos.py`` is the entry point: ``make
+chaos MINUTES=5 SEED=7``.
 """
 
 import asyncio
@@ -33,33 +34,36 @@ from support.processes import Holder, Node, Quorum, boot_ms
 from support.waiting import until
 
 LOCK = "chaos/lock"
-"""Held for ever by one process that is never killed."""
+"""A permanent lock whose holder is never killed."""
 CANDIDATES = 3
-"""Of each lease; on as many machines."""
+"""The number of candidates per lease, each on its own machine."""
 IN_USE = 0.8
-"""Not every kind of fault in each run, and not each as often as the other: what one hides, another seed shows."""
+"""The probability that a run uses a given kind of fault. The mix varies because one fault can mask another."""
 WEIGHTS = (1, 3, 9)
 PAUSE_S = (0.05, 1.5)
-"""Between the beginnings of two faults."""
+"""The range of delays between the starts of two faults."""
 CALM_S = 6.0
-"""After a fault, until the promise covers the next one."""
+"""The recovery time between faults, which ensures that the availability guarantee applies to the next fault."""
 FIVE_NODES = 0.25
-"""The share of runs with five nodes; the others have three."""
+"""The fraction of runs that use five nodes instead of three."""
 AT_ONCE = {3: (1, 2, 3), 5: (2, 3, 4)}
-"""How many faults last at the same time at most, for so many nodes; one of these is drawn."""
+"""The possible limits on concurrent faults, by cluster size. Each run picks one at random."""
 PROGRESS_BOUND_MS, PROGRESS_MAX_S = 15_000.0, 180.0
-"""After the faults, on top of a duration: nodes start, peers and clients reconnect (silence and backoff, 2 s each)."""
+"""The recovery time allowed after the faults, in addition to the lease duration.
+
+Nodes must start, and peers and clients must reconnect (2 s each for the idle timeout and the backoff).
+"""
 ALONE_S, ALONE_TRIES = 3.0, 5
-"""A kind of fault that has had no effect is tried alone, for so long and so often, before the run fails."""
+"""How long and how many times a fault type that had no effect is retried in isolation before the run fails."""
 OBSERVE_PERIOD_S = 0.05
 DISK_SIZE = "8m"
-"""No room for a log of its full size: one that has it is not noticed to be full for long."""
+"""The disk size, chosen to be smaller than a full-size log, which would delay the detection of a full disk."""
 OFF_MS = 60_000.0
 
 
 @dataclass(frozen=True)
 class Planned:
-    """A fault that is to come; ``touches`` no other one may touch meanwhile."""
+    """A scheduled fault. No concurrent fault may affect the resources in ``touches``."""
 
     begin_s: float
     end_s: float
@@ -69,18 +73,18 @@ class Planned:
     beats: int
 
     def may_overlap(self, other: "Planned") -> bool:
-        """Return whether both can last at the same time."""
+        """Return whether the two faults can be active at the same time."""
         ends_first = min(self, other, key=lambda fault: fault.end_s)
         return not self.touches & other.touches and not ends_first.kind.needs_calm
 
     def moments(self) -> list[float]:
-        """Return when its steps are: the first, those between, the last."""
+        """Return the times of all steps, evenly spaced from start to end."""
         return [self.begin_s + (self.end_s - self.begin_s) * beat / self.beats for beat in range(self.beats + 1)]
 
 
 @dataclass(frozen=True)
 class Carried:
-    """A fault that has begun."""
+    """A fault that has been injected, with its target and time span."""
 
     kind: Kind
     target: Any
@@ -88,13 +92,13 @@ class Carried:
 
     @property
     def times_ms(self) -> tuple[float, float]:
-        """When it began and ended."""
+        """The start and end times of the fault."""
         return self.span.begin_ms, self.span.end_ms
 
 
 @dataclass(frozen=True)
 class Schedule:
-    """What a seed decides."""
+    """The cluster size and the faults generated from a seed."""
 
     seed: int
     nodes: int
@@ -102,18 +106,18 @@ class Schedule:
 
     @property
     def kinds(self) -> list[Kind]:
-        """Those that were drawn."""
+        """The kinds of fault in this schedule."""
         names = {fault.kind.name for fault in self.faults}
         return [kind for kind in KINDS if kind.name in names]
 
     @property
     def candidates(self) -> list[Which]:
-        """Who runs for what on which machine."""
+        """The lease and machine of every candidate."""
         return [(lease, machine) for lease in LEASES for machine in range(CANDIDATES)]
 
 
 def plan(seed: int, seconds: float) -> Schedule:
-    """Draw a schedule: each kind that is in use once, then by weight."""
+    """Generate a schedule that uses each selected kind of fault once, then picks kinds at random by weight."""
     chance = random.Random(seed)
     nodes = 5 if chance.random() < FIVE_NODES else 3
     at_once = chance.choice(AT_ONCE[nodes])
@@ -136,7 +140,7 @@ def plan(seed: int, seconds: float) -> Schedule:
 
 
 def plan_one_by_one(seed: int) -> Schedule:
-    """Draw a schedule for three nodes that has every kind once, and lets the quorum recover after each."""
+    """Generate a three-node schedule that runs every kind of fault once, with recovery time in between."""
     chance = random.Random(seed)
     schedule = Schedule(seed, 3, [])
     at_s = CALM_S
@@ -148,7 +152,7 @@ def plan_one_by_one(seed: int) -> Schedule:
 
 
 def _target(chance: random.Random, kind: Kind, schedule: Schedule) -> tuple[Any, frozenset[str]]:
-    """Draw what a fault hits, and name what it touches."""
+    """Pick a random target for a fault, and return it with the names of the affected resources."""
     number = chance.randrange(schedule.nodes)
     match kind.target:
         case "nodes":
@@ -163,13 +167,13 @@ def _target(chance: random.Random, kind: Kind, schedule: Schedule) -> tuple[Any,
 
 
 class Chaos:
-    """Carries a schedule out.
+    """Executes a fault schedule.
 
     Attributes:
-        counts: How many faults of each kind began.
-        effects: How often those of each kind did what they are for.
-        spans: When each lasted, for the picture.
-        carried: The same with kind and target, for the promise.
+        counts: The number of faults started, by kind.
+        effects: The number of observed effects, such as dropped packets, by kind.
+        spans: The time span of each fault, for the plot.
+        carried: Each span with its kind and target, for checking the availability guarantee.
     """
 
     def __init__(self, field: Field, schedule: Schedule) -> None:
@@ -181,7 +185,7 @@ class Chaos:
         self.carried: list[Carried] = []
 
     def run(self) -> None:
-        """Break and mend all that is planned; then each kind that has had no effect, alone."""
+        """Inject and heal all scheduled faults, then retry in isolation each kind that had no effect."""
         self._carry_out(self.schedule.faults)
         chance = random.Random(self.schedule.seed)
         for kind in self.schedule.kinds:
@@ -192,7 +196,7 @@ class Chaos:
                     self._carry_out([Planned(0.0, ALONE_S, kind, target, touches, kind.beats[1])])
 
     def _carry_out(self, faults: Sequence[Planned]) -> None:
-        """Take each step of each fault at its time, or as soon as the steps before it are taken."""
+        """Run each step at its scheduled time, or as soon as the preceding steps have finished."""
         moments = sorted((at_s, number) for number, fault in enumerate(faults) for at_s in fault.moments())
         running: dict[int, tuple[Steps, Span]] = {}
         start_s = time.monotonic()
@@ -203,7 +207,7 @@ class Chaos:
                     running[number] = self._begin(faults[number])
                 self._step(faults[number].kind, *running[number])
                 if faults[number].kind.needs_calm and at_s == faults[number].moments()[-1]:
-                    # The faults after a change keep their lengths, however long it took.
+                    # Shift the schedule so that a slow membership change does not shorten later faults.
                     start_s = time.monotonic() - at_s
         finally:
             for steps, _ in running.values():
@@ -224,12 +228,12 @@ class Chaos:
             span.end_ms = boot_ms()
 
 
-# --- who lives through it --------------------------------------------------------------------------------------------
+# --- nodes, candidates and observers ---
 
 
 @contextmanager
 def built(folder: Path, schedule: Schedule) -> Iterator[Field]:
-    """Make machines with a disk and a wall clock each, start nodes and candidates, and end it all."""
+    """Create machines with their own disks and wall clocks, start the nodes, and clean up on exit."""
     with ExitStack() as stack:
         network = Network(schedule.nodes)
         stack.callback(network.close)
@@ -248,7 +252,7 @@ def built(folder: Path, schedule: Schedule) -> Iterator[Field]:
 
 
 def start_candidates(field: Field, schedule: Schedule) -> None:
-    """Start the candidates, one that does not wait, and one that keeps a lock."""
+    """Start the regular candidates, one nonblocking candidate, and the holder of the permanent lock."""
     for which in schedule.candidates:
         field.hold(which)
     field.quorum.hold("chaos/second", "--duration", "1s", "--hold", "0", "0.5", "--ask", at=2)
@@ -256,7 +260,7 @@ def start_candidates(field: Field, schedule: Schedule) -> None:
 
 
 class Observer(threading.Thread):
-    """Asks one node again and again who holds what."""
+    """Polls one node for the holder of each lease."""
 
     def __init__(self, node: Node, field: Field) -> None:
         super().__init__(daemon=True)
@@ -300,7 +304,7 @@ class Observer(threading.Thread):
 
 @contextmanager
 def observed(field: Field) -> Iterator[list[Observer]]:
-    """Watch every node meanwhile."""
+    """Run an observer for every node while the context is active."""
     observers = [Observer(node, field) for node in field.nodes]
     for observer in observers:
         observer.start()
@@ -313,15 +317,15 @@ def observed(field: Field) -> Iterator[list[Observer]]:
             observer.join()
 
 
-# --- what came of it -------------------------------------------------------------------------------------------------
+# --- results ---
 
 
 def wait_for_progress(field: Field) -> tuple[float, float]:
-    """Wait until every lease was granted once more, or the bound has passed.
+    """Wait until every lease has been granted again or the time limit has passed.
 
-    Time in which a process waited for a processor does not count: a machine that is too busy promises nothing.
+    Time that a process spends waiting for a CPU extends the limit, because the guarantee excludes overloaded machines.
 
-    Returns: When the wait began, and within how many milliseconds leases have to be held.
+    Returns: The start time of the wait, and the limit in milliseconds within which leases must be granted.
     """
     healed_ms = boot_ms()
     processes = [*field.nodes, *field.quorum.holders]
@@ -343,7 +347,7 @@ def wait_for_progress(field: Field) -> tuple[float, float]:
 
 
 def nonces(lives: Sequence[Holder]) -> set[str]:
-    """Return under which nonces the lives of a candidate asked."""
+    """Return the nonces used by all processes of one candidate."""
     return {event.nonce for life in lives for event in life.history()}
 
 
@@ -362,7 +366,7 @@ def check_all(history: Sequence[Event], healed_ms: float, bound_ms: float, disks
 
 
 def picture(title: str, field: Field, history: Sequence[Event], spans: Sequence[Span]) -> Picture:
-    """Return what the run looked like, from its first fault or belief on."""
+    """Return a timeline plot of the holders and faults in the run."""
     tracks = [
         Track(lease, f"client {machine}", nonces(lives), f"holder {(lease, machine)}")
         for (lease, machine), lives in field.holders.items()

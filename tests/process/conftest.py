@@ -1,4 +1,4 @@
-"""Quorums that tests share: each test finds all nodes running and connected, and no holders but its own."""
+"""Shared quorum fixtures. Each test starts with all nodes running and connected, and with no holders."""
 
 from collections.abc import Generator, Iterator
 from pathlib import Path
@@ -17,14 +17,14 @@ def _shared_quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Quorum]
 
 @pytest.fixture
 def quorum(_shared_quorum: Quorum) -> Iterator[Quorum]:
-    """Three nodes on loopback; tests may end, stop and kill them, and leave their disks alone."""
+    """Three running nodes on loopback. Tests may stop, pause or kill them, but must not modify their disks."""
     yield _shared_quorum
     _revive(_shared_quorum)
 
 
 @pytest.fixture
 def own_quorum(tmp_path: Path) -> Iterator[Quorum]:
-    """Three nodes on loopback that are not started, for tests that break what cannot be mended."""
+    """Three unstarted nodes on loopback, for tests that cause permanent damage."""
     made = Quorum(tmp_path / "quorum", loopback())
     yield made
     made.close()
@@ -60,7 +60,7 @@ def split_quorum(_shared_split_quorum: Quorum, network: Network) -> Iterator[Quo
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Show what the processes of a failed test recorded and logged, and where all of it is."""
+    """Attach the event history and the tail of each process log to the report of a failed test."""
     report = yield
     if report.failed and isinstance(item, pytest.Function):
         for quorum in {id(value): value for value in item.funcargs.values() if isinstance(value, Quorum)}.values():
@@ -72,7 +72,7 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
 
 
 def loopback() -> list[Place]:
-    """Return three places on loopback."""
+    """Return three ``Place`` objects for processes that run on the loopback interface."""
     return [Place(), Place(), Place()]
 
 
@@ -89,7 +89,7 @@ def _revive(quorum: Quorum) -> None:
         holder.kill()
     quorum.holders.clear()
     for node in quorum.nodes:
-        # One that was stopped for some seconds has to leave when it goes on: its disk may be another's by then.
+        # A node that was paused for too long exits on resume, because its disk may be in use elsewhere.
         if not node.is_running or node.is_paused():
             node.kill()
             quorum.launch(node)

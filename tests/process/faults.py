@@ -1,7 +1,7 @@
-"""What chaos does to a quorum: the table of faults.
+"""The faults that the chaos tests inject.
 
-A fault is a generator: it begins at its first step, goes on at each ``yield``, ends after the last one, and returns how
-often it did what it is for: processes that were stopped, packets that were dropped, writes that failed.
+Each fault is a generator that runs one step per ``yield``. It returns the number of effects it had, such as paused
+processes, dropped packets or failed writes.
 """
 
 import random
@@ -25,38 +25,38 @@ from support.waiting import PATIENCE_S, POLL_S
 
 Steps = Generator[None, None, int]
 Which = tuple[str, int]
-"""A candidate: its lease and its machine."""
+"""Identifies a candidate by lease name and machine index."""
 
 LEASES = {"chaos/short": "300ms", "chaos/second": "1s", "chaos/long": "3s"}
 HOLD_S = ("0.2", "2.5")
-"""How long a holder works before it lets go by itself."""
+"""The minimum and maximum time for which a holder works before it releases the lease."""
 
 MOMENT_S = (0.05, 3.0)
 WHILE_S = (1.0, 3.0)
-"""How long a fault lasts: any time, or long enough for something to be written and sent."""
+"""Ranges of fault durations. ``WHILE_S`` is long enough for some data to be written and sent."""
 LONG_S = (3.0, 6.0)
 ONCE = (1, 1)
 OFTEN = (3, 8)
 STEADILY = (10, 20)
-"""How many steps a fault has."""
+"""The minimum and maximum number of steps in a fault."""
 LOSSY_SHARE = 0.15
 SLOW_US = 150_000
 STALLED_US = 900_000
-"""What an fsync takes longer."""
+"""The delay added to each fsync."""
 STEPS = ("+400d", "-400d", "+3h", "-20m", "+0.9s")
 RATE_PPM = int(0.9 * RHO_PPM_DEFAULT)
 
 
 @dataclass
 class Field:
-    """What can be broken.
+    """The system under test, into which faults are injected.
 
     Attributes:
-        disks: Of each node, a file system of its own.
+        disks: A separate file system for each node.
         clocks: The wall clock of each machine.
-        holders: The candidates that are wanted, by lease and machine; all lives of each, the latest is the last.
-        seed: Of what candidates draw.
-        off: How often a grant was seen whose time was off by minutes: what steps of wall clocks come to.
+        holders: All processes started for each candidate, oldest first, by lease and machine.
+        seed: The seed for the candidates' random choices.
+        off: The number of grants whose timestamp was off by minutes, which shows that clock steps took effect.
     """
 
     quorum: Quorum
@@ -69,17 +69,17 @@ class Field:
 
     @property
     def nodes(self) -> list[Node]:
-        """Of all machines, in order."""
+        """The nodes of all machines, in order."""
         return self.quorum.nodes
 
     def launch(self, *nodes: Node) -> None:
-        """Start nodes that have ended."""
+        """Restart nodes that have exited."""
         for node in nodes:
             assert not node.is_running
             self.quorum.launch(node)
 
     def hold(self, which: Which) -> None:
-        """Start a candidate that holds and writes for a while, lets go and runs again; or another life of it."""
+        """Start or restart a candidate that repeatedly acquires the lease, writes for a while, and releases it."""
         lease, machine = which
         lives = self.holders.setdefault(which, [])
         seed = random.Random(f"{self.seed} {which} {len(lives)}").getrandbits(32)
@@ -89,10 +89,15 @@ class Field:
 
 
 class Harm(Enum):
-    """What the checker of the promise must be told about a fault. Ends of nodes, pauses and slow disks are measured.
+    """The impact of a fault, as declared to the availability checker.
 
-    LEAVES: the node is told to stop, or its disk fails. PAIR: two machines may not hear each other. MACHINES: one
-    machine and all others. CABLE: one machine and everybody. REPLACED: one member changes. RESIZED: two do.
+    - MEASURED: nothing is declared, because node exits, pauses and slow disks are measured.
+    - LEAVES: the node is asked to stop, or its disk fails.
+    - PAIR: two machines may be unable to reach each other.
+    - MACHINES: one machine may be cut off from the other machines.
+    - CABLE: one machine may be cut off from everything, including the keeper.
+    - REPLACED: one member changes.
+    - RESIZED: two members change.
     """
 
     MEASURED = auto()
@@ -106,15 +111,15 @@ class Harm(Enum):
 
 @dataclass(frozen=True)
 class Kind:
-    """One row of the table.
+    """One kind of fault.
 
     Attributes:
-        name: For people, in the past tense.
-        target: What is drawn: a "node", all "nodes", a "machine" (its link), a "pair" of them, a "clock", a "holder".
-        run: Breaks and mends: (field, target, beats) -> steps.
-        span_s: Between the first step and the last.
-        beats: How many steps lie between them, and one more.
-        needs_calm: Its last step waits for the quorum, so no other fault may last beyond that.
+        name: The display name.
+        target: The type of target: "node", "nodes" (all), "machine" (its link), "pair", "clock" or "holder".
+        run: Injects and heals the fault: (field, target, beats) -> steps.
+        span_s: The range of times between the first step and the last.
+        beats: The range for the number of intervals between steps.
+        needs_calm: Whether the last step waits for the quorum. If so, no other fault may outlast this one.
     """
 
     name: str
@@ -130,7 +135,7 @@ class Kind:
 
 
 def kill_node(f: Field, i: int, beats: int) -> Steps:
-    """SIGKILL; what was not synced is not lost by it, what was not sent is."""
+    """Kill a node with SIGKILL and restart it. Unsent messages are lost, but unsynced writes are not."""
     f.nodes[i].kill()
     yield
     f.launch(f.nodes[i])
@@ -138,18 +143,18 @@ def kill_node(f: Field, i: int, beats: int) -> Steps:
 
 
 def restart_node(f: Field, i: int, beats: int) -> Steps:
-    """SIGTERM, and it leaves in order."""
+    """Stop a node gracefully with SIGTERM and restart it."""
     node = f.nodes[i]
     node.signal(signal.SIGTERM)
     yield
-    # One that has only just been started may not have its handler for SIGTERM yet.
+    # A node that has just started may not have installed its SIGTERM handler yet.
     assert node.exit_code() in (0, -signal.SIGTERM), node.tail()
     f.launch(node)
     return 1
 
 
 def _go_on(f: Field, i: int, stopped_ms: float) -> None:
-    """Continue a node; one that a busy machine kept stopped for so long that it may have to leave begins anew."""
+    """Resume a paused node, or restart it if it was paused so long that it might exit when resumed."""
     if boot_ms() - stopped_ms > 1_000 * (PROOF_S - 1.5 * HEARTBEAT_S):
         f.nodes[i].kill()
         f.launch(f.nodes[i])
@@ -158,7 +163,7 @@ def _go_on(f: Field, i: int, stopped_ms: float) -> None:
 
 
 def stop_node(f: Field, i: int, beats: int) -> Steps:
-    """SIGSTOP: it hangs with its connections open."""
+    """Pause a node with SIGSTOP, leaving its connections open."""
     f.nodes[i].pause()
     stopped_ms = boot_ms()
     yield
@@ -167,7 +172,7 @@ def stop_node(f: Field, i: int, beats: int) -> Steps:
 
 
 def stutter(f: Field, i: int, beats: int) -> Steps:
-    """Stopped and continued, as on a machine that is far too busy."""
+    """Pause and resume a node repeatedly to simulate an overloaded machine."""
     stopped_ms = boot_ms()
     for beat in range(beats):
         if beat % 2 == 0:
@@ -182,7 +187,7 @@ def stutter(f: Field, i: int, beats: int) -> Steps:
 
 
 def storm(f: Field, i: int, beats: int) -> Steps:
-    """Killed and started again and again, also while it starts."""
+    """Kill and restart a node repeatedly, including during its startup."""
     for _ in range(beats):
         f.nodes[i].kill()
         f.launch(f.nodes[i])
@@ -191,7 +196,7 @@ def storm(f: Field, i: int, beats: int) -> Steps:
 
 
 def kill_all(f: Field, i: int, beats: int) -> Steps:
-    """All nodes at once: only their disks remember."""
+    """Kill all nodes at the same time and restart them from their disks."""
     for node in f.nodes:
         node.kill()
     yield
@@ -200,7 +205,7 @@ def kill_all(f: Field, i: int, beats: int) -> Steps:
 
 
 def kill_holder(f: Field, which: Which, beats: int) -> Steps:
-    """Its belief goes on until its validity ends."""
+    """Kill and restart a holder. The killed process counts as the holder until its lease expires."""
     f.holders[which][-1].kill()
     yield
     f.hold(which)
@@ -208,7 +213,7 @@ def kill_holder(f: Field, which: Which, beats: int) -> Steps:
 
 
 def stop_holder(f: Field, which: Which, beats: int) -> Steps:
-    """When it goes on it must know by itself that its lease has ended."""
+    """Pause a holder. On resume, it must detect an expired lease without help from a node."""
     f.holders[which][-1].pause()
     yield
     f.holders[which][-1].go_on()
@@ -230,34 +235,34 @@ def _cut(f: Field, pairs: list[tuple[int, int]], share: float = 1.0) -> Steps:
 
 
 def isolate(f: Field, i: int, beats: int) -> Steps:
-    """A machine and all others hear nothing of each other."""
+    """Partition one machine from all others in both directions."""
     others = [other for other in range(len(f.nodes)) if other != i]
     return _cut(f, [*((i, other) for other in others), *((other, i) for other in others)])
 
 
 def cut_pair(f: Field, pair: tuple[int, int], beats: int) -> Steps:
-    """Two machines hear nothing of each other, and everything of the others."""
+    """Partition two machines from each other. Both can still reach the rest."""
     return _cut(f, [pair, pair[::-1]])
 
 
 def deafen(f: Field, pair: tuple[int, int], beats: int) -> Steps:
-    """One machine hears nothing of another, which hears it."""
+    """Drop the traffic from one machine to another, in that direction only."""
     return _cut(f, [pair])
 
 
 def mute(f: Field, i: int, beats: int) -> Steps:
-    """Nobody hears a machine that hears everybody."""
+    """Drop the outgoing traffic of one machine to all others, but not its incoming traffic."""
     return _cut(f, [(i, other) for other in range(len(f.nodes)) if other != i])
 
 
 def lose_some(f: Field, i: int, beats: int) -> Steps:
-    """Of what a machine sends and should hear, a random share is lost."""
+    """Drop a random fraction of a machine's incoming and outgoing packets."""
     others = [other for other in range(len(f.nodes)) if other != i]
     return _cut(f, [*((i, other) for other in others), *((other, i) for other in others)], LOSSY_SHARE)
 
 
 def flap(f: Field, i: int, beats: int) -> Steps:
-    """A cable is pulled and put back, again and again."""
+    """Take a machine's link down and up repeatedly."""
     before = f.network.unplugged(i)
     for beat in range(beats):
         if beat % 2 == 0:
@@ -270,7 +275,7 @@ def flap(f: Field, i: int, beats: int) -> Steps:
 
 
 def slow_link(f: Field, i: int, beats: int) -> Steps:
-    """A link on which packets wait in a queue, and are dropped when it is full."""
+    """Throttle a machine's link so that packets queue up and are dropped when the queue is full."""
     f.network.slow_down(i)
     yield
     return f.network.speed_up(i)
@@ -289,7 +294,7 @@ def _trace(f: Field, i: int, calls: str, injection: str) -> Generator[None, None
 
 
 def fail_call(f: Field, i: int, beats: int, calls: str, injection: str) -> Steps:
-    """One failure is enough: the node must leave with the code of a failed disk (R9)."""
+    """Make a disk system call fail. The node must exit with the ``DiskFailed`` code on the first failure (R9)."""
     node = f.nodes[i]
     tracer = yield from _trace(f, i, calls, injection)
     if tracer.count:
@@ -299,7 +304,10 @@ def fail_call(f: Field, i: int, beats: int, calls: str, injection: str) -> Steps
 
 
 def fill_disk(f: Field, i: int, beats: int) -> Steps:
-    """No byte is left free; if it did not have to write, the node leaves in order."""
+    """Fill a node's disk, then free the space and restart the node.
+
+    If the node wrote nothing while the disk was full, it shuts down normally.
+    """
     node = f.nodes[i]
     filler = fill(f.disks[i])
     yield
@@ -313,7 +321,7 @@ def fill_disk(f: Field, i: int, beats: int) -> Steps:
 
 
 def slow_disk(f: Field, i: int, beats: int, delay_us: int) -> Steps:
-    """Each fsync takes longer by so much."""
+    """Delay each fsync by ``delay_us``."""
     tracer = yield from _trace(f, i, FSYNC, f"delay_enter={delay_us}")
     return tracer.count
 
@@ -322,7 +330,7 @@ def slow_disk(f: Field, i: int, beats: int, delay_us: int) -> Steps:
 
 
 def step_wall_clock(f: Field, i: int, beats: int) -> Steps:
-    """Set forth and back; nothing may come of it but the times that people are shown."""
+    """Step a wall clock forward and backward. This must affect only displayed timestamps."""
     before = f.off
     for beat in range(beats):
         f.clocks[i].set(STEPS[(i + beat) % len(STEPS)])
@@ -332,7 +340,7 @@ def step_wall_clock(f: Field, i: int, beats: int) -> Steps:
 
 
 def change_rate(f: Field, i: int, beats: int, ppm: int) -> Steps:
-    """All clocks of a node run too fast or too slow, by less than ρ; from a start to the next."""
+    """Restart a node with all its clocks running fast or slow by less than ρ, then restart it normally."""
     node = f.nodes[i]
     node.kill()
     node.environment = clock_rate(ppm)
@@ -350,7 +358,7 @@ def change_rate(f: Field, i: int, beats: int, ppm: int) -> Steps:
 
 
 def change_members(f: Field, i: int, beats: int, change: Callable[[Quorum, Node], changes.Change]) -> Steps:
-    """Take one step of a change at each beat, and the rest at the end. At one beat a member that stays is killed."""
+    """Run a membership change one step at a time, and kill and restart one remaining member at a random step."""
     steps = change(f.quorum, f.nodes[i])
     stays, killed_at = f.nodes[(i + 1) % len(f.nodes)], random.Random(f"{f.seed} {i} {beats}").randrange(beats)
     for beat in range(beats):
@@ -404,4 +412,4 @@ KINDS = (
     _changing("disk lost", changes.lose_disk, Harm.REPLACED),
     _changing("quorum resized", changes.resize, Harm.RESIZED),
 )
-"""All that can be drawn."""
+"""All kinds of fault that a schedule can contain."""

@@ -1,4 +1,4 @@
-"""Processes that keep leases (``support.keeper``), and the measurements around them."""
+"""Starts and monitors keepers: processes that hold leases throughout a test (``support.keeper``)."""
 
 import signal
 import sys
@@ -18,7 +18,7 @@ TIMING = Timing(DURATION_MS)
 
 
 class Keeper(Process):
-    """A running keeper. Its leases are in a namespace that has its name."""
+    """A process that holds leases throughout a test. The process name is also the namespace of its leases."""
 
     def __init__(self, place: Place, folder: Path, name: str, plan: Plan) -> None:
         super().__init__(place, folder / f"{name}.log")
@@ -29,7 +29,7 @@ class Keeper(Process):
         self.launch([sys.executable, "-m", "support.keeper", str(path)])
 
     def report(self) -> Report:
-        """Ask for a new report."""
+        """Request a new lease report from the process and return it."""
         until(f"{self.name} has started", self._has_reported)
         self._report.unlink()
         self.signal(signal.SIGUSR1)
@@ -37,12 +37,15 @@ class Keeper(Process):
         return msgspec.json.decode(self._report.read_bytes(), type=Report)
 
     def holds_all(self, renewed_after_ms: float = 0.0) -> bool:
-        """Tell whether it holds every lease, each with a validity that began after an instant."""
+        """Return whether the keeper holds every lease and has renewed each after ``renewed_after_ms``."""
         wanted_ms = max(boot_ms(), renewed_after_ms + DURATION_MS)
         return sum(not one.lost_ms and one.valid_until_ms > wanted_ms for one in self.report().terms) == self.leases
 
     def holdings(self, report: Report) -> list[Holding]:
-        """Return the terms of a report for the checker. One whose validity has ended is lost, even if unnoticed."""
+        """Convert a report into ``Holding`` records for the availability checker.
+
+        An expired lease counts as lost even if the process did not detect the expiry.
+        """
         return [
             Holding(
                 holder=self.name,
@@ -61,7 +64,7 @@ class Keeper(Process):
 
 
 def watched(processes: Iterable[Process], with_journals: Sequence[Process] = ()) -> dict[int, Watched]:
-    """Return the latest life of each process that has not ended, for a witness."""
+    """Return the running processes by PID, for a ``Witness`` to monitor."""
     return {
         life.pid: Watched(one.name, writes_journal=one in with_journals)
         for one in (*processes, *with_journals)

@@ -1,4 +1,4 @@
-"""What happens around the holders of a chaos run, measured for the promise (docs/failures.md)."""
+"""Measures the conditions during a chaos run to check the availability guarantee (docs/failures.md)."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
@@ -18,9 +18,10 @@ from support.witness import Readiness, Witness
 
 
 class Watch:
-    """Measures nodes and holders during ``watching``.
+    """Records pauses and outages of nodes and holders while the ``watching`` context is active.
 
-    Candidates release within seconds. So a keeper holds more leases throughout, from a place that no cut isolates.
+    Candidates release their leases within seconds, so a ``Keeper`` process holds additional leases for the whole run.
+    That process is never isolated by a partition.
     """
 
     def __init__(self, field: Field) -> None:
@@ -32,7 +33,7 @@ class Watch:
         self.readiness = [Readiness(node.name, partial(_ready_process, node)) for node in field.nodes]
 
     def weigh(self, faults: Sequence[Carried]) -> Losses:
-        """Judge every term until now."""
+        """Check every term so far against the availability guarantee."""
         nodes, holders = self._field.nodes, self._field.quorum.holders
         holdings = self.keeper.holdings(self.keeper.report())
         holdings += [one for holder in holders for one in _holdings(holder)]
@@ -51,7 +52,7 @@ class Watch:
         return weigh(holdings, Surroundings(members, troubles, ROUND_TRIP_MS, WRITE_MS, leases))
 
     def _troubles(self, fault: Carried) -> list[Trouble]:
-        """Return what a fault means to the promise, beyond what is measured."""
+        """Return the outages and partitions caused by a fault that are not already measured."""
         machines = range(len(self._field.nodes))
         match fault.kind.harm:
             case Harm.LEAVES:
@@ -78,7 +79,7 @@ def _ready_process(node: Node) -> int:
 
 
 def _holdings(holder: Holder) -> Iterator[Holding]:
-    """Yield the terms of a candidate that have ended by a release or a loss."""
+    """Yield a ``Holding`` for each term in which the candidate held the lease and then released or lost it."""
     since_ms = valid_until_ms = 0.0
     for event in holder.history():
         if event.kind in (Kind.BELIEVE, Kind.RENEWED):
@@ -91,7 +92,7 @@ def _holdings(holder: Holder) -> Iterator[Holding]:
 
 @contextmanager
 def watching(field: Field) -> Iterator[Watch]:
-    """Keep leases and measure meanwhile."""
+    """Start a process that holds leases, and record pauses and outages while the context is active."""
     with ExitStack() as stack:
         watch = Watch(field)
         stack.callback(watch.keeper.kill)

@@ -1,4 +1,4 @@
-"""Runs one row of the table of faults that cost no lease (docs/performance.md), judges it, and records its figures."""
+"""Runs, checks and records one fault scenario in which no lease may be lost (the table in docs/performance.md)."""
 
 import json
 import math
@@ -28,17 +28,17 @@ AHEAD_MS = 30.0
 
 
 def sleep_until(at_ms: float) -> None:
-    """Let a fault last, or wait for its beginning."""
+    """Sleep until the boot clock reaches ``at_ms``."""
     time.sleep(max(0.0, at_ms - boot_ms()) / 1000)
 
 
 @dataclass
 class Row:
-    """Nodes on a machine each, and keepers on one more machine.
+    """One fault scenario, with each node on its own machine and the lease holders on an additional machine.
 
     Attributes:
-        is_full: Of full size. Then nothing excuses a loss.
-        faults: What the test has done. A node that ends by itself is not among them, and so excuses nothing.
+        is_full: Whether this is the full-size scenario, in which any lost lease fails the test.
+        faults: The faults that the test injected. An unexpected node exit is not listed, so it cannot justify a loss.
     """
 
     name: str
@@ -56,11 +56,11 @@ class Row:
 
     @property
     def holders_machine(self) -> int:
-        """The number of the keepers' machine."""
+        """The index of the machine that runs the lease holders."""
         return len(self.quorum.nodes)
 
     def start(self, *plans: Plan) -> None:
-        """Start the nodes and a keeper for each plan, and wait until every lease has been renewed."""
+        """Start the nodes and one ``Keeper`` process per plan, and wait until every lease has been renewed."""
         self.stack.callback(self.quorum.close)
         self.quorum.start()
         self.stack.enter_context(self._witness)
@@ -72,7 +72,7 @@ class Row:
         self._until_held(boot_ms())
 
     def begin(self) -> None:
-        """Return just before a renewal of the first session is due. Losses count from then on."""
+        """Sleep until just before the first session's next renewal, then start counting lost leases."""
         reports = [keeper.report() for keeper in self.keepers]
         first = min((one for one in reports[0].terms if not one.lost_ms), key=lambda one: one.lease)
         due_ms = lost_at_ms(TIMING, first.valid_until_ms, math.inf) - TIMING.margin_ms - AHEAD_MS
@@ -80,7 +80,7 @@ class Row:
         self.began_ms = min(self.began_ms, boot_ms())
 
     def kill(self, number: int, *, is_silent: bool) -> None:
-        """Kill a node. If ``is_silent``, its machine loses power, so that no connection is closed or refused."""
+        """Kill a node. If ``is_silent`` is true, simulate a power loss, in which no connection is closed or refused."""
         node = self.quorum.nodes[number]
         self.faults.append(Down(node.name, boot_ms()))
         if is_silent:
@@ -95,9 +95,9 @@ class Row:
         self.network.cut(some, others)
 
     def judge(self) -> None:
-        """Wait until every validity from before now has ended. Fail if a lease was lost.
+        """Wait for one lease duration, then fail if any lease was lost.
 
-        A small row whose losses are all due to a busy machine ends as an expected failure: it has proved nothing.
+        If machine load explains every loss in a small scenario, the result is inconclusive and is reported as xfail.
         """
         sleep_until(boot_ms() + DURATION_MS)
         reports = [keeper.report() for keeper in self.keepers]
@@ -110,7 +110,8 @@ class Row:
         cover = Cover(self._around(self._witness.caused_by_others()))
         before = [one for one in terms if one.is_lost and one.until_ms <= self.began_ms]
         weigh(before, replace(self._around(self._witness.troubles), leases=self._leases())).check()
-        # The table asks for more than the promise: neither catching up nor the product's own load excuses a loss.
+        # This is stricter than the availability guarantee: neither catch-up nor the product's own load justifies a
+        # loss.
         instants = {(one.holder, round(one.until_ms, -1)): replace(one, since_ms=-math.inf) for one in lost}
         for one in instants.values():
             assert not cover.includes(one, one.until_ms), f"a healthy holder lost {one.lease}: {figures}"
@@ -159,7 +160,7 @@ class Row:
 
 @contextmanager
 def row_of(request: pytest.FixtureRequest, folder: Path, nodes: int) -> Iterator[Row]:
-    """Build the machines for a test, and remove everything afterwards."""
+    """Create the simulated machines for a scenario, yield its ``Row``, and clean up on exit."""
     with ExitStack() as stack:
         network = Network(nodes + 1)
         stack.callback(network.close)

@@ -1,6 +1,6 @@
-"""Everything at once, under all checkers: what ``process.chaos`` draws from a seed, run for a minute or for long.
+"""Runs the fault schedules of ``process.chaos`` and applies all checkers to the result.
 
-``make chaos MINUTES=10 SEED=7`` runs it for longer, or again, and keeps a picture of it.
+``make chaos MINUTES=10 SEED=7`` runs a longer or a specific schedule and saves a plot of it.
 """
 
 import os
@@ -37,7 +37,7 @@ from support.waiting import until
 pytestmark = pytest.mark.process
 
 CI_SEED, DAILY_S = 43466, 45
-"""Of the run that is part of all tests: its schedule has three nodes and every kind of fault."""
+"""The seed and duration of the default run. Its schedule has three nodes and every kind of fault."""
 SECONDS = float(os.environ.get("CHAOS_SECONDS") or 60 * float(os.environ.get("CHAOS_MINUTES") or 0) or DAILY_S)
 SEED = int(os.environ.get("CHAOS_SEED", CI_SEED)) or secrets.randbelow(1 << 32)
 EXCERPT_S = 20.0
@@ -47,7 +47,7 @@ BUILD = Path(__file__).parents[2] / "build"
 
 @contextmanager
 def recorded(field: Field, history: list[Event], spans: list[Span]) -> Iterator[None]:
-    """Keep a picture, the history and all logs if the run fails; the picture when ``make chaos`` asks for it."""
+    """Save the plot, history and logs if the run fails. With ``make chaos``, always save the plot."""
     folder = BUILD / f"chaos-{SEED}"
     failed = True
     try:
@@ -71,7 +71,7 @@ def recorded(field: Field, history: list[Event], spans: list[Span]) -> Iterator[
 
 
 def verified(field: Field, term: int) -> str:
-    """Ask whether the lock is held under a token; nothing while nodes lose each other, as on a very busy machine."""
+    """Verify the lock's term and return "held" or "lost", or an empty string if the quorum is unavailable."""
     try:
         return "held" if field.quorum.verify(LOCK, term) else "lost"
     except leaderlease.LeaderLeaseError:
@@ -79,7 +79,7 @@ def verified(field: Field, term: int) -> str:
 
 
 def run(field: Field, chaos: Chaos, history: list[Event]) -> tuple[tuple[float, float], Losses]:
-    """Let it all happen; return what ``wait_for_progress`` does, and the losses. ``history`` is filled in."""
+    """Run the schedule and fill in ``history``. Return the result of ``wait_for_progress`` and the lost leases."""
     with observed(field) as observers, watching(field) as watch:
         start_candidates(field, chaos.schedule)
         chaos.run()
@@ -87,7 +87,7 @@ def run(field: Field, chaos: Chaos, history: list[Event]) -> tuple[tuple[float, 
         losses = watch.weigh(chaos.carried)
     field.quorum.wait_ready()
     for lives in field.holders.values():
-        assert lives[-1].is_running, f"{lives[-1].log} says why a holder ended by itself:\n{lives[-1].tail()}"
+        assert lives[-1].is_running, f"a holder exited unexpectedly, see {lives[-1].log}:\n{lives[-1].tail()}"
     kept = [event for event in field.quorum.history() if event.lease == LOCK]
     assert {event.kind for event in kept} <= {Kind.ASKED, Kind.BELIEVE, Kind.RENEWED}
     assert until("a majority says whether the lock is held", lambda: verified(field, kept[-1].term)) == "held"
@@ -98,7 +98,7 @@ def run(field: Field, chaos: Chaos, history: list[Event]) -> tuple[tuple[float, 
 
 
 def check(schedule: Schedule, folder: Path) -> Losses:
-    """Run a schedule under all checkers, and return what the promise says."""
+    """Run a schedule with all checkers and return the report on lost leases."""
     print(f"seed {SEED}, {schedule.nodes} nodes, {len(schedule.faults)} faults; logs: {folder}")
     history: list[Event] = []
     with built(folder, schedule) as field:
@@ -112,41 +112,43 @@ def check(schedule: Schedule, folder: Path) -> Losses:
             losses.check()
             assert all(counts[kind] for kind in ("believe", "renewed", "unbelieve", "write", "chosen", "denied"))
             idle = [kind.name for kind in schedule.kinds if not chaos.effects[kind.name]]
-            assert not idle, f"these faults were begun and did nothing: {idle}"
+            assert not idle, f"these faults had no effect: {idle}"
     return losses
 
 
 @pytest.mark.timeout(3 * SECONDS + 240)
 def test_chaos(tmp_path: Path) -> None:
-    """However processes, disks, links and clocks fail: no two believe, no term repeats, and the promise holds."""
+    """Holders never overlap, terms never repeat, and the availability guarantee holds.
+
+    The faults affect processes, disks, network links and clocks.
+    """
     check(plan(SEED, SECONDS), tmp_path)
 
 
 @pytest.mark.nightly
 @pytest.mark.timeout(900)
-def test_one_fault_at_a_time(tmp_path: Path) -> None:
-    """Faults that overlap mostly leave no majority. Here the promise covers most of the run."""
+def test_guarantees_hold_under_one_fault_at_a_time(tmp_path: Path) -> None:
+    """Overlapping faults usually leave no majority, so single faults test the availability guarantee better."""
     losses = check(plan_one_by_one(SEED), tmp_path)
-    assert losses.covered > COVERED_MIN, f"the machine was too busy to test the promise: {losses}"
+    assert losses.covered > COVERED_MIN, f"the machine was too busy to test availability: {losses}"
 
 
-def test_a_seed_decides_the_whole_schedule() -> None:
-    """The same faults at the same times on the same targets; another seed draws others."""
+def test_fault_schedule_is_determined_by_seed() -> None:
     assert plan(7, 300).faults == plan(7, 300).faults
     assert plan(7, 300).faults != plan(8, 300).faults
 
 
 @pytest.mark.parametrize("seed", range(1, 20))
-def test_no_two_faults_touch_the_same(seed: int) -> None:
-    """What one fault breaks, no other one mends."""
+def test_concurrent_faults_never_affect_same_resource(seed: int) -> None:
+    """Otherwise, healing one fault could undo another."""
     faults = plan(seed, 120).faults
     for i, fault in enumerate(faults):
         for other in faults[i + 1 :]:
             assert other.begin_s > fault.end_s or not other.touches & fault.touches
 
 
-def test_the_run_of_every_day_has_every_kind_of_fault() -> None:
-    """Its seed is chosen for that; a new kind may need another."""
+def test_default_ci_schedule_includes_every_kind_of_fault() -> None:
+    """``CI_SEED`` was chosen for this property. Adding a kind of fault may require a new seed."""
     schedule = plan(CI_SEED, DAILY_S)
     assert schedule.nodes == 3
     assert schedule.kinds == list(KINDS)

@@ -1,4 +1,4 @@
-"""Wall clocks that are set while everything runs, and monotonic ones that start anew."""
+"""Tests for wall clock jumps at runtime and for monotonic clocks that reset on reboot."""
 
 import itertools
 import os
@@ -19,20 +19,20 @@ from support.processes import Quorum, boot_ms
 pytestmark = pytest.mark.process
 
 STEPS = {"+400d": 400, "-400d": -400, "+0": 0}
-"""What the wall clock is set to, in the syntax of libfaketime, and in days from now."""
+"""Maps each wall clock offset in libfaketime syntax to the same offset in days."""
 DAY_S = 86_400
 _names = itertools.count()
 
 
 def wall_clock(quorum: Quorum) -> WallClock:
-    """Return the wall clock of every process of a quorum."""
+    """Give all processes in the quorum a shared fake wall clock, and return that clock."""
     clock = WallClock(quorum.folder / "wall-clock")
     quorum.environment |= clock.environment
     return clock
 
 
 def days_off(quorum: Quorum) -> int:
-    """Let somebody acquire a lease, and return by how much its wall-clock time is off."""
+    """Acquire a new lease and return the offset of its timestamp from the real time, in days."""
     name = f"clock/now-{next(_names)}"
 
     async def ask(client: leaderlease.Client) -> int:
@@ -44,8 +44,8 @@ def days_off(quorum: Quorum) -> int:
     return quorum.ask(ask)
 
 
-def test_steps_of_the_wall_clock_change_nothing(own_quorum: Quorum) -> None:
-    """Set forth and back by more than a year under nodes and holders: nobody loses, and nobody gets anything early."""
+def test_wall_clock_jumps_do_not_affect_leases(own_quorum: Quorum) -> None:
+    """The clock jumps by 400 days in both directions. No lease may be lost or granted early."""
     clock = wall_clock(own_quorum)
     own_quorum.start()
     alice = own_quorum.hold("clock/step", "--duration", "3s")
@@ -64,8 +64,7 @@ def test_steps_of_the_wall_clock_change_nothing(own_quorum: Quorum) -> None:
     check_belief(own_quorum.history())
 
 
-def test_step_while_a_holder_is_stopped(own_quorum: Quorum) -> None:
-    """The wall clock says that no time has passed, the holder knows better."""
+def test_paused_holder_detects_expiry_even_if_wall_clock_jumps_back(own_quorum: Quorum) -> None:
     clock = wall_clock(own_quorum)
     own_quorum.start()
     alice = own_quorum.hold("clock/back")
@@ -82,13 +81,13 @@ def test_step_while_a_holder_is_stopped(own_quorum: Quorum) -> None:
 
 
 def shifted(shift_s: int) -> tuple[str, ...]:
-    """Return what runs a command whose monotonic clocks are off by so much."""
+    """Return a command prefix that shifts the monotonic clocks by ``shift_s`` seconds."""
     return ("unshare", "--time", "--fork", "--kill-child", "--boottime", str(shift_s), "--monotonic", str(shift_s))
 
 
 @pytest.mark.parametrize("is_later", [True, False], ids=["later", "earlier"])
-def test_nodes_that_start_with_other_clocks(own_quorum: Quorum, is_later: bool) -> None:
-    """R5, as after a reboot: monotonic clocks start anew, and every timer is armed for its whole duration."""
+def test_leases_stay_safe_when_nodes_restart_with_shifted_monotonic_clocks(own_quorum: Quorum, is_later: bool) -> None:
+    """A reboot resets the monotonic clocks, so every timer must restart with its full duration (R5)."""
     require("process", os.geteuid() == 0, "not root")
     require("process", shutil.which("unshare"), "no unshare")
     probe = subprocess.run([*shifted(1), "true"], capture_output=True)

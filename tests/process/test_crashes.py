@@ -1,4 +1,4 @@
-"""Nodes and holders that are killed, stopped and restarted."""
+"""Tests that kill, pause and restart real nodes and holders."""
 
 import time
 
@@ -17,25 +17,24 @@ from support.waiting import PATIENCE_S, until
 pytestmark = pytest.mark.process
 
 NOISE_S = 3.0
-"""What a busy machine may add to a bound."""
+"""The slack added to time limits to allow for a busy machine."""
 
 
 def check_holders(quorum: Quorum) -> None:
-    """Run the checkers that need nothing but what holders recorded."""
+    """Run the checkers that need only the holders' event history."""
     history = quorum.history()
     check_belief(history)
     check_tokens(history)
 
 
 def check_kept(holder: Holder, since_ms: float, for_ms: float) -> None:
-    """Wait until the holder renewed after ``for_ms``; it never stopped, and its term is the one that it began with."""
+    """Wait for a renewal ``for_ms`` after ``since_ms``, and assert that the holder kept its original term."""
     holder.wait(Kind.RENEWED, since_ms + for_ms)
     assert Kind.UNBELIEVE not in holder.kinds()
     assert len({event.term for event in holder.history() if event.kind is not Kind.ASKED}) == 1
 
 
-def test_killed_nodes_cost_no_lease_and_no_term(quorum: Quorum) -> None:
-    """One node after the other dies by SIGKILL and comes back; the holder keeps believing under one term."""
+def test_holder_keeps_lease_and_term_when_nodes_are_killed_one_at_a_time(quorum: Quorum) -> None:
     holder = quorum.hold("crash/nodes", "--duration", "3s")
     term = holder.wait(Kind.BELIEVE).term
     for node in quorum.nodes:
@@ -46,8 +45,7 @@ def test_killed_nodes_cost_no_lease_and_no_term(quorum: Quorum) -> None:
     assert quorum.verify("crash/nodes", term)
 
 
-def test_killed_holder_is_followed_after_its_validity(quorum: Quorum) -> None:
-    """The next candidate holds with a higher term, and not before the dead one's validity ended."""
+def test_successor_is_elected_only_after_killed_holders_lease_expires(quorum: Quorum) -> None:
     alice = quorum.hold("crash/holder")
     term = alice.wait(Kind.BELIEVE).term
     bob = quorum.hold("crash/holder", at=1)
@@ -58,8 +56,11 @@ def test_killed_holder_is_followed_after_its_validity(quorum: Quorum) -> None:
     assert not quorum.verify("crash/holder", term)
 
 
-def test_stopped_holder_does_not_believe_when_it_goes_on(quorum: Quorum) -> None:
-    """Stopped past its lease: nothing remains before it hears of anybody, and token and resource refuse it."""
+def test_holder_paused_past_expiry_detects_loss_on_resume(quorum: Quorum) -> None:
+    """The holder detects the loss without receiving any message.
+
+    Its old term is rejected both by ``verify`` and by a resource that checks fencing tokens.
+    """
     resource = FencedResource(quorum.folder / "stopped.writes.jsonl", "crash/stopped")
     alice = quorum.hold("crash/stopped")
     first = alice.wait(Kind.BELIEVE)
@@ -81,8 +82,8 @@ def test_stopped_holder_does_not_believe_when_it_goes_on(quorum: Quorum) -> None
     check_fence(quorum.history())
 
 
-def test_candidate_that_went_without_a_word_is_not_elected(quorum: Quorum) -> None:
-    """Its connection stays open and silent, as when its machine has lost power: the node forgets it, not for good."""
+def test_unresponsive_candidate_is_removed_from_queue_and_can_rejoin(quorum: Quorum) -> None:
+    """The candidate's connection stays open but silent, as it would after a power loss."""
     alice = quorum.hold("crash/silent")
     alice.wait(Kind.BELIEVE)
     bob = quorum.hold("crash/silent", at=1)
@@ -99,8 +100,7 @@ def test_candidate_that_went_without_a_word_is_not_elected(quorum: Quorum) -> No
     bob.wait(Kind.BELIEVE)
 
 
-def test_all_nodes_killed_at_once(quorum: Quorum) -> None:
-    """With their disks intact terms go on rising, and a lease without end is still held by its holder."""
+def test_terms_and_permanent_locks_survive_killing_all_nodes(quorum: Quorum) -> None:
     lock = quorum.hold("crash/lock", "--duration", "never")
     kept = lock.wait(Kind.BELIEVE)
     timed = quorum.hold("crash/timed", at=1)
@@ -120,8 +120,8 @@ def test_all_nodes_killed_at_once(quorum: Quorum) -> None:
     check_holders(quorum)
 
 
-def test_rolling_restart_never_loses_a_lease_of_one_second(quorum: Quorum) -> None:
-    """Each node leaves by SIGTERM and comes back before the next one does."""
+def test_holder_keeps_one_second_lease_during_rolling_restart(quorum: Quorum) -> None:
+    """Each node is stopped with SIGTERM and restarted before the next one is stopped."""
     holder = quorum.hold("crash/rolling")
     term = holder.wait(Kind.BELIEVE).term
     for node in quorum.nodes:
@@ -131,8 +131,7 @@ def test_rolling_restart_never_loses_a_lease_of_one_second(quorum: Quorum) -> No
     assert quorum.verify("crash/rolling", term)
 
 
-def test_leaving_node_sends_its_sessions_elsewhere(quorum: Quorum) -> None:
-    """SIGTERM of the node that serves the holder: another one serves it, and the term stays."""
+def test_holder_switches_nodes_and_keeps_term_when_its_node_shuts_down(quorum: Quorum) -> None:
     holder = quorum.hold("crash/leaving", at=2)
     term = holder.wait(Kind.BELIEVE).term
     assert quorum.serving(holder) is quorum.nodes[2]
@@ -143,8 +142,11 @@ def test_leaving_node_sends_its_sessions_elsewhere(quorum: Quorum) -> None:
     assert quorum.verify("crash/leaving", term)
 
 
-def test_stopped_node_costs_its_clients_one_timeout(quorum: Quorum) -> None:
-    """A node that hangs with its connections open: its holder goes elsewhere in time, a newcomer after one hello."""
+def test_paused_node_delays_clients_by_only_one_timeout(quorum: Quorum) -> None:
+    """The node hangs with its connections open.
+
+    The holder switches to another node before its lease expires, and a new client waits for one handshake timeout.
+    """
     holder = quorum.hold("crash/hung", "--duration", "3s")
     holder.wait(Kind.BELIEVE)
     assert quorum.serving(holder) is quorum.nodes[0]

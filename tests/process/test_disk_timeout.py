@@ -1,4 +1,4 @@
-"""Real nodes under disk stalls, and their restart after a power loss with another boot ID."""
+"""Tests for real nodes during disk stalls, and for restarts with a new boot ID after a power loss."""
 
 import re
 import subprocess
@@ -29,7 +29,7 @@ def _stalled_s(node: Node) -> float:
 
 
 @pytest.mark.parametrize("stall_s", [6, pytest.param(20, marks=pytest.mark.nightly)])
-def test_nodes_stay_ready_and_renew_while_one_is_dead_and_the_other_disks_stall(
+def test_nodes_stay_ready_and_renew_leases_with_one_node_down_and_stalled_disks(
     own_quorum: Quorum, stall_s: int
 ) -> None:
     quorum, left = own_quorum, own_quorum.nodes[:2]
@@ -55,8 +55,8 @@ def test_nodes_stay_ready_and_renew_while_one_is_dead_and_the_other_disks_stall(
     assert all(_stalled_s(node) >= stall_s for node in left)
 
 
-def test_event_loop_of_a_running_node_touches_no_file(own_quorum: Quorum) -> None:
-    """That includes late imports: the program may be on the disk that stalls."""
+def test_event_loop_of_running_node_performs_no_file_io(own_quorum: Quorum) -> None:
+    """Lazy imports count as file I/O, because the program itself may be installed on a stalled disk."""
     quorum, node, calls = own_quorum, own_quorum.nodes[0], own_quorum.folder / "calls"
     quorum.start()
     assert node.process is not None
@@ -84,7 +84,7 @@ def test_event_loop_of_a_running_node_touches_no_file(own_quorum: Quorum) -> Non
 
 
 def _rebooted(folder: Path) -> tuple[str, ...]:
-    """Return what runs a command under another boot ID, in a mount namespace of its own."""
+    """Return a command prefix that fakes a new boot ID in a private mount namespace."""
     (boot_id := folder / "boot_id").write_text(f"{uuid.uuid4()}\n")
     script = 'mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"'
     return ("unshare", "--mount", "sh", "-c", script, str(boot_id))
@@ -92,10 +92,10 @@ def _rebooted(folder: Path) -> tuple[str, ...]:
 
 @pytest.mark.nightly
 @pytest.mark.parametrize(("options", "wait_s"), [((), 50.5), (("--disk-timeout", "5s"), 10.5)])
-def test_quorum_is_live_while_it_waits_after_a_power_loss(
+def test_nodes_pass_liveness_probe_during_startup_delay_after_power_loss(
     own_quorum: Quorum, options: tuple[str, ...], wait_s: float
 ) -> None:
-    """The wait follows the stored timeout. It counts neither against the liveness probe nor ``--bootstrap-timeout``."""
+    """The startup delay depends on the previous disk timeout and does not count toward ``--bootstrap-timeout``."""
     quorum = own_quorum
     quorum.options = options
     quorum.start()

@@ -1,4 +1,4 @@
-"""Disks that fill up, fail, are lost, and come back as they were before."""
+"""Tests for disks that fill up, fail, are wiped or are rolled back."""
 
 import shutil
 from pathlib import Path
@@ -18,7 +18,7 @@ pytestmark = pytest.mark.process
 
 
 def write_until_it_ends(quorum: Quorum, node: Node) -> None:
-    """Let leases change hands until a node that cannot write has left; each asks all members to write."""
+    """Acquire and release a lease until the node with the broken disk exits. Each grant writes to every disk."""
 
     async def one_more(client: leaderlease.Client) -> None:
         lease = await client.acquire("disk/busy", "writer", duration="1s")
@@ -32,7 +32,7 @@ def write_until_it_ends(quorum: Quorum, node: Node) -> None:
 
 
 def check_gone(quorum: Quorum, node: Node, code: int, *texts: str) -> None:
-    """A node has left with a code and a reason; the others go on without it."""
+    """Assert that the node exited with the given code and messages, and that the others still grant leases."""
     assert node.exit_code() == code
     tail = node.tail()
     assert all(text in tail for text in texts), tail
@@ -41,21 +41,21 @@ def check_gone(quorum: Quorum, node: Node, code: int, *texts: str) -> None:
 
 
 def check_nothing_lost(quorum: Quorum) -> None:
-    """Stop all and look at their disks."""
+    """Kill all nodes and check that every granted term is durable on their disks."""
     for node in quorum.nodes:
         node.kill()
     check_durability(quorum.history(), [node.terms() for node in quorum.nodes])
 
 
 def restart_after_copy(node: Node, quorum: Quorum, copy: Path) -> None:
-    """Stop a node, copy its disk, and start it again: the copy is of an earlier life."""
+    """Stop a node, copy its disk and restart it, so that the copy has an older incarnation."""
     node.stop()
     shutil.copytree(node.data, copy)
     quorum.start(node)
 
 
-def test_full_disk_ends_one_node(own_quorum: Quorum) -> None:
-    """It leaves with code 74 and says so; the lease is kept, and after room is made it comes back."""
+def test_node_exits_when_its_disk_is_full(own_quorum: Quorum) -> None:
+    """The exit code is 74. The holder keeps its lease, and the node can restart once space is freed."""
     quorum, node = own_quorum, own_quorum.nodes[2]
     disk = quorum.folder / "small"
     with tmpfs(disk, "4m"):
@@ -75,8 +75,8 @@ def test_full_disk_ends_one_node(own_quorum: Quorum) -> None:
         check_nothing_lost(quorum)
 
 
-def test_failed_fsync_ends_one_node(own_quorum: Quorum) -> None:
-    """One EIO is enough: it is not tried again, and the node serves nobody any more."""
+def test_node_exits_when_fsync_fails(own_quorum: Quorum) -> None:
+    """The node exits on the first EIO and does not retry the fsync."""
     quorum, node = own_quorum, own_quorum.nodes[2]
     quorum.start()
     holder = quorum.hold("disk/fsync", "--duration", "3s")
@@ -96,8 +96,8 @@ def test_failed_fsync_ends_one_node(own_quorum: Quorum) -> None:
     check_nothing_lost(quorum)
 
 
-def test_stalled_disks_cost_no_holder(own_quorum: Quorum) -> None:
-    """R2: every fsync of every node takes three seconds; who holds goes on, for a renewal needs no disk."""
+def test_holder_keeps_lease_when_all_disks_stall(own_quorum: Quorum) -> None:
+    """Every fsync takes three seconds, but renewals do not write to disk (R2)."""
     quorum = own_quorum
     quorum.start()
     holder = quorum.hold("disk/stalled", "--duration", "3s")
@@ -118,8 +118,8 @@ def test_stalled_disks_cost_no_holder(own_quorum: Quorum) -> None:
     check_nothing_lost(quorum)
 
 
-def test_emptied_disk_does_not_vote(own_quorum: Quorum) -> None:
-    """H24: the node finds its quorum running without this disk and ends; it never counts as its old self."""
+def test_node_with_wiped_disk_exits_instead_of_voting(own_quorum: Quorum) -> None:
+    """The node detects that its quorum already exists, and must not vote under its old identity (H24)."""
     quorum, node = own_quorum, own_quorum.nodes[2]
     quorum.start()
     term = quorum.hold("disk/emptied", "--duration", "never").wait(Kind.BELIEVE).term
@@ -130,8 +130,8 @@ def test_emptied_disk_does_not_vote(own_quorum: Quorum) -> None:
     assert quorum.verify("disk/emptied", term)
 
 
-def test_rolled_back_disk_is_refused(own_quorum: Quorum) -> None:
-    """H24: a disk as it was two lives ago promised things since that it forgot; no peer talks to it."""
+def test_node_restored_from_backup_taken_two_restarts_ago_is_rejected(own_quorum: Quorum) -> None:
+    """The restored disk lacks the promises made since the backup, so the peers reject the node (H24)."""
     quorum, node = own_quorum, own_quorum.nodes[2]
     quorum.start()
     copy = quorum.folder / "copy"
@@ -145,8 +145,8 @@ def test_rolled_back_disk_is_refused(own_quorum: Quorum) -> None:
     check_refused(quorum, node)
 
 
-def test_disk_that_repeats_its_latest_life_is_refused(own_quorum: Quorum) -> None:
-    """H24: rolled back by one start only, the number of the life is one that peers know, its nonce is not."""
+def test_node_restored_from_backup_taken_before_last_restart_is_rejected(own_quorum: Quorum) -> None:
+    """The peers see the same incarnation number as before, but with a different boot nonce (H24)."""
     quorum, node = own_quorum, own_quorum.nodes[2]
     quorum.start()
     copy = quorum.folder / "copy"
@@ -158,8 +158,8 @@ def test_disk_that_repeats_its_latest_life_is_refused(own_quorum: Quorum) -> Non
     check_refused(quorum, node)
 
 
-def test_copied_disk_is_refused_beside_the_original(own_quorum: Quorum) -> None:
-    """H24: two processes on copies of one disk are never two votes. The later one stops before its first vote."""
+def test_node_on_cloned_disk_is_rejected_while_original_keeps_voting(own_quorum: Quorum) -> None:
+    """Two copies of one disk must never count as two votes. The clone stops before its first vote (H24)."""
     quorum, node = own_quorum, own_quorum.nodes[2]
     quorum.start()
     restart_after_copy(node, quorum, quorum.folder / "twin")
@@ -177,7 +177,7 @@ def test_copied_disk_is_refused_beside_the_original(own_quorum: Quorum) -> None:
 
 
 def check_refused(quorum: Quorum, node: Node) -> None:
-    """Peers say why they refuse a node, and it is no vote: one more loss, and nobody gets anything."""
+    """Assert that the peers reject the node, and that the quorum is lost when one more node fails."""
     until(f"{node.name} learns that its disk must not vote", lambda: node.knows(said.RESTORED))
     assert quorum.ask(lambda client: client.try_acquire("disk/refused", "alice"), 0)
     quorum.nodes[1].kill()
@@ -185,7 +185,7 @@ def check_refused(quorum: Quorum, node: Node) -> None:
 
 
 def check_no_quorum(quorum: Quorum) -> None:
-    """Only the first node votes."""
+    """Wait until an acquire request fails because only the first node votes."""
 
     async def ask(client: leaderlease.Client) -> str:
         try:

@@ -1,6 +1,6 @@
-"""A healthy holder keeps its lease while a majority works: five faults, each small and at full size.
+"""Tests that a healthy holder keeps its lease while a majority of nodes is available.
 
-Each test prints its figures, and adds them to build/keeping.json.
+Five scenarios run at both small and full scale. Each test prints its measurements and adds them to build/keeping.json.
 """
 
 import itertools
@@ -41,7 +41,7 @@ def five(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Row]:
 
 
 def at_first_node(row: Row, sessions: int) -> list[str]:
-    """Return the endpoints of sessions that begin at node 0, with the other two in both orders."""
+    """Return one endpoint list per session, with node 0 first and the other two nodes in alternating order."""
     return [row.quorum.endpoints(0, 1 + i % 2) for i in range(sessions)]
 
 
@@ -53,7 +53,7 @@ def at_first_node(row: Row, sessions: int) -> list[str]:
         pytest.param(100, 100, id="100 sessions", marks=FULL),
     ],
 )
-def test_all_nodes_pause(three: Row, sessions: int, leases: int) -> None:
+def test_holders_keep_leases_when_all_nodes_pause_briefly(three: Row, sessions: int, leases: int) -> None:
     three.start(Plan([three.quorum.endpoints(i % 3) for i in range(sessions)], leases))
     three.begin()
     for node in three.quorum.nodes:
@@ -73,8 +73,10 @@ def test_all_nodes_pause(three: Row, sessions: int, leases: int) -> None:
         pytest.param(True, True, id="from the holders, too", marks=FULL),
     ],
 )
-def test_two_of_five_nodes_are_cut_off(five: Row, is_every_order: bool, are_holders_cut: bool) -> None:
-    """The small size has each pair of positions for the two nodes once."""
+def test_holders_keep_leases_when_two_of_five_nodes_are_partitioned(
+    five: Row, is_every_order: bool, are_holders_cut: bool
+) -> None:
+    """The small variant uses one endpoint list for each possible placement of the two partitioned nodes."""
     orders = [
         order
         for order in itertools.permutations(range(5))
@@ -96,16 +98,16 @@ def test_two_of_five_nodes_are_cut_off(five: Row, is_every_order: bool, are_hold
         pytest.param(20_000, 12_000, 100, True, id="power loss after 12 s", marks=FULL),
     ],
 )
-def test_the_holders_node_is_killed_while_the_other_disks_stall(
+def test_holders_keep_leases_when_their_node_is_killed_and_other_disks_stall(
     three: Row, stall_ms: int, kill_after_ms: int, leases: int, is_silent: bool
 ) -> None:
-    """The file system of the other two nodes is frozen, so the kernel holds every write of every thread."""
+    """The file system of the other two nodes is frozen, so the kernel blocks all their writes."""
     volume = three.quorum.folder / "volume"
     three.stack.enter_context(ext4(volume, "256M"))
     for node in three.quorum.nodes[1:]:
         node.data = volume / node.name
     three.start(Plan(at_first_node(three, 10), leases))
-    # A member renews only what is on its disk, and the promise gives it this time to get there.
+    # A member can renew only leases that are on its disk. The availability guarantee allows this long to catch up.
     sleep_until(boot_ms() + TIMING.interval_ms * (CATCH_UP_RENEWALS + 10 * leases // LEASES_PER_RENEWAL))
     three.begin()
     with frozen(volume):
@@ -127,8 +129,10 @@ def test_the_holders_node_is_killed_while_the_other_disks_stall(
         pytest.param(40_000, True, id="power loss after 40 s", marks=FULL),
     ],
 )
-def test_the_holders_node_is_killed_while_lookups_are_slow(three: Row, slow_before_ms: int, is_silent: bool) -> None:
-    """Holders and nodes know the nodes only by name. The first of two name servers stops answering."""
+def test_holders_keep_leases_when_their_node_is_killed_and_dns_is_slow(
+    three: Row, slow_before_ms: int, is_silent: bool
+) -> None:
+    """All nodes are addressed by hostname, and the first of two DNS servers stops responding."""
     places, servers = three.network.places, (three.network.places[1], three.network.places[2])
     for node in three.quorum.nodes:
         node.host_name = f"{node.name}.quorum.test"
@@ -158,8 +162,10 @@ def test_the_holders_node_is_killed_while_lookups_are_slow(three: Row, slow_befo
         pytest.param(3, 300, True, id="power loss", marks=FULL),
     ],
 )
-def test_a_node_is_killed_under_many_tls_sessions(three: Row, processes: int, sessions: int, is_silent: bool) -> None:
-    """A third of the sessions is at each node. Like sidecars, the holders show no certificate."""
+def test_holders_keep_leases_when_node_with_many_tls_sessions_is_killed(
+    three: Row, processes: int, sessions: int, is_silent: bool
+) -> None:
+    """Each node serves a third of the sessions. Like sidecars, the holders present no client certificate."""
     cert, key, ca = certificate(three)
     three.quorum.options = ("--tls-cert", cert, "--tls-key", key, "--tls-ca", ca)
     endpoints = [three.quorum.endpoints(*ORDERS_OF_THREE[i % 6]) for i in range(sessions)]
@@ -180,7 +186,7 @@ def all_sessions(row: Row) -> int:
 
 
 def certificate(row: Row) -> tuple[str, str, str]:
-    """Return the files of one certificate for all nodes: certificate, key and CA."""
+    """Issue one certificate for all nodes, and return the paths of the certificate, key and CA files."""
     authority = Authority("keeping CA")
     spec = {
         "commonName": "keeping",

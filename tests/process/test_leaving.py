@@ -1,4 +1,4 @@
-"""A node that is told to stop."""
+"""Tests for the graceful shutdown of a real node."""
 
 import re
 import signal
@@ -15,14 +15,14 @@ RENEWED = re.compile(r"^leaderlease_renewals_total (\S+)$", re.MULTILINE)
 
 
 def renewed(node: Node) -> float:
-    """Return how many leases a majority has renewed for this node since its start."""
+    """Return the number of successful lease renewals that the node has handled since startup."""
     found = RENEWED.search(bytes(node.get("/metrics")[1]).decode())
     assert found is not None
     return float(found[1])
 
 
-def test_a_node_that_leaves_votes_while_others_take_over(quorum: Quorum) -> None:
-    """One member is frozen, one is told to stop: the third gets the leaver's vote for the lease that went to it."""
+def test_stopping_node_keeps_voting_while_its_leases_move_to_another_node(quorum: Quorum) -> None:
+    """One node is frozen, so the node that takes over the lease needs the vote of the stopping node."""
     leaver, taker, frozen = quorum.nodes
     holder = quorum.hold("leaving/voter", "--duration", "30s")
     term = holder.wait(Kind.BELIEVE).term

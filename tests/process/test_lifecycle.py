@@ -1,4 +1,7 @@
-"""An administrator follows ``docs/disks.md`` with real nodes. No lease has two holders, and terms rise (F1 to F9)."""
+"""Tests of the recovery procedures in ``docs/disks.md`` on real nodes.
+
+Holders must never overlap, and terms must increase (F1 to F9).
+"""
 
 import json
 import re
@@ -27,7 +30,7 @@ PAGE_UUID = re.compile(r"[0-9a-f]{8}-[0-9a-f-]{27}")
 
 @pytest.fixture
 def site(tmp_path: Path) -> Iterator[Site]:
-    """Five machines. Whatever a test does, belief and terms are checked at its end."""
+    """Five machines. After each test, the history is checked for overlapping holders and invalid terms."""
     made = Site(tmp_path, [Place() for _ in range(5)])
     try:
         yield made
@@ -37,7 +40,7 @@ def site(tmp_path: Path) -> Iterator[Site]:
 
 
 def found(site: Site, nodes: Sequence[Node], *flags: str, duration: str = DURATION) -> Holder:
-    """Start a first quorum, and return a holder that leads. It campaigns again whenever it loses the lease."""
+    """Bootstrap a quorum and return a holder process that reacquires the lease after every loss."""
     site.serve(nodes, "--bootstrap", *flags)
     site.succeed(f"leaderlease declare {LEASE} --duration {duration} --identity holder-0 --identity holder-1", nodes)
     holder = site.hold(LEASE, "--duration", duration)
@@ -46,14 +49,14 @@ def found(site: Site, nodes: Sequence[Node], *flags: str, duration: str = DURATI
 
 
 def recover(site: Site, nodes: Sequence[Node]) -> list[str]:
-    """Run the manual's command, and return the settings of the next era."""
+    """Run the documented ``quorum recover`` command, and return the node options for the recovered cluster."""
     line = block("disks.md", "console", "quorum recover").splitlines()[0].removeprefix("$ ").partition("#")[0]
     settings = json.loads(site.succeed(f"{PAGE_UUID.sub(site.cluster, line)} -o json", nodes).out)["settings"]
     return [*settings, "--longest-grant", DURATION]
 
 
 def wait_for_era(site: Site, era: int) -> None:
-    """Wait until somebody leads with a term of this era."""
+    """Wait until a holder has been granted a term in the given era."""
     believed = (Kind.BELIEVE, era)
     until(f"a leader in era {era}", lambda: any((one.kind, one.term // ERA) == believed for one in site.history()))
 
@@ -66,7 +69,7 @@ def check_still_leads(holder: Holder) -> None:
 @pytest.mark.parametrize(
     ("flag", "state"), [("--join", "learning"), pytest.param("--bootstrap", "waiting", marks=pytest.mark.nightly)]
 )
-def test_two_of_three_disks_are_lost(site: Site, flag: str, state: str) -> None:
+def test_documented_recovery_works_after_losing_two_of_three_disks(site: Site, flag: str, state: str) -> None:
     nodes = site.nodes[:3]
     found(site, nodes)
     lose_disks(nodes[1:])
@@ -94,7 +97,7 @@ def test_two_of_three_disks_are_lost(site: Site, flag: str, state: str) -> None:
 
 @pytest.mark.nightly
 @pytest.mark.parametrize("fate", ["is removed", "loses its disk"])
-def test_the_first_node_of_a_grown_quorum_founds_no_second_one(site: Site, fate: str) -> None:
+def test_bootstrap_node_of_expanded_quorum_does_not_create_second_quorum(site: Site, fate: str) -> None:
     nodes, flags = site.nodes[:3], ("--join", "--replace-damaged")
     first, others = nodes[:1], nodes[1:]
     holder = found(site, first, *flags, duration="20s")
@@ -117,7 +120,7 @@ def test_the_first_node_of_a_grown_quorum_founds_no_second_one(site: Site, fate:
 
 
 @pytest.mark.nightly
-def test_the_warning_about_bootstrap_ends_with_the_step_that_it_names(site: Site) -> None:
+def test_bootstrap_warning_clears_after_restart_with_join(site: Site) -> None:
     nodes = site.nodes[:2]
     found(site, nodes[:1])
     site.boot(nodes[1:], nodes, "--join")
@@ -130,8 +133,11 @@ def test_the_warning_about_bootstrap_ends_with_the_step_that_it_names(site: Site
 
 
 @pytest.mark.nightly
-def test_status_fails_if_a_wiped_founder_has_started_out_of_contact(site: Site) -> None:
-    """The first case under "Never". The second quorum has another peer port, so nobody can stop it."""
+def test_status_fails_if_second_quorum_was_bootstrapped_in_isolation(site: Site) -> None:
+    """This scenario is the first one listed under "Never" in docs/disks.md.
+
+    The second quorum uses a different peer port, so the original nodes cannot stop it.
+    """
     nodes, second = site.nodes[:3], site.nodes[3:4]
     found(site, nodes)
     site.serve(second, "--bootstrap")
@@ -143,7 +149,7 @@ def test_status_fails_if_a_wiped_founder_has_started_out_of_contact(site: Site) 
 
 
 @pytest.mark.nightly
-def test_old_machines_that_boot_again_do_not_vote(site: Site) -> None:
+def test_old_nodes_that_return_after_recovery_do_not_vote(site: Site) -> None:
     old, new, returning = site.nodes[:3], site.nodes[2:], site.nodes[:2]
     found(site, old)
     power_off(returning)
@@ -163,7 +169,7 @@ def test_old_machines_that_boot_again_do_not_vote(site: Site) -> None:
 
 
 @pytest.mark.nightly
-def test_two_restored_disks_do_not_vote_and_the_next_era_follows(site: Site) -> None:
+def test_two_disks_restored_from_snapshots_do_not_vote_until_recovery(site: Site) -> None:
     nodes = site.nodes[:3]
     holder = found(site, nodes)
     take_snapshots(nodes[:2])
@@ -187,8 +193,11 @@ def test_two_restored_disks_do_not_vote_and_the_next_era_follows(site: Site) -> 
 
 
 @pytest.mark.nightly
-def test_all_disks_are_restored_twice_from_one_snapshot(site: Site) -> None:
-    """The second time, the disks know nothing of era 1. Only the highest term shows it."""
+def test_recovery_works_when_all_disks_are_restored_twice_from_same_snapshot(site: Site) -> None:
+    """After the second restore, the disks have no record of the first recovery (era 1).
+
+    That recovery can be inferred only from the highest term that was granted.
+    """
     nodes = site.nodes[:3]
     holder = found(site, nodes)
     take_snapshots(nodes)
@@ -205,7 +214,7 @@ def test_all_disks_are_restored_twice_from_one_snapshot(site: Site) -> None:
 
 
 @pytest.mark.nightly
-def test_after_a_recovery_nodes_restart_with_the_default_era_and_recover_again(site: Site) -> None:
+def test_recovered_nodes_restart_without_era_flag_and_can_be_recovered_again(site: Site) -> None:
     nodes = site.nodes[:3]
     holder = found(site, nodes)
     lose_disks(nodes[1:])

@@ -1,4 +1,4 @@
-"""One process per member: a node whose disk takes no write any more, or that was stopped, is silent and leaves (R9)."""
+"""Tests that a node exits after a disk hang or a long pause, so that no member runs in two processes (R9)."""
 
 import json
 
@@ -13,8 +13,8 @@ from support.waiting import until
 SHORT = {"LEADERLEASE_DISK_TIMEOUT": "5s"}
 
 
-def test_a_disk_that_hangs_ends_its_node(own_quorum: Quorum) -> None:
-    """Its volume may be in use elsewhere by now. Nobody has to ask it for a write, and the others keep the lease."""
+def test_node_exits_when_its_disk_hangs(own_quorum: Quorum) -> None:
+    """The volume may already be in use elsewhere. The node detects the hang even if no client causes a write."""
     quorum, node = own_quorum, own_quorum.nodes[2]
     node.environment = SHORT
     quorum.start()
@@ -26,7 +26,7 @@ def test_a_disk_that_hangs_ends_its_node(own_quorum: Quorum) -> None:
         assert said.NO_PROOF in node.tail()
     finally:
         tracer.detach()
-    # A process is not gone before each of its threads is, and the kernel keeps the one that waits for the disk.
+    # The process cannot exit while one of its threads is blocked on the disk.
     assert node.exit_code() == DiskFailed.exit_code
     holder.wait(Kind.RENEWED, boot_ms())
     assert Kind.UNBELIEVE not in holder.kinds()
@@ -34,8 +34,8 @@ def test_a_disk_that_hangs_ends_its_node(own_quorum: Quorum) -> None:
     assert quorum.verify("disk/hangs", term)
 
 
-def test_a_node_that_was_stopped_for_long_says_nothing_more(own_quorum: Quorum) -> None:
-    """While it was stopped its member may have begun another life on another machine."""
+def test_node_exits_after_being_paused_longer_than_disk_timeout(own_quorum: Quorum) -> None:
+    """During the pause, the same member may have been restarted on another machine."""
     quorum, node = own_quorum, own_quorum.nodes[2]
     node.environment = SHORT
     quorum.start()
@@ -47,8 +47,8 @@ def test_a_node_that_was_stopped_for_long_says_nothing_more(own_quorum: Quorum) 
     assert said.NO_PROOF in node.tail()
 
 
-def test_a_volume_that_came_from_another_machine_is_waited_for(own_quorum: Quorum) -> None:
-    """The process there may acknowledge renewals for some seconds more. An orderly end leaves nothing to wait for."""
+def test_node_delays_startup_if_volume_was_in_use_on_another_machine(own_quorum: Quorum) -> None:
+    """The old process may acknowledge renewals for a few more seconds. No delay is needed after a clean shutdown."""
     quorum, node = own_quorum, own_quorum.nodes[2]
     node.environment = SHORT
     quorum.start()

@@ -1,4 +1,4 @@
-"""Machines that are cut off from each other: network namespaces, and iptables between them."""
+"""Tests for network partitions, simulated with network namespaces and iptables."""
 
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
@@ -16,11 +16,11 @@ pytestmark = pytest.mark.process
 PINGS = "leaderlease_peer_round_trip_seconds_count"
 SHORT_MS = 1000.0
 NOISE_MS = 5000.0
-"""What a busy machine may add to a duration."""
+"""The slack added to a lease duration to allow for a busy machine."""
 
 
 def start_two(quorum: Quorum, lease: str) -> tuple[Holder, Event, Holder]:
-    """Alice holds on machine 0, Bob waits on machine 1."""
+    """Start Alice as the holder on machine 0 and Bob as a waiting candidate on machine 1."""
     alice = quorum.hold(lease, at=0)
     first = alice.wait(Kind.BELIEVE)
     bob = quorum.hold(lease, at=1)
@@ -29,7 +29,7 @@ def start_two(quorum: Quorum, lease: str) -> tuple[Holder, Event, Holder]:
 
 
 def check_takeover(quorum: Quorum, first: Event, alice: Holder, bob: Holder, cut_ms: float) -> Event:
-    """Alice stops by herself before Bob believes, and he does so in time."""
+    """Assert that Alice stops leading before Bob starts, and that Bob is elected within the time limit."""
     second = bob.wait(Kind.BELIEVE)
     stopped = alice.wait(Kind.UNBELIEVE, cut_ms)
     assert stopped.at_ms < second.at_ms
@@ -41,7 +41,7 @@ def check_takeover(quorum: Quorum, first: Event, alice: Holder, bob: Holder, cut
 
 
 def pings_answered(quorum: Quorum) -> float:
-    """Return how many pings of Bob's node were answered by node 0."""
+    """Return the number of pings from node 1 to which node 0 has responded."""
     status, text = quorum.nodes[1].get("/metrics")
     assert status == 200
     samples = (sample for family in text_string_to_metric_families(text.decode()) for sample in family.samples)
@@ -50,7 +50,7 @@ def pings_answered(quorum: Quorum) -> float:
 
 
 def check_rejoined(network: Network, quorum: Quorum, second: Event, bob: Holder) -> None:
-    """After the cut has healed node 0 votes again: with it alone Bob's node keeps his lease."""
+    """Heal the partition and kill node 2, then assert that Bob keeps his lease with the vote of node 0."""
     network.heal()
     # After a short cut the nodes still count each other as connected, while TCP waits to retransmit.
     before = pings_answered(quorum)
@@ -66,8 +66,10 @@ def check_rejoined(network: Network, quorum: Quorum, second: Event, bob: Holder)
     check_tokens(quorum.history())
 
 
-def test_minority_side_steps_down_and_majority_side_goes_on(network: Network, split_quorum: Quorum) -> None:
-    """The holder's machine is alone: it stops before anybody else leads. Healed, the machine takes part again."""
+def test_holder_in_minority_partition_steps_down_and_majority_elects_successor(
+    network: Network, split_quorum: Quorum
+) -> None:
+    """The holder stops before its successor starts. The isolated node votes again after the partition heals."""
     alice, first, bob = start_two(split_quorum, "split/two")
     cut_ms = boot_ms()
     network.cut([0], [1, 2])
@@ -76,8 +78,7 @@ def test_minority_side_steps_down_and_majority_side_goes_on(network: Network, sp
     check_rejoined(network, split_quorum, second, bob)
 
 
-def test_machine_that_hears_nobody(network: Network, split_quorum: Quorum) -> None:
-    """Its packets arrive, and no answer does: as if it were alone."""
+def test_lease_fails_over_when_incoming_traffic_to_holder_is_dropped(network: Network, split_quorum: Quorum) -> None:
     alice, first, bob = start_two(split_quorum, "split/deaf")
     cut_ms = boot_ms()
     network.cut_one_way([1, 2], [0])
@@ -85,8 +86,7 @@ def test_machine_that_hears_nobody(network: Network, split_quorum: Quorum) -> No
     check_rejoined(network, split_quorum, second, bob)
 
 
-def test_machine_that_nobody_hears(network: Network, split_quorum: Quorum) -> None:
-    """It hears the others, and they hear nothing of it."""
+def test_lease_fails_over_when_outgoing_traffic_from_holder_is_dropped(network: Network, split_quorum: Quorum) -> None:
     alice, first, bob = start_two(split_quorum, "split/mute")
     cut_ms = boot_ms()
     network.cut_one_way([0], [1, 2])
@@ -94,8 +94,8 @@ def test_machine_that_nobody_hears(network: Network, split_quorum: Quorum) -> No
     check_rejoined(network, split_quorum, second, bob)
 
 
-def test_holder_finds_the_only_node_that_is_left_to_it(network: Network, split_quorum: Quorum) -> None:
-    """The nearest node hangs, another is cut off: the holder finds the third one in time, and keeps its term."""
+def test_holder_keeps_lease_by_switching_to_only_reachable_node(network: Network, split_quorum: Quorum) -> None:
+    """The holder's local node hangs, and a second node is partitioned from the holder."""
     holder = split_quorum.hold("split/moves", "--duration", "4s", at=0)
     term = holder.wait(Kind.BELIEVE).term
     cut_ms = boot_ms()
@@ -106,8 +106,7 @@ def test_holder_finds_the_only_node_that_is_left_to_it(network: Network, split_q
     assert split_quorum.verify("split/moves", term)
 
 
-def test_no_majority_anywhere(network: Network, split_quorum: Quorum) -> None:
-    """Three machines that each are alone: the holder stops, nobody follows; healed, somebody holds in time."""
+def test_lease_has_no_holder_until_three_way_partition_heals(network: Network, split_quorum: Quorum) -> None:
     alice, first, bob = start_two(split_quorum, "split/three")
     cut_ms = boot_ms()
     network.cut([0], [1, 2])

@@ -1,4 +1,4 @@
-"""The disk in production on file systems that are full or read-only; each in a mount namespace of its own."""
+"""Tests for the production storage on full file systems. Each test runs in its own mount namespace."""
 
 import os
 import shlex
@@ -32,7 +32,10 @@ def mount_point(tmp_path: Path) -> Path:
 
 
 def _run(point: Path, *commands: str) -> str:
-    """Run shell commands in a mount namespace where ``$D`` is the mount point and ``writer`` the test's writer."""
+    """Run shell commands in a new mount namespace and return their output.
+
+    The commands can use ``$D`` for the mount point and ``writer`` to run the test program that writes to the storage.
+    """
     writer = f"writer() {{ {shlex.quote(sys.executable)} {shlex.quote(str(WRITER))} $D/data 0 2>&1; }}"
     script = "\n".join(["set -e", f"D={shlex.quote(str(point))}", writer, *commands])
     return subprocess.run(
@@ -40,8 +43,8 @@ def _run(point: Path, *commands: str) -> str:
     ).stdout
 
 
-def test_disk_that_fills_up(mount_point: Path, tmp_path: Path) -> None:
-    """R9: it starts without a full log, hears once, and after room is made all that was acknowledged is there."""
+def test_acknowledged_writes_survive_disk_filling_up(mount_point: Path, tmp_path: Path) -> None:
+    """The storage starts even though a full-size log does not fit, and reports the write failure once (R9)."""
     copy = tmp_path / "copy"
     output = _run(
         mount_point, "mount -t tmpfs -o size=300k tmpfs $D", "writer", f"cp -r $D/data {shlex.quote(str(copy))}"
@@ -59,8 +62,7 @@ def test_disk_that_fills_up(mount_point: Path, tmp_path: Path) -> None:
     assert all(stored[key] >= counter for key, counter in acknowledged.items())
 
 
-def test_disk_that_is_full_from_the_start(mount_point: Path) -> None:
-    """A directory that cannot even be formatted: one sentence, no half database."""
+def test_initialization_on_full_disk_fails_without_leaving_partial_database(mount_point: Path) -> None:
     output = _run(
         mount_point,
         "mount -t tmpfs -o size=16k tmpfs $D",

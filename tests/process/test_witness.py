@@ -1,4 +1,4 @@
-"""The witness tells a lack of CPU time from a process that blocks itself, and only the first excuses a loss."""
+"""Tests that ``Witness`` distinguishes CPU starvation, which can justify a lost lease, from a sleeping process."""
 
 import os
 import sys
@@ -20,7 +20,7 @@ ONE_PROCESSOR = f"import os, time; os.sched_setaffinity(0, [{min(os.sched_getaff
 
 @pytest.fixture
 def processes(tmp_path: Path) -> Iterator[list[Process]]:
-    """Two that compute on one processor, and one that sleeps."""
+    """Two busy processes and one sleeping process, all pinned to the same CPU."""
     programs = {"first": "while True: pass", "second": "while True: pass", "asleep": "time.sleep(600)"}
     made = [Process(Place(), tmp_path / f"{name}.log") for name in programs]
     for process in made:
@@ -34,7 +34,7 @@ def paused_ms(witness: Witness, name: str) -> float:
     return sum(one.until_ms - one.since_ms for one in witness.troubles if isinstance(one, Pause) and one.who == name)
 
 
-def test_waiting_for_a_processor_is_a_pause_and_sleeping_is_not(processes: list[Process]) -> None:
+def test_waiting_for_cpu_counts_as_pause_but_sleeping_does_not(processes: list[Process]) -> None:
     asleep = processes[-1]
     until("all run", lambda: all(process.output for process in processes))
     until(

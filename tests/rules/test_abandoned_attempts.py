@@ -1,6 +1,7 @@
-"""S5: an attempt is given up, but its nonce lives on, and is granted the lease through another node.
+"""Tests in which a node abandons an attempt and the same candidate acquires the lease through another node (S5).
 
-A client of 0.1.0 can use a cancelled nonce again. Any client can have moved when a declaration ends its old request.
+A 0.1.0 client can reuse the nonce of a cancelled request. A client of any version may already have switched nodes when
+its old request is rejected because the declaration has changed.
 """
 
 import pytest
@@ -15,10 +16,10 @@ from support.nodes import KEY, Cluster, declare, holding, of_kind
 @pytest.mark.parametrize("cause", ["cancelled", "paused"])
 @pytest.mark.parametrize("late", [(Accepted,), (Accepted, Chosen), (Accepted, Accept, Chosen)], ids=len)
 @pytest.mark.parametrize("is_early", [True, False], ids=["before", "after"])
-def test_s5_an_abandoned_attempt_ends_only_its_own_ballot(
+def test_s5_abandoned_attempt_does_not_release_grant_made_by_another_node(
     duration_ms: int | None, cause: str, late: tuple[type, ...], is_early: bool
 ) -> None:
-    """Node 3 gives up before or after the grant at node 2, and then learns that it has won. Alice keeps the lease."""
+    """Node 3 abandons its attempt before or after node 2 grants the lease, then learns that its own ballot won."""
     cluster = Cluster()
     declare(cluster, Spec(duration_ms))
     first, second, bob = cluster[3].client("alice"), cluster[2].client("alice, moved"), cluster[1].client("bob")
@@ -48,8 +49,8 @@ def test_s5_an_abandoned_attempt_ends_only_its_own_ballot(
 
 
 @pytest.mark.parametrize("duration_ms", [1_000, None], ids=["ends", "never"])
-def test_s5_what_an_abandoned_attempt_wins_becomes_free(duration_ms: int | None) -> None:
-    """Alice does not come back: her lease expires, and her permanent lock is revoked."""
+def test_s5_lease_won_by_abandoned_attempt_becomes_free(duration_ms: int | None) -> None:
+    """Alice never reconnects, so a timed lease expires and a permanent lock is revoked."""
     cluster = Cluster()
     alice, bob = cluster[1].client("alice"), cluster[2].client("bob")
     cluster.holds = of_kind(Accepted)
@@ -63,8 +64,8 @@ def test_s5_what_an_abandoned_attempt_wins_becomes_free(duration_ms: int | None)
     assert [granted.term for granted in bob.got(Granted)] == [2]
 
 
-def test_s5_a_connection_that_is_lost_during_a_move_ends_no_permanent_lock() -> None:
-    """Alice believes throughout: node 2 only confirmed what she already held."""
+def test_s5_disconnect_while_switching_nodes_does_not_revoke_permanent_lock() -> None:
+    """Alice still relies on the lock, because node 2 was only confirming an existing grant."""
     cluster = Cluster()
     holding(cluster, duration_ms=None).cut()
     moved, bob = cluster[2].client("alice, moved"), cluster[3].client("bob")
@@ -80,8 +81,8 @@ def test_s5_a_connection_that_is_lost_during_a_move_ends_no_permanent_lock() -> 
 
 
 @pytest.mark.parametrize("cause", ["cancelled", "paused"])
-def test_s5_a_candidate_that_leaves_while_it_is_asked_is_not_granted(cause: str) -> None:
-    """Phase 1 is done, and the node waits for a sign of Bob. His keepalive arrives after his request has ended."""
+def test_s5_candidate_that_leaves_during_liveness_probe_is_not_granted_lease(cause: str) -> None:
+    """After phase 1, the node waits for Bob to respond. His keepalive arrives after his request was dropped."""
     cluster = Cluster()
     declare(cluster, Spec(60_000))
     alice, bob = holding(cluster), cluster[1].client("bob")

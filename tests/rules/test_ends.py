@@ -1,6 +1,6 @@
-"""Ends that have to reach a majority whatever else is under way: what is cancelled, released or revoked is free.
+"""Tests that cancellations, releases and revocations free a lease despite concurrent operations.
 
-Each test is one schedule that left a lease with nobody, found by the simulator or by reading.
+Each test covers one interleaving that could leave a lease blocked without an active holder.
 """
 
 import pytest
@@ -26,8 +26,11 @@ from support.nodes import KEY, NAME, Cluster, between, declare, holding, nowhere
 
 
 def _stopped_release() -> Cluster:
-    """Node 3 is gone for good, and node 1 alone guards Bob, who was half elected. Alice's release, which is repeated
-    there, is stopped by that guard (R1)."""
+    """Return a cluster in which Alice's repeated releases are blocked by a partial grant to Bob (R1).
+
+    Node 3 is permanently down. Only node 1 has accepted Bob's value, so node 1 rejects Prepare messages for other
+    candidates.
+    """
     cluster = Cluster()
     alice = holding(cluster, duration_ms=None)
     alice.release(ALICE)
@@ -47,8 +50,8 @@ def _stopped_release() -> Cluster:
     return cluster
 
 
-def test_a_revocation_does_not_wait_behind_a_release_that_it_makes_possible() -> None:
-    """Bob has gone, and an operator ends his term: his own guard lets that pass."""
+def test_revocation_is_not_stuck_behind_blocked_release() -> None:
+    """Node 1 considers Bob the holder, so it blocks Alice's release but allows Bob's term to be revoked."""
     cluster = _stopped_release()
     operator = cluster[1].client("operator")
     operator.tell(RevokeRequest(1, NAME, 2))
@@ -56,8 +59,8 @@ def test_a_revocation_does_not_wait_behind_a_release_that_it_makes_possible() ->
     assert [done.term for done in operator.got(Done)] == [2]
 
 
-def test_a_revocation_comes_before_the_ends_that_wait_for_it() -> None:
-    """One a turn, each stopped by Bob's guard until its time is over: nobody was elected for minutes."""
+def test_revocation_does_not_wait_for_long_queue_of_blocked_releases() -> None:
+    """Each release is blocked by a partial grant to Bob and times out, so running them in order would take minutes."""
     cluster = _stopped_release()
     others = cluster[1].client("others")
     for number in range(1, 21):
@@ -68,8 +71,8 @@ def test_a_revocation_comes_before_the_ends_that_wait_for_it() -> None:
     assert [done.term for done in operator.got(Done)] == [2]
 
 
-def test_a_candidate_has_its_turn_between_releases_that_are_stopped() -> None:
-    """Bob comes back: what stands in the way of the others is his own."""
+def test_blocked_releases_do_not_starve_candidate() -> None:
+    """The releases are blocked by a partial grant to Bob, so Bob himself can acquire the lock when he reconnects."""
     cluster = _stopped_release()
     bob = cluster[1].client("bob, again")
     bob.acquire(BOB, duration_ms=None)
@@ -77,9 +80,11 @@ def test_a_candidate_has_its_turn_between_releases_that_are_stopped() -> None:
     assert [granted.term for granted in bob.got(Granted)] == [2]
 
 
-def test_a_silent_candidate_whose_own_guard_stands_is_elected() -> None:
-    """Node 1 alone has accepted Bob, who says little, and node 3 is gone for good: no ballot for nobody in particular
-    passes that guard, and one for him does (R1)."""
+def test_idle_candidate_is_elected_after_only_one_node_accepted_its_first_attempt() -> None:
+    """Only node 1 has accepted Bob's value, and node 3 is permanently down.
+
+    Node 1 considers Bob the holder and rejects a Prepare without a nonce, so the retry must include Bob's nonce (R1).
+    """
     cluster = Cluster()
     bob = cluster[1].client("bob")
     bob.tell(KeepAlive(0, wants_list=False))
@@ -94,8 +99,7 @@ def test_a_silent_candidate_whose_own_guard_stands_is_elected() -> None:
 
 
 @pytest.mark.parametrize("duration_ms", [60_000, None], ids=["ends", "never"])
-def test_s5_a_cancel_while_the_declaration_is_looked_up_is_final(duration_ms: int | None) -> None:
-    """Its node asks a majority what is declared when the client takes its request back, and ends."""
+def test_s5_cancel_during_declaration_lookup_prevents_grant(duration_ms: int | None) -> None:
     cluster = Cluster()
     alice = cluster[1].client("alice")
     cluster.holds = of_kind(Peek)
@@ -111,8 +115,8 @@ def test_s5_a_cancel_while_the_declaration_is_looked_up_is_final(duration_ms: in
     assert [granted.term for granted in bob.got(Granted)] == [1]
 
 
-def test_s7_a_lost_lease_that_its_client_drops_waits_for_its_lock_delay() -> None:
-    """It was not released: nobody knows whether its work has ended."""
+def test_s7_lock_delay_applies_when_client_abandons_lease_without_releasing_it() -> None:
+    """The lease was not released, so the holder's work may still be running."""
     cluster = Cluster()
     declare(cluster, Spec(1_000, lock_delay_ms=5_000))
     alice, bob = holding(cluster), cluster[1].client("bob")
@@ -125,8 +129,8 @@ def test_s7_a_lost_lease_that_its_client_drops_waits_for_its_lock_delay() -> Non
     assert bob.got(Granted)
 
 
-def test_s7_the_holder_of_a_lock_without_an_end_hears_late_that_it_was_revoked() -> None:
-    """Its node was cut off while an operator ended it; no timer would ever tell."""
+def test_s7_holder_learns_of_revoked_permanent_lock_after_partition_heals() -> None:
+    """The holder's node missed the revocation, and a permanent lock has no timer that could reveal the loss."""
     cluster = Cluster()
     alice, operator = holding(cluster, duration_ms=None), cluster[2].client("operator")
     cluster.loses = between("12", "13")
@@ -138,8 +142,8 @@ def test_s7_the_holder_of_a_lock_without_an_end_hears_late_that_it_was_revoked()
     assert len(alice.got(Lost)) == 1
 
 
-def test_s7_a_revocation_that_finds_what_it_wrote_itself_has_succeeded() -> None:
-    """Its first ballot was accepted, and no answer came in time."""
+def test_s7_retried_revocation_succeeds_when_it_finds_its_own_earlier_write() -> None:
+    """The first ballot was accepted, but the replies were lost."""
     cluster = Cluster()
     holding(cluster, duration_ms=None)
     operator = cluster[2].client("operator")
@@ -152,8 +156,8 @@ def test_s7_a_revocation_that_finds_what_it_wrote_itself_has_succeeded() -> None
     assert not operator.got(Failed)
 
 
-def test_s9_a_release_ends_what_another_node_is_winning_for_the_nonce() -> None:
-    """Alice gave up while her connection was gone: node 1 does not know, and its Accepts are still under way."""
+def test_s9_release_cancels_in_flight_grant_on_another_node() -> None:
+    """Alice disconnects from node 1 and releases through node 2 while node 1's Accept messages are in flight."""
     cluster = Cluster()
     gone, elsewhere = cluster[1].client("alice"), cluster[2].client("alice, elsewhere")
     cluster.holds = of_kind(Accept, source="1")
@@ -168,11 +172,11 @@ def test_s9_a_release_ends_what_another_node_is_winning_for_the_nonce() -> None:
     bob = cluster[3].client("bob")
     bob.acquire(BOB)
     cluster.run(500)
-    assert bob.got(Granted), "nobody holds for one who has gone"
+    assert bob.got(Granted), "the lease must not stay granted to Alice"
 
 
-def test_s9_a_release_that_no_majority_has_answered_is_carried_out_later() -> None:
-    """Alice's process ended while the nodes could not reach each other: her lock without an end does not stay."""
+def test_s9_release_without_majority_completes_after_partition_heals() -> None:
+    """Alice exits while the nodes are partitioned. Her permanent lock must not stay held."""
     cluster = Cluster()
     holding(cluster, duration_ms=None).cut()
     cluster.loses = between("12", "13", "23")
@@ -186,8 +190,8 @@ def test_s9_a_release_that_no_majority_has_answered_is_carried_out_later() -> No
     assert not any(cluster[n].is_live() for n in (1, 2, 3))
 
 
-def test_s7_a_release_ends_what_another_node_has_won_again_for_the_holder() -> None:
-    """She asked at node 2 as well, over a connection that is gone; node 1 hears of that ballot after her release."""
+def test_s7_release_also_frees_duplicate_grant_made_by_another_node() -> None:
+    """Alice also requested the lease through node 2. Node 1 learns of that ballot only after her release."""
     cluster = Cluster()
     alice, gone = holding(cluster), cluster[2].client("alice, before")
     cluster.holds = of_kind(Prepare, Accept, Chosen, source="2", target="1")
@@ -205,8 +209,8 @@ def test_s7_a_release_ends_what_another_node_has_won_again_for_the_holder() -> N
     assert [granted.term for granted in bob.got(Granted)] == [2]
 
 
-def test_a_successor_gets_its_own_duration() -> None:
-    """Without one, its lease would never end."""
+def test_successor_is_granted_the_duration_it_requested() -> None:
+    """Without a duration, the successor's lease would never expire."""
     cluster = Cluster()
     alice, bob = holding(cluster), cluster[1].client("bob")
     bob.acquire(BOB, duration_ms=5_000)
@@ -216,8 +220,7 @@ def test_a_successor_gets_its_own_duration() -> None:
     assert [(granted.term, granted.duration_ms) for granted in bob.got(Granted)] == [(2, 5_000)]
 
 
-def test_a_waiting_candidate_stays_when_another_is_denied() -> None:
-    """Charlie only tries once. Bob is still next."""
+def test_waiting_candidate_stays_queued_when_nonblocking_candidate_is_denied() -> None:
     cluster = Cluster()
     alice, bob, charlie = holding(cluster), cluster[2].client("bob"), cluster[2].client("charlie")
     bob.acquire(BOB)

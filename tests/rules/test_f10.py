@@ -1,4 +1,4 @@
-"""F10: a change of members or a compaction changes no lease, and nothing else of the previous epoch stays."""
+"""Tests that membership changes and compactions preserve leases and discard other state of the old epoch (F10)."""
 
 import json
 from collections.abc import Callable
@@ -21,7 +21,7 @@ from support.core import ALICE, BOB
 from support.nodes import NAME, Client, Cluster, declare, holding, lease_at, nowhere, of_kind, renew_for
 
 ROUNDING_MS = 50
-"""Each change may add a millisecond, and a candidate waits for its node's turn."""
+"""The tolerance for expiry times. Each epoch change may add a millisecond, and nodes take turns proposing."""
 
 
 def _add(cluster: Cluster) -> None:
@@ -60,7 +60,7 @@ def _seen(watcher: Client) -> list[tuple[str, int, str]]:
 
 
 @CHANGES
-def test_an_expired_lease_does_not_return(change: Change) -> None:
+def test_epoch_change_does_not_revive_expired_lease(change: Change) -> None:
     cluster = Cluster()
     holding(cluster, 1, 15_000).cut()
     cluster.run(16_000)
@@ -76,7 +76,7 @@ def test_an_expired_lease_does_not_return(change: Change) -> None:
 
 @CHANGES
 @pytest.mark.parametrize("lock_delay_ms", [0, 4_000])
-def test_the_lease_of_a_dead_holder_expires_on_time(change: Change, lock_delay_ms: int) -> None:
+def test_lease_of_dead_holder_expires_on_time_across_epoch_change(change: Change, lock_delay_ms: int) -> None:
     cluster = Cluster()
     declare(cluster, Spec(5_000, lock_delay_ms=lock_delay_ms))
     holding(cluster, 1, 5_000).cut()
@@ -94,7 +94,7 @@ def test_the_lease_of_a_dead_holder_expires_on_time(change: Change, lock_delay_m
 
 
 def test_frequent_compactions_do_not_keep_a_long_lease_alive() -> None:
-    """A surcharge for clock rates would add more to an hour than passes between two of them."""
+    """If each compaction added a clock drift margin, frequent compactions would keep a one-hour lease from expiring."""
     cluster = Cluster()
     holding(cluster, 1, 3_600_000).cut()
     due_ms = cluster.now_ms + 3_600_000
@@ -103,7 +103,7 @@ def test_frequent_compactions_do_not_keep_a_long_lease_alive() -> None:
     assert all(due_ms < cluster[member].register().expires_ms < due_ms + ROUNDING_MS for member in "123")
 
 
-def test_a_learner_that_copied_in_advance_guards_a_holder_that_renewed_since() -> None:
+def test_new_member_honors_renewals_made_after_its_initial_sync() -> None:
     cluster = Cluster(1)
     alice = holding(cluster, 1, 3_000)
     cluster.add_learner(2)
@@ -113,7 +113,7 @@ def test_a_learner_that_copied_in_advance_guards_a_holder_that_renewed_since() -
     assert end_ms <= cluster[2].register().expires_ms < end_ms + ROUNDING_MS
 
 
-def test_a_member_that_missed_the_renewals_guards_the_holder_after_the_others_have_left() -> None:
+def test_last_remaining_member_honors_renewals_that_it_missed() -> None:
     cluster = Cluster()
     alice = holding(cluster, 1, 3_000)
     cluster.loses = of_kind(Renew, target="3")
@@ -124,7 +124,7 @@ def test_a_member_that_missed_the_renewals_guards_the_holder_after_the_others_ha
     assert end_ms <= cluster[3].register().expires_ms < end_ms + ROUNDING_MS
 
 
-def test_a_member_that_opens_late_gets_the_time_that_is_left_then() -> None:
+def test_member_that_enters_epoch_late_keeps_original_expiry_time() -> None:
     cluster = Cluster()
     holding(cluster, 1, 10_000).cut()
     end_ms = cluster[1].register().expires_ms
@@ -142,8 +142,8 @@ def test_a_member_that_opens_late_gets_the_time_that_is_left_then() -> None:
 
 @pytest.mark.parametrize("restarted", "123")
 @CHANGES
-def test_one_restarted_member_does_not_bring_an_expired_lease_back(change: Change, restarted: str) -> None:
-    """It guards the lease again (R5), and the other two outvote it."""
+def test_one_restarted_member_does_not_revive_expired_lease_in_new_epoch(change: Change, restarted: str) -> None:
+    """The restarted member rearms the lease's timer (R5), but the other two members outvote it."""
     cluster = Cluster()
     holding(cluster, 1, 15_000).cut()
     cluster.run(16_000)
@@ -153,7 +153,7 @@ def test_one_restarted_member_does_not_bring_an_expired_lease_back(change: Chang
     assert _guards(cluster) == ""
 
 
-def test_a_dispute_delays_the_opening_only_briefly_if_the_third_member_is_silent() -> None:
+def test_timer_disagreement_delays_new_epoch_only_briefly_if_third_member_is_silent() -> None:
     cluster = Cluster()
     holding(cluster, 1, 15_000).cut()
     cluster.run(16_000)
@@ -168,7 +168,7 @@ def test_a_dispute_delays_the_opening_only_briefly_if_the_third_member_is_silent
     assert (cluster[1].driver.epoch, cluster[1].is_live()) == (2, True)
 
 
-def test_the_pages_of_timers_follow_each_other_without_a_rest(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_epoch_change_copies_lease_timers_without_delay_between_pages(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(timers, "TIMERS_PAGE_MAX", 2)
     cluster = Cluster()
     client = cluster[1].client()
@@ -183,7 +183,7 @@ def test_the_pages_of_timers_follow_each_other_without_a_rest(monkeypatch: pytes
 
 
 @CHANGES
-def test_a_live_holder_keeps_its_lease_and_the_next_node_stands_by_again(change: Change) -> None:
+def test_epoch_change_preserves_holder_and_prepares_new_ballot_for_standby(change: Change) -> None:
     cluster = Cluster()
     alice, bob = holding(cluster, 1, 3_000), cluster[2].client("bob")
     cluster[2].ping()
@@ -199,7 +199,7 @@ def test_a_live_holder_keeps_its_lease_and_the_next_node_stands_by_again(change:
     assert standby.prepared.ballot.epoch == 2
 
 
-def test_ballots_that_were_prepared_in_advance_leave_no_state() -> None:
+def test_compaction_discards_ballots_prepared_in_advance() -> None:
     cluster = Cluster()
     client = cluster[1].client()
     for number in range(STEP_ITEMS + 1):
@@ -213,14 +213,14 @@ def test_ballots_that_were_prepared_in_advance_leave_no_state() -> None:
     assert cluster[1].leases.states == {}
 
 
-def test_the_figures_of_a_former_member_are_dropped() -> None:
+def test_statistics_of_removed_member_are_dropped() -> None:
     cluster = Cluster()
     cluster.crash(3)
     _remove(cluster)
     assert cluster[1].driver.stats.peers.keys() == {"2"}
 
 
-def test_a_former_learner_votes_in_a_new_era_despite_the_seal_on_its_disk() -> None:
+def test_node_votes_despite_stale_epoch_seal_from_previous_cluster() -> None:
     cluster = Cluster()
     given_up = first_configuration("the previous era", {uuid: (uuid, "") for uuid in "789"})
     cluster[3].disk.records[SEAL_KEY] = seal_record(given_up.next(given_up.members))
@@ -230,7 +230,7 @@ def test_a_former_learner_votes_in_a_new_era_despite_the_seal_on_its_disk() -> N
 
 
 def _only_at_3(cluster: Cluster, propose: Callable[[], object]) -> None:
-    """Let member 3 accept a value alone, and miss a compaction."""
+    """Have only member 3 accept a value, then run a compaction while member 3 is partitioned."""
     cluster.loses = of_kind(Accept, source="3")
     propose()
     cluster.run(10)
@@ -252,7 +252,7 @@ def _reconnect_3(cluster: Cluster) -> None:
 
 @pytest.mark.parametrize("chosen", [None, Spec(1_000, identities=("alice",))])
 @pytest.mark.parametrize("unchosen", [None, Spec(1_000, identities=("bob",))])
-def test_a_declaration_or_withdrawal_that_nobody_chose_stops_applying(
+def test_uncommitted_declaration_or_withdrawal_is_discarded_in_new_epoch(
     chosen: Spec | None, unchosen: Spec | None
 ) -> None:
     cluster = Cluster()
@@ -266,7 +266,7 @@ def test_a_declaration_or_withdrawal_that_nobody_chose_stops_applying(
 
 
 @pytest.mark.parametrize("chosen", ["", "the chosen issuer"])
-def test_token_keys_that_nobody_chose_stop_applying(chosen: str) -> None:
+def test_uncommitted_token_keys_are_discarded_in_new_epoch(chosen: str) -> None:
     public = json.loads(ECAlgorithm.to_jwk(ec.generate_private_key(ec.SECP256R1()).public_key()))
     jwks = json.dumps({"keys": [{**public, "kid": "k1"}]}).encode()
     cluster = Cluster()
@@ -288,8 +288,8 @@ def test_token_keys_that_nobody_chose_stop_applying(chosen: str) -> None:
 
 
 @pytest.mark.parametrize("has_history", [False, True])
-def test_a_holder_that_nobody_chose_does_not_hide_the_next_one_from_watchers(has_history: bool) -> None:
-    """Member 3 took the value for its view when it restarted. The term is then granted to another holder."""
+def test_uncommitted_grant_does_not_hide_next_holder_from_watchers(has_history: bool) -> None:
+    """Member 3 loads the uncommitted grant from disk on restart. The same term is then granted to another holder."""
     cluster = Cluster()
     if has_history:
         holding(cluster, 1, None).release(ALICE)

@@ -1,8 +1,8 @@
-"""What keeps a lease with its holder, and what ends it: the rules between clients and the register (S1 to S9).
+"""Tests of the session rules (S1 to S9), which determine when a holder keeps or loses its lease.
 
-Ends that have to reach a majority (S7, S9) are in ``test_ends.py``.
+Releases that must reach a majority (S7, S9) are tested in ``test_ends.py``.
 
-Each test is one schedule that lost a lease, or gave it to two, before its rule was there.
+Each test runs a schedule that, without its rule, would lose a lease or grant it to two clients.
 """
 
 from collections.abc import Callable
@@ -34,7 +34,7 @@ DURATIONS = pytest.mark.parametrize("duration_ms", [3_000, None], ids=["ends", "
 
 
 def _slow_disks(cluster: Cluster, fsync_ms: int) -> None:
-    """Let every commit take so long from now on."""
+    """Make every further commit take ``fsync_ms``."""
     for node in cluster.nodes.values():
         node.storage._schedule = _later(node.ports.call_later, fsync_ms)
 
@@ -43,11 +43,11 @@ def _later(call_later: Callable[[float, Any], Any], fsync_ms: int) -> Callable[[
     return lambda flush: call_later(fsync_ms, flush)
 
 
-# --- S1: renewed means named -------------------------------------------------------------------------------------
+# --- S1: a keepalive reply identifies the renewed leases ---
 
 
-def test_s1_an_answer_vouches_for_what_the_round_carried() -> None:
-    """The mark is that of the leases that were renewed, and each change of them has a number of its own."""
+def test_s1_keepalive_reply_identifies_renewed_leases() -> None:
+    """The ``mark`` field is a checksum of the renewed leases' nonces. ``ordinal`` increases when that set changes."""
     cluster = Cluster()
     alice = holding(cluster)
     alice.acquire(BOB, name="shop/other")
@@ -63,8 +63,8 @@ def test_s1_an_answer_vouches_for_what_the_round_carried() -> None:
     assert [lost.ordinal for lost in alice.got(Lost)] == [3]
 
 
-def test_s1_whoever_asks_for_the_list_hears_which_leases_were_renewed() -> None:
-    """Eight bytes for each."""
+def test_s1_keepalive_reply_lists_renewed_leases_on_request() -> None:
+    """The list in the keepalive reply takes eight bytes per lease."""
     cluster = Cluster()
     alice = holding(cluster)
     alice.tell(KeepAlive(9, wants_list=True))
@@ -73,8 +73,8 @@ def test_s1_whoever_asks_for_the_list_hears_which_leases_were_renewed() -> None:
 
 
 @pytest.mark.parametrize("member", [1, 2], ids=["its own node", "another node"])
-def test_s1_a_holder_whose_lease_somebody_else_released_is_told(member: int) -> None:
-    """By nonce, over another session: her node says so at once, renews no more, and lets her timers run out (S7)."""
+def test_s1_holder_is_notified_when_another_client_releases_its_lease(member: int) -> None:
+    """The holder's node reports the loss immediately, stops renewing, and lets the timers expire (S7)."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=3_000)
     stranger = cluster[member].client("stranger")
@@ -83,7 +83,7 @@ def test_s1_a_holder_whose_lease_somebody_else_released_is_told(member: int) -> 
     assert stranger.got(Done)
     assert [lost.nonce for lost in alice.got(Lost)] == [ALICE.nonce]
     assert alice.session.tenures == {}
-    assert cluster[2].is_live(), "she needs a moment to stop"
+    assert cluster[2].is_live(), "the holder needs time to stop its work"
     bob = cluster[3].client("bob")
     bob.acquire(BOB)
     cluster.run(2_900)
@@ -95,8 +95,7 @@ def test_s1_a_holder_whose_lease_somebody_else_released_is_told(member: int) -> 
 # --- S2: a holder's own new ballot does not interrupt its renewals -----------------------------------------------
 
 
-def test_s2_polls_cost_the_holder_nothing() -> None:
-    """Somebody asks at her node without a pause; each keepalive renews all the same."""
+def test_s2_continuous_polling_does_not_disrupt_renewals() -> None:
     cluster = Cluster()
     alice, poll = holding(cluster, duration_ms=1_000), cluster[1].client("poll")
     for number in range(3_000):
@@ -110,8 +109,11 @@ def test_s2_polls_cost_the_holder_nothing() -> None:
     assert len(poll.got(Denied)) == 3_000
 
 
-def test_s2_the_restart_of_one_node_costs_no_lease_where_disks_are_slow() -> None:
-    """What it refuses needs a new ballot, which takes longer than the lease: the others go on renewing the present."""
+def test_s2_holder_keeps_lease_when_one_node_restarts_with_slow_disks() -> None:
+    """The restarted node requires a new ballot, which takes longer than the lease duration.
+
+    Meanwhile, the other nodes keep renewing under the current ballot.
+    """
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     _slow_disks(cluster, 600)
@@ -120,14 +122,14 @@ def test_s2_the_restart_of_one_node_costs_no_lease_where_disks_are_slow() -> Non
     renew_for(cluster, alice, 6_000)
     assert not alice.got(Lost)
     assert not any(answer.failed for answer in alice.got(KeptAlive))
-    assert cluster[3].register().accepted.member == "1", "and it has the new ballot"
+    assert cluster[3].register().accepted.member == "1", "the restarted node must have accepted the new ballot"
 
 
-# --- S4: a majority says who holds -------------------------------------------------------------------------------
+# --- S4: a majority determines the holder ---
 
 
-def test_s4_a_holder_that_never_heard_of_its_grant_goes_on_whatever_is_declared() -> None:
-    """It shows no term, so a majority is asked who holds before it is refused."""
+def test_s4_holder_that_missed_its_grant_recovers_lease_while_elections_are_paused() -> None:
+    """The request contains no term, so the node must look up the holder with a quorum read before rejecting it."""
     cluster = Cluster()
     declare(cluster, Spec(60_000))
     cluster.loses = of_kind(Accept, target="3")
@@ -142,8 +144,10 @@ def test_s4_a_holder_that_never_heard_of_its_grant_goes_on_whatever_is_declared(
 
 @DURATIONS
 @pytest.mark.parametrize("spec", [None, Spec(3_000, mode="Paused"), Spec(3_000, identities=("bob",))])
-def test_s4_a_holder_goes_on_at_another_node_whatever_is_declared(spec: Spec | None, duration_ms: int | None) -> None:
-    """Its node restarts after the lease was withdrawn, paused, or declared for others."""
+def test_s4_holder_can_switch_nodes_after_lease_is_withdrawn_paused_or_restricted(
+    spec: Spec | None, duration_ms: int | None
+) -> None:
+    """The holder's node restarts after the lease was withdrawn, paused, or restricted to other identities."""
     cluster = Cluster()
     for node in cluster.nodes.values():
         node.sessions.declarations.is_automatic = False
@@ -160,8 +164,8 @@ def test_s4_a_holder_goes_on_at_another_node_whatever_is_declared(spec: Spec | N
     assert [granted.term for granted in again.got(Granted)] == [1]
 
 
-def test_s4_a_holder_that_moves_needs_no_disk() -> None:
-    """Its value is renewed as it is: the grant does not wait for a ballot that takes two seconds."""
+def test_s4_holder_switches_nodes_without_waiting_for_disk() -> None:
+    """The new node renews the existing value, so the grant does not wait 2 s for a new ballot."""
     cluster = Cluster()
     holding(cluster, duration_ms=3_000).cut()
     _slow_disks(cluster, 2_000)
@@ -173,12 +177,12 @@ def test_s4_a_holder_that_moves_needs_no_disk() -> None:
     assert not again.got(Lost)
 
 
-# --- S5: a grant goes to a client that is there ------------------------------------------------------------------
+# --- S5: only responsive clients are granted a lease ---
 
 
 @DURATIONS
-def test_s5_what_is_won_for_a_candidate_that_cancelled_is_released(duration_ms: int | None) -> None:
-    """It cancels while its ballot is under way, and its process ends: the next one does not wait for nobody."""
+def test_s5_lease_won_for_cancelled_candidate_is_released(duration_ms: int | None) -> None:
+    """The candidate cancels and disconnects while its ballot is in progress."""
     cluster = Cluster()
     gone, bob = cluster[1].client("alice"), cluster[2].client("bob")
     cluster.holds = of_kind(Accept, source="1")
@@ -194,8 +198,8 @@ def test_s5_what_is_won_for_a_candidate_that_cancelled_is_released(duration_ms: 
 
 
 @DURATIONS
-def test_s5_a_cancel_that_crosses_the_grant_ends_it(duration_ms: int | None) -> None:
-    """The node had answered already; its client will never claim that lease."""
+def test_s5_cancel_arriving_after_grant_releases_lease(duration_ms: int | None) -> None:
+    """A client that has cancelled never uses the grant, even though the node has already sent it."""
     cluster = Cluster()
     alice, bob = cluster[1].client("alice"), cluster[2].client("bob")
     request = alice.acquire(ALICE, duration_ms=duration_ms)
@@ -209,8 +213,8 @@ def test_s5_a_cancel_that_crosses_the_grant_ends_it(duration_ms: int | None) -> 
     assert [granted.term for granted in bob.got(Granted)] == [2]
 
 
-def test_s5_a_silent_candidate_is_asked_and_passed_over_until_it_speaks() -> None:
-    """Bob's machine has lost its power, which his node does not know yet; Charlie is there."""
+def test_s5_silent_candidate_is_probed_and_skipped_until_it_responds() -> None:
+    """Bob stops responding while his connection stays open, as after a power failure."""
     cluster = Cluster()
     alice, bob, charlie = holding(cluster), cluster[1].client("bob"), cluster[1].client("charlie")
     for client, who in ((bob, BOB), (charlie, CHARLIE)):
@@ -230,8 +234,8 @@ def test_s5_a_silent_candidate_is_asked_and_passed_over_until_it_speaks() -> Non
     assert [(granted.term, granted.seq) for granted in bob.got(Granted)] == [(3, 3)]
 
 
-def test_s5_a_silent_candidate_that_answers_gets_the_lease_in_its_turn() -> None:
-    """Its answer is the message from which its lease counts."""
+def test_s5_silent_candidate_is_granted_lease_after_it_responds() -> None:
+    """The lease's validity is measured from the candidate's response."""
     cluster = Cluster()
     alice, bob = holding(cluster), cluster[1].client("bob")
     bob.tell(KeepAlive(0, wants_list=False))
@@ -245,30 +249,30 @@ def test_s5_a_silent_candidate_that_answers_gets_the_lease_in_its_turn() -> None
     assert [(granted.term, granted.seq) for granted in bob.got(Granted)] == [(2, 7)]
 
 
-# --- S6: slow is not refused -------------------------------------------------------------------------------------
+# --- S6: a slow reply is not a rejection ---
 
 
 @pytest.mark.parametrize("fsync_ms", [600, 2_000])
-def test_s6_a_lease_is_elected_however_slow_the_disks_are(fsync_ms: int) -> None:
-    """Every member accepts, a moment later than one ballot used to wait: the same Accept is sent again, and counts."""
+def test_s6_election_succeeds_with_slow_disks(fsync_ms: int) -> None:
+    """When replies are late, the proposer resends the same Accept, so the late replies still count."""
     cluster = Cluster()
     _slow_disks(cluster, fsync_ms)
     alice = cluster[1].client("alice")
     alice.acquire(ALICE, duration_ms=1_000)
     sent_ms: dict[int, int] = {}
     while not alice.got(Granted):
-        assert cluster.now_ms < 1_010_000, "nobody is elected"
+        assert cluster.now_ms < 1_010_000, "no holder was elected"
         sent_ms[alice.keepalive()] = cluster.now_ms
         cluster.run(300)
     (granted,) = alice.got(Granted)
-    assert cluster.now_ms - sent_ms[granted.seq] < 1_000, "it counts from a renewal, for the disks took too long"
+    assert cluster.now_ms - sent_ms[granted.seq] < 1_000, "after slow writes, validity must start at a renewal"
 
 
-# --- S8: writes name what they replace -------------------------------------------------------------------------------
+# --- S8: a write specifies the version that it replaces ---
 
 
-def test_s8_an_older_declaration_that_is_repeated_does_not_win() -> None:
-    """Node 1 goes on trying to pause the lease; meanwhile it was declared active by way of node 2."""
+def test_s8_retried_declaration_does_not_overwrite_newer_one() -> None:
+    """Node 1 keeps trying to pause the lease while node 2 declares it active."""
     cluster = Cluster()
     declare(cluster, Spec(3_000))
     ends: list[str] = []
@@ -284,8 +288,7 @@ def test_s8_an_older_declaration_that_is_repeated_does_not_win() -> None:
     assert ends == ["unknown"]
 
 
-def test_s8_a_declaration_that_names_what_it_replaces_is_refused_where_that_has_changed() -> None:
-    """The first of two wins, and the other one hears it."""
+def test_s8_conditional_declaration_is_rejected_after_concurrent_change() -> None:
     cluster = Cluster()
     ends: list[tuple[int, str]] = []
     for number, duration_ms in enumerate((1_000, 2_000)):
@@ -296,8 +299,8 @@ def test_s8_a_declaration_that_names_what_it_replaces_is_refused_where_that_has_
     assert ends == [(1, ""), (0, "refused")]
 
 
-def test_s5_a_lock_that_was_half_won_for_a_candidate_that_cancelled_stops_nobody() -> None:
-    """One member has accepted it, and one of the others is gone: nobody else could ever lift that guard."""
+def test_s5_partially_accepted_lock_of_cancelled_candidate_does_not_block_others() -> None:
+    """Only node 1 has accepted the lock and node 3 is down, so other proposers cannot get a majority of promises."""
     cluster = Cluster()
     cluster.crash(3)
     gone, bob = cluster[1].client("alice"), cluster[2].client("bob")
@@ -312,8 +315,8 @@ def test_s5_a_lock_that_was_half_won_for_a_candidate_that_cancelled_stops_nobody
     assert len(bob.got(Granted)) == 1
 
 
-def test_a_renewal_that_another_node_began_is_renewed_under_its_ballot() -> None:
-    """One Renew names one node's ballots: a holder that came from elsewhere has its own, until it gets a new one."""
+def test_lease_acquired_at_another_node_is_renewed_under_original_ballot() -> None:
+    """A Renew carries ballots of only one proposer, so a lease acquired at another node needs a separate Renew."""
     cluster = Cluster()
     holding(cluster).cut()
     again = cluster[2].client("alice, again")
@@ -329,8 +332,7 @@ def test_a_renewal_that_another_node_began_is_renewed_under_its_ballot() -> None
     assert [answer.failed for answer in again.got(KeptAlive)] == [()]
 
 
-def test_a_candidate_whose_request_number_is_used_again_is_another_one() -> None:
-    """A request is told apart by its session, too."""
+def test_cancel_does_not_affect_same_request_number_in_another_session() -> None:
     cluster = Cluster()
     alice = holding(cluster)
     one, two = cluster[1].client("one"), cluster[1].client("two")
@@ -345,8 +347,8 @@ def test_a_candidate_whose_request_number_is_used_again_is_another_one() -> None
     assert cluster[1].holder(KEY) == "two"
 
 
-def test_s4_a_holder_that_moves_is_granted_only_what_a_majority_renews() -> None:
-    """H17: the copy at its new node is a hint; a grant has a round of its own behind it."""
+def test_s4_node_switch_completes_only_after_majority_renews_lease() -> None:
+    """The new node's local value may be stale, so every grant needs its own round with a majority (H17)."""
     cluster = Cluster()
     holding(cluster, duration_ms=3_000).cut()
     cluster.loses = of_kind(Renew)
@@ -359,8 +361,8 @@ def test_s4_a_holder_that_moves_is_granted_only_what_a_majority_renews() -> None
     assert [granted.term for granted in again.got(Granted)] == [1]
 
 
-def test_s4_a_holder_that_moves_is_not_judged_by_a_ballot_prepared_before_its_term() -> None:
-    """Node 1 has done phase 1 for the vacancy, and does not know yet that Bob holds by way of node 2."""
+def test_s4_holder_can_switch_to_node_with_stale_prepared_ballot() -> None:
+    """Node 1 ran phase 1 while the lease was vacant and does not know that Bob has since acquired it at node 2."""
     cluster = Cluster()
     holding(cluster).release(ALICE)
     cluster.run(100)
@@ -376,10 +378,10 @@ def test_s4_a_holder_that_moves_is_not_judged_by_a_ballot_prepared_before_its_te
 
 @pytest.mark.parametrize("duration_ms", [60_000, None])
 @pytest.mark.parametrize("is_old_first", [True, False])
-def test_s4_a_request_of_an_abandoned_connection_takes_no_lease_from_its_own_client(
+def test_s4_request_on_abandoned_connection_does_not_displace_reconnected_client(
     duration_ms: int | None, is_old_first: bool
 ) -> None:
-    """Bob has connected again, and the node has not noticed that his first connection has ended."""
+    """Bob has reconnected, and the node has not yet detected that his first connection is closed."""
     cluster = Cluster()
     alice = holding(cluster, 1, duration_ms)
     old, new = cluster[1].client("bob"), cluster[1].client("bob")
@@ -403,8 +405,10 @@ def _asks(client: Client, request: int, duration_ms: int | None, held_term: int 
 
 @DURATIONS
 @pytest.mark.parametrize("held_term", [0, 1])
-def test_s4_a_late_request_of_an_abandoned_connection_takes_no_lease(duration_ms: int | None, held_term: int) -> None:
-    """The first request waited in the network or for a read, and reaches the queue after the second was granted."""
+def test_s4_late_request_on_abandoned_connection_does_not_take_over_lease(
+    duration_ms: int | None, held_term: int
+) -> None:
+    """The first request is delayed by the network or a quorum read, and is queued after the second request succeeds."""
     cluster = Cluster()
     old, new = cluster[1].client("bob"), cluster[1].client("bob")
     _asks(new, 2, duration_ms)
@@ -415,7 +419,7 @@ def test_s4_a_late_request_of_an_abandoned_connection_takes_no_lease(duration_ms
 
 
 @pytest.mark.parametrize(("connection", "number"), [(0, 3), (2, 1)], ids=["an older connection", "a new process"])
-def test_s4_a_later_request_of_the_holder_moves_its_lease(connection: int, number: int) -> None:
+def test_s4_newer_request_from_holder_moves_lease_to_that_connection(connection: int, number: int) -> None:
     """A client can return to a connection that it has kept open, and a new process numbers its requests from 1."""
     cluster = Cluster()
     clients = [cluster[1].client("bob") for _ in range(3)]
@@ -424,7 +428,7 @@ def test_s4_a_later_request_of_the_holder_moves_its_lease(connection: int, numbe
     assert [grant.term for grant in clients[connection].got(Granted)] == [1]
 
 
-def test_s4_a_candidate_on_an_older_connection_than_the_holder_waits_for_its_turn() -> None:
+def test_s4_candidate_connected_before_holder_is_granted_lease_after_expiry() -> None:
     cluster = Cluster()
     alice, bob = cluster[1].client("alice"), cluster[1].client("bob")
     _asks(bob, 2, 3_000)

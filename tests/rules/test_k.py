@@ -1,4 +1,4 @@
-"""K1 to K8: one set of members after the other. It is sealed, copied and opened, and holders notice nothing."""
+"""Tests of membership changes (K1 to K8): sealing an epoch, copying its registers, and opening the next epoch."""
 
 from collections.abc import Iterable
 
@@ -48,7 +48,7 @@ SECOND = FIRST.next([*FIRST.members[:2], Member("4", "n4", "n4:7401")])
 
 
 def _holding(records: Iterable[Record] = ()) -> Acceptor:
-    """Return an acceptor of epoch 1 that guards ALICE's value under ballot 13."""
+    """Return an acceptor in epoch 1 that has accepted Alice's lease under ballot 13, unless ``records`` is given."""
     records = list(records) or [Record(KEY, ballot_of(13), ballot_of(13), VALUE)]
     return Acceptor(1, records, 0, 0)
 
@@ -69,8 +69,8 @@ def _copy(epoch: int, *entries: Copied, is_sealed: bool = True) -> Copy:
 # --- K1 -----------------------------------------------------------------------------------------------------------
 
 
-def test_k1_of_two_changes_at_a_time_one_wins_and_the_other_is_told_which() -> None:
-    """The member register is written once in each epoch."""
+def test_k1_one_of_two_concurrent_membership_changes_is_rejected() -> None:
+    """The membership register can be written only once per epoch."""
     cluster = Cluster()
     cluster.add_learner(4)
     cluster.add_learner(5)
@@ -88,8 +88,8 @@ def test_k1_of_two_changes_at_a_time_one_wins_and_the_other_is_told_which() -> N
         cluster[loser].changes.answer(request)
 
 
-def test_k1_who_proposes_second_gets_what_was_chosen_first() -> None:
-    """Its proposer died before it told anybody: the register says so."""
+def test_k1_second_proposer_learns_configuration_already_chosen() -> None:
+    """The first proposer crashes before announcing the result, so the second must read it from the register."""
     cluster = Cluster()
     first, second = (cluster.configuration.next(cluster.configuration.members[:size]) for size in (1, 2))
     cluster.loses = of_kind(Moved)
@@ -106,8 +106,11 @@ def test_k1_who_proposes_second_gets_what_was_chosen_first() -> None:
 # --- K2 -----------------------------------------------------------------------------------------------------------
 
 
-def test_k2_who_knows_the_next_epoch_answers_no_more_in_this_one() -> None:
-    """Neither ballots nor renewals nor reads; from when it is known, and after a restart from the disk."""
+def test_k2_acceptor_rejects_requests_for_epoch_that_it_has_sealed() -> None:
+    """Sealing an epoch makes the acceptor reject ballots, renewals and reads in that epoch.
+
+    The seal takes effect immediately and survives a restart.
+    """
     acceptor = _holding()
     (persist,) = acceptor.seal(SECOND)
     assert isinstance(persist, Persist)
@@ -128,8 +131,8 @@ def test_k2_who_knows_the_next_epoch_answers_no_more_in_this_one() -> None:
         assert sealed.renew(renew, 0) == Renewed(5, epoch=2)
 
 
-def test_k2_what_was_only_accepted_seals_nobody() -> None:
-    """A minority has it, and its proposer is gone: the members decide on, until a majority says that it is chosen."""
+def test_k2_configuration_accepted_by_minority_does_not_stop_voting_in_current_epoch() -> None:
+    """Members keep granting leases until a majority confirms that the new configuration is chosen."""
     cluster = Cluster()
     ballot = Ballot(9, "1", 1)
     alone = cluster.configuration.next(cluster.configuration.members[:1])
@@ -150,8 +153,11 @@ def test_k2_what_was_only_accepted_seals_nobody() -> None:
 # --- K3 -----------------------------------------------------------------------------------------------------------
 
 
-def test_k3_copies_come_from_a_majority_that_is_sealed_or_from_one_that_is_open() -> None:
-    """Who never was open in the epoch before, is not sealed yet, or was not read to the end, does not count."""
+def test_k3_state_is_copied_from_majority_of_old_epoch_or_one_member_of_new_epoch() -> None:
+    """A member of the old epoch is a valid source only if it has stopped voting and has been read completely.
+
+    A member that never entered that epoch does not count.
+    """
     sealed, open_ = _copy(1), _copy(1, is_sealed=False)
     half = _copy(1)
     half.has_ended = False
@@ -162,8 +168,8 @@ def test_k3_copies_come_from_a_majority_that_is_sealed_or_from_one_that_is_open(
     assert sources(SECOND, {"1": sealed, "4": _copy(2, is_sealed=False)}) == ("4",)
 
 
-def test_k3_the_highest_ballot_of_a_majority_counts_and_replaces_what_a_member_had() -> None:
-    """A leftover of an earlier epoch, which nobody chose, would outrank what was chosen since."""
+def test_k3_copied_value_with_highest_ballot_replaces_local_value() -> None:
+    """Otherwise, an unchosen value from an earlier epoch could outrank a value chosen later."""
     older, newer = Copied(KEY, ballot_of(13), VALUE), Copied(KEY, ballot_of(23), OTHER)
     assert merged([older, newer]) == merged([newer, older]) == newer
     leftover = Record(KEY, ballot_of(45), ballot_of(45), OTHER)
@@ -174,8 +180,8 @@ def test_k3_the_highest_ballot_of_a_majority_counts_and_replaces_what_a_member_h
     assert "l/b" not in acceptor.registers
 
 
-def test_k3_a_register_that_changes_after_it_was_compared_is_compared_again() -> None:
-    """The member's own later value, which its source lacks, is replaced."""
+def test_k3_register_modified_after_comparison_is_compared_again() -> None:
+    """The member accepts a newer value that the source node lacks. The source node's value must take precedence."""
     source, acceptor, copy = _holding(), _holding(), Copy()
     copy.take(copy_page(source, CopyRequest(1, -1), 0), acceptor, 0)
     assert (copy.compare(acceptor), copy.differing) == (True, {})
@@ -188,8 +194,8 @@ def test_k3_a_register_that_changes_after_it_was_compared_is_compared_again() ->
 # --- K4 and K5 ----------------------------------------------------------------------------------------------------
 
 
-def test_k4_a_copy_without_a_time_is_guarded_for_its_whole_duration() -> None:
-    """Also where the value did not change; what was released stays so."""
+def test_k4_lease_copied_without_remaining_time_is_held_for_full_duration() -> None:
+    """The timer restarts even if the value is unchanged, but a released lease stays released."""
     acceptor = _holding()
     _seal(acceptor)
     acceptor.open(2, {KEY: Copied(KEY, ballot_of(13), VALUE)}, 900)
@@ -200,8 +206,11 @@ def test_k4_a_copy_without_a_time_is_guarded_for_its_whole_duration() -> None:
     assert not released.registers[KEY].is_live(900)
 
 
-def test_k4_a_release_during_the_change_is_not_lost() -> None:
-    """One source knows of it, or it arrives after the copy. The next holder would wait for a whole duration."""
+def test_k4_release_during_membership_change_is_preserved() -> None:
+    """The release is known to only one source node, or arrives after the registers were copied.
+
+    Losing the release would delay the next holder by a full lease duration.
+    """
     held, released = Copied(KEY, ballot_of(13), VALUE), Copied(KEY, ballot_of(13), VALUE, released=True)
     assert merged([held, released]) == merged([released, held]) == released
     for copied, is_live in ((held, False), (Copied(KEY, ballot_of(23), OTHER), True)):
@@ -212,8 +221,8 @@ def test_k4_a_release_during_the_change_is_not_lost() -> None:
         assert acceptor.registers[KEY].is_live(0) == is_live
 
 
-def test_k4_a_lease_that_is_the_same_everywhere_gets_the_time_of_its_sources() -> None:
-    """Its own timer ran out while the copy was written. The promise of the earlier epoch goes as well (K5)."""
+def test_k4_timer_of_unchanged_lease_is_copied_from_source_nodes() -> None:
+    """The local timer expires while the copied state is written to disk. The old epoch's promise is discarded (K5)."""
     acceptor = _holding([Record(KEY, ballot_of(45), ballot_of(13), VALUE)])
     _seal(acceptor)
     planned = plan(acceptor, SECOND, [_copy(1, Copied(KEY, ballot_of(13), VALUE))], 0, is_source=True)
@@ -225,8 +234,8 @@ def test_k4_a_lease_that_is_the_same_everywhere_gets_the_time_of_its_sources() -
     assert acceptor.renew(Renew(2, 6, "3", 1, (RenewItem(KEY, 1, digest(VALUE)),)), 2_000) == Renewed(6)
 
 
-def test_k4_a_member_answers_when_all_that_it_copied_is_durable() -> None:
-    """A crash before that leaves it sealed in the epoch before, and it copies once more."""
+def test_k4_member_opens_new_epoch_only_after_copied_state_is_durable() -> None:
+    """If the member crashes before the copied state is durable, it copies the state again after restarting."""
     cluster = Cluster()
     holding(cluster, 1)
     learner = cluster.add_learner(4)
@@ -239,8 +248,7 @@ def test_k4_a_member_answers_when_all_that_it_copied_is_durable() -> None:
     assert (cluster[4].driver.epoch, cluster[4].holder()) == (2, "alice")
 
 
-def test_k5_promises_of_an_earlier_epoch_bind_nobody() -> None:
-    """So holders are renewed under the ballots that they have."""
+def test_k5_promise_from_earlier_epoch_does_not_block_renewal() -> None:
     acceptor = _holding([Record(KEY, ballot_of(45), ballot_of(13), VALUE)])
     renew = RenewItem(KEY, 1, digest(VALUE))
     assert acceptor.renew(Renew(1, 5, "3", 1, (renew,)), 0).nacked == (0,)
@@ -255,7 +263,7 @@ def test_k5_promises_of_an_earlier_epoch_bind_nobody() -> None:
 
 
 @pytest.mark.parametrize("first", ["1", "3"])
-def test_k5_of_two_copied_values_that_were_never_chosen_only_one_is_granted(first: str) -> None:
+def test_k5_only_one_of_two_partially_accepted_leases_is_granted_in_new_epoch(first: str) -> None:
     """A majority has copied Alice's term 1, and one member has kept Bob's term 1 under a higher ballot."""
     cluster = Cluster()
     clients = {"1": cluster[1].client("alice"), "3": cluster[3].client("bob")}
@@ -286,8 +294,7 @@ def test_k5_of_two_copied_values_that_were_never_chosen_only_one_is_granted(firs
     assert {(value.term, value.nonce) for value in values} == {(grant.term, grant.nonce)}
 
 
-def test_k6_ballots_of_a_later_epoch_are_higher_whatever_their_counters() -> None:
-    """A proposer goes on above all that was used before, and so does one that starts anew."""
+def test_k6_ballots_of_new_epoch_exceed_all_earlier_ballots() -> None:
     cluster = Cluster()
     cluster[1].driver.proposer.counter = 1_000_000
     holding(cluster, 1)
@@ -299,8 +306,8 @@ def test_k6_ballots_of_a_later_epoch_are_higher_whatever_their_counters() -> Non
     assert cluster[2].driver.proposer.next_ballot().epoch == 2
 
 
-def test_k7_answers_of_the_epoch_before_count_for_nothing() -> None:
-    """A read and a ballot that were under way are asked again, and late answers to the first questions are dropped."""
+def test_k7_replies_from_previous_epoch_are_ignored() -> None:
+    """A read and a ballot are in progress when the epoch changes. Both are retried in the new epoch."""
     cluster = Cluster()
     cluster.add_learner(4)
     bob = cluster[1].client("bob")
@@ -326,8 +333,8 @@ def test_k7_answers_of_the_epoch_before_count_for_nothing() -> None:
 # --- K8 -----------------------------------------------------------------------------------------------------------
 
 
-def test_k8_who_is_no_member_any_more_says_only_who_is_and_never_comes_back() -> None:
-    """A member that was asleep during the change asks it, and is told."""
+def test_k8_removed_member_only_reports_new_membership_and_cannot_rejoin() -> None:
+    """Node 2 was down during the change, so it still sends a Prepare to the removed node 3."""
     cluster = Cluster()
     alice = holding(cluster, 3)
     cluster.add_learner(4)

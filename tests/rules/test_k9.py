@@ -1,4 +1,4 @@
-"""K9: a compaction drops vacant leases only, and no term repeats."""
+"""Tests that a compaction removes only vacant leases and never causes a term to be reused (K9)."""
 
 import pytest
 
@@ -35,15 +35,15 @@ def _keeping(cluster: Cluster) -> str:
 
 
 def _compacting(term: int) -> Acceptor:
-    """Return an acceptor that has opened a compaction with one released lease."""
+    """Return an acceptor that stores one released lease and has started a compaction."""
     acceptor = Acceptor(1, [Record(KEY, ballot_of(13), ballot_of(13), Value(term, ALICE), released=True)], 0, 0)
     acceptor.open(2, {}, 0, is_compacting=True)
     return acceptor
 
 
 @pytest.mark.parametrize("end", ["released", "expired", "unlocked"])
-def test_k9_a_vacant_lease_is_dropped_and_its_term_never_repeats(end: str) -> None:
-    """The floor survives a restart of every member; the declaration and the member register stay."""
+def test_k9_vacant_lease_is_dropped_and_its_term_is_not_reused(end: str) -> None:
+    """The minimum term, the lease declaration and the membership register survive a restart of every member."""
     cluster = Cluster()
     if end == "expired":
         holding(cluster, 1, 1_000)
@@ -61,8 +61,8 @@ def test_k9_a_vacant_lease_is_dropped_and_its_term_never_repeats(end: str) -> No
     assert _terms_for_bob(cluster) == [2]
 
 
-def test_k9_a_ballot_that_was_prepared_in_advance_respects_the_floor() -> None:
-    """Its phase 1 has seen no value."""
+def test_k9_ballot_prepared_in_advance_does_not_reuse_term_after_compaction() -> None:
+    """Phase 1 finds no value after the compaction, so the new term must be derived from the cluster's minimum term."""
     cluster = Cluster()
     _released(cluster)
     cluster.compact()
@@ -73,8 +73,7 @@ def test_k9_a_ballot_that_was_prepared_in_advance_respects_the_floor() -> None:
 
 
 @pytest.mark.parametrize("duration_ms", [60_000, None])
-def test_k9_a_held_lease_is_kept(duration_ms: int | None) -> None:
-    """Its term is at the floor, and nobody else gets it."""
+def test_k9_compaction_keeps_held_lease(duration_ms: int | None) -> None:
     cluster = Cluster()
     holding(cluster, 1, duration_ms)
     assert cluster.compact().floor == 1
@@ -82,8 +81,8 @@ def test_k9_a_held_lease_is_kept(duration_ms: int | None) -> None:
     assert _keeping(cluster) == "123"
 
 
-def test_k9_a_lease_that_is_vacant_at_one_source_only_is_kept() -> None:
-    """Member 3 has missed the renewals. It and member 2 are the sources, and Alice still holds the lease."""
+def test_k9_compaction_keeps_lease_that_has_expired_on_only_one_node() -> None:
+    """State is copied from members 2 and 3. Alice still holds the lease, but member 3 has missed her renewals."""
     cluster = Cluster()
     alice = holding(cluster, 1, 3_000)
     cluster.loses = of_kind(Renew, target="3")
@@ -100,8 +99,8 @@ def test_k9_a_lease_that_is_vacant_at_one_source_only_is_kept() -> None:
 
 
 @pytest.mark.parametrize("by", ["renewal", "repeated accept"])
-def test_k9_a_timer_that_starts_again_after_it_was_copied_as_expired_counts(by: str) -> None:
-    """Member 2 is the only source that knows of Alice's last renewal."""
+def test_k9_compaction_keeps_lease_renewed_after_being_copied_as_expired(by: str) -> None:
+    """Of the members that supply the state for the new epoch, only member 2 has received Alice's last renewal."""
     cluster = Cluster()
     alice = holding(cluster, 1, 3_000)
     cluster.run(3_000)
@@ -122,7 +121,7 @@ def test_k9_a_timer_that_starts_again_after_it_was_copied_as_expired_counts(by: 
 
 
 @pytest.mark.parametrize(("promised_for", "is_renewed"), [(ALICE, True), (BOB, False)])
-def test_k9_a_late_renewal_prevents_a_drop_unless_another_candidate_has_a_promise(
+def test_k9_compaction_keeps_lease_renewed_late_unless_promised_to_another_candidate(
     promised_for: Holder, is_renewed: bool
 ) -> None:
     acceptor = acceptors.holding(KEY)
@@ -134,46 +133,45 @@ def test_k9_a_late_renewal_prevents_a_drop_unless_another_candidate_has_a_promis
     assert acceptor.drop([KEY], floor=1) == ([] if is_renewed else [KEY])
 
 
-def test_k9_the_end_of_a_lock_stays_while_a_source_still_has_the_lock() -> None:
-    """Otherwise a member with the older value would bring the lock back."""
+def test_k9_compaction_keeps_release_while_any_source_node_considers_lock_held() -> None:
+    """If the release were dropped, a member with the older value would restore the lock."""
     locked, ended = Copied(KEY, ballot_of(13), Value(1, ALICE, None)), Copied(KEY, ballot_of(23), Value(1), False, True)
     acceptor = Acceptor(1, [], 0, 0)
     acceptor.open(2, {KEY: merged([locked, ended], is_compacting=True)}, 0, is_compacting=True)
     assert acceptor.drop([KEY], 1) == []
 
 
-def test_k9_a_term_above_the_floor_is_kept() -> None:
-    """It was granted after the floor was proposed."""
+def test_k9_compaction_keeps_lease_with_term_above_new_minimum_term() -> None:
+    """A lease's term can exceed the new minimum term if the lease was granted after the compaction was proposed."""
     assert _compacting(term=6).drop([KEY], 5) == []
     assert _compacting(term=5).drop([KEY], 5) == [KEY]
 
 
 @pytest.mark.parametrize("is_durable", [True, False])
-def test_k9_a_promise_of_the_new_epoch_is_kept(is_durable: bool) -> None:
-    """Also while it is being written."""
+def test_k9_compaction_keeps_promise_made_in_new_epoch(is_durable: bool) -> None:
     acceptor = _compacting(term=1)
     acceptor.ceiling = first_counter(2) + 9 if is_durable else 0
     acceptor.handle("2", Prepare(2, KEY, Ballot(first_counter(2) + 1, "2", 1), BOB.nonce), 0)
     assert acceptor.drop([KEY], 1) == []
 
 
-def test_k9_a_sealed_member_drops_nothing() -> None:
-    """Others copy from it."""
+def test_k9_member_does_not_remove_leases_after_it_stops_voting_in_epoch() -> None:
+    """Once a member has stopped voting in an epoch, other members copy its registers, so none may be removed."""
     first = Cluster().configuration
     acceptor = _compacting(term=1)
     acceptor.seal(first.next(first.members).next(first.members[:1]))
     assert acceptor.drop([KEY], 1) == []
 
 
-def test_k9_one_open_source_permits_drops_only_while_it_compacts() -> None:
-    """Later it reports its own timers, and no longer what a sealed majority said."""
+def test_k9_member_copying_from_single_node_compacts_only_if_that_node_is_compacting() -> None:
+    """After compacting, the source node reports its own timers rather than the timers of the old epoch's majority."""
     first, source = Cluster().configuration, Copy()
     for source.is_compacting in (False, True):
         planned = plan(Acceptor(1, [], 0, 0), first.next(first.members), [source], 0, is_source=False)
         assert planned.is_compacting == source.is_compacting
 
 
-def test_k9_another_change_drops_nothing() -> None:
+def test_k9_member_removal_does_not_drop_expired_lease() -> None:
     cluster = Cluster()
     holding(cluster, 1, 3_000)
     cluster.run(3_100)
@@ -181,8 +179,8 @@ def test_k9_another_change_drops_nothing() -> None:
     assert _keeping(cluster) == "123"
 
 
-def test_k9_a_member_that_missed_the_compaction_loses_its_outdated_value_as_it_opens() -> None:
-    """Its disk has a lock that has ended. The lock must not return, even after another restart."""
+def test_k9_member_that_missed_compaction_discards_stale_value() -> None:
+    """Member 3's disk holds a lock that was since released. It must not reappear, even after a second restart."""
     cluster = Cluster()
     alice = holding(cluster, 1, None)
     cluster.crash(3)
@@ -197,8 +195,7 @@ def test_k9_a_member_that_missed_the_compaction_loses_its_outdated_value_as_it_o
     assert _terms_for_bob(cluster, 3) == [2]
 
 
-def test_k9_what_a_crash_leaves_over_goes_with_the_next_compaction() -> None:
-    """One member may keep what the others drop."""
+def test_k9_next_compaction_removes_leases_left_over_by_interrupted_compaction() -> None:
     cluster = Cluster()
     _released(cluster)
     assert cluster.compact(run_ms=400).step == "dropping"
@@ -209,8 +206,8 @@ def test_k9_what_a_crash_leaves_over_goes_with_the_next_compaction() -> None:
     assert (cluster.compact().epoch, _keeping(cluster)) == (3, "")
 
 
-def test_k9_a_learner_forgets_what_was_dropped_and_gets_the_floor() -> None:
-    """It had copied the lease before the compaction."""
+def test_k9_learner_discards_compacted_lease_and_does_not_reuse_its_term() -> None:
+    """The learner copies the lease before the compaction."""
     cluster = Cluster()
     _released(cluster)
     cluster.add_learner(4)
@@ -220,8 +217,8 @@ def test_k9_a_learner_forgets_what_was_dropped_and_gets_the_floor() -> None:
     assert _terms_for_bob(cluster, 4) == [2]
 
 
-def test_k9_a_watcher_learns_of_the_end_of_a_dropped_lease_and_of_its_next_holder() -> None:
-    """The jump to the floor is no gap."""
+def test_k9_watcher_of_compacted_lease_is_notified_of_vacancy_and_next_holder() -> None:
+    """After a compaction, terms continue from the minimum term. Watchers must not see this as a gap in the history."""
     cluster = Cluster()
     _released(cluster)
     cluster.compact()

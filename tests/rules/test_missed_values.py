@@ -1,4 +1,4 @@
-"""F8: a member that was down stores every chosen value that it missed, although its ceiling refuses the ballot."""
+"""Tests that a restarted member stores every chosen value that it missed, even below its ballot ceiling (F8)."""
 
 import pytest
 
@@ -18,7 +18,7 @@ PROMISED = Ballot(9, "2", 1)
 
 
 def _with_3_down() -> Cluster:
-    """Return a cluster whose third member has a ceiling on its disk."""
+    """Return a cluster in which member 3 has persisted a ballot ceiling and then crashed."""
     cluster = Cluster()
     cluster[1].client().acquire(BOB, name="shop/other")
     cluster.run(2_000)
@@ -43,7 +43,7 @@ def _learn(acceptor: Acceptor, learned: Learned, now_ms: int = 0) -> Record:
     return record
 
 
-def test_a_permanent_lock_whose_holder_has_left_reaches_the_disk_and_the_watchers() -> None:
+def test_restarted_member_stores_and_reports_missed_permanent_lock() -> None:
     cluster = _with_3_down()
     holding(cluster, 1, None).cut()
     _return_3(cluster)
@@ -56,7 +56,7 @@ def test_a_permanent_lock_whose_holder_has_left_reaches_the_disk_and_the_watcher
     assert [one.holder for one in watcher.got(Transition)] == [ALICE]
 
 
-def test_the_end_of_a_permanent_lock_reaches_the_disk() -> None:
+def test_restarted_member_stores_missed_release_of_permanent_lock() -> None:
     cluster = Cluster()
     alice = holding(cluster, 1, None)
     cluster.crash(3)
@@ -67,7 +67,7 @@ def test_the_end_of_a_permanent_lock_reaches_the_disk() -> None:
 
 
 @pytest.mark.parametrize("spec", [Spec(5_000), None])
-def test_a_declaration_or_withdrawal_reaches_the_disk(spec: Spec | None) -> None:
+def test_restarted_member_stores_missed_declaration_or_withdrawal(spec: Spec | None) -> None:
     cluster = _with_3_down()
     declare(cluster, spec)
     _return_3(cluster)
@@ -75,7 +75,7 @@ def test_a_declaration_or_withdrawal_reaches_the_disk(spec: Spec | None) -> None
 
 
 @pytest.mark.parametrize("end", ["held", "expired", "released"])
-def test_a_lease_with_a_duration_is_stored_with_the_time_that_it_has_left(end: str) -> None:
+def test_restarted_member_stores_missed_lease_with_remaining_time(end: str) -> None:
     cluster = _with_3_down()
     alice = holding(cluster, 1, 10_000)
     if end == "released":
@@ -88,8 +88,8 @@ def test_a_lease_with_a_duration_is_stored_with_the_time_that_it_has_left(end: s
     assert mine.is_released == cluster[3].disk.records[KEY].released == (end == "released")
 
 
-def test_a_value_that_only_a_minority_accepted_is_not_stored() -> None:
-    """A read would then find it at a majority, although a higher ballot may still choose another."""
+def test_value_accepted_only_by_minority_is_not_stored() -> None:
+    """Storing the value would make it appear chosen, although a higher ballot could still choose another value."""
     cluster = _with_3_down()
     cluster.loses = of_kind(Accept, target="2")
     cluster[1].client().acquire(ALICE, duration_ms=None)
@@ -100,7 +100,7 @@ def test_a_value_that_only_a_minority_accepted_is_not_stored() -> None:
     assert (cluster[1].holder(), cluster[3].holder()) == ("alice", "")
 
 
-def test_many_missed_leases_are_read_a_few_at_a_time_and_permanent_locks_first() -> None:
+def test_read_repair_limits_concurrency_and_prioritizes_permanent_locks() -> None:
     cluster = _with_3_down()
     client = cluster[1].client()
     for number in range(3 * READING_MAX):
@@ -118,25 +118,25 @@ def test_many_missed_leases_are_read_a_few_at_a_time_and_permanent_locks_first()
     assert cluster[3].driver.acceptor.digest == cluster[1].driver.acceptor.digest
 
 
-def test_a_learned_value_keeps_the_promise_and_is_not_renewed() -> None:
+def test_learned_value_preserves_higher_promise_and_is_not_renewed() -> None:
     acceptor = Acceptor(1, [Record(KEY, PROMISED, Ballot(0, "1", 1), Value(0))], 0, 0)
     assert _learn(acceptor, Learned(KEY, BALLOT, VALUE, 500)) == Record(KEY, PROMISED, BALLOT, VALUE)
     assert (acceptor.registers[KEY].promised, renews(acceptor, KEY, 0)) == (PROMISED, False)
 
 
-def test_the_previous_holder_is_not_renewed_while_a_learned_value_is_written() -> None:
+def test_previous_holder_cannot_renew_while_learned_value_is_being_written() -> None:
     acceptor = acceptors.holding(KEY)
     assert acceptor.learn(Learned(KEY, HIGHER, Value(2, BOB))) is not None
     assert not renews(acceptor, KEY, 0)
 
 
-def test_a_learned_value_does_not_shorten_the_timer_of_the_same_holder() -> None:
+def test_learned_value_does_not_shorten_timer_of_same_holder() -> None:
     acceptor = acceptors.holding(KEY)
     _learn(acceptor, Learned(KEY, HIGHER, VALUE, 10))
     assert acceptor.registers[KEY].remaining_ms(0) == EXPIRY_MS
 
 
-def test_nothing_is_learned_over_a_newer_value_during_a_write_or_outside_the_epoch() -> None:
+def test_learned_value_is_ignored_if_stale_or_epoch_is_not_open_or_write_is_pending() -> None:
     acceptor, sealed, writing = (acceptors.holding(KEY) for _ in range(3))
     sealed.seal(SECOND)
     writing.handle("2", Accept(1, KEY, PROMISED, VALUE), 0)

@@ -1,4 +1,4 @@
-"""Directed traces through whole nodes: what the driver and the lease logic make of the rules of the core."""
+"""Tests that run fixed message schedules through complete nodes, including the driver and the lease logic."""
 
 import contextlib
 
@@ -15,7 +15,10 @@ from support.traffic import Traffic
 
 
 def _take_over_under_way(cluster: Cluster) -> Client:
-    """Alice holds at node 1, whose renewal was refused; its take-over has sent the Accepts to the others."""
+    """Return Alice's client at node 1, which is re-proposing her lease after a rejected renewal.
+
+    The new ballot is paused in phase 2.
+    """
     alice = holding(cluster, duration_ms=1_000)
     refuse_renewals_at(cluster, 2, 3)
     cluster.run(300)
@@ -26,8 +29,8 @@ def _take_over_under_way(cluster: Cluster) -> Client:
     return alice
 
 
-def test_h23_a_take_over_that_outlives_its_connection_releases_nothing() -> None:
-    """R6, H17: Alice lost the connection and not her belief: nobody gets in before her time has run out."""
+def test_h23_lease_stays_held_if_holder_disconnects_during_ballot_change() -> None:
+    """Alice still believes that she holds the lease, so other candidates must wait until it expires (R6, H17)."""
     cluster = Cluster()
     alice = _take_over_under_way(cluster)
     alice.cut()
@@ -42,8 +45,8 @@ def test_h23_a_take_over_that_outlives_its_connection_releases_nothing() -> None
     assert bob.got(Granted)[0].term == 2
 
 
-def test_h23_a_take_over_that_another_node_overtook_releases_nothing() -> None:
-    """Alice went to node 2, which serves her under another ballot; what node 1 still finishes is no release."""
+def test_h23_lease_stays_held_if_ballot_change_is_preempted_by_another_node() -> None:
+    """Alice has switched to node 2 by the time node 1 finishes re-proposing her lease under a higher ballot."""
     cluster = Cluster()
     _take_over_under_way(cluster)
     at_two = cluster[2].client("alice, again")
@@ -60,8 +63,8 @@ def test_h23_a_take_over_that_another_node_overtook_releases_nothing() -> None:
     assert not bob.got(Granted)
 
 
-def test_h23_a_release_during_a_take_over_frees_the_lease_when_that_has_ended() -> None:
-    """Alice lets go while her node moves to a higher ballot: what is accepted a moment later does not outlive that."""
+def test_h23_release_during_ballot_change_frees_lease() -> None:
+    """Alice releases while her node is moving to a higher ballot. The release must also apply to that ballot."""
     cluster = Cluster()
     alice = _take_over_under_way(cluster)
     alice.release(ALICE)
@@ -74,17 +77,17 @@ def test_h23_a_release_during_a_take_over_frees_the_lease_when_that_has_ended() 
     assert bob.got(Granted)[0].term == 2
 
 
-def test_a_holder_that_is_silent_is_not_taken_over_without_a_message_of_its_own() -> None:
-    """R6: its process is paused, the connection is open: the node does not prolong on its own what nobody asks for.
+def test_node_does_not_extend_lease_of_silent_holder() -> None:
+    """The holder is paused with its connection open. A node extends a lease only at the holder's request (R6).
 
-    A candidate elsewhere has raised the promise, which looks like a lease that must be taken over.
+    A candidate at another node has obtained a higher promise, so the lease appears to need a new ballot.
     """
     cluster = Cluster()
     holding(cluster, duration_ms=1_000)
     dave = cluster[1].client("bob")
     dave.acquire(BOB)
     cluster.run(500)
-    # Node 3's candidate asks at the very moment at which the timers end; its Accepts are slow.
+    # Node 3's candidate proposes just as the timers expire, and its Accepts are delayed.
     charlie = cluster[3].client("charlie")
     charlie.acquire(CHARLIE)
     cluster.holds = lambda source, target, message: source == "3" and isinstance(message, Accept)
@@ -93,14 +96,14 @@ def test_a_holder_that_is_silent_is_not_taken_over_without_a_message_of_its_own(
     assert all(
         register.value is None or register.value.nonce != ALICE.nonce or register.accepted == before
         for register in (cluster[n].register() for n in (1, 2, 3))
-    ), "nobody accepted Alice again"
+    ), "no node may accept Alice's value again"
     cluster.let_through()
     cluster.run(500)
     assert len(dave.got(Granted)) + len(charlie.got(Granted)) >= 1
 
 
-def test_a_grant_to_a_connection_that_has_gone_stays_until_it_expires() -> None:
-    """H35: its outcome is unknown to the client, who may ask again with the same nonce anywhere and learns it."""
+def test_lease_granted_to_disconnected_client_is_not_released() -> None:
+    """The client does not know the outcome, and can learn it by retrying with the same nonce at any node (H35)."""
     cluster = Cluster()
     gone = cluster[1].client("alice")
     cluster.holds = lambda source, target, message: isinstance(message, Accept) and target != "1"
@@ -117,8 +120,7 @@ def test_a_grant_to_a_connection_that_has_gone_stays_until_it_expires() -> None:
     assert again.got(Granted)[0].term == 1
 
 
-def test_a_cancelled_grant_is_released_unless_another_connection_holds_it() -> None:
-    """The candidate left the queue while its accepts were under way: the lease is free at once."""
+def test_lease_is_released_when_candidate_cancels_during_phase_2() -> None:
     cluster = Cluster()
     alice = cluster[1].client("alice")
     cluster.holds = lambda source, target, message: isinstance(message, Accept) and target != "1"
@@ -131,8 +133,7 @@ def test_a_cancelled_grant_is_released_unless_another_connection_holds_it() -> N
     assert [cluster[n].is_live() for n in (1, 2, 3)] == [False] * 3
 
 
-def test_h12_a_poisoned_ballot_does_not_poison_the_proposer_of_the_node_that_refuses_it() -> None:
-    """Refused as an acceptor, and not remembered as a proposer either: the node goes on electing."""
+def test_h12_out_of_range_ballot_does_not_advance_proposer_counter() -> None:
     cluster = Cluster()
     poison = Ballot(1 << 62, "2", 1)
     for message in (
@@ -149,8 +150,8 @@ def test_h12_a_poisoned_ballot_does_not_poison_the_proposer_of_the_node_that_ref
     assert alice.got(Granted)
 
 
-def test_h16_answers_to_an_earlier_life_count_for_no_renewal_of_the_next() -> None:
-    """Attempt numbers differ between two lives of a node, as ballots do."""
+def test_h16_renewal_attempt_numbers_are_not_reused_after_restart() -> None:
+    """Otherwise, a reply sent before the restart could confirm a renewal started after it."""
     cluster = Cluster()
     attempts: list[int] = []
 
@@ -171,15 +172,15 @@ def test_h16_answers_to_an_earlier_life_count_for_no_renewal_of_the_next() -> No
         cluster.run()
         assert alice.got(KeptAlive)
     assert len(attempts) == 4
-    assert len(set(attempts)) == 2, "two peers, two lives"
+    assert len(set(attempts)) == 2, "expected one attempt number per incarnation"
 
 
-def test_h16_a_keepalive_counts_once_a_majority_of_members_acknowledged_it_in_this_attempt() -> None:
-    """One member's answer to this attempt and another's to the one before are no majority."""
+def test_h16_keepalive_requires_majority_in_same_attempt() -> None:
+    """Acknowledgements of different attempts must not add up to a majority."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     cluster.holds = lambda source, target, message: isinstance(message, Renew | Renewed)
-    # Of the first attempt node 2 hears, and its answer stays under way; of the second nobody does.
+    # Only node 2 receives the first attempt, and its reply is delayed. No peer receives the second.
     alice.keepalive()
     cluster.run(10)
     first = [m for m in cluster.held if m[1] == "2"]
@@ -199,8 +200,11 @@ def test_h16_a_keepalive_counts_once_a_majority_of_members_acknowledged_it_in_th
     assert [kept.seq for kept in alice.got(KeptAlive) if not kept.failed] == [2]
 
 
-def test_h34_a_keepalive_names_what_a_majority_did_not_acknowledge() -> None:
-    """R6, H17: two leases, one refused at two members: the answer renews one, names the other, and takes it over."""
+def test_h34_keepalive_reply_lists_leases_not_renewed_by_majority() -> None:
+    """Two members reject the renewal of one of two leases.
+
+    The node reports that renewal as failed and re-proposes the lease under a higher ballot (R6, H17).
+    """
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     other = "shop/other"
@@ -210,11 +214,11 @@ def test_h34_a_keepalive_names_what_a_majority_did_not_acknowledge() -> None:
     seq = alice.keepalive()
     cluster.run()
     assert answers(alice) == [(seq, 2, (NAME,))]
-    assert not alice.got(Lost), "its take-over went through under a higher ballot"
+    assert not alice.got(Lost), "the takeover must succeed under a higher ballot"
 
 
-def test_a_stranger_acknowledges_no_renewal() -> None:
-    """R8: answers count by member uuid, and this one is of no member."""
+def test_renewal_acknowledgement_from_non_member_is_ignored() -> None:
+    """Replies are counted by member UUID (R8)."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     cluster.loses = lambda source, target, message: isinstance(message, Renew)
@@ -226,8 +230,8 @@ def test_a_stranger_acknowledges_no_renewal() -> None:
     assert not alice.got(KeptAlive)
 
 
-def test_a_member_that_lacks_the_value_is_sent_it_r2() -> None:
-    """R2, H2: NEED_VALUE at the first renewal; the Accept follows at once, and the next renewal counts there."""
+def test_r2_renewal_sends_value_to_member_that_lacks_it() -> None:
+    """The member replies NEED_VALUE to the first renewal, gets an Accept, and acknowledges the next (R2, H2)."""
     cluster = Cluster()
     cluster.loses = lambda source, target, message: target == "3" and isinstance(message, Accept | Chosen)
     alice = holding(cluster, duration_ms=1_000)
@@ -245,8 +249,7 @@ def test_a_member_that_lacks_the_value_is_sent_it_r2() -> None:
     assert [(answer.nacked, answer.unknown) for answer in answers] == [((), ())]
 
 
-def test_another_epoch_acknowledges_no_renewal() -> None:
-    """R8: a member of another configuration says so, and nothing was renewed there."""
+def test_r8_renewal_fails_when_majority_is_in_another_epoch() -> None:
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     for member in (2, 3):
@@ -256,8 +259,11 @@ def test_another_epoch_acknowledges_no_renewal() -> None:
     assert answers(alice) == [(seq, 1, (NAME,))]
 
 
-def test_phase_1_in_advance_meets_the_guard_of_a_holder_whose_timer_lapsed_at_one_node_only() -> None:
-    """Node 3 heard no renewal and prepares for nobody: it is promised its own, and the others' guards stand."""
+def test_holder_keeps_lease_when_node_that_missed_renewals_prepares_ballot() -> None:
+    """Node 3 misses the renewals and runs phase 1 without a candidate.
+
+    The other nodes reject its Prepare because they still consider the lease held.
+    """
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     cluster.loses = lambda source, target, message: target == "3" and isinstance(message, Renew)
@@ -274,8 +280,7 @@ def test_phase_1_in_advance_meets_the_guard_of_a_holder_whose_timer_lapsed_at_on
     assert not alice.got(Lost)
 
 
-def test_waiting_candidates_outlast_the_loss_of_the_quorum() -> None:
-    """Nobody is told anything while too few nodes answer; with the quorum back the candidate is served."""
+def test_waiting_candidate_is_granted_lease_after_quorum_recovers() -> None:
     cluster = Cluster()
     holding(cluster, 2, duration_ms=1_000).cut()
     bob = cluster[1].client("bob")
@@ -290,8 +295,7 @@ def test_waiting_candidates_outlast_the_loss_of_the_quorum() -> None:
     assert bob.got(Granted)
 
 
-def test_a_read_that_comes_back_late_does_not_undo_a_newer_declaration() -> None:
-    """H21: the newer one was installed here while the read was under way."""
+def test_h21_late_read_does_not_overwrite_newer_declaration() -> None:
     cluster = Cluster()
     outcomes: list[object] = []
     first, second = Spec(1_000), Spec(2_000)
@@ -314,8 +318,8 @@ def test_a_read_that_comes_back_late_does_not_undo_a_newer_declaration() -> None
     assert cluster[1].sessions.declarations.declared[NAME] == second
 
 
-def test_a_watch_says_where_it_has_missed_a_term() -> None:
-    """H21: node 3 heard of term 1 and then of term 3: its watchers are told to look again."""
+def test_watch_reports_resync_after_missed_term() -> None:
+    """Node 3 learns of terms 1 and 3 but misses term 2 (H21)."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     seen: list[Transition] = []
@@ -333,8 +337,8 @@ def test_a_watch_says_where_it_has_missed_a_term() -> None:
     assert [(transition.kind, transition.term) for transition in seen] == [("state", 1), ("resync", 3)]
 
 
-def test_digests_that_never_agree_are_compared_less_and_less_often() -> None:
-    """A restarted node may not take what lies below its ceiling: pages that bring nothing are not read for ever."""
+def test_restarted_node_limits_sync_requests_for_missed_value() -> None:
+    """A restarted node rejects values below its ballot ceiling, so it must back off when a sync makes no progress."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     cluster.crash(3)
@@ -349,8 +353,8 @@ def test_digests_that_never_agree_are_compared_less_and_less_often() -> None:
     assert len(pages) < 60
 
 
-def test_h30_a_member_that_copies_guards_the_holder_for_a_whole_duration_unless_it_has_released() -> None:
-    """It cannot know when the others last heard of her; what they know is that she is done."""
+def test_h30_synced_lease_is_considered_held_for_full_duration_unless_released() -> None:
+    """The restarted member cannot know when its peers last saw a renewal, but it does learn of a release."""
     cluster = Cluster(5)
     cluster.crash(5)
     alice = holding(cluster, duration_ms=1_000)
@@ -368,8 +372,8 @@ def test_h30_a_member_that_copies_guards_the_holder_for_a_whole_duration_unless_
     assert not cluster[5].is_live()
 
 
-def test_an_orderly_release_waits_for_no_lock_delay() -> None:
-    """The delay is for holders that were lost; one that released it has stopped its work."""
+def test_lock_delay_does_not_apply_after_release() -> None:
+    """The lock delay is unnecessary because a holder stops its work before it releases."""
     cluster = Cluster()
     ended: list[object] = []
     cluster[1].sessions.declarations.declare(NAME, Spec(1_000, lock_delay_ms=60_000), lambda *end: ended.append(end))
@@ -384,8 +388,8 @@ def test_an_orderly_release_waits_for_no_lock_delay() -> None:
     assert bob.got(Granted)[0].term == 2
 
 
-def test_a_node_that_reaches_no_majority_sends_holders_and_candidates_to_others() -> None:
-    """The nearest node is cut off from the others, not from its clients: Alice keeps her term through another node."""
+def test_node_without_majority_redirects_holders_and_candidates() -> None:
+    """Node 1 is partitioned from its peers but not from its clients. Alice keeps her term at another node."""
     cluster = Cluster()
     alice, bob = holding(cluster, duration_ms=3_000), cluster[1].client("bob")
     bob.acquire(BOB)
@@ -399,15 +403,15 @@ def test_a_node_that_reaches_no_majority_sends_holders_and_candidates_to_others(
         cluster[1].driver.peer_changed(member, False)
     bob.keepalive()
     cluster.run(1)
-    assert len(bob.got(GoAway)) == 1, "he holds nothing, and would wait here in vain"
+    assert len(bob.got(GoAway)) == 1, "a waiting candidate must also be redirected"
     at_two = cluster[2].client("alice, again")
     at_two.acquire(ALICE, duration_ms=3_000)
     cluster.run(1)
     assert at_two.got(Granted)[0].term == 1
 
 
-def test_a_session_that_has_just_come_is_not_sent_away() -> None:
-    """Where no node reaches a majority clients would run in circles."""
+def test_node_without_majority_does_not_redirect_new_session_immediately() -> None:
+    """If no node has a majority, immediate redirects would make clients reconnect in a tight loop."""
     cluster = Cluster()
     cluster.run(5_000)
     for member in "23":
@@ -423,8 +427,8 @@ def test_a_session_that_has_just_come_is_not_sent_away() -> None:
     assert bob.got(GoAway)
 
 
-def test_what_one_restarted_member_refuses_is_taken_over_before_another_one_is_lost() -> None:
-    """R5: a restart refuses older ballots. Two keepalives later every member acknowledges, so any one may go."""
+def test_holder_keeps_lease_when_one_member_restarts_and_another_then_crashes() -> None:
+    """A restarted member rejects older ballots (R5), but acknowledges renewals again within two keepalives."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     cluster.restart(2)

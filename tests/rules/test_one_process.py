@@ -1,7 +1,7 @@
-"""R9: one member is one process, also when its volume was taken from a machine that is only cut off.
+"""Tests that a member never runs in two processes when its volume is moved off a partitioned machine (R9).
 
-A renewal needs no disk. So the process that lost its volume acknowledges on: {1, old 3} keeps one holder while
-{2, new 3} elects another.
+Renewals do not write to disk, so without this rule the old process would keep acknowledging them. Member 1 and the old
+process could then renew one holder while member 2 and the new process elected another.
 """
 
 from typing import Any
@@ -18,13 +18,13 @@ STEP_MS = 250
 
 
 class TwoLives:
-    """Member 3 twice: the old process with member 1, and the next one, which has the disk, with member 2."""
+    """Runs member 3 twice. The old process can reach member 1, and the new one has the disk and can reach member 2."""
 
     def __init__(self, cluster: Cluster, *, is_kept: bool, timeout_s: float) -> None:
         self._cluster, self._is_kept = cluster, is_kept
         self._proof = Proof(lambda: (cluster.now_ms * 1_000_000,), timeout_s=timeout_s)
         self._old = cluster[3]
-        self._old.disk.is_locked = False  # the lock stayed behind, with the mount
+        self._old.disk.is_locked = False  # the file lock stays with the old mount
         self._old.storage._schedule = lambda flush: None  # its writes hang
         self.new: Node | None = None
         cluster._deliver = self._deliver
@@ -32,7 +32,7 @@ class TwoLives:
             cluster[one].driver.peer_changed(str(other), False)
 
     def begin(self) -> None:
-        """Start the next life, on another machine."""
+        """Start the new process, as if on another machine."""
         new = self.new = Node(self._cluster, self._old.disk)
         new.ports.send = new.ports.reply = self._from_new  # type: ignore[method-assign]
         new.driver.peer_changed("2", True)
@@ -44,7 +44,7 @@ class TwoLives:
 
     def _deliver(self, source: str, target: str, message: Any) -> None:
         if source == "3" and self._is_kept and not self._proof.holds():
-            return  # ``Connection`` asks before each write
+            return  # ``Connection`` checks the proof before each write
         if (source, target) == ("2", "3"):
             if self.new is not None:
                 self.new.driver.on_message("2", message)
@@ -59,8 +59,11 @@ def _last_renewal_ms(alice: Client, sent_ms: dict[int, int]) -> int:
 
 @pytest.mark.parametrize("timeout_s", [PROOF_MIN_S, PROOF_S])
 @pytest.mark.parametrize("is_kept", [True, False])
-def test_r9_a_volume_that_moved_makes_no_second_vote(is_kept: bool, timeout_s: float) -> None:
-    """Who writes nothing is silent after a while, and the heir waits for that; without the rule two hold at once."""
+def test_r9_member_cannot_vote_twice_when_its_volume_moves_to_another_machine(is_kept: bool, timeout_s: float) -> None:
+    """A process that cannot write stops responding after a timeout, and its replacement waits for that timeout.
+
+    With the rule disabled, two clients hold the lease at the same time.
+    """
     cluster = Cluster()
     alice = holding(cluster, 1, DURATION_MS)
     lives = TwoLives(cluster, is_kept=is_kept, timeout_s=timeout_s)
@@ -68,7 +71,7 @@ def test_r9_a_volume_that_moved_makes_no_second_vote(is_kept: bool, timeout_s: f
     bob = cluster[2].client("bob")
     sent_ms: dict[int, int] = {}
     while not bob.got(wire.Granted):
-        assert cluster.now_ms < taken_ms + 60_000, "somebody leads in the end"
+        assert cluster.now_ms < taken_ms + 60_000, "Bob was never granted the lease"
         if lives.new is None and cluster.now_ms >= taken_ms + (heir_wait_s(timeout_s) * 1_000 if is_kept else 0):
             lives.begin()
             cluster.run()
@@ -78,4 +81,4 @@ def test_r9_a_volume_that_moved_makes_no_second_vote(is_kept: bool, timeout_s: f
     believes_until_ms = _last_renewal_ms(alice, sent_ms) + DURATION_MS
     assert (believes_until_ms <= cluster.now_ms) == is_kept
     if is_kept:
-        assert believes_until_ms > taken_ms + timeout_s * 1_000, "the old process did answer until its proof ended"
+        assert believes_until_ms > taken_ms + timeout_s * 1_000, "the old process must reply until its proof expires"

@@ -1,4 +1,7 @@
-"""R1: the guard, a live timer of another nonce, stands in Prepare and only there; evidence may lift it."""
+"""Tests that an acceptor rejects other candidates while its timer for the current holder is running (R1).
+
+This rule, called the guard, applies only to Prepare messages. Evidence of a newer holder overrides it.
+"""
 
 import pytest
 
@@ -13,7 +16,7 @@ from support.core import ALICE, BOB, CHARLIE, DAVE, KEY, World, ballot_of, holde
 
 
 def _ask(acceptor: Acceptor, number: int, who: Holder, now_ms: int, seen: tuple[Evidence, ...] = ()) -> object:
-    """Prepare, complete the disk, and return the reply."""
+    """Send a Prepare, complete its disk writes, and return the reply."""
     effects = acceptor.handle("4", Prepare(1, KEY, ballot_of(number), who.nonce, seen), now_ms)
     while not isinstance(effects[0], Respond):
         assert isinstance(effects[0], Persist)
@@ -21,45 +24,42 @@ def _ask(acceptor: Acceptor, number: int, who: Holder, now_ms: int, seen: tuple[
     return effects[0].reply
 
 
-def test_h9_a_live_timer_of_another_nonce_refuses_a_higher_ballot() -> None:
-    """A contender cannot raise the promise under a holder, however high its ballot."""
+def test_h9_acceptor_rejects_higher_ballot_from_other_candidate_while_lease_is_held() -> None:
     acceptor = having_accepted()
     reply = _ask(acceptor, 24, BOB, now_ms=500)
     assert reply == Guarded(KEY, ballot_of(24), 501, ballot_of(13), VALUE)
-    assert acceptor.registers[KEY].promised == ballot_of(13), "the holder's renewals go on being acknowledged"
+    assert acceptor.registers[KEY].promised == ballot_of(13), "the promise must not rise, or renewals would fail"
 
 
-def test_the_guard_ends_with_the_timer_and_not_a_millisecond_sooner() -> None:
-    """Acceptors wait the whole duration, rounded up (H20)."""
+def test_acceptor_rejects_other_candidates_until_exact_expiry_time() -> None:
+    """Acceptors wait for the full lease duration, rounded up to the next millisecond (H20)."""
     assert isinstance(_ask(having_accepted(), 24, BOB, now_ms=1_000), Guarded)
     assert isinstance(_ask(having_accepted(), 24, BOB, now_ms=1_001), Promise)
 
 
-def test_the_lock_delay_is_waited_on_top() -> None:
-    """After an unclean loss others wait the duration and the lock delay."""
+def test_acceptor_rejects_other_candidates_until_lock_delay_has_passed() -> None:
     value = Value(1, ALICE, 1_000, lock_delay_ms=500)
     assert isinstance(_ask(having_accepted(value), 24, BOB, now_ms=1_500), Guarded)
     assert isinstance(_ask(having_accepted(value), 24, BOB, now_ms=1_501), Promise)
 
 
-def test_the_holders_own_nonce_passes_the_guard() -> None:
+def test_acceptor_allows_prepare_for_current_holder() -> None:
     """Another node that serves the same holder may prepare at any time."""
     assert isinstance(_ask(having_accepted(), 24, ALICE, now_ms=1), Promise)
 
 
-def test_the_guard_has_no_holder_to_protect_after_a_release() -> None:
-    """A value that nobody holds guards nothing."""
+def test_acceptor_allows_prepare_when_lease_has_no_holder() -> None:
     acceptor = having_accepted(Value(1, None, 1_000))
     assert isinstance(_ask(acceptor, 24, BOB, now_ms=1), Promise)
 
 
-def test_a_prepare_for_nobody_meets_the_guard() -> None:
-    """Phase 1 in advance, with an empty nonce, is a stranger to every holder (H14)."""
+def test_prepare_with_empty_nonce_is_rejected_while_lease_is_held() -> None:
+    """A ballot prepared in advance has an empty nonce, which matches no holder (H14)."""
     assert isinstance(_ask(having_accepted(), 24, Holder("", "", ""), now_ms=1), Guarded)
 
 
-def test_h15_the_guard_does_not_stand_in_accept() -> None:
-    """A minority with a longer timer must not block what a majority of promises allowed."""
+def test_h15_accept_for_new_holder_succeeds_while_old_lease_timer_is_running() -> None:
+    """A minority with a longer timer must not block a ballot that a majority has promised."""
     acceptor = having_accepted()
     bob = Value(2, BOB, 1_000)
     (persist,) = acceptor.handle("4", Accept(1, KEY, ballot_of(24), bob), 1)
@@ -67,8 +67,8 @@ def test_h15_the_guard_does_not_stand_in_accept() -> None:
     assert acceptor.persisted(persist.record, 1) == [Respond("4", Accepted(KEY, ballot_of(24)))]
 
 
-def test_h8_a_peek_is_no_promise_the_decision_is_made_in_prepare() -> None:
-    """Bob peeks and sees a lease that has run out; Alice renews; his Prepare is refused all the same."""
+def test_h8_prepare_is_rejected_when_holder_renews_after_peek() -> None:
+    """Bob's Peek finds the lease expired, but a Peek does not reserve the lease."""
     world = World(3)
     alice = world.acquire(1, ALICE)
     world.advance(1_002)
@@ -76,7 +76,7 @@ def test_h8_a_peek_is_no_promise_the_decision_is_made_in_prepare() -> None:
         world.send("2", target, Peek(1, KEY, 1))
     world.settle()
     assert [peeked.remaining_ms for peeked in world[2].peeks.values()] == [0, 0, 0]
-    # The timers have run out, yet nobody else came: a late renewal still restarts them.
+    # The timers have expired, but no other candidate has prepared, so a late renewal restarts them.
     sent_ms = world.now_ms
     assert world.renew(1, alice)
     world.settle()
@@ -95,21 +95,25 @@ def test_h8_a_peek_is_no_promise_the_decision_is_made_in_prepare() -> None:
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
-def test_evidence_that_proves_nothing_lifts_no_guard(pair: Evidence, why: str) -> None:
-    """Each of these readings breaks exclusion (checked with TLC: ``seensame``, ``seenlower``)."""
+def test_prepare_with_insufficient_evidence_of_newer_holder_is_rejected(pair: Evidence, why: str) -> None:
+    """Trusting any of these ballots as evidence of a newer holder would violate mutual exclusion.
+
+    This was checked with TLC (``seensame``, ``seenlower``).
+    """
     assert isinstance(_ask(having_accepted(), 35, CHARLIE, 1, (pair,)), Guarded), why
 
 
-def test_a_higher_accepted_ballot_of_another_nonce_lifts_the_guard() -> None:
-    """Bob's 24 could only be accepted after a majority had released Alice's 13."""
+def test_prepare_with_evidence_of_newer_holder_succeeds_before_lease_expires() -> None:
+    """Bob's ballot 24 could have been accepted only after a majority had stopped treating Alice as the holder."""
     pair = Evidence(ballot_of(24), BOB.nonce)
     assert isinstance(_ask(having_accepted(), 35, CHARLIE, 1, (pair,)), Promise)
 
 
-def test_two_half_finished_attempts_do_not_block_each_other() -> None:
-    """Alice's 11 on one node, Bob's 12 on another, timers running: Charlie gets in, with the next term.
+def test_two_partially_accepted_leases_do_not_block_third_candidate() -> None:
+    """One node has accepted Alice's value and another has accepted Bob's. Charlie is granted the next term.
 
-    Without ``seen``, two of three nodes would refuse until the timers end, and for ever if the locks never do.
+    Without the evidence in ``seen``, two of three nodes would reject Charlie until their timers expired, which never
+    happens for a permanent lock.
     """
     world = _two_half_finished(1_000)
     charlie = world.acquire(3, CHARLIE)
@@ -118,8 +122,8 @@ def test_two_half_finished_attempts_do_not_block_each_other() -> None:
     assert (charlie.decision.value.holder, charlie.decision.value.term) == (CHARLIE, 2)
 
 
-def test_two_half_finished_classic_locks_do_not_block_each_other_for_ever() -> None:
-    """The highest one is completed for whom it names; the one who asked gets nothing."""
+def test_proposer_completes_partially_accepted_permanent_lock_with_highest_ballot() -> None:
+    """Charlie's attempt completes Bob's lock, and Charlie is not granted anything."""
     world = _two_half_finished(None)
     charlie = world.acquire(3, CHARLIE)
     assert charlie.outcome is Outcome.COMPLETED
@@ -139,13 +143,13 @@ def _two_half_finished(duration_ms: int | None) -> World:
     return world
 
 
-def test_the_evidence_that_a_proposer_shows_is_what_was_accepted_and_not_what_was_promised() -> None:
-    """A promise alone proves nothing (checked with TLC: ``seenpromise``)."""
+def test_proposer_sends_only_accepted_ballots_as_evidence() -> None:
+    """A promise alone does not prove that a newer holder exists (checked with TLC as ``seenpromise``)."""
     attempt = Attempt(KEY, ballot_of(35), 1, quorum_of("12345"), DAVE.nonce, Acquire(DAVE, 1_000))
     attempt.start()
     attempt.on_promise("5", Promise(KEY, ballot_of(35), ZERO, None))
     again = attempt.on_guarded("1", Guarded(KEY, ballot_of(35), 900, ballot_of(13), VALUE))
-    assert again == [], "there is nothing that would move node 1"
+    assert again == [], "no evidence could lift the guard at node 1"
     again = attempt.on_guarded("2", Guarded(KEY, ballot_of(35), 900, ballot_of(24), Value(1, BOB, 1_000)))
     assert again == [
         (
@@ -161,8 +165,8 @@ def test_the_evidence_that_a_proposer_shows_is_what_was_accepted_and_not_what_wa
     ]
 
 
-def test_guards_without_end_refuse_when_all_that_can_be_asked_have_answered() -> None:
-    """The last one may be the one that lifts them; without it the attempt ends at once."""
+def test_attempt_on_permanent_lock_fails_only_after_all_reachable_members_reply() -> None:
+    """The last reply could prove that the holder reported by the other members has been superseded."""
     attempt = Attempt(KEY, ballot_of(35), 1, quorum_of("123"), DAVE.nonce, Acquire(DAVE, None), frozenset("123"))
     attempt.start()
     endless = Value(1, ALICE, None)
@@ -171,8 +175,8 @@ def test_guards_without_end_refuse_when_all_that_can_be_asked_have_answered() ->
         assert attempt.outcome is outcome
 
 
-def test_evidence_is_shown_once_and_then_the_refusals_count() -> None:
-    """A guard that weighed the evidence and stands is an answer: the attempt ends instead of asking for ever."""
+def test_attempt_fails_if_member_still_reports_lease_held_after_receiving_evidence() -> None:
+    """The proposer sends its evidence of a newer holder only once, so that it does not retry indefinitely."""
     ballot = ballot_of(35)
     attempt = Attempt(KEY, ballot, 1, quorum_of("123"), DAVE.nonce, Acquire(DAVE, 1_000))
     attempt.start()
@@ -183,8 +187,8 @@ def test_evidence_is_shown_once_and_then_the_refusals_count() -> None:
     assert attempt.outcome is Outcome.LIVE
 
 
-def test_a_live_holder_on_a_majority_ends_the_attempt_at_once() -> None:
-    """Nothing is proposed and the caller learns who holds, and for how long yet."""
+def test_attempt_fails_immediately_when_majority_reports_lease_held() -> None:
+    """No value is proposed, and the caller learns the holder and its remaining time."""
     world = World(5)
     world.acquire(3, ALICE)
     world.advance(400)
@@ -194,11 +198,8 @@ def test_a_live_holder_on_a_majority_ends_the_attempt_at_once() -> None:
     assert [world[n].promised() for n in range(1, 6)] == [13] * 5
 
 
-def test_a_holder_that_prepared_again_is_still_guarded_at_the_others() -> None:
-    """Alice's second ballot reached one node only; at the other two her first lease lives on, and Bob waits.
-
-    Her own higher ballot, taken as evidence, would let Bob in beside her.
-    """
+def test_holder_keeps_lease_when_its_new_ballot_reaches_only_one_node() -> None:
+    """If Alice's own higher ballot counted as evidence of a newer holder, Bob could acquire her unexpired lease."""
     world = World(3)
     alice = world.acquire(1, ALICE)
     assert world.believe(ALICE, alice)
@@ -214,8 +215,8 @@ def test_a_holder_that_prepared_again_is_still_guarded_at_the_others() -> None:
     assert number_of(bob.seen()[0]) == 22
 
 
-def test_a_name_is_no_identity_h19() -> None:
-    """R7, H19: a new process of the same name has another nonce and meets the guard like any stranger."""
+def test_h19_new_process_with_same_name_as_holder_cannot_acquire_held_lease() -> None:
+    """Holders are identified by nonce, and a new process has a new nonce (R7, H19)."""
     world = World(3)
     world.acquire(1, ALICE)
     assert world.acquire(2, holder("alice", life=2)).outcome is Outcome.LIVE

@@ -1,4 +1,7 @@
-"""R2: a renewal is a phase-2 message, acknowledged only for the durable value under an unbroken promise."""
+"""Tests that an acceptor treats a renewal as a phase 2 message (R2).
+
+A renewal is acknowledged only if it matches the durable value and does not conflict with a promise.
+"""
 
 import pytest
 
@@ -24,27 +27,25 @@ def _renew(ballot: Ballot, value: Value, attempt: int = 7, epoch: int = 1) -> Re
     return Renew(epoch, attempt, ballot.member, ballot.incarnation, (item,))
 
 
-def test_a_renewal_of_what_is_durable_restarts_the_timer_and_writes_nothing() -> None:
-    """The answer is at once; the whole duration runs again from now."""
+def test_renewal_restarts_timer_without_disk_write() -> None:
     acceptor = having_accepted()
     assert acceptor.renew(_renew(ballot_of(13), VALUE), 600) == Renewed(7)
     assert acceptor.registers[KEY].remaining_ms(600) == 1_001
 
 
-def test_a_renewal_never_shortens_a_timer() -> None:
-    """A clock that is read late on another path cannot take time away."""
+def test_renewal_never_shortens_timer() -> None:
+    """The second renewal is handled with an older clock reading than the first."""
     acceptor = having_accepted()
     acceptor.renew(_renew(ballot_of(13), VALUE), 600)
     acceptor.renew(_renew(ballot_of(13), VALUE), 500)
     assert acceptor.registers[KEY].remaining_ms(600) == 1_001
 
 
-def test_h1_a_renewal_below_a_newer_promise_is_refused() -> None:
-    """Once a node has promised 24 to another, Alice's 13 must not restart its timer."""
+def test_h1_renewal_is_rejected_after_higher_promise_to_another_candidate() -> None:
     acceptor = having_accepted()
     _prepare_and_promise(acceptor, 24, BOB.nonce, 1_001)
     assert acceptor.renew(_renew(ballot_of(13), VALUE), 1_001) == Renewed(7, nacked=(0,))
-    assert not acceptor.registers[KEY].is_live(1_001), "nothing was restarted"
+    assert not acceptor.registers[KEY].is_live(1_001), "the timer must not restart"
 
 
 def _prepare_and_promise(acceptor: Acceptor, number: int, nonce: str, now_ms: int) -> None:
@@ -55,8 +56,8 @@ def _prepare_and_promise(acceptor: Acceptor, number: int, nonce: str, now_ms: in
     assert acceptor.registers[KEY].promised == ballot_of(number)
 
 
-def test_h1_a_promise_to_the_holder_itself_interrupts_none_of_its_renewals() -> None:
-    """Whoever decides next does so for the same holder; a promise to anybody else ends the run, for good."""
+def test_h1_promise_to_holder_does_not_interrupt_its_renewals() -> None:
+    """Once the acceptor has made a promise to another candidate, the holder's old ballot can never be renewed."""
     acceptor = having_accepted()
     _prepare_and_promise(acceptor, 24, ALICE.nonce, 10)
     assert acceptor.renew(_renew(ballot_of(13), VALUE), 20) == Renewed(7)
@@ -66,8 +67,8 @@ def test_h1_a_promise_to_the_holder_itself_interrupts_none_of_its_renewals() -> 
     assert acceptor.renew(_renew(ballot_of(13), VALUE), 2_020) == Renewed(7, nacked=(0,))
 
 
-def test_h1_in_full_alice_renews_where_bob_was_promised_and_does_not_get_through() -> None:
-    """Node 2 promised Bob, Alice renews at 1 and 2, node 3 lets go: both would believe at the same instant."""
+def test_h1_renewal_lacks_majority_after_one_node_promises_another_candidate() -> None:
+    """If node 2 renewed Alice's lease after its promise to Bob, both would be holders once node 3's timer expired."""
     world = World(3)
     alice = world.acquire(1, ALICE)
     world.advance(600)
@@ -78,13 +79,13 @@ def test_h1_in_full_alice_renews_where_bob_was_promised_and_does_not_get_through
     world.advance(402)
     bob = world.ask(2, BOB)
     assert world.deliver(Prepare, to={2}) == 1
-    assert world[2].promised() == 22, "the timer of node 2 was not renewed, so it lets Bob in"
+    assert world[2].promised() == 22, "node 2 missed the renewal, so it must promise Bob's ballot"
     world.advance(498)
     round_ = world.renew(1, alice)
     world.deliver(Renew, to={1, 2})
     world.drop(Renew)
     world.deliver(Renewed)
-    assert round_.acknowledged() == {"1"}, "no majority: Alice stops when her last renewal ends"
+    assert round_.acknowledged() == {"1"}, "the renewal must not reach a majority"
     world.advance(102)
     world.deliver(Prepare, to={3})
     world.settle(among={2, 3})
@@ -103,15 +104,15 @@ def test_h1_in_full_alice_renews_where_bob_was_promised_and_does_not_get_through
     ],
     ids=["other duration", "other holder", "other counter", "other member", "other incarnation"],
 )
-def test_h2_a_renewal_of_anything_but_the_durable_value_is_not_acknowledged(ballot: Ballot, value: Value) -> None:
-    """H2, H20: ballot, holder and duration must all be what is on the disk: NEED_VALUE, and no timer moves."""
+def test_h2_renewal_not_matching_durable_value_is_not_acknowledged(ballot: Ballot, value: Value) -> None:
+    """Unless ballot, holder and duration all match, the reply is NEED_VALUE and the timer is unchanged (H2, H20)."""
     acceptor = having_accepted()
     assert acceptor.renew(_renew(ballot, value), 600) == Renewed(7, unknown=(0,))
     assert acceptor.registers[KEY].remaining_ms(600) == 401
 
 
-def test_h2_a_member_that_never_had_the_value_asks_for_it_and_counts_only_after_it_is_durable() -> None:
-    """Alice is held by nodes 1 and 2; node 3 says NEED_VALUE, gets the Accept, and then acknowledges."""
+def test_h2_member_acknowledges_renewal_only_after_storing_value() -> None:
+    """Node 3 missed the grant. It replies NEED_VALUE until it receives the Accept."""
     world = World(3)
     alice = world.ask(1, ALICE)
     world.settle(among={1, 2})
@@ -128,8 +129,8 @@ def test_h2_a_member_that_never_had_the_value_asks_for_it_and_counts_only_after_
     assert round_.acknowledged() == {"1", "2", "3"}
 
 
-def test_h2_a_renewal_cannot_bring_a_value_to_a_disk_that_restarts_without_it() -> None:
-    """Alice is held at 1 and 2 and renews at 2 and 3; node 3 restarts with nothing and elects Bob with node 1."""
+def test_h2_member_without_value_does_not_count_toward_renewal_majority() -> None:
+    """Node 3 never stored Alice's value, so after a restart it can elect Bob together with node 1."""
     world = World(3)
     alice = world.ask(1, ALICE)
     world.settle(among={1, 2})
@@ -149,8 +150,8 @@ def test_h2_a_renewal_cannot_bring_a_value_to_a_disk_that_restarts_without_it() 
     assert world.believe(BOB, bob)
 
 
-def test_h3_a_renewal_counts_for_what_is_durable_and_not_for_what_is_under_way() -> None:
-    """The holder's next ballot is on its way to the disk: the present one is renewed, the next does not exist yet."""
+def test_h3_new_ballot_is_renewable_only_once_durable() -> None:
+    """The holder's current ballot stays renewable while its next ballot is being written."""
     acceptor = having_accepted()
     (persist,) = acceptor.handle("4", Accept(1, KEY, ballot_of(24), VALUE), 10)
     assert isinstance(persist, Persist)
@@ -162,29 +163,26 @@ def test_h3_a_renewal_counts_for_what_is_durable_and_not_for_what_is_under_way()
     assert acceptor.registers[KEY].remaining_ms(40) == 1_001
 
 
-def test_h3_a_renewal_is_refused_while_the_value_of_another_holder_is_under_way() -> None:
-    """From the moment its record is handed to the disk: it may be durable, and nobody has said so yet."""
+def test_h3_renewal_is_rejected_while_value_of_another_holder_is_being_written() -> None:
+    """Once a record is submitted, it may be durable even though the commit has not been reported."""
     acceptor = having_accepted()
     acceptor.handle("4", Accept(1, KEY, ballot_of(24), Value(2, BOB, 1_000)), 10)
     assert acceptor.renew(_renew(ballot_of(13), VALUE), 20).nacked == (0,)
 
 
-def test_h3_a_renewal_before_the_first_fsync_finds_nothing() -> None:
-    """An Accept whose fsync is still running is not held."""
+def test_h3_acceptor_reports_lease_as_unknown_if_renewed_before_first_fsync() -> None:
     acceptor = Acceptor(1, [], 0, 0)
     acceptor.handle("3", Accept(1, KEY, ballot_of(13), VALUE), 0)
     assert acceptor.renew(_renew(ballot_of(13), VALUE), 1) == Renewed(7, unknown=(0,))
 
 
-def test_a_renewal_of_an_unknown_register_says_so() -> None:
-    """It neither fails nor makes a register."""
+def test_renewal_of_unknown_lease_does_not_create_register() -> None:
     acceptor = Acceptor(1, [], 0, 0)
     assert acceptor.renew(_renew(ballot_of(13), VALUE), 1) == Renewed(7, unknown=(0,))
     assert acceptor.registers == {}
 
 
-def test_h34_each_item_of_a_batch_has_an_answer_of_its_own() -> None:
-    """One refused item among three is named; the two others are renewed."""
+def test_h34_unknown_item_does_not_fail_rest_of_renewal_batch() -> None:
     acceptor = Acceptor(1, [], 0, 0)
     for key in ("l/a/a", "l/a/b"):
         accept(acceptor, key, ballot_of(13))
@@ -193,8 +191,7 @@ def test_h34_each_item_of_a_batch_has_an_answer_of_its_own() -> None:
     assert [acceptor.registers[key].remaining_ms(500) for key in ("l/a/a", "l/a/b")] == [1_001] * 2
 
 
-def test_h23_a_late_copy_of_a_renewal_after_a_release_restarts_no_timer() -> None:
-    """The release ended the run of this holder: the next one waits for nothing."""
+def test_h23_duplicate_renewal_after_release_does_not_restart_timer() -> None:
     world = World(3)
     alice = world.acquire(1, ALICE)
     world.renew(1, alice)
@@ -211,8 +208,8 @@ def test_h23_a_late_copy_of_a_renewal_after_a_release_restarts_no_timer() -> Non
     assert world.believe(BOB, bob)
 
 
-def test_h23_a_release_stops_only_the_timer_of_exactly_this_value() -> None:
-    """A release that comes late, after the holder changed, does not touch the new one."""
+def test_h23_release_requires_matching_epoch_ballot_and_value() -> None:
+    """A delayed release from the previous holder must not affect the new holder."""
     acceptor = having_accepted()
     bob = Value(2, BOB, 1_000)
     accept(acceptor, KEY, ballot_of(24), bob)
@@ -224,8 +221,8 @@ def test_h23_a_release_stops_only_the_timer_of_exactly_this_value() -> None:
     assert not acceptor.registers[KEY].is_live(10)
 
 
-def test_a_volatile_release_does_not_end_a_lock_without_an_end() -> None:
-    """It would come back with a restart: such a lock is given back by a durable write."""
+def test_in_memory_release_does_not_free_permanent_lock() -> None:
+    """A restart would undo an in-memory release, so releasing a permanent lock requires a durable write."""
     acceptor = Acceptor(1, [], 0, 0)
     value = Value(1, ALICE, None)
     accept(acceptor, KEY, ballot_of(13), value)
@@ -233,16 +230,14 @@ def test_a_volatile_release_does_not_end_a_lock_without_an_end() -> None:
     assert acceptor.registers[KEY].is_live(1 << 50)
 
 
-def test_an_exact_repeat_of_an_accept_restarts_the_timer_without_the_disk() -> None:
-    """A repeated Accept is a renewal with the value in it."""
+def test_duplicate_accept_restarts_timer_without_disk_write() -> None:
     acceptor = having_accepted()
     (reply,) = acceptor.handle("3", Accept(1, KEY, ballot_of(13), VALUE), 600)
     assert getattr(reply, "reply", None) == Accepted(KEY, ballot_of(13))
     assert acceptor.registers[KEY].remaining_ms(600) == 1_001
 
 
-def test_promises_of_phase_1_are_not_renewals() -> None:
-    """A Promise to the holder's own new ballot arms nothing."""
+def test_promise_to_holder_does_not_restart_timer() -> None:
     acceptor = having_accepted()
     _prepare_and_promise(acceptor, 24, ALICE.nonce, 600)
     assert acceptor.registers[KEY].remaining_ms(600) == 401

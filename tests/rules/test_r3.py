@@ -1,4 +1,8 @@
-"""R3: a ballot is used for one value, ever; the incarnation is durable first; Prepare needs strictly greater."""
+"""Tests that each ballot is used for at most one value (R3).
+
+A node's incarnation number is persisted before use, and a Prepare must have a strictly higher ballot than the last
+promise.
+"""
 
 import pytest
 
@@ -27,14 +31,13 @@ def _prepare(acceptor: Acceptor, ballot: Ballot, nonce: str = "") -> object:
 
 
 def test_ballots_are_ordered_by_counter_then_member_then_incarnation() -> None:
-    """A total order, so that any two attempts of any two lives can be told apart."""
     ordered = [ZERO, Ballot(1, "1", 9), Ballot(1, "2", 1), Ballot(1, "2", 2), Ballot(2, "1", 1)]
     assert sorted(set(ordered)) == ordered
     assert len(set(ordered)) == 5
 
 
-def test_h12_a_prepare_with_an_equal_ballot_is_refused() -> None:
-    """Strictly greater: a ballot that came back after a restart must not open a second attempt."""
+def test_h12_prepare_with_already_promised_ballot_is_rejected() -> None:
+    """A ballot that is reused after a restart must not start a second attempt."""
     acceptor = Acceptor(1, [], 0, 0)
     assert isinstance(_prepare(acceptor, ballot_of(13)), Promise)
     assert _prepare(acceptor, ballot_of(13)) == Nack(KEY, ballot_of(13), ballot_of(13))
@@ -42,8 +45,8 @@ def test_h12_a_prepare_with_an_equal_ballot_is_refused() -> None:
     assert _prepare(acceptor, ballot_of(13)) == Nack(KEY, ballot_of(13), ballot_of(14))
 
 
-def test_h12_the_repeat_of_an_own_ballot_is_no_refusal_of_it() -> None:
-    """A duplicated Prepare is answered by a NACK that names this very ballot: the attempt goes on."""
+def test_h12_duplicate_prepare_does_not_abort_attempt() -> None:
+    """The duplicate triggers a Nack with the attempt's own ballot, which the proposer must ignore."""
     world = World(3)
     attempt = world.ask(1, ALICE)
     for envelope in list(world.wire):
@@ -52,16 +55,16 @@ def test_h12_the_repeat_of_an_own_ballot_is_no_refusal_of_it() -> None:
     assert attempt.outcome is Outcome.CHOSEN
 
 
-def test_h12_two_lives_of_one_member_never_share_a_ballot() -> None:
-    """Counters begin again after a restart; the incarnation keeps them apart."""
+def test_h12_two_incarnations_of_member_never_share_ballot() -> None:
+    """Counters are reset by a restart, so only the incarnation distinguishes the ballots."""
     lives = [Proposer("3", incarnation) for incarnation in (1, 2)]
     first, second = ([life.next_ballot() for _ in range(3)] for life in lives)
     assert [ballot.counter for ballot in first] == [ballot.counter for ballot in second]
     assert not set(first) & set(second)
 
 
-def test_h12_a_new_life_with_the_same_counter_does_not_decide_beside_the_old_one() -> None:
-    """Alice's 11 is on node 1 alone; node 1 restarts and proposes Bob: the referee sees no ballot twice."""
+def test_h12_restarted_proposer_does_not_reuse_ballot() -> None:
+    """Node 1 restarts after it alone has accepted Alice's ballot 11. The safety checker detects any ballot reuse."""
     world = World(3)
     world.ask(1, ALICE)
     world.deliver(Prepare)
@@ -77,8 +80,7 @@ def test_h12_a_new_life_with_the_same_counter_does_not_decide_beside_the_old_one
     assert bob.ballot.incarnation == 2
 
 
-def test_h11_a_ballot_proposes_once() -> None:
-    """A second value under the same ballot cannot be asked for: it raises instead of sending."""
+def test_h11_proposing_twice_under_one_ballot_raises() -> None:
     world = World(3)
     attempt = world.prepare_ahead(1)
     world.settle()
@@ -88,8 +90,7 @@ def test_h11_a_ballot_proposes_once() -> None:
         world.propose(1, attempt, Acquire(BOB, 1_000))
 
 
-def test_h11_nothing_is_proposed_before_a_majority_has_promised() -> None:
-    """An attempt that is still preparing has no right to a value."""
+def test_h11_proposing_before_majority_has_promised_raises() -> None:
     world = World(3)
     attempt = world.prepare_ahead(1)
     world.deliver(Prepare, to={1})
@@ -98,8 +99,7 @@ def test_h11_nothing_is_proposed_before_a_majority_has_promised() -> None:
         world.propose(1, attempt, Acquire(ALICE, 1_000))
 
 
-def test_h11_a_repeated_accept_is_the_same_byte_for_byte() -> None:
-    """After a timeout the same bytes go again, and only to those that did not answer."""
+def test_h11_accept_is_resent_unchanged_to_members_that_did_not_reply() -> None:
     world = World(3)
     attempt = world.ask(1, ALICE)
     world.deliver(Prepare)
@@ -114,8 +114,7 @@ def test_h11_a_repeated_accept_is_the_same_byte_for_byte() -> None:
     assert attempt.outcome is Outcome.CHOSEN
 
 
-def test_a_repeated_prepare_goes_to_those_that_have_not_answered() -> None:
-    """Under the same ballot, with nothing new in it."""
+def test_prepare_is_resent_only_to_members_that_did_not_reply() -> None:
     world = World(3)
     attempt = world.ask(1, ALICE)
     world.deliver(Prepare, to={2})
@@ -128,8 +127,8 @@ def test_a_repeated_prepare_goes_to_those_that_have_not_answered() -> None:
     assert attempt.repeat() == []
 
 
-def test_h11_two_values_under_one_ballot_stop_the_acceptor() -> None:
-    """It is proof of a bug: the process halts instead of choosing one of them."""
+def test_h11_acceptor_halts_on_two_values_under_one_ballot() -> None:
+    """Only a bug can produce two values under one ballot, so neither value can be trusted."""
     acceptor = Acceptor(1, [], 0, 0)
     (persist,) = acceptor.handle("3", Accept(1, KEY, ballot_of(13), VALUE), 0)
     assert isinstance(persist, Persist)
@@ -140,8 +139,8 @@ def test_h11_two_values_under_one_ballot_stop_the_acceptor() -> None:
     assert acceptor.registers[KEY].value == VALUE
 
 
-def test_h11_other_members_of_the_value_count_too() -> None:
-    """H20: the same holder with another duration is another value."""
+def test_h11_acceptor_halts_on_two_durations_under_one_ballot() -> None:
+    """The duration is part of the value, so the values differ even though the holder is the same (H20)."""
     acceptor = Acceptor(1, [], 0, 0)
     (persist,) = acceptor.handle("3", Accept(1, KEY, ballot_of(13), VALUE), 0)
     assert isinstance(persist, Persist)
@@ -161,8 +160,8 @@ def test_h11_other_members_of_the_value_count_too() -> None:
     ],
     ids=["jump", "overflow", "zero", "negative", "nobody"],
 )
-def test_h12_a_poisoned_ballot_is_refused_and_leaves_no_trace(ballot: Ballot) -> None:
-    """A counter that runs ahead of everything seen would end all counting; it is the peer's error."""
+def test_h12_invalid_ballot_is_rejected_without_changing_state(ballot: Ballot) -> None:
+    """A counter far above all previous ones could exhaust the counter space, so it is a protocol error."""
     acceptor = Acceptor(1, [], 0, 0)
     for message in (Prepare(1, KEY, ballot, ""), Accept(1, KEY, ballot, VALUE)):
         with pytest.raises(RemoteProtocolError):
@@ -171,8 +170,7 @@ def test_h12_a_poisoned_ballot_is_refused_and_leaves_no_trace(ballot: Ballot) ->
     assert acceptor.counter_max == 0
 
 
-def test_the_jump_is_measured_from_the_highest_counter_seen() -> None:
-    """Honest counters go on however far the cluster has come."""
+def test_maximum_allowed_ballot_is_relative_to_highest_counter_seen() -> None:
     acceptor = Acceptor(1, [], 0, 0)
     _prepare(acceptor, Ballot(COUNTER_JUMP_MAX, "3", 1))
     assert isinstance(_prepare(acceptor, Ballot(2 * COUNTER_JUMP_MAX, "3", 1)), Promise)
@@ -180,21 +178,19 @@ def test_the_jump_is_measured_from_the_highest_counter_seen() -> None:
         _prepare(acceptor, Ballot(3 * COUNTER_JUMP_MAX + 1, "3", 1))
 
 
-def test_after_a_restart_the_jump_is_measured_from_the_ceiling() -> None:
-    """What was promised below the ceiling is not forgotten here either."""
+def test_maximum_allowed_ballot_is_relative_to_stored_ballot_ceiling_after_restart() -> None:
     ceiling = 5 * COUNTER_JUMP_MAX
     acceptor = Acceptor(1, [], ceiling, 0)
     assert isinstance(_prepare(acceptor, Ballot(ceiling + COUNTER_JUMP_MAX, "3", 1)), Promise)
 
 
-def test_the_ceiling_stands_above_every_ballot_of_its_counter() -> None:
-    """Also above the last member's last incarnation, and below the next counter of anybody."""
+def test_ceiling_ballot_sorts_above_all_ballots_with_same_counter() -> None:
     assert Ballot(7, "~" * 36, 1 << 40) < ceiling_ballot(7) < Ballot(8, "0", 1)
     assert ceiling_ballot(0) == ZERO
 
 
-def test_two_proposers_of_one_instant_get_different_ballots() -> None:
-    """The member is part of the ballot: both count 1, and one of them wins."""
+def test_exactly_one_of_two_proposers_with_equal_counters_wins() -> None:
+    """The member ID is part of the ballot and breaks the tie."""
     world = World(3)
     alice, bob = world.ask(1, ALICE), world.ask(2, BOB)
     assert alice.ballot.counter == bob.ballot.counter == 1

@@ -1,4 +1,7 @@
-"""R4: accept raises the promise in one record; replies leave only after it is durable, in per-register order."""
+"""Tests that an acceptor persists its state before it replies (R4).
+
+The promise and the accepted value are stored in one record. Replies for each register are sent in order.
+"""
 
 import pytest
 
@@ -12,19 +15,18 @@ from support.acceptors import VALUE, having_accepted
 from support.core import ALICE, BOB, CHARLIE, KEY, World, ballot_of
 
 
-def test_h27_an_accept_is_answered_only_by_the_commit_of_its_record() -> None:
-    """Before that there is one effect, the record, and nothing that could be sent."""
+def test_h27_accept_is_acknowledged_only_after_commit() -> None:
     acceptor = Acceptor(1, [], 0, 0)
     effects = acceptor.handle("3", Accept(1, KEY, ballot_of(13), VALUE), 0)
     record = Record(KEY, ballot_of(13), ballot_of(13), VALUE)
     assert effects == [Persist(record)]
-    assert acceptor.registers[KEY].value is None, "what is not durable does not exist"
+    assert acceptor.registers[KEY].value is None, "the value must not be visible before it is durable"
     assert acceptor.persisted(record, 0) == [Respond("3", Accepted(KEY, ballot_of(13)))]
     assert acceptor.registers[KEY].value == VALUE
 
 
-def test_h5_a_promise_above_the_ceiling_is_answered_only_by_the_commit_of_its_record() -> None:
-    """A promise that a restart forgets lets two majorities decide."""
+def test_h5_promise_above_ballot_ceiling_is_sent_only_after_commit() -> None:
+    """A promise lost in a restart would let two majorities choose different values."""
     acceptor = Acceptor(1, [], 0, 0)
     effects = acceptor.handle("3", Prepare(1, KEY, ballot_of(13), ALICE.nonce), 0)
     assert not any(isinstance(effect, Respond) for effect in effects)
@@ -37,8 +39,7 @@ def test_h5_a_promise_above_the_ceiling_is_answered_only_by_the_commit_of_its_re
     assert acceptor.registers[KEY].promised == ballot_of(13)
 
 
-def test_h10_an_accept_raises_the_promise_in_the_same_record() -> None:
-    """After 14 was accepted, without a Prepare of its own here, nothing below 14 is."""
+def test_h10_accept_without_prepare_increases_promised_ballot() -> None:
     acceptor = having_accepted(ballot=ballot_of(14))
     assert acceptor.registers[KEY].promised == ballot_of(14)
     assert acceptor.handle("3", Prepare(1, KEY, ballot_of(13), ALICE.nonce), 0) == [
@@ -49,8 +50,7 @@ def test_h10_an_accept_raises_the_promise_in_the_same_record() -> None:
     ]
 
 
-def test_h10_an_accept_below_the_promise_is_refused() -> None:
-    """A node that promised 14 accepts nothing under 13, even if it has accepted nothing yet."""
+def test_h10_accept_below_promised_ballot_is_rejected() -> None:
     acceptor = Acceptor(1, [], 0, 0)
     persist = acceptor.handle("4", Prepare(1, KEY, ballot_of(14), BOB.nonce), 0)[0]
     assert isinstance(persist, Persist)
@@ -62,8 +62,8 @@ def test_h10_an_accept_below_the_promise_is_refused() -> None:
     assert isinstance(persist, Persist), "the ballot that was promised is accepted"
 
 
-def test_h10_a_higher_accept_that_overtook_its_prepare_closes_the_lower_ballot() -> None:
-    """Node 3 accepts 12 for Bob without having heard its Prepare; Alice's late 11 must not undo it there."""
+def test_h10_accept_arriving_without_prepare_blocks_lower_ballot() -> None:
+    """Node 3 accepts Bob's ballot 12 without its Prepare. Alice's delayed ballot 11 must not overwrite it."""
     world = World(3)
     alice = world.ask(1, ALICE)
     world.deliver(Prepare, to={1, 3})
@@ -85,8 +85,8 @@ def test_h10_a_higher_accept_that_overtook_its_prepare_closes_the_lower_ballot()
     assert world[3].accepted() == (12, "bob")
 
 
-def test_h4_a_prepare_waits_behind_an_accept_that_is_not_yet_durable() -> None:
-    """Answered at once it would report "nothing accepted", and then the accept would be acknowledged."""
+def test_h4_prepare_waits_until_pending_accept_is_durable() -> None:
+    """An immediate Promise would omit a value that the acceptor is about to acknowledge."""
     acceptor = Acceptor(1, [], 0, 0)
     (persist,) = acceptor.handle("3", Accept(1, KEY, ballot_of(13), VALUE), 0)
     assert isinstance(persist, Persist)
@@ -101,8 +101,7 @@ def test_h4_a_prepare_waits_behind_an_accept_that_is_not_yet_durable() -> None:
     )
 
 
-def test_h4_in_full_bob_hears_of_an_accept_that_was_still_in_the_queue() -> None:
-    """Alice's accept waits for the disks of a majority when Bob prepares: he must not miss it."""
+def test_h4_proposer_detects_accept_that_was_still_queued_for_disk() -> None:
     world = World(3, duration_ms=None)
     world.ask(1, ALICE)
     world.deliver(Prepare)
@@ -122,8 +121,7 @@ def test_h4_in_full_bob_hears_of_an_accept_that_was_still_in_the_queue() -> None
     assert [world[n].accepted() for n in (1, 2, 3)] == [(11, "alice")] * 3
 
 
-def test_messages_of_one_register_are_answered_in_the_order_in_which_they_came() -> None:
-    """Whatever waited behind a record goes on in order, each behind the record of the one before."""
+def test_messages_for_one_register_are_answered_in_arrival_order() -> None:
     acceptor = Acceptor(1, [], 0, 0)
     effects = acceptor.handle("3", Accept(1, KEY, ballot_of(13), VALUE), 0)
     waiting = [
@@ -150,19 +148,18 @@ def test_messages_of_one_register_are_answered_in_the_order_in_which_they_came()
     assert acceptor.registers[KEY].deferred is None
 
 
-def test_one_registers_record_does_not_hold_up_another_register() -> None:
-    """Order is kept per register; renewals and reads elsewhere never wait for this disk."""
+def test_pending_write_blocks_neither_other_registers_nor_reads() -> None:
     acceptor = Acceptor(1, [], 0, 0)
     acceptor.handle("3", Accept(1, KEY, ballot_of(13), VALUE), 0)
     effects = acceptor.handle("3", Accept(1, "l/shop/other", ballot_of(23), VALUE), 0)
     assert isinstance(effects[0], Persist)
     assert acceptor.handle("3", Peek(1, KEY, 5), 0) == [
         Respond("3", Peeked(KEY, 5, ZERO, ZERO, None, 0)),
-    ], "a peek shows the durable image, at once"
+    ], "a Peek must return the durable state immediately"
 
 
-def test_h27_records_are_taken_as_durable_in_their_order_or_not_at_all() -> None:
-    """A completion that nobody waits for is a bug of the driver, and stops the process."""
+def test_h27_unexpected_commit_notification_violates_invariant() -> None:
+    """A commit of a record that is not pending indicates a bug in the driver."""
     acceptor = Acceptor(1, [], 0, 0)
     acceptor.handle("3", Accept(1, KEY, ballot_of(13), VALUE), 0)
     with pytest.raises(InvariantViolated):
@@ -172,8 +169,8 @@ def test_h27_records_are_taken_as_durable_in_their_order_or_not_at_all() -> None
         acceptor.persisted(Record(KEY, ballot_of(13), ballot_of(13), VALUE), 0)
 
 
-def test_h27_what_a_crash_took_from_the_queue_was_never_acknowledged() -> None:
-    """Two disks lose Alice's accept before the fsync: she was never told, and Bob may have the term."""
+def test_h27_accept_lost_in_crash_before_fsync_is_never_acknowledged() -> None:
+    """Two nodes lose Alice's Accept. She was never granted term 1, so Bob can be granted it."""
     world = World(3)
     alice = world.ask(1, ALICE)
     world.deliver(Prepare)
@@ -194,8 +191,8 @@ def test_h27_what_a_crash_took_from_the_queue_was_never_acknowledged() -> None:
     assert world.believe(BOB, bob)
 
 
-def test_what_waits_behind_one_record_is_bounded() -> None:
-    """A stalled disk costs a bounded queue; what is beyond it is lost as on a network, and counted."""
+def test_queue_behind_pending_write_is_bounded() -> None:
+    """Excess messages are counted and dropped, which the protocol tolerates like any other message loss."""
     acceptor = Acceptor(1, [], 0, 0)
     acceptor.handle("3", Accept(1, KEY, ballot_of(13), VALUE), 0)
     for _ in range(DEFERRED_MAX + 7):
@@ -203,15 +200,15 @@ def test_what_waits_behind_one_record_is_bounded() -> None:
     assert acceptor.deferred_dropped == 7
 
 
-def test_the_commit_of_a_ceiling_answers_nobody() -> None:
-    """It only lets later promises go without a record."""
+def test_persisting_ballot_ceiling_produces_no_reply() -> None:
+    """The ballot ceiling is persisted only so that later promises can skip their own disk write."""
     acceptor = Acceptor(1, [], 0, 0)
     assert acceptor.persisted(Ceiling(100), 0) == []
     assert acceptor.ceiling == 100
 
 
-def test_the_timer_is_armed_when_the_record_is_durable() -> None:
-    """Later than the Accept came, so the acceptor waits a little longer, never less."""
+def test_timer_starts_when_record_becomes_durable() -> None:
+    """Starting the timer after the Accept arrived is safe, because the acceptor only waits longer."""
     acceptor = Acceptor(1, [], 0, 0)
     (persist,) = acceptor.handle("3", Accept(1, KEY, ballot_of(13), VALUE), 0)
     assert isinstance(persist, Persist)
@@ -219,8 +216,8 @@ def test_the_timer_is_armed_when_the_record_is_durable() -> None:
     assert acceptor.registers[KEY].remaining_ms(700) == 1_001
 
 
-def test_a_shorter_duration_of_the_same_holder_does_not_end_its_running_timer() -> None:
-    """H20: the holder may not have heard of the shorter one yet, and counts on the longer."""
+def test_shorter_duration_for_same_holder_does_not_shorten_running_timer() -> None:
+    """The holder may still rely on the longer duration (H20)."""
     acceptor = having_accepted()
     (persist,) = acceptor.handle("4", Accept(1, KEY, ballot_of(24), Value(1, ALICE, 100)), 10)
     assert isinstance(persist, Persist)
@@ -228,8 +225,7 @@ def test_a_shorter_duration_of_the_same_holder_does_not_end_its_running_timer() 
     assert acceptor.registers[KEY].remaining_ms(10) == 991
 
 
-def test_a_new_holder_does_not_inherit_the_timer_of_the_old_one() -> None:
-    """Bob's short lease ends when it ends."""
+def test_new_holder_does_not_inherit_previous_timer() -> None:
     acceptor = having_accepted()
     (persist,) = acceptor.handle("4", Accept(1, KEY, ballot_of(24), Value(2, BOB, 100)), 10)
     assert isinstance(persist, Persist)

@@ -1,4 +1,8 @@
-"""R5: after a restart every timer runs anew before anything is answered; a ceiling stands in for promises."""
+"""Tests of acceptor recovery after a restart (R5).
+
+The acceptor restarts every lease timer before it replies. Its persisted ballot ceiling is an upper bound on the
+promises that it did not write to disk.
+"""
 
 from leaderlease.paxos.acceptor import CEILING_BLOCK, NEVER, Acceptor, Ceiling, Persist, Record, Respond
 from leaderlease.paxos.ballot import ZERO, Ballot, ceiling_ballot
@@ -24,8 +28,8 @@ def _restarted(value: Value | None, now_ms: int = 5_000, promised: Ballot | None
     return Acceptor(1, [record], 0, now_ms)
 
 
-def test_h6_a_restarted_node_guards_what_is_on_its_disk_for_the_whole_duration() -> None:
-    """It cannot know when it last heard from the holder, so it waits as if that were now."""
+def test_h6_restarted_acceptor_considers_stored_lease_held_for_full_duration() -> None:
+    """The time of the last renewal is not stored, so the acceptor assumes that it has just happened."""
     acceptor = _restarted(VALUE)
     assert acceptor.registers[KEY].remaining_ms(5_000) == 1_001
     (reply,) = acceptor.handle("4", Prepare(1, KEY, ballot_of(24), BOB.nonce), 6_000)
@@ -33,14 +37,14 @@ def test_h6_a_restarted_node_guards_what_is_on_its_disk_for_the_whole_duration()
     assert isinstance(reply.reply, Guarded)
 
 
-def test_h6_the_duration_is_the_one_on_the_disk_with_its_lock_delay() -> None:
-    """Never one from a configuration, which may have changed since."""
+def test_h6_restarted_timer_uses_stored_duration_and_lock_delay() -> None:
+    """The configured duration may have changed since the grant."""
     acceptor = _restarted(Value(1, ALICE, 700_000, lock_delay_ms=300))
     assert acceptor.registers[KEY].remaining_ms(5_000) == 700_301
 
 
-def test_h6_timers_are_armed_also_where_a_newer_promise_stands() -> None:
-    """The promise to Bob says nothing about when Alice stops."""
+def test_h6_restarted_acceptor_considers_lease_held_despite_newer_promise() -> None:
+    """A promise to another candidate does not prove that the holder has stopped."""
     acceptor = _restarted(VALUE, promised=ballot_of(24))
     assert acceptor.registers[KEY].is_live(5_500)
     (reply,) = acceptor.handle("5", Prepare(1, KEY, ballot_of(35), CHARLIE.nonce), 5_500)
@@ -48,23 +52,21 @@ def test_h6_timers_are_armed_also_where_a_newer_promise_stands() -> None:
     assert isinstance(reply.reply, Guarded)
 
 
-def test_h6_a_lock_without_an_end_has_none_after_a_restart_either() -> None:
-    """The classic lock outlives every restart."""
+def test_h6_permanent_lock_never_expires_after_restart() -> None:
     acceptor = _restarted(Value(1, ALICE, None))
     assert acceptor.registers[KEY].expires_ms == NEVER
     assert acceptor.registers[KEY].remaining_ms(1 << 50) is None
     assert acceptor.registers[KEY].is_live(1 << 50)
 
 
-def test_a_register_that_nobody_holds_is_free_after_a_restart() -> None:
-    """A tombstone has no timer."""
+def test_vacant_register_stays_vacant_after_restart() -> None:
     acceptor = _restarted(Value(4, None, 1_000))
     assert not acceptor.registers[KEY].is_live(5_000)
     assert acceptor.registers[KEY].remaining_ms(5_000) == 0
 
 
-def test_h6_in_full_all_nodes_restart_and_bob_waits_a_whole_duration() -> None:
-    """Alice believes until her time is up; Bob is not let in before, though every timer was lost."""
+def test_h6_candidate_waits_full_duration_after_all_nodes_restart() -> None:
+    """Every timer is lost in the restart, but Alice still believes that she holds the lease."""
     world = World(3)
     alice = world.acquire(1, ALICE)
     assert world.believe(ALICE, alice)
@@ -81,8 +83,8 @@ def test_h6_in_full_all_nodes_restart_and_bob_waits_a_whole_duration() -> None:
     assert world.believe(BOB, bob)
 
 
-def test_clocks_that_start_again_at_zero_make_no_timer_longer_or_shorter() -> None:
-    """No clock reading is stored: after a reboot the duration is counted on the new clock."""
+def test_clock_reset_on_reboot_does_not_affect_timer_length() -> None:
+    """Clock readings are not persisted, so after a reboot the lease duration is measured on the new clock."""
     world = World(1)
     world.acquire(1, ALICE)
     assert world[1].register().expires_ms > 1_000
@@ -91,8 +93,8 @@ def test_clocks_that_start_again_at_zero_make_no_timer_longer_or_shorter() -> No
     assert world[1].register().expires_ms == 1_001
 
 
-def test_h5_the_ceiling_is_asked_for_with_the_first_promise_and_before_it_is_used_up() -> None:
-    """Reserved in blocks, early enough that promises need not wait for it."""
+def test_h5_ballot_ceiling_is_persisted_on_first_promise_and_increased_in_advance() -> None:
+    """Ballot counters are reserved in blocks, early enough that promises do not have to wait for a disk write."""
     acceptor = Acceptor(1, [], 0, 0)
     effects = acceptor.handle("3", Prepare(1, KEY, ballot_of(13), ""), 0)
     assert effects[1:] == [Persist(Ceiling(1 + CEILING_BLOCK))]
@@ -105,16 +107,15 @@ def test_h5_the_ceiling_is_asked_for_with_the_first_promise_and_before_it_is_use
     assert effects[1:] == [Persist(Ceiling(nearly.counter + CEILING_BLOCK))]
 
 
-def test_h5_a_ceiling_that_is_not_durable_yet_covers_nothing() -> None:
-    """Until its commit every promise has a record of its own."""
+def test_h5_promises_are_persisted_individually_until_ballot_ceiling_is_durable() -> None:
     acceptor = Acceptor(1, [], 0, 0)
     acceptor.handle("3", Prepare(1, KEY, ballot_of(13), ""), 0)
     effects = acceptor.handle("3", Prepare(1, "l/shop/other", ballot_of(23), ""), 0)
     assert [type(effect) for effect in effects] == [Persist]
 
 
-def test_h5_after_a_restart_every_register_counts_as_promised_up_to_the_ceiling() -> None:
-    """Also the ones that the disk has never heard of, and the ballot that the ceiling names."""
+def test_h5_restarted_acceptor_rejects_ballots_up_to_persisted_ballot_ceiling() -> None:
+    """The persisted upper bound on promised ballots is inclusive and also applies to registers that are not on disk."""
     acceptor = Acceptor(1, [Record(KEY, ballot_of(13), ballot_of(13), VALUE)], 100, 5_000)
     for key in (KEY, "l/shop/unheard-of"):
         top = Ballot(100, "9", 7)
@@ -132,8 +133,8 @@ def test_h5_after_a_restart_every_register_counts_as_promised_up_to_the_ceiling(
     ]
 
 
-def test_h5_renewals_below_the_ceiling_are_refused_after_a_restart() -> None:
-    """A promise to somebody else may have been forgotten; the holder comes back under a higher ballot."""
+def test_h5_restarted_acceptor_rejects_renewals_below_ballot_ceiling() -> None:
+    """A promise to another candidate may have been lost, so the holder must continue under a higher ballot."""
     world = World(3)
     alice = world.acquire(1, ALICE)
     assert world.believe(ALICE, alice)
@@ -146,11 +147,11 @@ def test_h5_renewals_below_the_ceiling_are_refused_after_a_restart() -> None:
     if again.outcome is Outcome.PREEMPTED:
         again = world.acquire(1, ALICE)
     assert again.outcome is Outcome.CHOSEN
-    assert again.decision == alice.decision, "the same nonce: the same value and the same term"
+    assert again.decision == alice.decision, "the same nonce must keep its value and term"
 
 
-def test_h5_in_full_a_forgotten_promise_does_not_let_two_ballots_decide() -> None:
-    """Alice prepared at A and B, Bob at B and C; B restarts, and Alice's accepts come late: one of them wins."""
+def test_h5_promise_lost_in_restart_does_not_let_two_values_be_chosen() -> None:
+    """Alice prepares at nodes 1 and 2, and Bob at nodes 2 and 3. Node 2 restarts before their Accepts arrive."""
     world = World(3)
     world.prepare_ahead(3, "l/shop/other")
     world.settle()  # Every node has a ceiling now, so that promises below it are volatile.
@@ -174,8 +175,8 @@ def test_h5_in_full_a_forgotten_promise_does_not_let_two_ballots_decide() -> Non
     assert world[2].accepted() == (0, "")
 
 
-def test_a_restart_while_a_promise_was_on_its_way_to_the_disk_forgets_it_harmlessly() -> None:
-    """Nobody was told."""
+def test_attempt_succeeds_when_member_restarts_before_promise_is_durable() -> None:
+    """The promise was never sent, so losing it is safe."""
     world = World(3)
     world[2].disk.is_manual = True
     alice = world.ask(1, ALICE)
@@ -188,10 +189,10 @@ def test_a_restart_while_a_promise_was_on_its_way_to_the_disk_forgets_it_harmles
     assert alice.promises == {"1", "3"}
 
 
-def test_nothing_that_arrives_before_the_first_fsync_of_a_new_life_finds_an_open_door() -> None:
-    """The first messages after a restart, Prepares of a stranger: a low ballot meets the ceiling, a high one the guard.
+def test_restarted_acceptor_rejects_other_candidates_before_first_fsync() -> None:
+    """Bob's low ballot is rejected because of the ballot ceiling, and his high ballot because the lease is held.
 
-    Its disk does nothing in this life, so whatever is answered stood before the first message.
+    No disk write completes after the restart, so both checks must be active before the first message arrives.
     """
     world = World(3)
     world.acquire(1, ALICE)
@@ -209,4 +210,4 @@ def test_nothing_that_arrives_before_the_first_fsync_of_a_new_life_finds_an_open
     assert high.guarded["3"].value.holder == ALICE
     assert high.guarded["3"].remaining_ms == 1_001
     assert not high.promises
-    assert not world[3].disk.queue, "nothing was written for a stranger"
+    assert not world[3].disk.queue, "a rejected Prepare must not write to disk"

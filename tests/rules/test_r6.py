@@ -1,4 +1,8 @@
-"""R6: a quorum is counted per attempt and by member uuid; validity runs from the holder's own send; late is dead."""
+"""Tests of vote counting and lease validity (R6).
+
+Votes are counted per attempt and member UUID. Validity starts when the request is sent, and an expired lease cannot be
+renewed.
+"""
 
 from typing import Any
 
@@ -31,8 +35,7 @@ def _attempt(members: str = "12345") -> Attempt:
     return attempt
 
 
-def test_h34_the_same_members_answer_is_counted_once() -> None:
-    """Three copies of one member's promise, then of its acceptance, are one vote of five."""
+def test_h34_duplicate_replies_from_one_member_count_once() -> None:
     attempt = _attempt()
     for _ in range(3):
         assert attempt.on_promise("1", Promise(KEY, ballot_of(13), ZERO, None)) == []
@@ -49,8 +52,7 @@ def test_h34_the_same_members_answer_is_counted_once() -> None:
 
 
 @pytest.mark.parametrize("other", [ballot_of(12), ballot_of(23)], ids=["earlier", "later"])
-def test_h16_answers_that_name_another_ballot_count_for_nothing(other: Any) -> None:
-    """Each attempt has its ballot; what an earlier or later one was answered is not for this one."""
+def test_h16_replies_for_another_ballot_are_ignored(other: Any) -> None:
     attempt = _attempt("123")
     for member in "123":
         assert attempt.on_promise(member, Promise(KEY, other, ZERO, None)) == []
@@ -63,8 +65,7 @@ def test_h16_answers_that_name_another_ballot_count_for_nothing(other: Any) -> N
 
 
 @pytest.mark.parametrize(("size", "needed"), [(1, 1), (2, 2), (3, 2), (4, 3), (5, 3), (6, 4), (7, 4)])
-def test_h34_a_majority_is_more_than_half(size: int, needed: int) -> None:
-    """Also of an even number: two halves of four are no two quorums."""
+def test_h34_majority_requires_more_than_half_of_members(size: int, needed: int) -> None:
     members = [str(number) for number in range(size)]
     quorum = quorum_of(members)
     assert not quorum.is_met(members[: needed - 1])
@@ -73,8 +74,8 @@ def test_h34_a_majority_is_more_than_half(size: int, needed: int) -> None:
     assert quorum.tally([], members[: size - needed + 1]) is Tally.LOST
 
 
-def test_h16_acknowledgements_of_two_renewals_do_not_add_up() -> None:
-    """Node 2 answered the first renewal and node 3 the second: neither has a majority of others behind it."""
+def test_h16_acknowledgements_of_different_renewals_do_not_form_majority() -> None:
+    """Nodes 1 and 2 acknowledge the first renewal and node 3 the second, so neither has three votes out of five."""
     world = World(5)
     alice = world.acquire(1, ALICE)
     first = world.renew(1, alice)
@@ -93,12 +94,12 @@ def test_h16_acknowledgements_of_two_renewals_do_not_add_up() -> None:
     world.advance(202)
     bob = world.ask(4, BOB)
     world.settle(among={4, 5, 2})
-    assert bob.outcome is Outcome.CHOSEN, "a majority has released it, so nothing may extend Alice to the second send"
+    assert bob.outcome is Outcome.CHOSEN, "a majority of the timers has expired, so Bob must win"
     assert world.believe(BOB, bob)
 
 
-def test_h16_a_late_answer_to_an_earlier_renewal_does_not_stand_for_a_later_one() -> None:
-    """In full: the mixed majority would let Alice believe from the second send, while nodes 2 and 3 let Bob in."""
+def test_h16_late_reply_to_earlier_renewal_does_not_confirm_later_one() -> None:
+    """Counting the late reply would extend Alice's validity while nodes 2 and 3 elect Bob."""
     world = World(3)
     alice = world.acquire(1, ALICE)
     assert world.believe(ALICE, alice)
@@ -123,15 +124,14 @@ def test_h16_a_late_answer_to_an_earlier_renewal_does_not_stand_for_a_later_one(
 
 @pytest.mark.parametrize("rho_ppm", [0, RHO_PPM_DEFAULT, RHO_PPM_WITHOUT_RAW_CLOCK])
 @pytest.mark.parametrize("duration_ms", [100, 101, 333, 1_000, 3_000, 59_999, 3_600_000])
-def test_h31_the_slowest_holder_stops_before_the_fastest_acceptor_lets_go(rho_ppm: int, duration_ms: int) -> None:
-    """Section 4: with every clock within ρ the holder's time, stretched, ends inside the acceptor's, compressed."""
+def test_h31_validity_on_slowest_clock_expires_before_timer_on_fastest_clock(rho_ppm: int, duration_ms: int) -> None:
+    """The worst case has the holder's clock slow by ρ and the acceptor's clock fast by ρ (protocol, section 4)."""
     holder_ms = validity_ms(duration_ms, rho_ppm) / (1 - rho_ppm / 1e6)
     acceptor_ms = duration_ms / (1 + rho_ppm / 1e6)
     assert holder_ms <= acceptor_ms - max(duration_ms // 50, 20) * 0.99
 
 
-def test_a_lock_without_an_end_is_valid_without_an_end() -> None:
-    """Nothing is renewed and no clock ends it."""
+def test_permanent_lock_has_infinite_validity() -> None:
     assert validity_ms(None) == float("inf")
 
 
@@ -143,12 +143,11 @@ def _held() -> tuple[session.World, Campaign]:
 
 
 def _keepalive(client: session.World) -> int:
-    """Send the next keepalive now; return its number."""
+    """Create the next keepalive message and return its sequence number."""
     return client.core._keepalives.message(client.now).seq
 
 
-def test_h16_a_grant_counts_from_the_reading_before_its_request() -> None:
-    """The answer took 300 ms: those are gone, whoever was slow."""
+def test_h16_grant_validity_starts_when_request_is_sent() -> None:
     client = session.World()
     campaign, asked = client.ask(DURATION_MS)
     client.pause(300)
@@ -156,8 +155,7 @@ def test_h16_a_grant_counts_from_the_reading_before_its_request() -> None:
     assert campaign.remaining_ms(client.now) == VALIDITY_MS - 300
 
 
-def test_h16_a_renewal_counts_from_the_reading_before_its_keepalive() -> None:
-    """The answer to the keepalive of 200 ms ago extends to its own send, and no further."""
+def test_h16_renewal_validity_starts_when_keepalive_is_sent() -> None:
     client, campaign = _held()
     client.pause(100)
     seq = _keepalive(client)
@@ -166,8 +164,8 @@ def test_h16_a_renewal_counts_from_the_reading_before_its_keepalive() -> None:
     assert campaign.remaining_ms(client.now) == VALIDITY_MS - 200
 
 
-def test_h16_a_round_that_carries_an_older_message_extends_only_from_that() -> None:
-    """``LeaseConfirmed`` of a take-over names the last message that the node had when it began."""
+def test_h16_confirmed_lease_is_valid_from_send_time_of_referenced_keepalive() -> None:
+    """``LeaseConfirmed`` refers to the last message that the node received before it started the new ballot."""
     client, campaign = _held()
     client.pause(100)
     first = _keepalive(client)
@@ -178,8 +176,8 @@ def test_h16_a_round_that_carries_an_older_message_extends_only_from_that() -> N
     assert campaign.remaining_ms(client.now) == VALIDITY_MS - 150
 
 
-def test_h16_a_keepalive_does_not_cover_a_lease_that_was_granted_after_it() -> None:
-    """The node counted its grants when it sent the round: this one, number 1, was not among them."""
+def test_h16_keepalive_does_not_renew_lease_granted_after_it() -> None:
+    """The reply's ``ordinal`` is 0 and the grant's is 1, which shows that the renewal did not include this lease."""
     client, campaign = _held()
     client.pause(100)
     seq = _keepalive(client)
@@ -187,27 +185,27 @@ def test_h16_a_keepalive_does_not_cover_a_lease_that_was_granted_after_it() -> N
     assert campaign.remaining_ms(client.now) == VALIDITY_MS - 100
 
 
-def test_h32_validity_is_computed_when_it_is_asked_for() -> None:
-    """No event has to arrive: a client that slept through its lease finds zero."""
+def test_h32_remaining_validity_is_computed_on_demand() -> None:
+    """A client that was paused past its lease expiry must report zero remaining time before it processes any event."""
     client, campaign = _held()
     client.pause(VALIDITY_MS - 1)
     assert campaign.remaining_ms(client.now) == 1
     client.pause(1)
     assert campaign.remaining_ms(client.now) == 0
-    assert campaign.phase is Phase.HELD, "nobody has told it yet, and still it does not believe"
+    assert campaign.phase is Phase.HELD, "the validity must reach zero without a phase change"
 
 
 @pytest.mark.parametrize("clock", ["boot", "raw"])
-def test_h31_h32_the_clock_that_ran_further_decides(clock: str) -> None:
-    """A suspend stops the raw clock, a slew bends the other: neither makes a lease longer."""
+def test_h31_h32_validity_uses_clock_that_advanced_further(clock: str) -> None:
+    """Suspending stops the raw clock and slewing affects the boot clock. Neither may extend a lease."""
     _, campaign = _held()
     now = Instant(VALIDITY_MS, 0.0) if clock == "boot" else Instant(0.0, VALIDITY_MS)
     assert campaign.remaining_ms(now) == 0
 
 
 @pytest.mark.parametrize("kind", ["KeptAlive", "LeaseConfirmed", "Granted"])
-def test_h18_after_expiry_no_late_answer_revives_the_term(kind: str) -> None:
-    """The acknowledgement was waiting in the socket while the client was stopped: the nonce is dead."""
+def test_h18_late_reply_does_not_revive_expired_lease(kind: str) -> None:
+    """The reply waits in the socket while the client is paused past its validity."""
     client, campaign = _held()
     client.pause(900)
     seq = _keepalive(client)
@@ -222,8 +220,8 @@ def test_h18_after_expiry_no_late_answer_revives_the_term(kind: str) -> None:
     assert campaign.remaining_ms(client.now) == 0
 
 
-def test_h17_whoever_holds_already_and_asks_again_gets_a_real_round() -> None:
-    """The answer is never taken from a read: a majority accepts again, and so restarts its timers."""
+def test_h17_repeated_acquire_by_holder_restarts_timers_at_majority() -> None:
+    """A grant is never based on a read alone, because a read does not restart the timers."""
     cluster = Cluster()
     cluster[1].client("alice").acquire(ALICE)
     cluster.run()
@@ -238,8 +236,7 @@ def test_h17_whoever_holds_already_and_asks_again_gets_a_real_round() -> None:
     assert sum(left == 1_001 for left in remaining if left is not None) >= 2
 
 
-def test_h35_an_attempt_whose_answers_are_lost_is_neither_yes_nor_no() -> None:
-    """The value is chosen and nobody was told: the same nonce asks again and learns it, under the same term."""
+def test_h35_retry_with_same_nonce_recovers_grant_after_lost_replies() -> None:
     world = World(3)
     alice = world.ask(1, ALICE)
     world.deliver(Prepare)

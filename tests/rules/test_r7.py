@@ -1,4 +1,7 @@
-"""R7: the new term is that of the highest-ballot value seen, plus one; registers are never deleted; tokens rise."""
+"""Tests that terms only increase (R7).
+
+A new term is one higher than the term accepted under the highest ballot. A release does not change the term.
+"""
 
 import itertools
 import re
@@ -21,8 +24,8 @@ def _term(attempt: Attempt) -> int:
 
 
 @pytest.mark.parametrize("order", ["".join(order) for order in itertools.permutations("123")])
-def test_h13_the_highest_ballot_counts_in_whatever_order_the_promises_come(order: str) -> None:
-    """Not the first, not the last, not the one that most reported, and chosen or not: its term plus one."""
+def test_h13_next_term_follows_highest_ballot_regardless_of_promise_order(order: str) -> None:
+    """The value with the highest ballot determines the term, whether or not it was chosen."""
     reported = {
         "1": (ballot_of(11), Value(4, ALICE, 1_000)),
         "2": (ballot_of(35), Value(6, BOB, 1_000)),
@@ -36,37 +39,36 @@ def test_h13_the_highest_ballot_counts_in_whatever_order_the_promises_come(order
     assert _term(attempt) == 7
 
 
-def test_h13_nobody_finishes_a_timed_lease_for_another() -> None:
-    """Bob's half-finished term is respected as a number, and given to nobody: Charlie's own comes after it."""
+def test_h13_proposer_does_not_complete_timed_lease_of_another_candidate() -> None:
+    """Bob's partially accepted term is skipped, and Charlie gets the next one."""
     decision = decide(Acquire(CHARLIE, 1_000), Value(2, BOB, 1_000))
     assert decision is not None
     assert (decision.value.term, decision.value.holder, decision.is_wanted) == (3, CHARLIE, True)
 
 
-def test_the_first_term_is_1() -> None:
-    """Zero is no token."""
+def test_first_term_is_1() -> None:
+    """Zero is not a valid fencing token."""
     decision = decide(Acquire(ALICE, 1_000), None)
     assert decision is not None
     assert decision.value.term == 1
 
 
-def test_h19_the_same_name_in_a_new_life_gets_a_new_term() -> None:
-    """Holders are compared by nonce: another process of the same name is another holder."""
+def test_h19_new_process_with_same_name_gets_new_term() -> None:
+    """Holders are compared by nonce, not by name."""
     decision = decide(Acquire(holder("alice", life=2), 1_000), Value(3, ALICE, 1_000))
     assert decision is not None
     assert decision.value.term == 4
 
 
-def test_the_same_nonce_goes_on_under_the_same_term_and_value() -> None:
-    """Also if it asks for another duration: what was agreed stays as it is (H20)."""
+def test_acquire_with_same_nonce_keeps_term_and_value() -> None:
+    """The agreed value is kept even if the holder requests a different duration (H20)."""
     value = Value(3, ALICE, 1_000)
     decision = decide(Acquire(ALICE, 9_000), value)
     assert decision is not None
     assert decision.value == value
 
 
-def test_h22_a_tombstone_keeps_the_term() -> None:
-    """A lock that was given back remembers how often it was granted."""
+def test_h22_tombstone_preserves_term() -> None:
     decision = decide(Vacate(ALICE.nonce), Value(7, ALICE, None))
     assert decision is not None
     assert decision.value == Value(7, None, None)
@@ -75,29 +77,27 @@ def test_h22_a_tombstone_keeps_the_term() -> None:
     assert after.value.term == 8
 
 
-def test_a_hand_over_is_a_grant_and_raises_the_term() -> None:
-    """The successor's token is above that of the one who released it."""
+def test_transfer_increments_term() -> None:
     decision = decide(Transfer(ALICE.nonce, BOB, 1_000), Value(7, ALICE, 1_000))
     assert decision is not None
     assert (decision.value.term, decision.value.holder) == (8, BOB)
 
 
-def test_a_hand_over_from_somebody_who_does_not_hold_writes_nothing() -> None:
-    """Charlie came in between."""
+def test_transfer_by_non_holder_writes_nothing() -> None:
     assert decide(Transfer(ALICE.nonce, BOB, 1_000), Value(8, CHARLIE, 1_000)) is None
     assert decide(Transfer(ALICE.nonce, BOB, 1_000), None) is None
 
 
-def test_a_release_of_somebody_who_does_not_hold_writes_nothing() -> None:
-    """Only the nonce that holds can be released; a permanent lock of another is completed for that other."""
+def test_release_by_non_holder_does_not_change_value() -> None:
+    """If another client holds a permanent lock, the proposer re-proposes that lock unchanged."""
     assert decide(Vacate(ALICE.nonce), Value(8, BOB, 1_000)) is None
     decision = decide(Vacate(ALICE.nonce), Value(8, BOB, None))
     assert decision is not None
     assert (decision.value, decision.is_wanted) == (Value(8, BOB, None), False)
 
 
-def test_generations_of_other_registers_rise_too() -> None:
-    """A declaration that was withdrawn and written again is newer than before."""
+def test_each_write_increments_register_generation() -> None:
+    """A declaration that is withdrawn and recreated must have a higher generation than the original."""
     value = None
     for generation in (1, 2, 3):
         decision = decide(Write(b"" if generation == 2 else b"x"), value)
@@ -106,16 +106,14 @@ def test_generations_of_other_registers_rise_too() -> None:
         value = decision.value
 
 
-def test_a_write_that_expects_a_generation_fails_on_another() -> None:
-    """``after`` names what it replaces."""
+def test_conditional_write_fails_on_generation_mismatch() -> None:
     decision = decide(Write(b"y", after=1), Value(2, None, None, body=b"x"))
     assert decision is not None
     assert (decision.is_wanted, decision.value.body) == (False, b"x")
     assert decide(Write(b"y", after=1), None) is None
 
 
-def test_h22_terms_rise_over_releases_restarts_of_all_nodes_and_changes_of_the_proposer() -> None:
-    """Nothing in band resets a register: the fifth grant has term 5, whatever happened between."""
+def test_h22_terms_increase_across_releases_restarts_and_proposer_changes() -> None:
     world = World(3)
     terms = []
     for round_, who in enumerate((ALICE, BOB, CHARLIE, ALICE, BOB)):
@@ -139,8 +137,7 @@ def test_h22_terms_rise_over_releases_restarts_of_all_nodes_and_changes_of_the_p
     assert terms == [1, 2, 3, 4, 5]
 
 
-def test_h22_a_vacated_lock_keeps_its_term_when_every_node_restarts() -> None:
-    """The tombstone is on the disks."""
+def test_h22_released_lock_keeps_term_when_all_nodes_restart() -> None:
     world = World(3, duration_ms=None)
     world.acquire(1, ALICE)
     assert world.acquire(1, ALICE, intent=Vacate(ALICE.nonce)).outcome is Outcome.CHOSEN
@@ -150,8 +147,8 @@ def test_h22_a_vacated_lock_keeps_its_term_when_every_node_restarts() -> None:
     assert _term(bob) == 2
 
 
-def test_h22_a_delayed_accept_does_not_bring_back_what_came_before_a_tombstone() -> None:
-    """Alice's Accept reaches node 3 after her lock was given back: it is below the promise."""
+def test_h22_delayed_accept_does_not_overwrite_tombstone() -> None:
+    """Alice's Accept reaches node 3 after her release, so its ballot is below the promise."""
     world = World(3, duration_ms=None)
     world.ask(1, ALICE)
     world.deliver(Prepare)
@@ -165,8 +162,7 @@ def test_h22_a_delayed_accept_does_not_bring_back_what_came_before_a_tombstone()
     assert world[3].accepted() == (22, "")
 
 
-def test_a_term_leaves_the_proposer_only_after_a_majority_has_accepted() -> None:
-    """Until then there is no outcome that could be told to anybody (H13)."""
+def test_h13_term_is_not_granted_until_majority_accepts() -> None:
     world = World(3)
     alice = world.ask(1, ALICE)
     world.deliver(Prepare)
@@ -181,8 +177,8 @@ def test_a_term_leaves_the_proposer_only_after_a_majority_has_accepted() -> None
     assert _term(bob) == _term(alice) == 1, "the term of a value that was never chosen may be given again"
 
 
-def test_an_accept_cannot_carry_a_term_that_an_integer_field_cannot_hold() -> None:
-    """A token must survive JSON: at most 2^53 - 1, and never negative."""
+def test_out_of_range_term_is_rejected() -> None:
+    """A term must be between 0 and 2^53 - 1, so that JSON can represent it exactly."""
     for term in (-1, TERM_MAX + 1):
         with pytest.raises(ConfigError, match="term"):
             check_value(Value(term, ALICE, 1_000))
@@ -190,16 +186,15 @@ def test_an_accept_cannot_carry_a_term_that_an_integer_field_cannot_hold() -> No
 
 
 @pytest.mark.parametrize("value", [Value(TERM_MAX + 1, ALICE, 1_000), Value(1, ALICE, 99), Value(1, ALICE, 1_000, -1)])
-def test_h20_an_accept_outside_the_bounds_is_refused_and_leaves_no_trace(value: Value) -> None:
-    """R7, H20: term, duration and lock delay are part of what is agreed, so no acceptor stores what none may hold."""
+def test_h20_accept_with_out_of_range_value_is_rejected_and_not_stored(value: Value) -> None:
+    """Term, duration and lock delay are all part of the agreed value, so the acceptor validates each (R7, H20)."""
     acceptor = Acceptor(1, [], 0, 0)
     with pytest.raises(RemoteProtocolError, match=f"accept {KEY} under"):
         acceptor.handle("3", Accept(1, KEY, ballot_of(13), value), 0)
     assert acceptor.registers == {}
 
 
-def test_a_register_that_restarts_has_the_term_of_its_disk() -> None:
-    """And the acceptor has nothing with which it could lower or delete one."""
+def test_restarted_acceptor_restores_term_from_disk() -> None:
     acceptor = Acceptor(1, [Record(KEY, ballot_of(13), ballot_of(13), Value(9, None, 1_000))], 0, 0)
     value = acceptor.registers[KEY].value
     assert value is not None
@@ -210,8 +205,8 @@ def test_a_register_that_restarts_has_the_term_of_its_disk() -> None:
 
 
 @pytest.mark.parametrize("seen", [None, Value(7, BOB, 1_000), Value(7, None, 1_000), Value(7, ALICE, 1_000)])
-def test_h18_who_goes_on_holding_gets_its_own_term_or_nothing(seen: Value | None) -> None:
-    """A nonce that believed one term is dead for every other, so a late take-over must not win it the next one."""
+def test_h18_resuming_holder_is_never_granted_different_term(seen: Value | None) -> None:
+    """A nonce is valid for only one term, so a delayed request to resume a lease must not be granted a new term."""
     assert decide(Acquire(ALICE, 1_000, held_term=6), seen) is None
     mine = Value(6, ALICE, 1_000)
     assert decide(Acquire(ALICE, 1_000, held_term=6), mine) == Decision(mine, True)

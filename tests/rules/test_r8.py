@@ -1,4 +1,7 @@
-"""R8: every request carries the epoch; votes are counted by registered uuid; a disk that is unknown does not vote."""
+"""Tests of which nodes may vote (R8).
+
+Every request includes the epoch, votes are counted by member UUID, and a node with an unknown disk cannot vote.
+"""
 
 from pathlib import Path
 from typing import Any
@@ -56,8 +59,8 @@ def _first(epoch: int) -> Ballot:
 
 
 @pytest.mark.parametrize("epoch", [0, 1, 3], ids=["none", "older", "newer"])
-def test_h28_requests_of_another_epoch_change_nothing_and_are_told_ours(epoch: int) -> None:
-    """Prepare, Accept, Peek, Renew and catch-up alike, and releases of an epoch that has not come (K4)."""
+def test_h28_requests_from_another_epoch_are_rejected_without_changing_state(epoch: int) -> None:
+    """Rejections include the acceptor's epoch. A release from a future epoch is ignored (K4)."""
     acceptor = having_accepted(ballot=_first(2), epoch=2)
     first = _first(2)
     item = RenewItem(KEY, first.counter, digest(VALUE))
@@ -75,8 +78,7 @@ def test_h28_requests_of_another_epoch_change_nothing_and_are_told_ours(epoch: i
     assert (register.promised, register.accepted, register.remaining_ms(500)) == (first, first, 501)
 
 
-def test_h28_an_answer_of_another_epoch_is_no_vote() -> None:
-    """Two of three members moved on: the proposer of the old epoch gets nothing through."""
+def test_h28_reply_from_another_epoch_does_not_count_as_vote() -> None:
     world = World(3)
     for member in (2, 3):
         world[member].acceptor.epoch = 2
@@ -85,15 +87,14 @@ def test_h28_an_answer_of_another_epoch_is_no_vote() -> None:
     assert alice.promises == {"1"}
 
 
-def test_h28_hints_of_another_epoch_are_not_learned() -> None:
-    """A node of an old configuration cannot tell this one who leads."""
+def test_h28_chosen_message_from_another_epoch_is_ignored() -> None:
     cluster = Cluster()
     cluster[1].driver.on_message("2", Chosen(2, KEY, ballot_of(12), VALUE, "acquired"))
     assert not cluster[1].driver.chosen.views
 
 
-def test_every_request_that_an_acceptor_weighs_has_a_field_for_the_epoch() -> None:
-    """One without it could not be told apart from one of another configuration."""
+def test_every_acceptor_request_has_epoch_field() -> None:
+    """Without the field, an acceptor could not detect a request from another configuration."""
     for kind in (Prepare, Accept, Renew, Release, Peek, Chosen, SyncRequest):
         assert "epoch" in kind.__struct_fields__, kind.__name__
 
@@ -101,14 +102,14 @@ def test_every_request_that_an_acceptor_weighs_has_a_field_for_the_epoch() -> No
 # --- members ------------------------------------------------------------------------------------------------------
 
 
-def test_h24_a_stranger_has_no_vote_in_either_phase() -> None:
-    """Only registered uuids count; two addresses of one member are one (H34)."""
+def test_h24_non_member_votes_are_ignored_in_both_phases() -> None:
+    """Votes are counted by registered UUID, so a member with two addresses also counts only once (H34)."""
     attempt = Attempt(KEY, ballot_of(13), 1, quorum_of("123"), ALICE.nonce, Acquire(ALICE, 1_000))
     assert {member for member, _ in attempt.start()} == {"1", "2", "3"}
     for member in ("8", "9"):
         attempt.on_promise(member, Promise(KEY, ballot_of(13), ballot_of(12), Value(9, BOB, 1_000)))
     assert attempt.phase is Phase.PREPARING
-    assert attempt.seen() == (ZERO, None), "nor does what a stranger reports"
+    assert attempt.seen() == (ZERO, None), "values reported by non-members must be ignored"
     attempt.on_promise("1", Promise(KEY, ballot_of(13), ZERO, None))
     attempt.on_promise("2", Promise(KEY, ballot_of(13), ZERO, None))
     assert attempt.phase is Phase.ACCEPTING
@@ -117,10 +118,10 @@ def test_h24_a_stranger_has_no_vote_in_either_phase() -> None:
     assert attempt.outcome is None
 
 
-def test_h24_an_emptied_disk_under_the_old_uuid_would_break_agreement() -> None:
-    """Why a lost disk is a new member: with node 2 wiped, its old uuid would let Bob in beside Alice.
+def test_h24_reusing_uuid_with_wiped_disk_violates_agreement() -> None:
+    """A node that lost its disk must join as a new member. Otherwise, both Alice and Bob could be chosen.
 
-    The referee sees it, so this is also a test of the referee.
+    The test also shows that the safety checker detects the violation.
     """
     world = World(3, duration_ms=None)
     alice = world.ask(1, ALICE)
@@ -132,7 +133,7 @@ def test_h24_an_emptied_disk_under_the_old_uuid_would_break_agreement() -> None:
     bob = world.ask(3, BOB)
     with pytest.raises(Violation, match="agreement: two holders chosen for term 1"):
         world.settle(among={2, 3})
-    assert bob.seen() == (ZERO, None), "nobody told Bob of Alice"
+    assert bob.seen() == (ZERO, None), "no promise reported Alice's value"
 
 
 # --- bootstrap ----------------------------------------------------------------------------------------------------
@@ -164,27 +165,26 @@ def _running(uuid: str, configuration: Configuration = CONFIGURATION, **changes:
     return _hello(uuid, **(known | changes))
 
 
-def test_h24_an_empty_directory_alone_never_starts_a_cluster() -> None:
-    """All others are blank, too, and without the flag nothing begins."""
+def test_h24_uninitialized_nodes_do_not_create_cluster_without_bootstrap_flag() -> None:
     blank = {"n2": _hello("u2"), "n3": _hello("u3")}
     assert isinstance(decision_after(_config(is_bootstrap=False), "u1", blank), Wait)
 
 
-def test_a_cluster_starts_when_all_initial_members_answer_and_are_blank() -> None:
-    """One that is missing is waited for: it may have a disk that knows more."""
+def test_bootstrap_requires_all_initial_members_to_be_reachable_and_uninitialized() -> None:
+    """An unreachable member might have data from an existing cluster."""
     assert isinstance(decision_after(_config(), "u1", {"n2": _hello("u2")}), Wait)
     blank = {"n2": _hello("u2"), "n3": _hello("u3")}
     assert decision_after(_config(), "u1", blank) == Found(CONFIGURATION, ("n2:7401", "n3:7401"))
 
 
-def test_a_blank_member_takes_the_configuration_that_lists_it() -> None:
-    """Another one was a moment faster."""
+def test_uninitialized_node_adopts_existing_configuration_that_includes_it() -> None:
+    """Another initial member has completed the bootstrap first."""
     answers = {"n2": _running("u2")}
     assert decision_after(_config(), "u1", answers) == Found(CONFIGURATION, ("n2:7401",), is_copy=True)
 
 
-def test_h24_a_lost_disk_does_not_come_back_as_the_member_that_it_was() -> None:
-    """Its new uuid is in no configuration: it may not vote, whatever flags it is given."""
+def test_h24_node_with_replaced_disk_must_join_and_cannot_vote() -> None:
+    """The new disk has a UUID that is not in the configuration. The bootstrap flag makes no difference."""
     for is_bootstrap in (True, False):
         found = decision_after(_config(is_bootstrap=is_bootstrap), "u1-new", {"n2": _running("u2")})
         assert found == Join(CONFIGURATION)
@@ -195,15 +195,14 @@ def test_h24_a_lost_disk_does_not_come_back_as_the_member_that_it_was() -> None:
     assert driver.acceptor.renew(Renew(1, 7, "u2", 1, ()), 0).epoch
 
 
-def test_a_copied_disk_is_no_second_member() -> None:
-    """Two initial members with one uuid would be one vote counted as two."""
+def test_bootstrap_fails_when_two_members_share_uuid() -> None:
+    """A cloned disk would otherwise let one member vote twice."""
     found = decision_after(_config(), "u1", {"n2": _hello("u2"), "n3": _hello("u2", name="n3")})
     assert found == Exit(ConfigError, found.reason)
     assert "same UUID" in found.reason
 
 
-def test_a_member_of_another_cluster_is_named() -> None:
-    """Nothing is taken from it."""
+def test_bootstrap_fails_when_peer_belongs_to_another_cluster() -> None:
     other = msgspec.structs.replace(CONFIGURATION, cluster="0" * 36)
     found = decision_after(_config(), "u1", {"n2": _running("u2", other)})
     assert found == Exit(ConfigError, found.reason)
@@ -217,8 +216,7 @@ def _directory(disk: MemoryDisk | None = None) -> Directory:
     return Directory(CONFIGURATION, MemoryStorage(disk or MemoryDisk("u1")), lambda: _running("u1"))
 
 
-def test_a_member_with_the_same_configuration_is_talked_to() -> None:
-    """Also as who was dialled, and again after a reconnect of the same life."""
+def test_peer_with_same_configuration_is_accepted() -> None:
     directory = _directory()
     assert directory.refusal(_running("u2"), expected="u2") == ""
     directory.remember(_running("u2"))
@@ -243,29 +241,29 @@ def test_a_member_with_the_same_configuration_is_talked_to() -> None:
     ],
     ids=["cluster", "blank", "stranger", "clone of this node", "unexpected", "client", "version", "other members"],
 )
-def test_h28_h36_who_does_not_belong_here_is_refused_in_one_sentence(hello: Hello, reason: str) -> None:
-    """Cluster, membership, version and identity are settled before the first request."""
+def test_h28_h36_invalid_peer_is_rejected_with_one_line_reason(hello: Hello, reason: str) -> None:
+    """The handshake checks cluster, membership, version and identity before the first request."""
     refusal = _directory().refusal(hello, expected="u2")
     assert reason in refusal
     assert "\n" not in refusal
 
 
-def test_h24_h33_a_disk_that_went_back_in_time_is_refused() -> None:
-    """A peer remembers the highest incarnation; what was promised since is lost."""
+def test_h24_h33_peer_with_rolled_back_disk_is_rejected() -> None:
+    """A rolled-back disk has lost promises. Nodes detect it by recording each peer's highest incarnation."""
     directory = _directory()
     directory.remember(_running("u2", incarnation=5, boot_nonce="u2/5", earlier=("u2/4",)))
     assert "rolled back" in directory.refusal(_running("u2", incarnation=4, boot_nonce="u2/4 again"))
 
 
-def test_h24_h33_two_lives_with_one_incarnation_are_a_copied_disk() -> None:
-    """Same number, another boot nonce: one of them is a clone."""
+def test_h24_h33_peer_with_cloned_disk_is_rejected() -> None:
+    """A clone has the same incarnation as the original but a different boot nonce."""
     directory = _directory()
     directory.remember(_running("u2", incarnation=5, boot_nonce="one"))
     assert "started twice" in directory.refusal(_running("u2", incarnation=5, boot_nonce="other"))
 
 
-def test_h24_lives_of_peers_are_remembered_over_a_restart() -> None:
-    """Durably, or a restart of the observer would hide the rollback of the other."""
+def test_h24_recorded_peer_incarnations_survive_restart() -> None:
+    """Otherwise, a restarted node could not detect that a peer's disk was rolled back."""
     disk = MemoryDisk("u1")
     storage = MemoryStorage(disk)
     directory = Directory(CONFIGURATION, storage, lambda: _running("u1"))
@@ -275,16 +273,15 @@ def test_h24_lives_of_peers_are_remembered_over_a_restart() -> None:
     assert "rolled back" in _directory(disk).refusal(_running("u2", incarnation=4, boot_nonce="u2/4 again"))
 
 
-def test_h24_a_life_that_has_ended_is_refused_but_proves_nothing() -> None:
-    """Older than any nonce that is kept, it is late, or its disk was rolled back: it does not vote either way."""
+def test_h24_very_old_incarnation_is_rejected_without_excluding_member() -> None:
+    """A Hello older than all recorded boot nonces may merely be delayed, so it does not prove a rollback."""
     directory = _directory()
     directory.remember(_running("u2", incarnation=50, boot_nonce="u2/50", earlier=("u2/49",)))
     assert "has ended" in directory.refusal(_running("u2", incarnation=3, boot_nonce="u2/3"))
     assert directory.refusal(_running("u2", incarnation=51, boot_nonce="u2/51", earlier=("u2/50", "u2/49"))) == ""
 
 
-def test_a_node_whose_epoch_differs_wins_nothing() -> None:
-    """The whole node: its candidate waits, the others go on electing."""
+def test_node_in_wrong_epoch_cannot_grant_leases_but_others_can() -> None:
     cluster = Cluster()
     cluster[1].driver.epoch = 7
     alice = cluster[1].client("alice")

@@ -1,4 +1,4 @@
-"""R9: a failed write or fsync, or a checksum that does not hold, means leaving the quorum, never a second try."""
+"""Tests that a node leaves the quorum instead of retrying after a write, fsync or checksum failure (R9)."""
 
 import asyncio
 import sqlite3
@@ -33,8 +33,7 @@ def _break(cluster: Cluster, member: int) -> list[StorageError]:
     return failures
 
 
-def test_h26_h27_what_a_failed_write_held_is_never_answered() -> None:
-    """The Accept whose batch failed has no acknowledgement, and the value is not there."""
+def test_h26_h27_failed_write_is_never_acknowledged() -> None:
     cluster = Cluster()
     failures = _break(cluster, 2)
     replies: list[object] = []
@@ -49,8 +48,8 @@ def test_h26_h27_what_a_failed_write_held_is_never_answered() -> None:
     assert KEY not in cluster[2].disk.records
 
 
-def test_h26_the_write_is_not_tried_again() -> None:
-    """A later fsync that succeeds would vouch for pages that the failed one has thrown away."""
+def test_h26_nothing_is_written_after_failed_write() -> None:
+    """A later fsync could report success even though the failed one discarded dirty pages."""
     cluster = Cluster()
     failures = _break(cluster, 2)
     for counter in (1, 2, 3):
@@ -63,8 +62,7 @@ def test_h26_the_write_is_not_tried_again() -> None:
     assert cluster[2].disk.records.keys() == {MEMBER_KEY}
 
 
-def test_h26_the_others_go_on_without_it() -> None:
-    """One disk of three has failed: a majority elects, and that disk's vote is in none of it."""
+def test_h26_election_succeeds_when_one_of_three_disks_fails() -> None:
     cluster = Cluster()
     _break(cluster, 2)
     alice = cluster[1].client("alice")
@@ -74,8 +72,8 @@ def test_h26_the_others_go_on_without_it() -> None:
     assert cluster[2].holder() == ""
 
 
-def test_a_stopped_driver_answers_nothing() -> None:
-    """Whatever still arrives, and whatever the disk still announces."""
+def test_stopped_driver_sends_no_replies() -> None:
+    """The driver must not reply even when a pending write completes after it has stopped."""
     cluster = Cluster()
     sent: list[object] = []
     driver = cluster[2].driver
@@ -88,8 +86,7 @@ def test_a_stopped_driver_answers_nothing() -> None:
     assert sent == []
 
 
-def test_h11_proof_of_a_bug_stops_the_node() -> None:
-    """Two values under one ballot: the process halts with its reason, and answers nothing more."""
+def test_h11_node_halts_on_two_values_under_one_ballot() -> None:
     cluster = Cluster()
     ballot = Ballot(1, "1", 1)
     node = cluster[2]
@@ -100,8 +97,7 @@ def test_h11_proof_of_a_bug_stops_the_node() -> None:
     assert node.driver.is_stopped
 
 
-def test_h27_the_first_batch_that_fails_is_not_announced(tmp_path: Path) -> None:
-    """The announcement follows the commit; before it there is nothing that could run."""
+def test_h27_failed_batch_is_not_reported_durable(tmp_path: Path) -> None:
     owner = Owner()
     storage = owner.open(tmp_path / "data")
     storage._connection.execute("PRAGMA query_only=ON")
@@ -111,8 +107,8 @@ def test_h27_the_first_batch_that_fails_is_not_announced(tmp_path: Path) -> None
     storage.close()
 
 
-def test_h25_a_record_whose_checksum_fails_keeps_the_node_out(tmp_path: Path) -> None:
-    """Never "what is readable": a lost record is amnesia."""
+def test_h25_storage_with_bad_record_checksum_fails_to_open(tmp_path: Path) -> None:
+    """A node that loaded only the readable records would forget promises and accepted values."""
     owner = Owner()
     storage = owner.open(tmp_path / "data")
     owner.store(storage, record("l/a", 1), record("l/b", 2))
@@ -125,8 +121,8 @@ def test_h25_a_record_whose_checksum_fails_keeps_the_node_out(tmp_path: Path) ->
         owner.open(tmp_path / "data")
 
 
-def test_h25_a_frame_whose_checksum_fails_ends_the_connection() -> None:
-    """Damaged bytes never become a message, also where they could be read as another one."""
+def test_h25_frame_with_bad_checksum_raises_protocol_error() -> None:
+    """Without the checksum, the corrupted frame would decode as a different valid message."""
     frame = bytearray(PEER.encode_many([Ping(1, 77)]))
     frame[frame.rindex(77)] ^= 1
     with pytest.raises(RemoteProtocolError):
@@ -153,8 +149,8 @@ async def _serving(node: Node) -> asyncio.Task[None]:
     return task
 
 
-async def test_h26_a_disk_that_fails_ends_the_process_with_its_reason(tmp_path: Path) -> None:
-    """The real node on a real disk: its driver stops at once, and ``serve`` raises what the exit code is made of."""
+async def test_h26_disk_failure_stops_node_with_storage_error(tmp_path: Path) -> None:
+    """The test uses a real node and disk. The exception from ``serve`` determines the exit code."""
     node = Node(_single(tmp_path))
     task = await _serving(node)
     assert node.storage is not None
@@ -168,8 +164,8 @@ async def test_h26_a_disk_that_fails_ends_the_process_with_its_reason(tmp_path: 
     assert driver.is_stopped
 
 
-async def test_h26_a_node_stops_answering_in_the_moment_in_which_its_disk_fails(tmp_path: Path) -> None:
-    """Not a moment later, when ``serve`` gets to clean up: another message may be next."""
+async def test_h26_disk_failure_stops_driver_synchronously(tmp_path: Path) -> None:
+    """If the driver ran until ``serve`` cleaned up, it could reply to another message first."""
     node = Node(_single(tmp_path))
     task = await _serving(node)
     assert node.sessions is not None
@@ -179,8 +175,8 @@ async def test_h26_a_node_stops_answering_in_the_moment_in_which_its_disk_fails(
         await task
 
 
-async def test_a_broken_rule_in_a_callback_ends_the_process(tmp_path: Path) -> None:
-    """Logged and forgotten by the event loop, it would leave a node that runs on with half a batch answered."""
+async def test_invariant_violation_in_callback_stops_node(tmp_path: Path) -> None:
+    """By default, the event loop would only log the exception, leaving the node running with a batch half handled."""
     node = Node(_single(tmp_path))
     task = await _serving(node)
     assert node.sessions is not None
@@ -196,8 +192,7 @@ async def test_a_broken_rule_in_a_callback_ends_the_process(tmp_path: Path) -> N
     assert driver.is_stopped
 
 
-def test_h26_a_stalled_disk_stops_new_owners_and_no_renewals() -> None:
-    """The commit hangs: this node proposes for nobody new, and goes on acknowledging what is durable."""
+def test_h26_stalled_disk_blocks_new_grants_but_not_renewals() -> None:
     cluster = Cluster()
     alice = cluster[1].client("alice")
     alice.acquire(ALICE)
@@ -216,8 +211,8 @@ def test_h26_a_stalled_disk_stops_new_owners_and_no_renewals() -> None:
     assert bob.got(Granted)
 
 
-def test_h26_a_disk_that_stalls_while_a_majority_is_asked_proposes_for_nobody_new() -> None:
-    """Node 1 has missed a term, so it asks; when it hears that the lease is free, its commits no longer come back."""
+def test_h26_node_does_not_propose_when_disk_stalls_during_quorum_read() -> None:
+    """Node 1 has missed a term and reads from a majority. Its disk stalls before it learns that the lease is vacant."""
     cluster = Cluster()
     alice, charlie, bob = cluster[2].client("alice"), cluster[3].client("charlie"), cluster[1].client("bob")
     alice.acquire(ALICE)
@@ -230,7 +225,7 @@ def test_h26_a_disk_that_stalls_while_a_majority_is_asked_proposes_for_nobody_ne
     charlie.release(CHARLIE)
     cluster.run()
     assert cluster[1].holder() == "alice"
-    assert cluster[1].is_live(), "node 1 has not heard of the releases"
+    assert cluster[1].is_live(), "node 1 must have missed the releases"
     looks: list[object] = []
     cluster.loses = lambda source, target, message: bool(isinstance(message, Peek) and looks.append(message))
     cluster.holds = lambda source, target, message: isinstance(message, Peeked) and message.key == KEY
@@ -243,7 +238,7 @@ def test_h26_a_disk_that_stalls_while_a_majority_is_asked_proposes_for_nobody_ne
     cluster.let_through()
     cluster.run(2_000)
     assert cluster[2].holder() == "charlie"
-    assert len(looks) <= 20, "it asks again without end"
+    assert len(looks) <= 20, "the node repeats the read in a tight loop"
     assert not bob.inbox
     del storage.oldest_pending_ms  # type: ignore[attr-defined]
     cluster.run(1_000)

@@ -1,4 +1,4 @@
-"""H21: reads never write and never touch a timer; they say "chosen" only where a majority reports the same."""
+"""Tests that reads have no side effects and report a value as chosen only if a majority agrees on it (H21)."""
 
 import pytest
 
@@ -20,8 +20,8 @@ def _peeked(ballot: Ballot, value: Value | None, remaining_ms: int | None = 500)
     return Peeked(KEY, 1, ballot, ballot, value, remaining_ms)
 
 
-def test_h21_a_peek_changes_neither_ballots_nor_timers_nor_the_disk() -> None:
-    """However often a dashboard looks, a dead holder is not kept alive and a live one is not disturbed."""
+def test_h21_peek_does_not_change_ballots_timers_or_disk() -> None:
+    """Frequent reads must neither extend a crashed holder's lease nor disturb a running holder."""
     acceptor = Acceptor(1, [], 0, 0)
     (persist,) = acceptor.handle("3", Accept(1, KEY, ballot_of(13), VALUE), 0)
     assert isinstance(persist, Persist)
@@ -35,8 +35,8 @@ def test_h21_a_peek_changes_neither_ballots_nor_timers_nor_the_disk() -> None:
     assert list(acceptor.registers) == [KEY]
 
 
-def test_h21_a_majority_with_one_ballot_and_value_is_chosen() -> None:
-    """And so linearizable: whatever was chosen before the read began shows in one of any two majorities."""
+def test_h21_read_reports_chosen_when_majority_agrees_on_ballot_and_value() -> None:
+    """A read on which a majority agrees is linearizable, because any two majorities overlap."""
     answers = {"1": _peeked(ballot_of(13), VALUE), "2": _peeked(ballot_of(13), VALUE)}
     reading = evaluate(answers, quorum_of("123"))
     assert (reading.state, reading.value, reading.is_vacant) == (ReadState.CHOSEN, VALUE, False)
@@ -47,19 +47,17 @@ def test_h21_a_majority_with_one_ballot_and_value_is_chosen() -> None:
     [_peeked(ballot_of(24), OTHER), _peeked(ballot_of(24), VALUE), _peeked(ZERO, None, 0)],
     ids=["another value", "another ballot", "nothing yet"],
 )
-def test_h21_two_that_differ_are_in_transition(second: Peeked) -> None:
-    """The highest one is shown as a hint; nothing says that it was chosen (B4)."""
+def test_h21_read_reports_in_transition_when_replies_differ(second: Peeked) -> None:
+    """The value with the highest ballot is only a hint, because it may not have been chosen (B4)."""
     reading = evaluate({"1": _peeked(ballot_of(13), VALUE), "2": second}, quorum_of("123"))
     assert reading.state is ReadState.IN_TRANSITION
 
 
-def test_one_of_three_answers_is_no_reading() -> None:
-    """Too few nodes answer, whatever the one says."""
+def test_read_without_majority_reports_unavailable() -> None:
     assert evaluate({"1": _peeked(ballot_of(13), VALUE)}, quorum_of("123")).state is ReadState.UNAVAILABLE
 
 
-def test_a_majority_must_have_released_before_a_lease_counts_as_vacant() -> None:
-    """One lapsed timer of three is not enough; the second one is."""
+def test_read_reports_vacant_only_after_majority_of_timers_expire() -> None:
     lapsed, live = _peeked(ballot_of(13), VALUE, 0), _peeked(ballot_of(13), VALUE, 300)
 
     def read(*answers: Peeked) -> Reading:
@@ -70,8 +68,7 @@ def test_a_majority_must_have_released_before_a_lease_counts_as_vacant() -> None
     assert read(lapsed, lapsed, live).is_vacant
 
 
-def test_h13_h21_what_only_a_minority_accepted_is_not_reported_as_chosen() -> None:
-    """Node 1 alone has accepted Alice: a read of 1 and 2 says "in transition"."""
+def test_h13_h21_value_accepted_by_minority_is_not_reported_as_chosen() -> None:
     world = World(3)
     world.ask(1, ALICE)
     world.deliver(Prepare)
@@ -85,8 +82,8 @@ def test_h13_h21_what_only_a_minority_accepted_is_not_reported_as_chosen() -> No
     assert (reading.state, reading.value is not None) == (ReadState.IN_TRANSITION, True)
 
 
-def test_h21_a_token_is_verified_by_a_majority_and_fails_once_the_lease_has_run_out() -> None:
-    """The holder was stopped past its lease: nobody else has it yet, and still its token is refused."""
+def test_h21_verify_accepts_only_current_term_of_unexpired_lease() -> None:
+    """An expired holder's token is rejected even if the lease has no new holder."""
     cluster = Cluster()
     alice = cluster[1].client("alice")
     alice.acquire(ALICE)

@@ -1,4 +1,4 @@
-"""What the simulator and chaos found, as directed traces: each was a seed first (``tests/sim/seeds.py``)."""
+"""Fixed message schedules that reproduce failing simulator and chaos seeds (see ``tests/sim/seeds.py``)."""
 
 import asyncio
 
@@ -30,8 +30,8 @@ from support.nodes import KEY, NAME, Cluster, holding
 ALICE, BOB, CAROL = Holder("alice", "", "a" * 32), Holder("bob", "", "b" * 32), Holder("carol", "", "c" * 32)
 
 
-def test_an_acquire_right_after_a_durable_release_is_answered() -> None:
-    """What is planned for the vacancy belongs to a lease that was forgotten meanwhile: it displaces no attempt."""
+def test_acquire_immediately_after_durable_release_is_granted() -> None:
+    """After a release, the node prepares a ballot in advance. This must not displace the next candidate's attempt."""
     cluster = Cluster()
     alice, bob = cluster[1].client("alice"), cluster[1].client("bob")
     alice.acquire(ALICE, duration_ms=None)
@@ -39,7 +39,7 @@ def test_an_acquire_right_after_a_durable_release_is_answered() -> None:
     alice.release(ALICE)
     cluster.run()
     assert alice.got(Done)
-    # Phase 1 in advance is planned for 25 ms later; then Bob's attempt is under way, for its answers are slow.
+    # The advance phase 1 is due after 25 ms. Delay the replies so that Bob's attempt is in progress then.
     cluster.run(20)
     cluster.holds = lambda source, target, message: source != "1"
     bob.acquire(BOB, duration_ms=None)
@@ -56,8 +56,8 @@ def _directory(disk: MemoryDisk) -> tuple[Directory, MemoryStorage]:
     return Directory(cluster.configuration, storage, lambda: own), storage
 
 
-def test_h24_h33_a_disk_that_went_back_once_is_refused_for_good() -> None:
-    """Each start raises its incarnation, so after some starts it would be above all that its peers remember."""
+def test_h24_h33_peer_with_rolled_back_disk_is_rejected_permanently() -> None:
+    """Each restart increments the incarnation number, so it would eventually exceed the number that peers recorded."""
     disk = MemoryDisk("1")
     directory, storage = _directory(disk)
     cluster = directory.configuration.cluster
@@ -67,19 +67,19 @@ def test_h24_h33_a_disk_that_went_back_once_is_refused_for_good() -> None:
 
     directory.remember(hello(5, "five"))
     assert directory.refusal(hello(5, "five again"))
-    assert directory.refusal(hello(6, "six")), "it started once more, and forgot what it promised in its life 5"
+    assert directory.refusal(hello(6, "six")), "a restart does not restore the lost promises"
     storage.flush()
     storage.crash()
     directory, _ = _directory(disk)
-    assert directory.refusal(hello(7, "seven")), "a restart of the peer that noticed changes nothing"
+    assert directory.refusal(hello(7, "seven")), "the exclusion must survive a restart"
 
 
 def _hello(cluster: str, life: Boot) -> Hello:
     return Hello("peer", 1, 1, cluster, "2", life.incarnation, life.boot_nonce, 1, "2", earlier=life.earlier)
 
 
-def test_h24_the_hello_of_an_ended_life_that_comes_late_is_no_proof_of_a_rolled_back_disk() -> None:
-    """The network may deliver it after that of the next life: refused, and the member is as welcome as before."""
+def test_h24_delayed_hello_from_old_incarnation_is_not_treated_as_rollback() -> None:
+    """The delayed Hello is rejected, but the member's current and later incarnations are still accepted."""
     directory, _ = _directory(MemoryDisk("1"))
     cluster = directory.configuration.cluster
 
@@ -97,8 +97,8 @@ def test_h24_the_hello_of_an_ended_life_that_comes_late_is_no_proof_of_a_rolled_
     assert not directory.refusal(_hello(cluster, third))
 
 
-def test_h24_h33_a_disk_that_went_back_and_was_started_often_meanwhile_is_refused() -> None:
-    """Its incarnation is above all that its peers met, but it does not know the life that they met."""
+def test_h24_h33_rolled_back_disk_is_detected_after_many_restarts() -> None:
+    """The incarnation is higher than the recorded one, but the boot history lacks the recorded boot nonce."""
     directory, _ = _directory(MemoryDisk("1"))
     cluster = directory.configuration.cluster
 
@@ -110,11 +110,11 @@ def test_h24_h33_a_disk_that_went_back_and_was_started_often_meanwhile_is_refuse
         again = again.next(f"again {number}")
     assert again.incarnation > met.incarnation
     assert "rolled back" in directory.refusal(_hello(cluster, again))
-    assert "is excluded" in directory.refusal(_hello(cluster, met.next("five"))), "it lied once: refused for good"
+    assert "is excluded" in directory.refusal(_hello(cluster, met.next("five"))), "the exclusion must be permanent"
 
 
-def test_a_watch_says_where_it_has_missed_the_term_whose_end_it_hears_of() -> None:
-    """Node 3 heard of term 1 and then of the end of term 2: who watches there is told to look again."""
+def test_watch_reports_resync_on_release_of_missed_term() -> None:
+    """Node 3 misses the grant of term 2 and learns only of its release."""
     cluster = Cluster()
     alice = cluster[1].client("alice")
     alice.acquire(ALICE, duration_ms=None)
@@ -133,8 +133,8 @@ def test_a_watch_says_where_it_has_missed_the_term_whose_end_it_hears_of() -> No
     assert seen[-1].holder is None
 
 
-def test_a_watch_that_goes_on_at_a_restarted_node_says_where_it_has_missed_a_term() -> None:
-    """A node that starts knows the term on its disk, and not when it began: of term 2 it can only tell the end."""
+def test_watch_resumed_at_restarted_node_reports_resync_for_missed_term() -> None:
+    """The restarted node has term 2 on its disk but no event for the grant, so it cannot replay that event."""
     cluster = Cluster()
     chosen = cluster[3].driver.chosen
     chosen.restore(NAME, Ballot(5, "1", 1), Value(2, BOB, 1_000))
@@ -145,10 +145,10 @@ def test_a_watch_that_goes_on_at_a_restarted_node_says_where_it_has_missed_a_ter
 
 
 @pytest.mark.parametrize("duration_ms", [1_000, None], ids=["ends", "never"])
-def test_an_attempt_for_a_connection_that_is_gone_takes_no_lease_from_its_holder(duration_ms: int | None) -> None:
-    """Node 3 was asked to go on for Alice, and is done when node 2 serves her: she holds on and hears of nothing (R7).
+def test_late_attempt_for_closed_connection_does_not_displace_holder(duration_ms: int | None) -> None:
+    """Node 3 finishes an attempt for Alice after she has moved to node 2 (R7, chaos seed 868).
 
-    Chaos, seed 868: a lock without end was lost to this, and nobody could release it any more.
+    If Alice lost a permanent lock this way, no client could release it.
     """
     cluster = Cluster()
     first, late, last = cluster[1].client(), cluster[3].client(), cluster[2].client()
@@ -180,8 +180,8 @@ def test_an_attempt_for_a_connection_that_is_gone_takes_no_lease_from_its_holder
     assert [granted.term for granted in bob.got(Granted)] == [2]
 
 
-def test_who_dialled_and_cannot_read_the_answer_may_say_so() -> None:
-    """A frame that broke on the way ends its connection with a refusal; that is no message out of place."""
+def test_refused_message_on_incoming_peer_connection_is_not_protocol_error() -> None:
+    """A peer that receives a corrupt frame sends ``Refused`` before closing, even if it opened the connection."""
 
     async def refuse() -> list[object]:
         directory, _ = _directory(MemoryDisk("1"))
@@ -203,9 +203,11 @@ def test_who_dialled_and_cannot_read_the_answer_may_say_so() -> None:
     assert asyncio.run(refuse()) == []
 
 
-def test_who_holds_for_ever_is_not_stuck_behind_a_candidate_whose_attempts_run_out_of_time() -> None:
-    """Node 2 lacks the value, node 3 is gone: Bob's attempts there get one promise and one guard, and no end. Alice,
-    whose lock it is, asks at node 2 after him, and passes her own guard."""
+def test_permanent_lock_holder_is_not_blocked_by_candidate_whose_attempts_time_out() -> None:
+    """Node 2 lacks the value and node 3 is down, so Bob's attempts get one promise and one rejection, then time out.
+
+    Alice is queued behind Bob at node 2. Her attempt is not rejected, because she is the holder.
+    """
     cluster = Cluster()
     alice = cluster[1].client("alice")
     cluster.loses = lambda source, target, message: target == "2"
@@ -224,10 +226,12 @@ def test_who_holds_for_ever_is_not_stuck_behind_a_candidate_whose_attempts_run_o
     assert not bob.got(Granted)
 
 
-def test_r1_a_half_finished_release_of_a_lock_without_end_does_not_wait_for_an_operator() -> None:
-    """Node 1 guards Alice, whose end node 2 has accepted with node 3, which is gone for good; what lies below the
-    ceiling of its restart node 1 cannot copy. Bob waits at node 1: the majority that is left proves that the guard
-    protects nothing, and an attempt shows it (R1)."""
+def test_r1_permanent_lock_becomes_available_although_one_node_missed_its_release() -> None:
+    """Nodes 2 and 3 accept Alice's release, and then node 3 fails permanently.
+
+    Node 1 restarts and still considers Alice the holder, because the release is below its ballot ceiling. Bob's attempt
+    at node 1 succeeds once node 2 supplies evidence of the release (R1).
+    """
     cluster = Cluster()
     alice = cluster[2].client("alice")
     alice.acquire(ALICE, duration_ms=None)
@@ -242,13 +246,19 @@ def test_r1_a_half_finished_release_of_a_lock_without_end_does_not_wait_for_an_o
     bob = cluster[1].client("bob")
     bob.acquire(BOB, duration_ms=None)
     cluster.run(5_000)
-    assert (cluster[1].holder(), cluster[2].holder()) == ("alice", ""), "in transition, and nothing there ends it"
+    assert (cluster[1].holder(), cluster[2].holder()) == ("alice", ""), (
+        "the nodes must still disagree before the recheck"
+    )
     cluster.run(RECHECK_MS)
     assert [granted.term for granted in bob.got(Granted)] == [2]
 
 
 def _half_released() -> Cluster:
-    """Return five nodes: 1, 2 and 4 guard Alice without end, 3 has accepted her end and is slow, 5 knows nothing."""
+    """Return a cluster of five nodes with a partially released permanent lock.
+
+    Nodes 1, 2 and 4 consider Alice the holder. Node 3 has accepted her release, but its messages are delayed. Node 5
+    has no value.
+    """
     cluster = Cluster(5)
     alice = cluster[3].client("alice")
     cluster.loses = lambda source, target, message: target == "5"
@@ -261,29 +271,28 @@ def _half_released() -> Cluster:
     cluster.run(5_000)
     assert ["".join(node.holder() for node in cluster.nodes.values())] == ["alice" * 3]
     assert (cluster[3].holder(), cluster[5].holder()) == ("", "")
-    # What lies below the ceilings of restarted nodes is not copied; here nothing is.
+    # Disable catch-up, as if the ballots were below the ceilings of restarted nodes.
     cluster.loses = lambda source, target, message: isinstance(message, SyncPage)
     cluster.holds = lambda source, target, message: source == "3" and getattr(message, "key", "") == KEY
     return cluster
 
 
 @pytest.mark.parametrize("asked", [1, 5], ids=["look", "attempt"])
-def test_r1_the_member_that_knows_of_the_end_of_a_lock_is_waited_for(asked: int) -> None:
-    """Those that guard are a majority; the one that is slower proves that they protect nothing."""
+def test_r1_node_waits_for_slow_member_that_accepted_lock_release(asked: int) -> None:
+    """A majority still considers the lock held, and only the slow member can prove that it was released."""
     cluster = _half_released()
     bob = cluster[asked].client("bob")
     bob.acquire(BOB, duration_ms=None)
     for _ in range(RECHECK_MS // 10 + 1):
         if not cluster.held:
             cluster.run(10)
-    assert cluster.held, "the one that knows was asked"
+    assert cluster.held, "node 3 was never queried"
     cluster.let_through()
     cluster.run(100)
     assert [granted.term for granted in bob.got(Granted)] == [2]
 
 
-def test_r1_whoever_asks_often_puts_off_no_look_at_a_lock() -> None:
-    """More and more candidates join the queue behind Bob, who waits at a node that guards Alice without end."""
+def test_r1_new_candidates_do_not_postpone_recheck_of_permanent_lock() -> None:
     cluster = _half_released()
     cluster.let_through()
     bob, others = cluster[1].client("bob"), cluster[1].client("others")
@@ -295,8 +304,8 @@ def test_r1_whoever_asks_often_puts_off_no_look_at_a_lock() -> None:
     assert [granted.term for granted in bob.got(Granted)] == [2]
 
 
-def test_r1_who_is_connected_and_does_not_answer_hides_no_holder() -> None:
-    """Nobody proves anything in time: who does not want to wait is told who holds."""
+def test_r1_non_waiting_acquire_reports_holder_despite_unresponsive_member() -> None:
+    """Node 4 is connected but does not reply, so the request is denied when the attempt times out."""
     cluster = Cluster(5)
     alice, bob = cluster[1].client("alice"), cluster[5].client("bob")
     cluster.loses = lambda source, target, message: target == "5"
@@ -313,8 +322,8 @@ def _is_end(message: object) -> bool:
 
 
 @pytest.mark.parametrize("duration_ms", [1_000, None], ids=["ends", "never"])
-def test_h18_who_has_held_and_released_is_not_elected_where_it_asked_before(duration_ms: int | None) -> None:
-    """Alice left node 3 while she waited there, and node 3 does not know; she held through node 2, and released it."""
+def test_h18_stale_request_at_another_node_is_not_granted_after_release(duration_ms: int | None) -> None:
+    """Alice's first request is still queued at node 3 while she acquires and releases the lease at node 2."""
     cluster = Cluster()
     bob, left, alice = cluster[1].client("bob"), cluster[3].client("alice"), cluster[2].client("alice")
     bob.acquire(BOB, duration_ms=duration_ms)
@@ -329,7 +338,7 @@ def test_h18_who_has_held_and_released_is_not_elected_where_it_asked_before(dura
     cluster.loses = lambda source, target, message: False
     alice.release(ALICE)
     cluster.run(5_000)
-    assert not cluster[1].is_live(), "held for nobody, a lock without end for ever"
+    assert not cluster[1].is_live(), "the lease was granted to the abandoned request"
     assert len(left.got(Lost)) == len(left.got(Granted))
     carol = cluster[3].client("carol")
     carol.acquire(CAROL, duration_ms=duration_ms)
@@ -337,8 +346,8 @@ def test_h18_who_has_held_and_released_is_not_elected_where_it_asked_before(dura
     assert [granted.term for granted in carol.got(Granted)] == [3]
 
 
-def test_h18_a_node_that_writes_a_release_refuses_earlier_requests_of_that_nonce() -> None:
-    """Alice held through node 2, and releases through node 3, where her first request still waits."""
+def test_h18_node_handling_release_rejects_queued_requests_with_same_nonce() -> None:
+    """Alice acquires the lock at node 2 and releases it at node 3, where her first request is still queued."""
     cluster = Cluster()
     bob = holding(cluster, 1, None, BOB)
     left, alice = cluster[3].client("alice"), cluster[2].client("alice")
@@ -357,8 +366,7 @@ def test_h18_a_node_that_writes_a_release_refuses_earlier_requests_of_that_nonce
     assert not cluster[1].is_live()
 
 
-def test_h18_a_request_that_comes_after_its_holder_has_released_elects_nobody() -> None:
-    """What Alice said to node 3 was on its way for longer than she held by way of node 2: she gets one term."""
+def test_h18_request_arriving_after_release_of_its_nonce_is_rejected() -> None:
     cluster = Cluster()
     alice, late = cluster[2].client("alice"), cluster[3].client("alice")
     alice.acquire(ALICE, duration_ms=None)
@@ -372,8 +380,8 @@ def test_h18_a_request_that_comes_after_its_holder_has_released_elects_nobody() 
 
 
 @pytest.mark.parametrize("is_repeated_elsewhere", [False, True], ids=["retry of the node", "retry of the client"])
-def test_r7_release_of_a_permanent_lock_is_answered_only_when_a_majority_has_it(is_repeated_elsewhere: bool) -> None:
-    """The next ballot finds the tombstone on one disk. If it stopped there, the loss of that disk would undo it."""
+def test_r7_permanent_lock_release_is_acknowledged_only_after_majority_accepts(is_repeated_elsewhere: bool) -> None:
+    """The retry finds the tombstone on one disk and must replicate it, or losing that disk would undo the release."""
     cluster = Cluster()
     alice = cluster[1].client("alice")
     alice.acquire(ALICE, duration_ms=None)

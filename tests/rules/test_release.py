@@ -1,4 +1,4 @@
-"""A release reaches the value that it names, on slow disks, after restarts, and where it was missed (S7)."""
+"""Tests that releases take effect despite slow disks, restarts and lost messages (S7)."""
 
 from leaderlease.paxos.acceptor import Acceptor, Ceiling, Persist, Record, Respond
 from leaderlease.paxos.lease import Value, digest
@@ -15,8 +15,8 @@ def _release(number: int, value: Value) -> Release:
     return Release(1, KEY, ballot_of(number), digest(value))
 
 
-def test_release_of_a_value_that_waits_behind_another_record_leaves_no_guard() -> None:
-    """Two grants and their releases overtake a slow disk: once it is done, the next candidate is let in."""
+def test_release_frees_lease_whose_grant_is_not_yet_persisted() -> None:
+    """Two grants and both of their releases arrive before the first write completes."""
     first, second = Value(1, ALICE, 60_000), Value(2, BOB, 60_000)
     acceptor = Acceptor(1, [], 0, 0)
     (persist,) = acceptor.handle("3", Accept(1, KEY, ballot_of(13), first), 0)
@@ -33,8 +33,8 @@ def test_release_of_a_value_that_waits_behind_another_record_leaves_no_guard() -
     assert not acceptor.registers[KEY].is_live(0), "the second was released while it waited"
 
 
-def test_release_of_the_first_value_does_not_free_the_second() -> None:
-    """A release names one ballot; whoever was accepted after it keeps the guard."""
+def test_release_of_earlier_grant_does_not_free_later_grant() -> None:
+    """A release applies to only one ballot, so a lease accepted under a later ballot remains held."""
     first, second = Value(1, ALICE, 60_000), Value(2, BOB, 60_000)
     acceptor = Acceptor(1, [], 0, 0)
     (persist,) = acceptor.handle("3", Accept(1, KEY, ballot_of(13), first), 0)
@@ -47,8 +47,7 @@ def test_release_of_the_first_value_does_not_free_the_second() -> None:
     assert acceptor.registers[KEY].is_live(0)
 
 
-def test_release_is_not_held_up_by_a_prepare_that_is_on_its_way_to_the_disk() -> None:
-    """The value that the Prepare found is released at once, and the promise is given as asked."""
+def test_release_is_not_delayed_by_pending_promise_write() -> None:
     value = Value(1, ALICE, 60_000)
     acceptor = Acceptor(1, [], 0, 0)
     (persist,) = acceptor.handle("3", Accept(1, KEY, ballot_of(13), value), 0)
@@ -63,7 +62,7 @@ def test_release_is_not_held_up_by_a_prepare_that_is_on_its_way_to_the_disk() ->
 
 
 def _released() -> Acceptor:
-    """Return an acceptor on which Alice held for ten minutes and has released it; no disk knows of that yet."""
+    """Return an acceptor on which Alice's ten-minute lease is released in memory but not yet on disk."""
     acceptor = Acceptor(1, [], 0, 0)
     (persist,) = acceptor.handle("3", Accept(1, KEY, ballot_of(13), HELD), 0)
     assert isinstance(persist, Persist)
@@ -72,45 +71,46 @@ def _released() -> Acceptor:
     return acceptor
 
 
-def test_s7_a_note_of_a_release_names_ballot_and_value_and_a_restart_guards_nobody() -> None:
-    """What Bob finds after the restart is what he would have found without it."""
+def test_s7_lease_stays_free_after_restart_if_release_was_persisted() -> None:
     (note,) = _released().notes(10)
     assert note == Record(KEY, ballot_of(13), ballot_of(13), HELD, released=True)
     restarted = Acceptor(1, [note], 0, 5_000)
     assert restarted.registers[KEY].remaining_ms(5_000) == 0
     assert restarted.notes(10) == [], "it is on the disk already"
     (persist, _) = restarted.handle("4", Prepare(1, KEY, ballot_of(24), BOB.nonce), 5_000)
-    assert persist == Persist(Record(KEY, ballot_of(24), ballot_of(13), HELD, released=True)), "the note stays with it"
+    assert persist == Persist(Record(KEY, ballot_of(24), ballot_of(13), HELD, released=True)), (
+        "the released flag must be kept"
+    )
 
 
-def test_s7_a_restart_renews_nothing_that_was_released() -> None:
-    """A renewal that was under way when Alice released it may arrive after the restart."""
+def test_s7_released_lease_cannot_be_renewed_after_restart() -> None:
+    """A renewal that was in flight during the release can arrive after the restart."""
     restarted = Acceptor(1, _released().notes(10), 0, 5_000)
     renew = Renew(1, 9, "3", 1, (RenewItem(KEY, 1, digest(HELD)),))
     assert restarted.renew(renew, 5_000) == Renewed(9, nacked=(0,))
     assert not restarted.registers[KEY].is_live(5_000)
 
 
-def test_s7_a_note_frees_no_lock_without_an_end() -> None:
-    """Only a durable write of "nobody" ends it, whatever else a disk says."""
+def test_s7_released_flag_on_disk_does_not_free_permanent_lock() -> None:
+    """Only a durable value without a holder releases a permanent lock."""
     never = Value(1, ALICE, None)
     restarted = Acceptor(1, [Record(KEY, ballot_of(13), ballot_of(13), never, released=True)], 0, 5_000)
     assert restarted.registers[KEY].is_live(5_000)
 
 
-def test_s7_a_note_never_replaces_the_record_of_a_newer_value() -> None:
-    """Bob's value is on its way to the disk: written after it, the note would bring Alice's back."""
+def test_s7_release_record_never_overwrites_newer_value() -> None:
+    """Bob's value is being written. A release record written after it would restore Alice's value."""
     acceptor = _released()
     (persist,) = acceptor.handle("4", Accept(1, KEY, ballot_of(24), Value(2, BOB, 1_000)), 0)
     assert acceptor.notes(10) == []
     assert isinstance(persist, Persist)
     acceptor.persisted(persist.record, 0)
-    assert acceptor.notes(10) == [], "nor is there anything to note now"
+    assert acceptor.notes(10) == [], "the release is obsolete once Bob's value is durable"
     assert acceptor.unnoted == {}
 
 
-def test_s7_a_repeated_acceptance_takes_the_note_away_before_it_is_answered() -> None:
-    """It starts the timer again, so a restart must do so as well."""
+def test_s7_repeated_accept_clears_released_flag_before_reply() -> None:
+    """The Accept restarts the lease timer, so the lease must still be considered held after a node restart."""
     acceptor = _released()
     assert acceptor.notes(10)
     (persist,) = acceptor.handle("3", Accept(1, KEY, ballot_of(13), HELD), 0)
@@ -119,11 +119,11 @@ def test_s7_a_repeated_acceptance_takes_the_note_away_before_it_is_answered() ->
     assert acceptor.persisted(persist.record, 0) == [Respond("3", Accepted(KEY, ballot_of(13)))]
     assert acceptor.registers[KEY].is_live(0)
     renew = Renew(1, 9, "3", 1, (RenewItem(KEY, 1, digest(HELD)),))
-    assert acceptor.renew(renew, 0) == Renewed(9, nacked=(0,)), "what was released is renewed under no old ballot"
+    assert acceptor.renew(renew, 0) == Renewed(9, nacked=(0,)), "a released ballot must not be renewed"
 
 
-def test_s7_a_claim_of_the_same_nonce_takes_the_note_away_before_it_is_answered() -> None:
-    """A client of an earlier version may use a nonce again; from its promise on, no disk calls it released."""
+def test_s7_prepare_with_same_nonce_clears_released_flag_before_reply() -> None:
+    """Older clients may reuse a nonce. After a promise to that nonce, the stored lease must not be marked released."""
     acceptor = _released()
     assert acceptor.notes(10)
     acceptor.persisted(Ceiling(100), 0)
@@ -134,8 +134,7 @@ def test_s7_a_claim_of_the_same_nonce_takes_the_note_away_before_it_is_answered(
     assert acceptor.notes(10) == []
 
 
-def test_s7_a_restart_of_all_nodes_after_a_release_makes_nobody_wait() -> None:
-    """Alice has released a lease of ten minutes; then every node is updated, and Bob asks."""
+def test_s7_released_lease_is_available_immediately_after_all_nodes_restart() -> None:
     cluster = Cluster()
     holding(cluster, duration_ms=600_000).release(ALICE)
     cluster.run(1_000)
@@ -149,8 +148,7 @@ def test_s7_a_restart_of_all_nodes_after_a_release_makes_nobody_wait() -> None:
     assert [granted.term for granted in bob.got(Granted)] == [2]
 
 
-def test_s7_a_lease_that_is_taken_again_soon_costs_no_note() -> None:
-    """The release was never written, and Bob's own record says who holds now."""
+def test_s7_release_is_not_persisted_when_lease_is_quickly_reacquired() -> None:
     cluster = Cluster()
     holding(cluster).release(ALICE)
     cluster.run(10)
@@ -162,7 +160,7 @@ def test_s7_a_lease_that_is_taken_again_soon_costs_no_note() -> None:
 
 
 def _missed_by_two() -> Cluster:
-    """Return three nodes of which the first knows of Alice's release, the second does not, and the third is away."""
+    """Return a cluster in which node 1 has Alice's release, node 2 has missed it, and node 3 is down."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=600_000)
     cluster.loses = of_kind(Release)
@@ -174,8 +172,8 @@ def _missed_by_two() -> Cluster:
     return cluster
 
 
-def test_s7_who_has_missed_a_release_gets_it_from_the_next_ballot() -> None:
-    """One promise says that Alice has released it; the guard that stands in Bob's way falls at once."""
+def test_s7_member_learns_missed_release_from_next_ballot() -> None:
+    """Node 1's promise reports the release, so node 2 immediately stops treating the lease as held."""
     cluster = _missed_by_two()
     bob = cluster[1].client("bob")
     bob.acquire(BOB)
@@ -183,8 +181,7 @@ def test_s7_who_has_missed_a_release_gets_it_from_the_next_ballot() -> None:
     assert [granted.term for granted in bob.got(Granted)] == [2]
 
 
-def test_s7_who_has_missed_a_release_gets_it_from_the_next_look() -> None:
-    """Whoever asks a majority who holds hears that nobody does, and so does the member that still guarded."""
+def test_s7_member_learns_missed_release_from_next_quorum_read() -> None:
     cluster = _missed_by_two()
     watcher = cluster[1].client("watcher")
     watcher.tell(GetRequest(7, NAME))
@@ -194,8 +191,8 @@ def test_s7_who_has_missed_a_release_gets_it_from_the_next_look() -> None:
     assert not cluster[2].is_live()
 
 
-def test_s7_who_was_away_during_a_release_copies_it() -> None:
-    """Its disk has Alice's value, so it guards her when it starts, and no longer than until it has read a page."""
+def test_s7_restarted_member_learns_missed_release_from_sync() -> None:
+    """Node 3 has Alice's value on disk, so it considers her the holder until it syncs with a peer."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=600_000)
     cluster.crash(3)
@@ -207,8 +204,8 @@ def test_s7_who_was_away_during_a_release_copies_it() -> None:
     assert not cluster[3].is_live()
 
 
-def test_h23_a_ballot_of_somebody_else_ends_only_a_permanent_lock() -> None:
-    """S7: the holder of a lease with a duration needs that time to stop."""
+def test_h23_non_holder_can_free_permanent_lock_but_not_timed_lease() -> None:
+    """A lease with a duration must expire instead, so that its holder has time to stop (S7)."""
     intent = Vacate(ALICE.nonce, is_holder=False)
     assert decide(intent, Value(1, ALICE, 1_000)) is None
     assert decide(intent, Value(1, ALICE, None)) == Decision(Value(1, None, None), True)

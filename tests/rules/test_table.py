@@ -1,4 +1,4 @@
-"""The tables of ``README.md`` are complete and name tests that exist; each clause of a rule is left out by a mutant."""
+"""Checks that the tables in ``README.md`` are complete, refer to existing tests, and have a mutant for each clause."""
 
 import ast
 import re
@@ -18,7 +18,7 @@ WITHOUT_A_LINE = {
     "H7": "a budget for disruptions, which is the chart's",
     "H14": "a design that was not chosen",
 }
-"""Holes whose rule is no line of the code."""
+"""Protocol pitfalls ("holes" in docs/protocol.md) that are not addressed in code and therefore have no mutant."""
 
 
 @cache
@@ -37,29 +37,29 @@ def _missing(names: list[str]) -> list[str]:
     return missing
 
 
-def test_every_rule_and_every_hole_has_a_row() -> None:
-    """R1 to R9 and H1 to H37; a hole without a test says what it waits for."""
+def test_readme_table_lists_every_protocol_rule_and_pitfall() -> None:
+    """Each of R1 to R9 and H1 to H37 must list a test or explain why it has none yet."""
     assert list(ROWS) == [f"R{n}" for n in range(1, 10)] + [f"H{n}" for n in range(1, 38)]
     for name, row in ROWS.items():
         assert "`" in row or LATER in row, f"{name} names no test and no reason"
 
 
-def test_every_rule_and_every_hole_has_a_sentence_in_the_manual() -> None:
-    """Code and tests name rules; ``docs/protocol.md`` says what each of them holds."""
+def test_protocol_page_describes_every_rule_and_pitfall() -> None:
+    """Code and tests cite rules by number, so ``docs/protocol.md`` must define each one."""
     page = (TESTS.parent / "docs" / "protocol.md").read_text()
     named = re.findall(r"^\| \**([RSH]\d+)\** \| \S", page, re.MULTILINE)
     assert named == [f"{letter}{n}" for letter, last in (("R", 9), ("S", 14), ("H", 37)) for n in range(1, last + 1)]
 
 
-def test_the_tests_of_the_table_exist() -> None:
-    """A renamed test must not leave a hole behind that looks covered."""
+def test_tests_listed_in_readme_table_exist() -> None:
+    """Otherwise, renaming a test could leave a table entry that wrongly appears to be covered."""
     names = [name for row in ROWS.values() for name in re.findall(r"`([a-z]+/test_\w+\.py(?:::\w+)?)`", row)]
     assert len(names) > 60
     assert _missing(names) == []
 
 
-def test_the_tests_of_the_mutants_exist_and_their_texts_are_in_the_code() -> None:
-    """Only the run of them tells whether they are killed; this keeps them from rotting in between."""
+def test_mutants_refer_to_existing_tests_and_source_text() -> None:
+    """Outdated mutants are detected without a full mutation run. This test does not check that mutants are killed."""
     assert _missing([test for mutant in MUTANTS for test in mutant.tests]) == []
     source = TESTS.parent / "operator" / "leaderlease"
     stale = {}
@@ -72,8 +72,8 @@ def test_the_tests_of_the_mutants_exist_and_their_texts_are_in_the_code() -> Non
     assert len({mutant.name for mutant in MUTANTS}) == len(MUTANTS) >= 100
 
 
-def test_every_clause_and_every_hole_is_left_out_by_a_mutant() -> None:
-    """R1a to R9d, F1 to F9, and each hole whose rule is a line of the code; a mutant names nothing else."""
+def test_every_rule_clause_and_protocol_pitfall_has_mutant() -> None:
+    """Each mutant must also refer to a listed rule clause, one of F1 to F9, or a pitfall that the code prevents."""
     left_out = {word for mutant in MUTANTS for word in mutant.rule.split()} - {BESIDES}
     holes = {name for name in ROWS if name.startswith("H")} - set(WITHOUT_A_LINE)
     rules = {f"{letter}{n}" for letter in "RSK" for n in range(1, 10)}
@@ -81,6 +81,6 @@ def test_every_clause_and_every_hole_is_left_out_by_a_mutant() -> None:
     assert left_out == set(CLAUSES) | holes | {f"F{n}" for n in range(1, 10)}
 
 
-def test_the_table_of_clauses_has_the_mutants_of_now() -> None:
-    """`python tests/mutants/clauses.py` writes them."""
+def test_clause_table_lists_current_mutants() -> None:
+    """Run `python tests/mutants/clauses.py` to regenerate the table."""
     assert rendered(README) == README

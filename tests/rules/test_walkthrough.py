@@ -1,8 +1,8 @@
-"""The story that the protocol is taught with, one test for each part, with its numbers (protocol, section 1).
+"""Tests of each step of the protocol walkthrough, with the same ballot numbers (protocol, section 1).
 
-Ballots read as counter times ten plus the member: ``Ballot(1, "3", ...)`` is 13, the first ballot of node 3,
-and ``Ballot(2, "2", ...)`` is 22, the second of node 2. So they are unique and ordered, and each node has its own.
-A node counts on from the highest ballot that it has seen: node 4, asked by 13 before, goes on with 24.
+A ballot is written as ten times its counter plus the member: ``Ballot(1, "3", ...)`` is 13, and ``Ballot(2, "2", ...)``
+is 22. Ballots are therefore unique and ordered. A node continues from the highest counter that it has seen: after
+receiving ballot 13, node 4 proposes 24.
 """
 
 from collections.abc import Callable, Iterator
@@ -28,7 +28,7 @@ ANSWERS = (Promise, Nack, Accepted)
 
 
 def _half_accepted(world: World, member: int, who: object, promise: set[int], accept: set[int]) -> Attempt:
-    """Get promises from some, acceptances from fewer, and lose the rest."""
+    """Start an attempt whose Prepare reaches only ``promise`` and whose Accept reaches only ``accept``."""
     attempt = world.ask(member, who)  # type: ignore[arg-type]
     world.deliver(Prepare, to=promise)
     world.drop(Prepare)
@@ -38,8 +38,7 @@ def _half_accepted(world: World, member: int, who: object, promise: set[int], ac
     return attempt
 
 
-def test_1_five_nodes_promise_13_and_accept_alice() -> None:
-    """Node 3 gets promises for ballot 13, the counter 1 of member 3, then commits Alice on all five."""
+def test_1_lease_is_granted_after_all_nodes_promise_and_accept() -> None:
     world = World(5)
     attempt = world.ask(3, ALICE)
     assert number_of(attempt.ballot) == 13
@@ -49,7 +48,7 @@ def test_1_five_nodes_promise_13_and_accept_alice() -> None:
     world.deliver(Promise)
     assert world.deliver(Accept) == 5
     assert [world[n].accepted() for n in range(1, 6)] == [(13, "alice")] * 5
-    assert attempt.outcome is None, "accepted everywhere, but node 3 has not heard it yet"
+    assert attempt.outcome is None, "node 3 has not received the acknowledgements yet"
     world.deliver(Accepted)
     assert attempt.outcome is Outcome.CHOSEN
     assert attempt.decision is not None
@@ -57,8 +56,7 @@ def test_1_five_nodes_promise_13_and_accept_alice() -> None:
     assert world.believe(ALICE, attempt)
 
 
-def test_2_node_5_wins_with_15_on_a_bare_majority() -> None:
-    """Nodes 2 and 3 are down: three of five are enough, two would not be."""
+def test_2_lease_is_granted_with_three_of_five_nodes() -> None:
     world = World(5)
     world.crash(2, 3)
     attempt = world.ask(5, ALICE)
@@ -66,13 +64,13 @@ def test_2_node_5_wins_with_15_on_a_bare_majority() -> None:
     world.deliver(Prepare)
     world.deliver(Promise, source=1)
     world.deliver(Promise, source=4)
-    assert attempt.phase is Phase.PREPARING, "two promises of five are no majority"
+    assert attempt.phase is Phase.PREPARING, "two promises out of five are not a majority"
     world.deliver(Promise, source=5)
     assert attempt.phase is Phase.ACCEPTING
     world.deliver(Accept)
     world.deliver(Accepted, source=1)
     world.deliver(Accepted, source=4)
-    assert attempt.outcome is None, "two acceptances of five are no majority"
+    assert attempt.outcome is None, "two acceptances out of five are not a majority"
     world.deliver(Accepted, source=5)
     assert attempt.outcome is Outcome.CHOSEN
     assert [world[n].accepted() for n in (1, 4, 5)] == [(15, "alice")] * 3
@@ -89,10 +87,10 @@ def _nodes_2_and_3_come_back(duration_ms: int | None) -> tuple[World, Attempt]:
 
 
 @pytest.mark.parametrize("duration_ms", [NEVER, 1_000])
-def test_3_bob_at_node_2_is_refused_with_12_and_learns_with_22_that_it_is_alices(
+def test_3_stale_ballot_is_rejected_and_retry_discovers_holder(
     duration_ms: int | None,
 ) -> None:
-    """All that promised 15 refuse 12 and none of them accepts it; 22 finds Alice and takes nothing."""
+    """The nodes that promised ballot 15 reject Bob's ballot 12. His retry finds Alice's value and preserves it."""
     world, _ = _nodes_2_and_3_come_back(duration_ms)
     first = world.ask(2, BOB)
     assert first.ballot == ballot_of(12, incarnation=2)
@@ -116,8 +114,8 @@ def test_3_bob_at_node_2_is_refused_with_12_and_learns_with_22_that_it_is_alices
     assert [world[n].accepted() for n in (1, 4, 5)] == [(15, "alice")] * 3, "nothing was taken"
 
 
-def test_3_the_nodes_that_were_away_learn_that_it_is_alices() -> None:
-    """Node 3 learns it by asking a majority; nodes 2 and 3 store it when Alice's own node writes next."""
+def test_3_restarted_nodes_learn_current_holder() -> None:
+    """Node 3 learns the holder from a quorum read. Nodes 2 and 3 store the value on the next write by Alice's node."""
     world, alice = _nodes_2_and_3_come_back(1_000)
     for _ in range(2):
         world.acquire(2, BOB)
@@ -129,8 +127,8 @@ def test_3_the_nodes_that_were_away_learn_that_it_is_alices() -> None:
         for m, peeked in world[3].peeks.items()
         if (number_of(peeked.accepted), peeked.value) == (15, alice.decision.value)  # type: ignore[union-attr]
     ]
-    assert same == ["1", "4", "5"], "a majority says the same: node 3 knows that it is chosen"
-    # Alice's keepalive: 2 and 3 promised 22 since, so they refuse; her node writes again under 35, for her.
+    assert same == ["1", "4", "5"], "a majority must report the same ballot and value"
+    # Nodes 2 and 3 have promised 22 and reject Alice's renewal, so her node rewrites her value under 35.
     round_ = world.renew(5, alice)
     world.settle()
     assert round_.acknowledged() == {"1", "4", "5"}
@@ -143,8 +141,7 @@ def test_3_the_nodes_that_were_away_learn_that_it_is_alices() -> None:
     assert world.believe(ALICE, again)
 
 
-def test_4_promised_but_nothing_accepted_lets_bob_win() -> None:
-    """Node 3 had promises for 13 and died before it proposed: nothing was accepted, so Bob is free to win."""
+def test_4_next_candidate_wins_when_proposer_crashes_after_phase_1() -> None:
     world = World(5, NEVER)
     world.ask(3, ALICE)
     world.deliver(Prepare)
@@ -158,10 +155,10 @@ def test_4_promised_but_nothing_accepted_lets_bob_win() -> None:
     assert [world[n].accepted() for n in (1, 2, 4, 5)] == [(24, "bob")] * 4
 
 
-def test_5_of_three_half_finished_values_the_highest_counts_is_completed_and_told_to_everybody() -> None:
-    """R1 ``seen``, R7, H13: Alice, Bob and Charlie were accepted by one node each, under 13, 14, 15: it is Charlie's.
+def test_5_highest_of_three_partially_accepted_locks_is_completed_and_announced() -> None:
+    """Three different nodes have accepted Alice, Bob and Charlie under ballots 13, 14 and 15 (R1 ``seen``, R7, H13).
 
-    Every guard stands for ever. What the others report as accepted proves that Alice and Bob were released.
+    Permanent locks never expire, but Charlie's higher ballot proves that the other two values are superseded.
     """
     world = World(5, NEVER)
     _half_accepted(world, 3, ALICE, promise={1, 2, 3}, accept={1})
@@ -171,12 +168,12 @@ def test_5_of_three_half_finished_values_the_highest_counts_is_completed_and_tol
 
     dave = world.acquire(1, DAVE)
     assert number_of(dave.ballot) == 21
-    assert dave.outcome is Outcome.COMPLETED, "not Dave's: he completes what he found"
+    assert dave.outcome is Outcome.COMPLETED, "Dave must complete the value that he found"
     assert [world[n].accepted() for n in range(1, 6)] == [(21, "charlie")] * 5
     world.announce(1, dave)
     world.settle()
     assert [world[n].learned[KEY].holder for n in range(1, 6)] == [CHARLIE] * 5
-    assert world.acquire(2, CHARLIE).outcome is Outcome.CHOSEN, "Charlie, who asks again, is told that it is his"
+    assert world.acquire(2, CHARLIE).outcome is Outcome.CHOSEN, "Charlie's retry must be granted"
 
 
 def _node_3_dies_after_two_accepted(duration_ms: int | None = NEVER) -> World:
@@ -190,8 +187,8 @@ def _node_3_dies_after_two_accepted(duration_ms: int | None = NEVER) -> World:
     return world
 
 
-def test_6_node_4_finds_out_about_alice_and_does_not_give_it_away() -> None:
-    """Node 3 died after two of five accepted: Bob gets nothing, and Alice learns at node 4 that it is hers."""
+def test_6_partially_accepted_lock_goes_to_original_candidate_after_proposer_crash() -> None:
+    """Node 3 crashes after two of five nodes accept Alice. Node 4 then denies Bob and grants Alice's retry."""
     world = _node_3_dies_after_two_accepted()
     bob = world.acquire(4, BOB)
     assert number_of(bob.ballot) == 24
@@ -210,8 +207,7 @@ def test_6_node_4_finds_out_about_alice_and_does_not_give_it_away() -> None:
     assert [world[n].accepted() for n in (1, 2, 4, 5)] == [(34, "alice")] * 4
 
 
-def test_7_with_two_more_nodes_lost_nobody_gets_anything_and_nothing_is_taken() -> None:
-    """Two of five answer: the text says what is missing, and Alice keeps what she has."""
+def test_7_loss_of_majority_blocks_grants_and_preserves_holder() -> None:
     world = _node_3_dies_after_two_accepted()
     alice = world.acquire(4, ALICE)
     assert world.believe(ALICE, alice)
@@ -230,8 +226,7 @@ def test_7_with_two_more_nodes_lost_nobody_gets_anything_and_nothing_is_taken() 
     assert (back.decision.value.holder, back.decision.value.term) == (ALICE, 1)
 
 
-def test_8_alice_returns_a_timed_lock_and_bob_gets_the_next_term() -> None:
-    """A release stops the timers, nobody waits, and Bob's grant is term 2."""
+def test_8_next_term_is_granted_immediately_after_timed_lease_is_released() -> None:
     world = World(5, 1_000)
     alice = world.acquire(3, ALICE)
     assert world.believe(ALICE, alice)
@@ -246,8 +241,7 @@ def test_8_alice_returns_a_timed_lock_and_bob_gets_the_next_term() -> None:
     assert world.believe(BOB, bob)
 
 
-def test_8_alice_returns_a_classic_lock_by_a_durable_write_and_bob_gets_the_next_term() -> None:
-    """A lock without an end is given back by a Paxos write, which outlives a restart of every node."""
+def test_8_release_of_permanent_lock_survives_restart_of_all_nodes() -> None:
     world = World(5, NEVER)
     world.acquire(3, ALICE)
     assert world.acquire(4, BOB).outcome is Outcome.LIVE
@@ -263,8 +257,7 @@ def test_8_alice_returns_a_classic_lock_by_a_durable_write_and_bob_gets_the_next
     assert (bob.decision.value.holder, bob.decision.value.term) == (BOB, 2)
 
 
-def test_9_with_phase_1_done_in_advance_an_acquire_takes_one_round_trip() -> None:
-    """Two messages from asking to knowing: Accept and Accepted. A Prepare is not sent again."""
+def test_9_acquire_takes_one_round_trip_with_prepared_ballot() -> None:
     world = World(5)
     prepared = world.prepare_ahead(3)
     world.settle()
@@ -278,8 +271,7 @@ def test_9_with_phase_1_done_in_advance_an_acquire_takes_one_round_trip() -> Non
     assert world.believe(ALICE, prepared)
 
 
-def test_9_without_phase_1_in_advance_an_acquire_takes_two_round_trips() -> None:
-    """Four messages from asking to knowing: Prepare, Promise, Accept, Accepted."""
+def test_9_acquire_takes_two_round_trips_without_prepared_ballot() -> None:
     world = World(5)
     attempt = world.acquire(3, ALICE)
     assert attempt.outcome is Outcome.CHOSEN
@@ -287,8 +279,7 @@ def test_9_without_phase_1_in_advance_an_acquire_takes_two_round_trips() -> None
     assert world.sent == {Prepare: 5, Promise: 5, Accept: 5, Accepted: 5}
 
 
-def test_9_a_renewal_takes_one_round_trip_and_no_fsync() -> None:
-    """Nothing is written: no disk has anything to do."""
+def test_9_renewal_takes_one_round_trip_and_no_fsync() -> None:
     world = World(5)
     attempt = world.acquire(3, ALICE)
     for node in world.nodes.values():
@@ -305,7 +296,7 @@ def test_9_a_renewal_takes_one_round_trip_and_no_fsync() -> None:
 
 
 def _until_decided(world: World, member: int, who: object, **options: object) -> Attempt:
-    """Ask as a client does: again with the same identity, until the answer is a yes or a no."""
+    """Retry with the same identity, as a client would, until the outcome is definite."""
     for _ in range(20):
         attempt = world.acquire(member, who, **options)  # type: ignore[arg-type]
         if attempt.outcome in (Outcome.CHOSEN, Outcome.COMPLETED, Outcome.LIVE, Outcome.FAILED):
@@ -320,14 +311,14 @@ def _value(attempt: Attempt) -> tuple[str, int]:
 
 
 def _story(world: World) -> Iterator[tuple[str, int]]:
-    """Alice gets the lock at node 3; Bob at node 4 does not; Alice returns it at node 5; then Bob gets it."""
+    """Acquire as Alice at node 3, fail as Bob at node 4, release as Alice at node 5, then acquire as Bob."""
     yield _value(_until_decided(world, 3, ALICE))
     refused = _until_decided(world, 4, BOB)
     assert refused.outcome in (Outcome.LIVE, Outcome.COMPLETED)
     seen = refused.seen()[1]
     assert seen is not None
     yield (seen.holder.name if seen.holder is not None else "", seen.term)
-    # FAILED says that a first try, of which no answer came, had already ended the hold.
+    # FAILED means that an earlier attempt, whose reply was lost, already released the lock.
     _until_decided(world, 5, ALICE, intent=Vacate(ALICE.nonce))
     yield _value(_until_decided(world, 4, BOB))
 
@@ -357,10 +348,10 @@ def _restart_at(world: World, point: int, victims: tuple[int, ...]) -> Callable[
 
 
 @pytest.mark.parametrize("victims", [(1,), (2,), (3,), (4,), (5,), (1, 2, 3, 4, 5)], ids=str)
-def test_10_restarting_at_any_point_of_the_story_does_not_change_its_outcome(
+def test_10_restart_at_any_step_does_not_change_outcome(
     victims: tuple[int, ...],
 ) -> None:
-    """After every single message and every single fsync, once each: Alice, Alice, then Bob with term 2."""
+    """The scenario runs once for each message and each fsync, with a restart after that step."""
     points = _steps_of_the_story()
     assert points > 50
     for point in range(1, points + 1):

@@ -23,7 +23,7 @@ def paused(own_nodes: LocalQuorum) -> Iterator[Callable[[], None]]:
 
 @pytest.fixture
 def recipes(runs: Runs, tmp_path: Path) -> Iterator[Recipes]:
-    """Lines of the docs, run for one test."""
+    """A runner for the command lines in the documentation."""
     made = Recipes(runs, tmp_path)
     yield made
     made.close()

@@ -1,4 +1,4 @@
-"""Nothing that ``--health exec:`` has started outlives its check (``run/check_watchdog.py``)."""
+"""Tests that the watchdog kills all processes started by a ``--health exec:`` check (``run/check_watchdog.py``)."""
 
 import asyncio
 import contextlib
@@ -22,13 +22,13 @@ Watchdogs = Callable[..., CheckWatchdog]
 
 
 def _script(pids: Path, then: str) -> str:
-    """Return a script that starts a daemon in another session, whose parent has ended."""
+    """Return a script that starts an orphaned daemon in a new session and then runs ``then``."""
     start = f"(setsid sh -c 'echo $$ >> {pids}; echo; exec sleep 1000' &) | read line"
     return f"{start}; {then}"
 
 
 def _left(pids: Path) -> list[str]:
-    """Return the daemons that exist, also as zombies."""
+    """Return the PIDs of the daemons that still exist, including zombies."""
     return [pid for pid in pids.read_text().split() if Path("/proc", pid).exists()]
 
 
@@ -41,7 +41,7 @@ async def watchdogs() -> AsyncIterator[Watchdogs]:
 
 
 @pytest.mark.parametrize("code", [0, 3])
-async def test_a_daemon_of_a_check_has_ended_when_the_result_comes(
+async def test_daemon_started_by_check_is_killed_before_result_is_returned(
     watchdogs: Watchdogs, tmp_path: Path, code: int
 ) -> None:
     pids = tmp_path / "pids"
@@ -52,7 +52,7 @@ async def test_a_daemon_of_a_check_has_ended_when_the_result_comes(
 
 
 @pytest.mark.parametrize("is_killed", [False, True], ids=["timeout", "the sidecar is killed"])
-def test_a_check_that_hangs_leaves_no_daemon(sidecars: Sidecars, tmp_path: Path, is_killed: bool) -> None:
+def test_daemon_started_by_hanging_health_check_is_killed(sidecars: Sidecars, tmp_path: Path, is_killed: bool) -> None:
     pids, script = tmp_path / "pids", tmp_path / "check"
     script.write_text(_script(pids, "sleep 1000"))
     times = ("--health-period", "1m", "--health-timeout", "1m" if is_killed else "1s", "--health-failures", "1")
@@ -68,9 +68,7 @@ def test_a_check_that_hangs_leaves_no_daemon(sidecars: Sidecars, tmp_path: Path,
     assert _left(pids) == []
 
 
-async def test_a_check_that_was_cancelled_does_not_give_its_result_to_the_next(
-    watchdogs: Watchdogs, tmp_path: Path
-) -> None:
+async def test_result_of_cancelled_check_is_not_returned_for_next_check(watchdogs: Watchdogs, tmp_path: Path) -> None:
     begun, go = tmp_path / "begun", tmp_path / "go"
     watchdog = watchdogs("sh", "-c", f"mkdir {begun} || exit 7; until [ -e {go} ]; do sleep 0.01; done")
     first = asyncio.create_task(watchdog.run(PATIENCE_S))
@@ -82,7 +80,7 @@ async def test_a_check_that_was_cancelled_does_not_give_its_result_to_the_next(
     assert await watchdog.run(PATIENCE_S) == 7
 
 
-async def test_a_guard_that_was_killed_costs_one_check(watchdogs: Watchdogs) -> None:
+async def test_only_one_health_check_fails_when_watchdog_is_killed(watchdogs: Watchdogs) -> None:
     watchdog = watchdogs("true")
     assert await watchdog.run(PATIENCE_S) == 0
     os.kill(watchdog._process.pid, signal.SIGKILL)
@@ -91,7 +89,7 @@ async def test_a_guard_that_was_killed_costs_one_check(watchdogs: Watchdogs) -> 
     assert await watchdog.run(PATIENCE_S) == 0
 
 
-async def test_a_guard_that_is_stopped_fails_the_check(watchdogs: Watchdogs, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_check_times_out_while_watchdog_is_stopped(watchdogs: Watchdogs, monkeypatch: pytest.MonkeyPatch) -> None:
     watchdog = watchdogs("true")
     assert await watchdog.run(PATIENCE_S) == 0
     os.kill(watchdog._process.pid, signal.SIGSTOP)
@@ -102,9 +100,7 @@ async def test_a_guard_that_is_stopped_fails_the_check(watchdogs: Watchdogs, mon
     assert await watchdog.run(PATIENCE_S) == 0
 
 
-async def test_a_command_whose_start_hangs_in_the_kernel_runs_into_its_timeout(
-    watchdogs: Watchdogs, tmp_path: Path
-) -> None:
+async def test_check_times_out_when_exec_blocks_in_kernel(watchdogs: Watchdogs, tmp_path: Path) -> None:
     program = tmp_path / "program"
     with contextlib.closing(HangingFile(program, also_readers=True)):
         program.chmod(0o755)
@@ -112,7 +108,7 @@ async def test_a_command_whose_start_hangs_in_the_kernel_runs_into_its_timeout(
             await watchdogs(str(program)).run(0.2)
 
 
-async def test_without_proc_a_check_still_ends_with_its_group(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_process_group_of_check_is_killed_without_procfs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(health, "has_proc", lambda: False)
     file = tmp_path / "pid"
     assert await health.check(parse_gate(f"exec:sh -c 'sleep 1000 & echo $! > {file}'", timeout_s=PATIENCE_S)) == ""

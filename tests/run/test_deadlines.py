@@ -1,4 +1,4 @@
-"""When the watchdog of ``leaderlease run`` sends SIGTERM and SIGKILL (``run/deadlines.py``)."""
+"""Tests of when the watchdog of ``leaderlease run`` sends SIGTERM and SIGKILL (``run/deadlines.py``)."""
 
 import math
 
@@ -6,7 +6,7 @@ from leaderlease.run.deadlines import Deadlines
 
 
 def test_h32_each_signal_is_due_exactly_at_its_deadline() -> None:
-    """R6: first SIGTERM, only once, and then SIGKILL."""
+    """SIGTERM is sent only once, and SIGKILL follows it (R6)."""
     running = Deadlines(100, 200)
     assert (running.due_ms(), running.is_late(99), running.is_late(100)) == (100, False, True)
     stopping = running.stopping(math.inf)
@@ -15,17 +15,17 @@ def test_h32_each_signal_is_due_exactly_at_its_deadline() -> None:
 
 
 def test_h32_sigkill_does_not_wait_for_sigterm() -> None:
-    """R6: a suspend may pass both deadlines at once."""
+    """Both deadlines can pass while the machine is suspended (R6)."""
     assert Deadlines(100, 200).must_kill(200)
     assert Deadlines(300, 200).due_ms() == 200
 
 
-def test_h32_a_stop_never_delays_sigkill() -> None:
-    """R6: the earlier deadline applies."""
+def test_h32_stop_request_never_delays_sigkill() -> None:
+    """The earlier of the existing and the requested deadline applies (R6)."""
     assert [Deadlines(100, 200).stopping(hard_ms).due_ms() for hard_ms in (150, 250)] == [150, 200]
 
 
-def test_a_renewal_moves_both_deadlines_and_causes_no_second_sigterm() -> None:
-    """A command that steps down may take its time while the lease is renewed."""
+def test_renewal_extends_both_deadlines_without_repeating_sigterm() -> None:
+    """During a step-down, the command may keep running for as long as the lease is renewed."""
     assert Deadlines(100, 200).renewed(300, 400) == Deadlines(300, 400)
     assert Deadlines(100, 200).stopping(math.inf).renewed(300, 400).due_ms() == 400

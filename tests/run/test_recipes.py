@@ -1,4 +1,4 @@
-"""The recipes of docs/run.md do what they say, wherever Python runs."""
+"""Tests of the recipes in docs/run.md that need no special system tools."""
 
 import shlex
 import signal
@@ -9,8 +9,8 @@ from support.recipes import Recipes
 from support.waiting import until
 
 
-def test_a_crontab_line_on_three_hosts_runs_once(recipes: Recipes, tmp_path: Path) -> None:
-    """The lease is kept when the job has ended, so late hosts find it held; SIGTERM ends that."""
+def test_crontab_recipe_runs_job_once_across_three_hosts(recipes: Recipes, tmp_path: Path) -> None:
+    """The wrapper keeps the lease after the job exits, so hosts that start later skip the job."""
     line = next(one for one in block("run.md", "crontab").splitlines() if one.startswith("*"))
     words = shlex.split(line)[6:]
     log = tmp_path / "log"
@@ -24,8 +24,7 @@ def test_a_crontab_line_on_three_hosts_runs_once(recipes: Recipes, tmp_path: Pat
     assert log.read_text() == "1\n"
 
 
-def test_a_job_of_ci_needs_no_terminal(recipes: Recipes) -> None:
-    """Its output and its exit code are those of the job."""
+def test_ci_recipe_passes_through_output_and_exit_code_without_terminal(recipes: Recipes) -> None:
     job = recipes.start(shlex.split(block("run.md", "sh")), "tty; echo term $LEASE_TERM; exit 7", "setsid", "--wait")
     assert job.exit_code() == 7
     assert "not a tty" in job.output

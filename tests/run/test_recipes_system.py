@@ -1,4 +1,4 @@
-"""The recipes of docs/run.md that need systemd's tools or process namespaces; Docker itself is not asked."""
+"""Tests of the recipes in docs/run.md that need systemd tools or PID namespaces. Docker itself is not used."""
 
 import shlex
 import shutil
@@ -22,8 +22,7 @@ require("process", shutil.which("systemd-socket-activate"), "no systemd-socket-a
 require("process", not subprocess.run([*ALONE, "true"], capture_output=True).returncode, "no process namespaces")
 
 
-def test_a_unit_hands_its_socket_to_the_command(recipes: Recipes, tmp_path: Path) -> None:
-    """The first connection starts the wrapper, and the socket is the command's."""
+def test_systemd_recipe_passes_activation_socket_to_command(recipes: Recipes, tmp_path: Path) -> None:
     line = next(one for one in block("run.md", "ini").splitlines() if one.startswith("ExecStart="))
     place = tmp_path / "socket"
     variables = [word for name in ("PATH", "LEADERLEASE_ENDPOINTS") for word in ("-E", name)]
@@ -42,13 +41,13 @@ def test_a_unit_hands_its_socket_to_the_command(recipes: Recipes, tmp_path: Path
     assert "sockets 1, mine 1" in unit.output
 
 
-def test_a_unit_sends_sigterm_to_the_wrapper_alone() -> None:
-    """The wrapper passes it on. By default, systemd would also send it to the command."""
+def test_systemd_recipe_sends_sigterm_only_to_wrapper() -> None:
+    """The wrapper forwards SIGTERM. With the default ``KillMode``, the command would receive it twice."""
     assert "KillMode=mixed" in block("run.md", "ini").splitlines()
 
 
-def test_a_container_needs_no_init(recipes: Recipes) -> None:
-    """The wrapper is process 1 there: it passes signals on, and ends with the command's code."""
+def test_wrapper_as_pid_1_forwards_signals_and_exit_code(recipes: Recipes) -> None:
+    """The container recipe needs no init process, because the wrapper works correctly as PID 1."""
     service = yaml.safe_load(block("run.md", "yaml"))["services"]["billing"]
     command = "trap 'exit 5' TERM; (sleep 0.1 &); kill -TERM 1; while :; do sleep 0.1; done"
     container = recipes.start(service["command"], command, *ALONE)

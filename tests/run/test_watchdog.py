@@ -1,4 +1,4 @@
-"""What the watchdog of ``leaderlease run`` refuses by itself: moments that no wrapper can bring about on purpose."""
+"""Tests of race conditions in the watchdog of ``leaderlease run`` that cannot be triggered through the wrapper."""
 
 import subprocess
 import sys
@@ -47,22 +47,22 @@ def _run(script: str, file: Path) -> str:
     ).stdout.decode()
 
 
-def test_command_does_not_start_after_its_time(tmp_path: Path) -> None:
-    """The order to start it was on its way for too long, for example through a suspend."""
+def test_command_does_not_start_after_its_deadline(tmp_path: Path) -> None:
+    """The start message can reach the watchdog late, for example after a suspend."""
     file = tmp_path / "ran"
     assert _run(STARTS_LATE, file) == "['late'] ['exited', '-15']\n"
     assert not file.exists()
 
 
-def test_command_does_not_start_without_its_guard(tmp_path: Path) -> None:
-    """If the watchdog is killed before its child has asked to die with it, nothing would end the child."""
+def test_command_does_not_start_if_watchdog_has_died(tmp_path: Path) -> None:
+    """If the watchdog dies before its child has set the parent-death signal, nothing would terminate the child."""
     file = tmp_path / "ran"
     _run(WATCHDOG_DIES_FIRST, file)
     assert not file.exists()
 
 
-def test_a_pause_makes_no_deadline_later(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Whatever passes between the readings of the clock and of the lease is taken off what CMD is told."""
+def test_pause_while_computing_deadline_does_not_extend_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Time that passes between reading the clock and reading the lease must not be added to the deadline."""
     now_ms, end_ms = 1_000.0, 4_000.0
 
     class Paused:

@@ -1,4 +1,4 @@
-"""`leaderlease run` against a real quorum, with real children."""
+"""Tests of `leaderlease run` against a real quorum and with real child processes."""
 
 import errno
 import json
@@ -47,19 +47,17 @@ RSS_MAX_KIB = (36 if sys.version_info >= (3, 14) else 32) * 1024
 """The same imports take 3 to 4 MiB more under Python 3.14 than under 3.11."""
 
 
-# --- the plain course ----------------------------------------------------------------------------------------
+# --- normal operation ---
 
 
-def test_exit_code_is_that_of_the_command(runs: Runs) -> None:
-    """Scripts see what they would see without the wrapper, and the lease is free again."""
+def test_wrapper_returns_command_exit_code_and_releases_lease(runs: Runs) -> None:
     codes = {"exit 0": 0, "exit 7": 7, "kill -9 $$": 137}
     processes = {script: runs.start("sh", "-c", script) for script in codes}
     assert {script: end(process)[0] for script, process in processes.items()} == codes
     assert runs.holder() == ""
 
 
-def test_command_knows_its_lease(runs: Runs) -> None:
-    """Name, token and deadline are in the environment; standard input and output are those of the wrapper."""
+def test_command_gets_lease_variables_and_inherits_stdio(runs: Runs) -> None:
     script = 'read line; echo "$line $LEASE_NAME $LEASE_TERM $LEASE_DEADLINE $1"'
     process = runs.start("sh", "-c", script, "sh", "--once", options=("--duration", "2s"), stdin=subprocess.PIPE)
     before_ms = boot_ms()
@@ -69,8 +67,7 @@ def test_command_knows_its_lease(runs: Runs) -> None:
     assert before_ms < int(deadline) < boot_ms() + 2000
 
 
-def test_status_file_follows_the_renewals(runs: Runs) -> None:
-    """The file has the present deadline, later with each renewal, and goes when CMD has ended."""
+def test_status_file_is_updated_on_renewal_and_removed_on_exit(runs: Runs) -> None:
     file = runs.directory / "status.json"
     process = runs.start("sleep", "60", options=("--duration", "400ms", "--status-file", str(file), "--quiet"))
     first = json.loads(until("a status file", file.exists) and file.read_text())
@@ -84,8 +81,8 @@ def test_status_file_follows_the_renewals(runs: Runs) -> None:
     assert not file.exists()
 
 
-def test_status_file_that_cannot_be_written_is_told_once(runs: Runs) -> None:
-    """Not with each renewal; CMD runs on, and the file follows again when it can."""
+def test_status_file_write_failure_is_logged_once(runs: Runs) -> None:
+    """The command keeps running, and updates resume when the file becomes writable again."""
     folder = runs.directory / "status"
     folder.mkdir()
     file = folder / "status.json"
@@ -103,7 +100,7 @@ def test_status_file_that_cannot_be_written_is_told_once(runs: Runs) -> None:
     names(err, "--status-file", str(file))
 
 
-def test_status_file_that_cannot_be_replaced_is_removed_until_it_can(runs: Runs) -> None:
+def test_status_file_is_removed_while_writes_fail_and_then_restored(runs: Runs) -> None:
     file = runs.directory / "status.json"
     process = runs.start("sleep", "60", options=("--duration", "2s", "--status-file", str(file)))
     until("a status file", file.exists)
@@ -114,8 +111,8 @@ def test_status_file_that_cannot_be_replaced_is_removed_until_it_can(runs: Runs)
     until("a status file again", file.exists)
 
 
-def test_status_file_of_an_earlier_term_does_not_outlast_a_full_disk(runs: Runs) -> None:
-    """The file of a permanent lock has no deadline that could pass."""
+def test_stale_status_file_is_removed_when_disk_is_full(runs: Runs) -> None:
+    """A permanent lock's status file has no deadline, so a stale one would appear valid indefinitely."""
     file = runs.directory / "status.json"
     file.write_text(json.dumps({"name": runs.lease, "term": 0, "identity": "earlier", "deadline_ms": None}))
     process = runs.start(
@@ -128,10 +125,9 @@ def test_status_file_of_an_earlier_term_does_not_outlast_a_full_disk(runs: Runs)
     names(err, "--status-file", os.strerror(errno.EFBIG))
 
 
-def test_signals_reach_the_command(runs: Runs) -> None:
-    """SIGHUP, SIGUSR1 and the like are CMD's business; none of them ends the wrapper."""
+def test_signals_are_forwarded_without_terminating_wrapper(runs: Runs) -> None:
     numbers = [signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2, signal.SIGWINCH]
-    # No shell: one that starts a program at this moment may lose the signal, or end with that program.
+    # Avoid a shell: while it is starting a program, it can lose the signal or exit with that program.
     process = runs.start(sys.executable, "-c", TELLS_SIGNALS, *(str(int(number)) for number in numbers))
     assert next_line(process) == "ready"
     for number in numbers:
@@ -142,7 +138,7 @@ def test_signals_reach_the_command(runs: Runs) -> None:
 
 
 @pytest.mark.parametrize("number", [signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2])
-def test_a_signal_to_reload_spares_the_workers_and_sigterm_does_not(runs: Runs, number: signal.Signals) -> None:
+def test_workers_receive_sigterm_but_not_reload_signals(runs: Runs, number: signal.Signals) -> None:
     process = runs.start(sys.executable, "-c", HAS_A_WORKER, int(number))
     assert next_line(process) == "ready"
     process.send_signal(number)
@@ -151,8 +147,8 @@ def test_a_signal_to_reload_spares_the_workers_and_sigterm_does_not(runs: Runs, 
     assert next_line(process) == f"the worker ended with {-signal.SIGTERM}"
 
 
-def test_memory_stays_within_its_budget(runs: Runs) -> None:
-    """The wrapper runs in every pod."""
+def test_wrapper_and_watchdog_stay_within_memory_budget(runs: Runs) -> None:
+    """Memory use matters because the wrapper runs in every pod."""
     process = runs.start("sh", "-c", "echo ready; sleep 60", options=("--duration", "300ms"))
     next_line(process)
     for pid in (process.pid, *children(process.pid)):
@@ -161,11 +157,11 @@ def test_memory_stays_within_its_budget(runs: Runs) -> None:
         assert rss_kib < RSS_MAX_KIB
 
 
-# --- one after the other -------------------------------------------------------------------------------------
+# --- mutual exclusion ---
 
 
-def test_next_one_starts_only_after_a_killed_one(runs: Runs) -> None:
-    """SIGKILL of the wrapper takes CMD and its daemons with it, before anybody else is elected."""
+def test_successor_does_not_overlap_with_command_of_killed_wrapper(runs: Runs) -> None:
+    """When the wrapper gets SIGKILL, CMD and its daemons must be killed before another candidate is elected."""
     path = runs.directory / "work"
     first = runs.worker(path, "ignore-term", "daemon", options=("--duration", "500ms"))
     until("work under term 1", lambda: worked(path))
@@ -179,8 +175,8 @@ def test_next_one_starts_only_after_a_killed_one(runs: Runs) -> None:
     assert {term for term, _ in worked(path)} == {1, 2}
 
 
-def test_release_comes_after_the_command_has_ended(runs: Runs) -> None:
-    """On SIGTERM CMD takes its time, and the next one waits for it, and for what it started."""
+def test_lease_is_released_only_after_command_and_children_exit(runs: Runs) -> None:
+    """The command starts more work in its SIGTERM handler, and the next holder must not overlap with it."""
     path = runs.directory / "work"
     works = f"while [ ! -s {path} ]; do sleep 0.01; done"
     trap = f"trap '{sys.executable} -S {WORKER} {path} & {works}; exit 3' TERM"
@@ -195,8 +191,8 @@ def test_release_comes_after_the_command_has_ended(runs: Runs) -> None:
     end(second)
 
 
-def test_leftovers_end_with_the_command(runs: Runs) -> None:
-    """What CMD started does not work on without the lease, not even in a session of its own."""
+def test_leftover_processes_are_killed_when_command_exits(runs: Runs) -> None:
+    """Daemons that have moved to their own session are also killed."""
     path = runs.directory / "work"
     script = f"{sys.executable} -S {WORKER} {path} ignore-term daemon & while [ ! -s {path} ]; do sleep 0.01; done"
     assert end(runs.start("sh", "-c", script))[0] == 0
@@ -206,11 +202,11 @@ def test_leftovers_end_with_the_command(runs: Runs) -> None:
     assert len(worked(path)) == count
 
 
-# --- no start ------------------------------------------------------------------------------------------------
+# --- startup failures ---
 
 
-def test_command_that_cannot_start(runs: Runs) -> None:
-    """Codes are those of shells; what only shows after the election gives the lease back at once."""
+def test_command_that_cannot_start_exits_126_or_127(runs: Runs) -> None:
+    """The exit codes follow shell conventions. If the error occurs after the election, the lease is released."""
     script = runs.directory / "script"
     script.write_text("#!/nowhere/sh\n")
     code, _, err = end(runs.start(script))
@@ -223,8 +219,8 @@ def test_command_that_cannot_start(runs: Runs) -> None:
     assert runs.holder() == ""
 
 
-def test_a_script_that_was_saved_on_windows_is_explained(runs: Runs, tmp_path: Path) -> None:
-    """The system names the script, which is there, and not what its first line asks for."""
+def test_script_with_crlf_shebang_reports_line_ending_problem(runs: Runs, tmp_path: Path) -> None:
+    """The operating system reports the script as missing, although it is the interpreter that cannot be found."""
     script = tmp_path / "job"
     script.write_bytes(b"#!/bin/sh\r\necho\r\n")
     script.chmod(0o755)
@@ -233,8 +229,7 @@ def test_a_script_that_was_saved_on_windows_is_explained(runs: Runs, tmp_path: P
     names(err, str(script), r"'/bin/sh\r'", "Unix line endings")
 
 
-def test_campaign_ends(runs: Runs) -> None:
-    """By time with one code, by a signal with another; CMD never ran."""
+def test_timeout_or_signal_aborts_wait_without_running_command(runs: Runs) -> None:
     first = runs.start("sh", "-c", "echo ready; sleep 60")
     next_line(first)
     code, out, err = end(runs.start("echo", "ran", options=("--wait", "0.3")))
@@ -244,7 +239,7 @@ def test_campaign_ends(runs: Runs) -> None:
     assert (code, out) == (75, ""), err
     names(err, runs.lease, "holds it")
     waiting = runs.start("echo", "ran", options=("--identity", "bob"))
-    # Signals are caught before the first request, so wait for the watchdog and for its wrapper's session.
+    # Signal handlers are installed before the first request, so wait for the watchdog and for a connection.
     until("a watchdog", lambda: children(waiting.pid))
     until("a session", lambda: sockets(waiting.pid))
     waiting.terminate()
@@ -252,14 +247,13 @@ def test_campaign_ends(runs: Runs) -> None:
 
 
 def sockets(pid: int) -> bool:
-    """Tell whether a process has a TCP connection."""
+    """Return whether the process has an established TCP connection."""
     own = {str(fd.readlink()) for fd in Path(f"/proc/{pid}/fd").iterdir() if fd.is_symlink()}
     tcp = Path(f"/proc/{pid}/net/tcp").read_text().splitlines()[1:]
     return any(f"socket:[{line.split()[9]}]" in own and line.split()[3] == "01" for line in tcp)
 
 
-def test_no_node_answers(runs: Runs) -> None:
-    """The sentence says who was asked; with --wait it is the end."""
+def test_unreachable_nodes_cause_exit_69_after_wait_timeout(runs: Runs) -> None:
     code, _, err = end(runs.start("true", options=("--endpoints", "127.0.0.1:1", "--wait", "0.2")))
     assert code == 69
     names(err, "127.0.0.1:1", said.REFUSED)
@@ -268,8 +262,7 @@ def test_no_node_answers(runs: Runs) -> None:
 # --- the terminal --------------------------------------------------------------------------------------------
 
 
-def test_terminal_belongs_to_the_command(runs: Runs) -> None:
-    """CMD may read from the terminal; Ctrl-Z does not suspend it, Ctrl-C ends it, and its code is ours."""
+def test_command_reads_terminal_and_exits_on_ctrl_c_but_ignores_ctrl_z(runs: Runs) -> None:
     leader, terminal = os.openpty()
     shell = "import fcntl, os, sys, termios; fcntl.ioctl(0, termios.TIOCSCTTY, 0); os.execv(sys.argv[1], sys.argv[1:])"
     run = [sys.executable, "-m", "leaderlease", "run", "--quiet", "--lease", runs.lease, "--"]
@@ -314,20 +307,20 @@ def test_terminal_belongs_to_the_command(runs: Runs) -> None:
         ({"argv": ("/etc/passwd",)}, CommandNotExecutable, ("'/etc/passwd'",)),
     ],
 )
-def test_what_cannot_work_is_refused_before_the_election(
+def test_invalid_config_is_rejected_before_election(
     attributes: dict[str, Any], error: type[Exception], what: tuple[str, ...]
 ) -> None:
-    """Nobody waits for a lease in vain."""
     sound: dict[str, Any] = {"argv": ("true",), "name": "shop/billing", "identity": "alice"}
     check_run_config(RunConfig(**sound))
     with raises(error, *what):
         check_run_config(RunConfig(**{**sound, **attributes}))
 
 
-def test_directory_of_path_that_cannot_be_searched_is_passed_over(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """As shells do it: the command stands in a later one. For root no directory is closed, so one has a bad name."""
+def test_unsearchable_path_directory_is_skipped(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Like a shell, the wrapper skips PATH entries that it cannot search.
+
+    Root can search any directory, so the test also adds an entry whose name is too long.
+    """
     closed = tmp_path / "closed"
     closed.mkdir(mode=0)
     monkeypatch.setenv("PATH", os.pathsep.join([str(closed), f"/{'x' * 300}", os.environ["PATH"]]))

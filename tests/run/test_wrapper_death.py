@@ -1,4 +1,7 @@
-"""`leaderlease run --release-on-death` whose wrapper is killed. A lease of an hour ends only by a release."""
+"""Tests of `leaderlease run --release-on-death` when the wrapper is killed.
+
+The leases last one hour, so they can become free during a test only through a release.
+"""
 
 import os
 import signal
@@ -27,14 +30,14 @@ sys.exit(main(sys.argv[1:]))
 
 
 def working(runs: Runs, *options: str) -> subprocess.Popen[str]:
-    """Return a wrapper whose CMD runs."""
+    """Start a wrapper and return it once CMD is running."""
     process = runs.start("sh", "-c", "echo ready; exec sleep 600", options=options)
     next_line(process)
     return process
 
 
 def kill(process: subprocess.Popen[str]) -> str:
-    """Kill a wrapper, wait for the end of its watchdog, which shares its pipes, and return their standard error."""
+    """Kill the wrapper, wait for its watchdog to exit, and return their shared standard error."""
     process.kill()
     return end(process)[2]
 
@@ -47,7 +50,7 @@ def next_term(runs: Runs) -> int:
     return runs.ask(lambda client: client.acquire(runs.lease, "bob", timeout=PATIENCE_S)).term
 
 
-def test_next_holder_begins_when_every_process_and_the_status_file_are_gone(runs: Runs) -> None:
+def test_watchdog_releases_lease_after_killing_processes_and_removing_status_file(runs: Runs) -> None:
     path, file = runs.directory / "work", runs.directory / "status.json"
     process = runs.worker(path, "ignore-term", "daemon", options=(FLAG, *HOUR, "--status-file", str(file)))
     until("work", lambda: worked(path))
@@ -62,7 +65,7 @@ def test_next_holder_begins_when_every_process_and_the_status_file_are_gone(runs
     assert end(process)[2] == f"leaderlease: {runs.lease}: elected, term 1\n"
 
 
-def test_later_term_of_the_same_wrapper_is_released(runs: Runs) -> None:
+def test_watchdog_releases_latest_term_after_reelection(runs: Runs) -> None:
     process = working(runs, FLAG, *HOUR)
     runs.ask(lambda client: client.step_down(runs.lease))
     next_line(process)
@@ -70,7 +73,7 @@ def test_later_term_of_the_same_wrapper_is_released(runs: Runs) -> None:
     assert next_term(runs) == 3
 
 
-def test_without_the_flag_death_releases_nothing(runs: Runs) -> None:
+def test_lease_is_not_released_by_default_when_wrapper_is_killed(runs: Runs) -> None:
     kill(working(runs, *HOUR))
     assert not is_free(runs)
 
@@ -80,18 +83,20 @@ def test_without_the_flag_death_releases_nothing(runs: Runs) -> None:
     [("never", 0, "permanent lock"), ("1h", "1s", "lock delay")],
     ids=["lock", "delay"],
 )
-def test_death_does_not_release(runs: Runs, duration: str, lock_delay: str | int, why: str) -> None:
+def test_watchdog_does_not_release_permanent_lock_or_lease_with_lock_delay(
+    runs: Runs, duration: str, lock_delay: str | int, why: str
+) -> None:
     runs.ask(lambda client: client.declare(runs.lease, duration=duration, lock_delay=lock_delay))
     names(kill(working(runs, FLAG)), FLAG, why)
     assert not is_free(runs)
 
 
-def test_unknown_lock_delay_counts_as_one() -> None:
+def test_watchdog_does_not_release_lease_if_lock_delay_is_unknown() -> None:
     assert why_not_released(3.0, None)
     assert not why_not_released(3.0, 0.0)
 
 
-def test_process_that_the_guard_may_not_kill_prevents_the_release(runs: Runs) -> None:
+def test_watchdog_does_not_release_lease_if_it_cannot_kill_a_process(runs: Runs) -> None:
     runs.program = ("-c", MAY_NOT_KILL_DAEMONS)
     daemon = "import os, time; os.setsid(); print(os.getpid(), flush=True); time.sleep(600)"
     process = runs.start("sh", "-c", f'"$0" -c "{daemon}" & wait', sys.executable, options=(FLAG, *HOUR))
@@ -106,7 +111,7 @@ def test_process_that_the_guard_may_not_kill_prevents_the_release(runs: Runs) ->
 
 
 @pytest.mark.parametrize("command", ["exec sleep 600", "true"], ids=["running", "ended"])
-def test_release_waits_for_hold_at_least(runs: Runs, command: str) -> None:
+def test_watchdog_waits_for_minimum_hold_time_before_releasing_lease(runs: Runs, command: str) -> None:
     began = time.monotonic()
     process = runs.start("sh", "-c", f"echo ready; {command}", options=(FLAG, *HOUR, "--hold-at-least", "3s"))
     next_line(process)
@@ -115,12 +120,14 @@ def test_release_waits_for_hold_at_least(runs: Runs, command: str) -> None:
     assert time.monotonic() - began >= 3
 
 
-def test_guard_does_not_wait_for_a_hold_that_outlasts_the_lease(runs: Runs) -> None:
+def test_watchdog_exits_without_release_if_minimum_hold_exceeds_duration(runs: Runs) -> None:
     kill(working(runs, FLAG, *HOUR, "--hold-at-least", "2h"))
     assert not is_free(runs)
 
 
-def test_without_a_quorum_the_guard_kills_says_why_and_ends(runs: Runs, paused: Callable[[], None]) -> None:
+def test_watchdog_kills_command_and_reports_failed_release_without_quorum(
+    runs: Runs, paused: Callable[[], None]
+) -> None:
     process = working(runs, FLAG, *HOUR)
     below = descendants(process.pid)
     paused()

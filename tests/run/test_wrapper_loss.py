@@ -1,4 +1,4 @@
-"""`leaderlease run` when its lease ends or cannot be kept: CMD ends first, whatever is paused or killed."""
+"""Tests that `leaderlease run` stops CMD before its lease expires, even when processes are paused or killed."""
 
 import contextlib
 import json
@@ -16,11 +16,12 @@ from support.wrappers import SHELL, Runs, children, end, is_alive, next_line, si
 
 
 @pytest.mark.parametrize("pauses", ["nodes", "wrapper", "watchdog", "everything"])
-def test_command_is_killed_before_the_lease_ends(runs: Runs, paused: Callable[[], None], pauses: str) -> None:
-    """CMD that ignores SIGTERM works until shortly before its deadline, and not longer.
+def test_command_is_killed_before_lease_expires(runs: Runs, paused: Callable[[], None], pauses: str) -> None:
+    """A command that ignores SIGTERM is killed shortly before its deadline.
 
-    That holds when no node answers, and also when the wrapper or the watchdog is stopped: the watchdog needs neither
-    nodes nor wrapper, and the wrapper wakes it. When everything was paused, CMD is killed before it does anything else.
+    The deadline is enforced even if the nodes, the wrapper or the watchdog are paused. The watchdog works without the
+    nodes and the wrapper, and the wrapper resumes a stopped watchdog. If the command was also paused, it is killed
+    before it does any more work.
     """
     path, file = runs.directory / "work", runs.directory / "status.json"
     options = ("--duration", "1s", "--once", "--status-file", str(file))
@@ -42,7 +43,7 @@ def test_command_is_killed_before_the_lease_ends(runs: Runs, paused: Callable[[]
     status = file.read_text()
 
     def _has_ended() -> bool:
-        # Renewals that were under way may still come in; the file goes when the wrapper knows of the end.
+        # In-flight renewals may still update the file, which the wrapper removes once it detects the exit.
         nonlocal status
         with contextlib.suppress(FileNotFoundError):
             status = file.read_text()
@@ -57,8 +58,9 @@ def test_command_is_killed_before_the_lease_ends(runs: Runs, paused: Callable[[]
     assert "term 1 is lost: " in err
 
 
-def test_command_gets_sigterm_first(runs: Runs, paused: Callable[[], None]) -> None:
-    """There is time to end in an orderly way, and with it another campaign."""
+def test_command_gets_sigterm_on_lease_loss_and_restarts_after_reelection(
+    runs: Runs, paused: Callable[[], None]
+) -> None:
     script = "trap 'echo \"ended $LEASE_TERM\"; exit 9' TERM; echo ready; while :; do sleep 0.01; done"
     process = runs.start(*SHELL, script, options=("--duration", "1s"))
     assert next_line(process) == "ready"
@@ -72,8 +74,8 @@ def test_command_gets_sigterm_first(runs: Runs, paused: Callable[[], None]) -> N
     names(err, "CMD", "9")
 
 
-def test_stopped_wrapper_does_not_keep_sigterm_back(runs: Runs) -> None:
-    """The watchdog sends it by its own clock; what CMD ends with then is a loss, not an exit of its own."""
+def test_watchdog_sends_sigterm_while_wrapper_is_stopped(runs: Runs) -> None:
+    """Once resumed, the wrapper reports a lost lease (exit code 76), even though the command exited with 0."""
     script = "trap 'echo ended; exit 0' TERM; echo ready; while :; do sleep 0.01; done"
     process = runs.start(*SHELL, script, options=("--duration", "1s", "--once"))
     assert next_line(process) == "ready"
@@ -83,8 +85,7 @@ def test_stopped_wrapper_does_not_keep_sigterm_back(runs: Runs) -> None:
     assert end(process)[0] == 76
 
 
-def test_step_down_hands_over(runs: Runs) -> None:
-    """A request to step down ends CMD in an orderly way, and the named candidate is next."""
+def test_step_down_stops_command_and_elects_named_successor(runs: Runs) -> None:
     script = "echo $LEASE_TERM; sleep 60"
     first = runs.start("sh", "-c", script, options=("--once",))
     next_line(first)
@@ -99,8 +100,7 @@ def test_step_down_hands_over(runs: Runs) -> None:
         process.terminate()
 
 
-def test_never_ends_by_release_or_revoke(runs: Runs) -> None:
-    """A lease without end has no deadline; when an operator revokes it, CMD ends all the same."""
+def test_permanent_lock_is_released_on_exit_and_revocation_stops_command(runs: Runs) -> None:
     path = runs.directory / "work"
     code, out, _ = end(runs.start("sh", "-c", "echo $LEASE_DEADLINE", options=("--duration", "never")))
     assert (code, out) == (0, "never\n")
@@ -111,14 +111,14 @@ def test_never_ends_by_release_or_revoke(runs: Runs) -> None:
     assert end(process)[0] == 76
 
 
-def test_killed_guard_takes_the_command_with_it(runs: Runs) -> None:
-    """Nobody could end CMD in time any more, so it ends at once; the lease is left to expire."""
+def test_command_is_killed_when_watchdog_dies(runs: Runs) -> None:
+    """Only the watchdog can enforce the deadline, so the command is killed and the lease is left to expire."""
     path = runs.directory / "work"
     process = runs.worker(path, options=("--duration", "1s"))
     until("work", lambda: worked(path))
     (watchdog,) = children(process.pid)
     (command,) = children(watchdog)
-    # Stopped, so that it is the kernel that ends CMD.
+    # Stop the wrapper, so that only the kernel can kill CMD.
     process.send_signal(signal.SIGSTOP)
     os.kill(watchdog, signal.SIGKILL)
     until("the end of CMD", lambda: not is_alive(command))
@@ -131,6 +131,8 @@ def test_killed_guard_takes_the_command_with_it(runs: Runs) -> None:
 @pytest.mark.parametrize(
     ("duration_s", "give_up_s", "margin_ms"), [(0.1, 0.02, 10), (0.3, 0.06, 25), (3, 0.6, 150), (None, 0, 0)]
 )
-def test_margin_of_sigkill(duration_s: float | None, give_up_s: float, margin_ms: float) -> None:
-    """One part in 20 of the duration, at least 25 ms, at most half of what SIGTERM has."""
+def test_sigkill_margin_scales_with_lease_duration(
+    duration_s: float | None, give_up_s: float, margin_ms: float
+) -> None:
+    """The margin is 5% of the duration and at least 25 ms, but at most half of the SIGTERM margin."""
     assert kill_margin_ms(duration_s, give_up_s) == margin_ms

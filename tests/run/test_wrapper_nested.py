@@ -1,4 +1,4 @@
-"""`leaderlease run` inside `leaderlease run`: a message if it waits for its own lease, and only then."""
+"""Tests that a nested `leaderlease run` warns only when it waits for a lease held by an enclosing run."""
 
 import os
 import shlex
@@ -17,12 +17,12 @@ WARNING = "leaderlease: warning: "
 
 
 def inner(lease: str, *options: str) -> list[str]:
-    """Return a quiet `leaderlease run`, up to its command."""
+    """Return the arguments of a quiet `leaderlease run`, without the command."""
     return [sys.executable, "-m", "leaderlease", "run", "-q", "--lease", lease, *options, "--"]
 
 
 @pytest.mark.parametrize("is_through_another", [False, True])
-def test_inner_run_warns_while_it_waits_for_the_outer_one(runs: Runs, is_through_another: bool) -> None:
+def test_inner_run_warns_when_outer_run_holds_same_lease(runs: Runs, is_through_another: bool) -> None:
     between = inner("test/between") if is_through_another else []
     command = shlex.join([*between, *inner(runs.lease), "true"])
     outer = runs.start(*SHELL, f"exec {command} 2>&1", options=("-q", "--identity", "alice"))
@@ -31,21 +31,21 @@ def test_inner_run_warns_while_it_waits_for_the_outer_one(runs: Runs, is_through
 
 
 @pytest.mark.parametrize("wait", ["0", "2s"])
-def test_inner_run_with_a_limit_warns_and_exits_with_75(runs: Runs, wait: str) -> None:
+def test_inner_run_with_wait_timeout_warns_and_exits_75(runs: Runs, wait: str) -> None:
     code, _, err = end(runs.start(*inner(runs.lease, "--wait", wait), "true", options=("-q",)))
     assert (code, err.count(WARNING)) == (75, 1), err
 
 
 @pytest.mark.parametrize(("script", "options"), [("exec {}", ()), ("{}; exit $?", ("--identity", "alice"))])
-def test_inner_run_warns_without_variables(runs: Runs, script: str, options: tuple[str, ...]) -> None:
-    """`env -i` and `sudo` clear them."""
+def test_inner_run_warns_with_empty_environment(runs: Runs, script: str, options: tuple[str, ...]) -> None:
+    """`env -i` and `sudo` remove the variables set by the outer run."""
     endpoints = ",".join(runs.quorum.endpoints)
     command = shlex.join(["env", "-i", *inner(runs.lease, "--wait", "0", "--endpoints", endpoints), "true"])
     code, _, err = end(runs.start(*SHELL, script.format(command), options=options))
     assert (code, err.count(WARNING)) == (75, 1), err
 
 
-def test_same_name_term_and_identity_at_another_quorum_give_no_warning(runs: Runs, nodes: LocalQuorum) -> None:
+def test_nested_run_does_not_warn_about_same_lease_name_in_another_cluster(runs: Runs, nodes: LocalQuorum) -> None:
     elsewhere = Runs(nodes, runs.lease, runs.directory)
     try:
         holder = elsewhere.start(*SHELL, "echo ready; exec sleep 300", options=("--identity", "alice"))
@@ -61,7 +61,10 @@ def test_same_name_term_and_identity_at_another_quorum_give_no_warning(runs: Run
 
 
 def test_process_that_outlives_the_outer_run_gets_the_lease(runs: Runs) -> None:
-    """It has the variables of the outer one, as a job of `at` has. When that term has ended, they mean nothing."""
+    """Like an `at` job, the process inherits the environment of the outer run.
+
+    The inherited variables have no effect once the outer run has released the lease.
+    """
     outer = runs.start(*SHELL, 'echo "$LEASE_MARKS"; read', stdin=subprocess.PIPE)
     variables = {"LEASE_MARKS": next_line(outer), "LEADERLEASE_ENDPOINTS": ",".join(runs.quorum.endpoints)}
     command = [*inner(runs.lease), *SHELL, "echo $LEASE_TERM"]

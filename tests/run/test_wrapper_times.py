@@ -1,6 +1,6 @@
-"""What the wrapper of ``leaderlease run`` tells its watchdog, and when it releases, in virtual time.
+"""Tests of the timing of watchdog messages and lease releases in ``leaderlease run``, using virtual time.
 
-The test answers in place of the watchdog, so no process starts and no signal is sent.
+The test acts as the watchdog, so no process starts and no signal is sent.
 """
 
 import asyncio
@@ -30,16 +30,16 @@ from support.virtual_time import START_S, VirtualTime, clock, elapsed_ms, settle
 
 NAME = "shop/billing"
 END_MS = START_S * 1000 + validity_ms(3_000)
-"""The end of a 3 s lease that is never renewed."""
+"""The time at which a 3 s lease stops being valid if it is never renewed."""
 near = partial(pytest.approx, abs=0.1)
 
 
 class Run(WatchdogLink):
-    """A wrapper, seen from its watchdog.
+    """A fake watchdog link that runs a wrapper and records its actions.
 
     Attributes:
-        orders: The messages to the watchdog.
-        kills: When the wrapper killed CMD or the watchdog itself.
+        orders: The messages sent to the watchdog.
+        kills: The times at which the wrapper killed CMD or the watchdog.
     """
 
     def __init__(self, quorum: FakeQuorum) -> None:
@@ -63,7 +63,7 @@ class Run(WatchdogLink):
         self.watchdog.close()
 
     def reap_others(self) -> None:
-        """Leave the children of the test process alone."""
+        """Do nothing, so that the test process's own children are not reaped."""
 
     def add_handler(self, number: int, *call: Any) -> None:
         self.handlers[number] = partial(*call)
@@ -88,13 +88,13 @@ class Run(WatchdogLink):
         self.node.silent |= {wire.KeepAlive, wire.AcquireRequest, wire.ResumeRequest}
 
     def releases(self) -> list[str]:
-        """Return the successor of each release."""
+        """Return the successor named in each release request."""
         return [message.successor for _, message in self.quorum.log if isinstance(message, wire.ReleaseRequest)]
 
 
 @pytest.fixture
 async def run(quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Run]:
-    """A wrapper for the test to start."""
+    """A wrapper that has a fake watchdog and has not been started yet."""
     made = Run(quorum)
     monkeypatch.setattr(wrapper, "print_error", made.messages.append)
     monkeypatch.setattr(wrapper, "boot_ms", lambda: clock().boot_ms)
@@ -110,10 +110,10 @@ async def run(quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch) -> AsyncItera
     ("duration_ms", "soft_ms", "hard_ms"),
     [(30_000, 3_750, 1_500), (3_000, 375, 150), (300, 42.5, 25), (100, 14.8, 9.9)],
 )
-async def test_h32_a_command_starts_with_deadlines_before_the_end_of_its_lease(
+async def test_h32_command_starts_with_signal_deadlines_before_lease_expiry(
     run: Run, duration_ms: int, soft_ms: float, hard_ms: float
 ) -> None:
-    """R6: SIGTERM and SIGKILL are due this long before the validity ends."""
+    """SIGTERM is scheduled ``soft_ms`` before the lease expires, and SIGKILL ``hard_ms`` before it expires (R6)."""
     await run.start(f"{duration_ms}ms")
     end_ms = START_S * 1000 + validity_ms(duration_ms)
     variables = (f"LEASE_NAME={NAME}", "LEASE_TERM=1", f"LEASE_DEADLINE={int(end_ms)}")
@@ -123,8 +123,7 @@ async def test_h32_a_command_starts_with_deadlines_before_the_end_of_its_lease(
     assert run.orders == [("start", near(end_ms - soft_ms), near(end_ms - hard_ms), *variables, marks)]
 
 
-async def test_each_renewal_reaches_the_guard_and_the_status_file_once(run: Run, tmp_path: Path) -> None:
-    """The file is removed when the command has exited."""
+async def test_each_renewal_updates_watchdog_and_status_file_once(run: Run, tmp_path: Path) -> None:
     file = tmp_path / "status"
     await run.start(status_file=file)
     assert run.orders[0][-1] == f"LEASE_STATUS_FILE={file}"
@@ -136,8 +135,8 @@ async def test_each_renewal_reaches_the_guard_and_the_status_file_once(run: Run,
     assert not file.exists()
 
 
-async def test_the_status_file_is_not_written_between_renewals(run: Run, tmp_path: Path) -> None:
-    """A command that watches it wakes only for a new deadline."""
+async def test_status_file_is_not_written_between_renewals(run: Run, tmp_path: Path) -> None:
+    """A command that watches the file should be woken only by a new deadline."""
     file = tmp_path / "status"
     await run.start(status_file=file)
     file.unlink()
@@ -145,7 +144,7 @@ async def test_the_status_file_is_not_written_between_renewals(run: Run, tmp_pat
     assert not file.exists()
 
 
-async def test_a_late_renewal_reaches_the_guard_before_its_sigterm(run: Run) -> None:
+async def test_late_renewal_reaches_watchdog_before_sigterm_is_due(run: Run) -> None:
     """The wrapper polls more often in the second half of the lease."""
     await run.start()
     run.node.silent.add(wire.KeepAlive)
@@ -155,8 +154,7 @@ async def test_a_late_renewal_reaches_the_guard_before_its_sigterm(run: Run) -> 
     assert [order[0] for order in run.orders] == ["start", "deadline"]
 
 
-async def test_a_status_file_that_cannot_be_written_is_reported_once_per_outage(run: Run, tmp_path: Path) -> None:
-    """The command keeps running."""
+async def test_status_file_write_failure_is_reported_once_per_outage(run: Run, tmp_path: Path) -> None:
     folder = tmp_path / "missing"
     await run.start(status_file=folder / "status", is_quiet=True)
     await asyncio.sleep(2)
@@ -170,8 +168,8 @@ async def test_a_status_file_that_cannot_be_written_is_reported_once_per_outage(
 
 
 @pytest.mark.parametrize(("reported", "code"), [(0, 0), (3, 3), (-9, 137)])
-async def test_h23_the_release_follows_the_exit_of_the_command(run: Run, reported: int, code: int) -> None:
-    """R6: the wrapper then exits with the command's code."""
+async def test_h23_lease_is_released_as_soon_as_command_exits(run: Run, reported: int, code: int) -> None:
+    """The wrapper must not release the lease while the command is running (R6). It returns the command's exit code."""
     await run.start()
     assert run.releases() == []
     await run.report(f"exited {reported}")
@@ -181,10 +179,10 @@ async def test_h23_the_release_follows_the_exit_of_the_command(run: Run, reporte
 @pytest.mark.parametrize(
     ("duration", "grace_ms", "overdue_ms"), [("3s", 450, 50), ("1s", 150, 25), ("never", 1_000, 50)]
 )
-async def test_h32_a_lost_lease_stops_the_command_at_once(
+async def test_h32_lease_loss_stops_command_immediately(
     run: Run, duration: str, grace_ms: int, overdue_ms: int
 ) -> None:
-    """R6: if the watchdog does not kill after the grace period, the wrapper does."""
+    """If the watchdog has not killed the command after the grace period, the wrapper kills it (R6)."""
     await run.start(duration, is_once=True)
     kill_ms = clock().boot_ms + grace_ms
     await run.push(wire.Lost, "revoked")
@@ -196,8 +194,7 @@ async def test_h32_a_lost_lease_stops_the_command_at_once(
         await run.task
 
 
-async def test_a_permanent_lock_has_no_deadline(run: Run, tmp_path: Path) -> None:
-    """The watchdog gets no further message."""
+async def test_permanent_lock_has_no_deadline(run: Run, tmp_path: Path) -> None:
     await run.start("never", status_file=tmp_path / "status")
     await asyncio.sleep(10)
     assert run.orders[0][:3] == ("start", math.inf, math.inf)
@@ -205,8 +202,8 @@ async def test_a_permanent_lock_has_no_deadline(run: Run, tmp_path: Path) -> Non
     assert json.loads((tmp_path / "status").read_text())["deadline_ms"] is None
 
 
-async def test_h32_a_pause_does_not_add_to_the_grace_period(run: Run, virtual_time: VirtualTime) -> None:
-    """R6: the wrapper sees the loss late, and keeps the deadline that the watchdog already has."""
+async def test_h32_wrapper_pause_does_not_extend_grace_period(run: Run, virtual_time: VirtualTime) -> None:
+    """The wrapper detects the loss late and keeps the deadline that the watchdog already has (R6)."""
     await run.start()
     run.stop_renewing()
     virtual_time.now_s += 2.7
@@ -214,8 +211,8 @@ async def test_h32_a_pause_does_not_add_to_the_grace_period(run: Run, virtual_ti
     assert run.orders[1:] == [("stop", near(END_MS - 150))]
 
 
-async def test_h23_a_guard_that_hangs_is_killed_and_the_lease_expires(run: Run) -> None:
-    """R6: the command is killed within the validity, but nothing proves that it has ended."""
+async def test_h23_hung_watchdog_is_killed_and_lease_is_not_released(run: Run) -> None:
+    """The wrapper kills the command before the lease expires, but cannot confirm that the command has exited (R6)."""
     await run.start()
     run.stop_renewing()
     with pytest.raises(WatchdogGone):
@@ -226,8 +223,8 @@ async def test_h23_a_guard_that_hangs_is_killed_and_the_lease_expires(run: Run) 
 
 
 @pytest.mark.parametrize("is_elected", [True, False])
-async def test_h23_a_wrapper_without_its_guard_exits_and_releases_nothing(run: Run, is_elected: bool) -> None:
-    """R6: it kills what the command has left behind."""
+async def test_h23_wrapper_exits_without_releasing_when_watchdog_dies(run: Run, is_elected: bool) -> None:
+    """If the command was running, the wrapper first kills its remaining processes (R6)."""
     if not is_elected:
         run.quorum.take(NAME, Holder("bob", "", "b" * 32))
     await run.start()
@@ -237,8 +234,8 @@ async def test_h23_a_wrapper_without_its_guard_exits_and_releases_nothing(run: R
     assert (run.releases(), bool(run.kills["watchdog"]), elapsed_ms()) == ([], is_elected, 0)
 
 
-async def test_a_term_that_the_guard_has_ended_is_followed_by_a_new_one(run: Run) -> None:
-    """The new term inherits neither the lateness nor ``--hold-at-least``."""
+async def test_wrapper_starts_new_term_after_watchdog_stops_command(run: Run) -> None:
+    """Neither the missed deadline nor the ``--hold-at-least`` wait carries over to the new term."""
     await run.start(hold_s=10)
     await run.report("late", "exited -15")
     await asyncio.sleep(0.5)
@@ -249,8 +246,8 @@ async def test_a_term_that_the_guard_has_ended_is_followed_by_a_new_one(run: Run
 
 
 @pytest.mark.parametrize("successor", ["bob", ""])
-async def test_h23_a_command_that_steps_down_keeps_the_lease_until_it_exits(run: Run, successor: str) -> None:
-    """R6: it gets one SIGTERM, and renewals continue."""
+async def test_h23_step_down_keeps_lease_until_command_exits(run: Run, successor: str) -> None:
+    """The command gets one SIGTERM, and renewals continue while it shuts down (R6)."""
     await run.start(is_once=True)
     await run.push(wire.StepDownRequested, successor)
     assert run.orders[1:] == [("stop", math.inf)]
@@ -265,8 +262,8 @@ async def test_h23_a_command_that_steps_down_keeps_the_lease_until_it_exits(run:
 @pytest.mark.parametrize(
     ("event", "ends_ms"), [(None, 2_500), (wire.Lost, 1_000), (wire.StepDownRequested, 1_000), (signal.SIGINT, 1_000)]
 )
-async def test_hold_at_least_counts_from_the_grant(run: Run, event: Any, ends_ms: int) -> None:
-    """A loss, a request to step down or a signal ends the wait."""
+async def test_minimum_hold_time_is_measured_from_lease_acquisition(run: Run, event: Any, ends_ms: int) -> None:
+    """The ``--hold-at-least`` wait is interrupted by a lease loss, a step-down request or a signal."""
     await run.start(hold_s=2.5)
     await asyncio.sleep(1)
     await run.report("exited 0")
@@ -278,7 +275,7 @@ async def test_hold_at_least_counts_from_the_grant(run: Run, event: Any, ends_ms
     assert (await run.task, elapsed_ms()) == (0, ends_ms)
 
 
-async def test_a_command_that_cannot_start_releases_at_once(run: Run) -> None:
+async def test_lease_is_released_immediately_if_command_cannot_start(run: Run) -> None:
     """``--hold-at-least`` does not apply, because no work was done."""
     await run.start(hold_s=10)
     await run.report(f"failed {errno.ENOENT}")
@@ -287,8 +284,8 @@ async def test_a_command_that_cannot_start_releases_at_once(run: Run) -> None:
     assert (run.releases(), elapsed_ms()) == ([""], 0)
 
 
-async def test_a_lock_that_cannot_be_released_is_an_error(run: Run) -> None:
-    """The message has the nonce, with which an administrator can release it."""
+async def test_failed_release_of_permanent_lock_exits_with_error(run: Run) -> None:
+    """The error message includes the nonce, so that an administrator can release the lock."""
     await run.start("never")
     run.node.silent.add(wire.ReleaseRequest)
     await run.report("exited 0")
@@ -297,8 +294,8 @@ async def test_a_lock_that_cannot_be_released_is_an_error(run: Run) -> None:
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
-async def test_signals_go_to_the_command_and_only_sigterm_prevents_another_term(run: Run, number: int) -> None:
-    """SIGHUP may only ask the command to reload its settings."""
+async def test_wrapper_stops_campaigning_after_sigterm_but_not_after_sighup(run: Run, number: int) -> None:
+    """SIGHUP may be just a request for the command to reload its settings."""
     await run.start()
     run.handlers[number]()
     assert run.orders[1:] == [("signal", number)]
@@ -307,8 +304,8 @@ async def test_signals_go_to_the_command_and_only_sigterm_prevents_another_term(
 
 
 @pytest.mark.parametrize("turns", [None, *range(4)])
-async def test_a_signal_ends_a_campaign_and_leaves_no_lease_behind(run: Run, turns: int | None) -> None:
-    """The grant never comes, or it was sent a few turns of the loop before the signal."""
+async def test_signal_during_campaign_cancels_request_or_releases_lease(run: Run, turns: int | None) -> None:
+    """The grant either never arrives or is sent a few event loop iterations before the signal."""
     run.quorum.take(NAME, Holder("bob", "", "b" * 32))
     await run.start()
     run.handlers[signal.SIGUSR1]()

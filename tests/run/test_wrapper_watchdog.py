@@ -1,4 +1,4 @@
-"""`leaderlease run` whose watchdog is stopped, traced or killed, or was started in a strange way."""
+"""Tests of `leaderlease run` with a stopped, traced or killed watchdog, and in unusual process environments."""
 
 import contextlib
 import ctypes
@@ -30,7 +30,7 @@ sys.exit(main(sys.argv[1:]))
 
 @contextlib.contextmanager
 def traced(pid: int) -> Iterator[None]:
-    """Hold a process as a debugger does: no SIGCONT wakes it."""
+    """Stop a process with ptrace, as a debugger does, so that SIGCONT cannot resume it."""
     libc = ctypes.CDLL(None, use_errno=True)
     libc.ptrace.argtypes = (ctypes.c_long, ctypes.c_long, ctypes.c_void_p, ctypes.c_void_p)
     for request in (PTRACE_SEIZE, PTRACE_INTERRUPT):
@@ -43,8 +43,8 @@ def traced(pid: int) -> Iterator[None]:
         libc.ptrace(PTRACE_DETACH, pid, None, None)
 
 
-def test_guard_in_a_debugger_costs_no_safety(runs: Runs, paused: Callable[[], None]) -> None:
-    """What the watchdog cannot do in time, the wrapper does; then it ends a watchdog that does not react."""
+def test_wrapper_kills_command_in_time_when_debugger_stops_watchdog(runs: Runs, paused: Callable[[], None]) -> None:
+    """After killing the command, the wrapper also kills the unresponsive watchdog."""
     path, file = runs.directory / "work", runs.directory / "status.json"
     process = runs.worker(path, "ignore-term", "daemon", options=("--duration", "2s", "--status-file", str(file)))
     (watchdog,) = until("a watchdog", lambda: children(process.pid))
@@ -61,7 +61,7 @@ def test_guard_in_a_debugger_costs_no_safety(runs: Runs, paused: Callable[[], No
             return not any(map(is_alive, below))
 
         until("the end of CMD and its daemon", _have_ended)
-        # A node that stands still for longer leaves its quorum.
+        # Resume the nodes now, because a node that is paused for longer leaves its quorum.
         signal_nodes(runs.quorum, signal.SIGCONT)
         assert worked(path)[-1][1] < json.loads(status)["deadline_ms"]
         until("the end of the watchdog", lambda: not is_alive(watchdog))
@@ -70,7 +70,7 @@ def test_guard_in_a_debugger_costs_no_safety(runs: Runs, paused: Callable[[], No
 
 @pytest.fixture(params=[False, True], ids=["init adopts", "this process adopts"])
 def adopts(request: pytest.FixtureRequest) -> Iterator[None]:
-    """Let orphans come to this process, as to a supervisor in the session of the wrapper, or not."""
+    """Run the test with and without this process as a subreaper, like a supervisor in the wrapper's session."""
     libc, is_reaper = ctypes.CDLL(None), ctypes.c_int()
     libc.prctl(PR_GET_CHILD_SUBREAPER, ctypes.byref(is_reaper), 0, 0, 0)
     libc.prctl(PR_SET_CHILD_SUBREAPER, int(request.param), 0, 0, 0)
@@ -79,21 +79,20 @@ def adopts(request: pytest.FixtureRequest) -> Iterator[None]:
 
 
 @pytest.mark.usefixtures("adopts")
-def test_stopped_guard_learns_of_the_end_of_the_wrapper(runs: Runs) -> None:
-    """The kernel wakes it, and it cleans up: nothing works on without a lease."""
+def test_stopped_watchdog_cleans_up_when_wrapper_dies(runs: Runs) -> None:
+    """The kernel resumes the watchdog, which then kills the command and its daemon."""
     path = runs.directory / "work"
     process = runs.worker(path, "daemon", options=("--duration", "30s"))
     until("work", lambda: worked(path))
     below = descendants(process.pid)
-    # Stopped first, so that it does not wake the watchdog itself.
+    # Stop the wrapper first, so that it does not resume the watchdog itself.
     process.send_signal(signal.SIGSTOP)
     os.kill(below[0], signal.SIGSTOP)
     process.kill()
     until("the end of everything", lambda: not any(map(is_alive, below)))
 
 
-def test_killed_guard_leaves_no_daemon(runs: Runs) -> None:
-    """What the kernel does not end with the watchdog, the wrapper ends before it does."""
+def test_wrapper_kills_daemons_when_watchdog_is_killed(runs: Runs) -> None:
     path = runs.directory / "work"
     process = runs.worker(path, "daemon", options=("--duration", "30s"))
     until("work", lambda: worked(path))
@@ -103,8 +102,8 @@ def test_killed_guard_leaves_no_daemon(runs: Runs) -> None:
     assert not any(map(is_alive, below))
 
 
-def test_kernel_without_lists_of_children(runs: Runs) -> None:
-    """CONFIG_PROC_CHILDREN is not everywhere; what CMD leaves behind ends with the lease all the same."""
+def test_daemons_are_killed_on_kernel_without_proc_children(runs: Runs) -> None:
+    """Some kernels are built without CONFIG_PROC_CHILDREN."""
     runs.program = ("-c", WITHOUT_CHILDREN)
     process = runs.start("sh", "-c", "setsid sleep 1000 > /dev/null 2>&1 & echo $!; read line", stdin=subprocess.PIPE)
     daemon = int(next_line(process))
@@ -115,10 +114,10 @@ def test_kernel_without_lists_of_children(runs: Runs) -> None:
     assert runs.holder() == ""
 
 
-def test_without_proc_nothing_starts(
+def test_run_refuses_to_start_without_procfs(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
 ) -> None:
-    """Nobody could end what CMD starts, so it is refused before the election."""
+    """Without /proc, the command's descendants could not be found and killed."""
     monkeypatch.setattr(tree, "PROC", tmp_path)
     assert main(["run", "--lease", "a/b", "--endpoints", "127.0.0.1:1", "--", "echo", "ran"]) == 2
     out, err = capfd.readouterr()
@@ -126,8 +125,8 @@ def test_without_proc_nothing_starts(
 
 
 @pytest.mark.parametrize("inherited", ["ignored", "blocked"])
-def test_inherited_signals_hide_no_end(runs: Runs, inherited: str) -> None:
-    """What a parent did not want to hear of decides nothing for this process and for CMD."""
+def test_sigterm_works_despite_inherited_signal_settings(runs: Runs, inherited: str) -> None:
+    """Signals that the parent process ignored or blocked must not affect the wrapper or the command."""
 
     def inherit() -> None:
         if inherited == "ignored":
@@ -142,8 +141,8 @@ def test_inherited_signals_hide_no_end(runs: Runs, inherited: str) -> None:
 
 
 @pytest.mark.parametrize("closed", ["<&-", ">&-", "2>&-", "<&- >&- 2>&-"])
-def test_closed_standard_streams(runs: Runs, closed: str) -> None:
-    """CMD runs, its exit code is kept, and no socket takes the place of a stream."""
+def test_command_runs_with_closed_standard_streams(runs: Runs, closed: str) -> None:
+    """A socket must not take over file descriptor 0, 1 or 2."""
     file = runs.directory / "streams"
     look = f"readlink /proc/self/fd/0 /proc/self/fd/1 /proc/self/fd/2 > {file}; exit 7"
     script = f'exec "$@" {closed}'

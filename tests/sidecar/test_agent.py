@@ -1,4 +1,4 @@
-"""Real sidecars at a real quorum: election, restart, health, handover, the end, and the loss of all nodes."""
+"""Tests of real sidecars against a real quorum: election, restart, health, handover, shutdown and quorum loss."""
 
 import contextlib
 import json
@@ -35,8 +35,7 @@ def _nonce(sidecar: Sidecar) -> str:
     return str(json.loads(record.read_text())["nonce"])
 
 
-def test_another_one_leads_after_a_kill(sidecars: Sidecars) -> None:
-    """The leader's sidecar is killed: the standby, which named it until then, leads with the next term."""
+def test_standby_takes_over_when_leader_is_killed(sidecars: Sidecars) -> None:
     first = sidecars.start("pod-a", "kill", *D1)
     term = first.until_leader()["term"]
     second = sidecars.start("pod-b", "kill", *D1)
@@ -48,8 +47,7 @@ def test_another_one_leads_after_a_kill(sidecars: Sidecars) -> None:
     assert second.ask("GET", "/leader").status == 200
 
 
-def test_restart_keeps_lease_and_term(sidecars: Sidecars) -> None:
-    """A sidecar that is killed and started again at once goes on with its nonce and term, though others wait."""
+def test_restarted_sidecar_keeps_lease_and_term(sidecars: Sidecars) -> None:
     sidecar = sidecars.start("pod-a", "restart", "--duration", "10s")
     term = sidecar.until_leader()["term"]
     nonce = _nonce(sidecar)
@@ -61,8 +59,8 @@ def test_restart_keeps_lease_and_term(sidecars: Sidecars) -> None:
     assert _nonce(sidecar) == nonce
 
 
-def test_restart_after_the_validity_is_another_term(sidecars: Sidecars) -> None:
-    """A nonce whose validity ran out while nobody looked is dead, though nobody else took the lease (H18)."""
+def test_sidecar_restarted_after_lease_expiry_gets_new_term(sidecars: Sidecars) -> None:
+    """An expired nonce is never reused, even if no other candidate took the lease (H18)."""
     sidecar = sidecars.start("pod-a", "late", *QUICK)
     term = sidecar.until_leader()["term"]
     nonce = _nonce(sidecar)
@@ -74,7 +72,6 @@ def test_restart_after_the_validity_is_another_term(sidecars: Sidecars) -> None:
 
 
 def test_released_nonce_is_not_used_again(sidecars: Sidecars) -> None:
-    """After a release nothing is left on disk with which a restart could claim the old term."""
     sidecar = sidecars.start("pod-a", "released", "--duration", "10s")
     term = sidecar.until_leader()["term"]
     assert sidecar.ask("POST", "/v1/leases/released/release").json == {
@@ -88,8 +85,8 @@ def test_released_nonce_is_not_used_again(sidecars: Sidecars) -> None:
     assert sidecar.until_leader()["term"] == term + 1
 
 
-def test_state_directory_belongs_to_one_process(sidecars: Sidecars) -> None:
-    """A second sidecar with the same directory would share the nonce: it ends with a sentence (H19)."""
+def test_second_sidecar_with_same_state_directory_exits_with_error(sidecars: Sidecars) -> None:
+    """Two sidecars with the same state directory would share a nonce (H19)."""
     sidecar = sidecars.start("pod-a", "shared")
     other = sidecars.make("pod-b", "shared", "--state-dir", str(sidecar.state))
     with pytest.raises(AssertionError, match=said.STATE_IN_USE):
@@ -98,8 +95,7 @@ def test_state_directory_belongs_to_one_process(sidecars: Sidecars) -> None:
     assert other.process.returncode == 2
 
 
-def test_sigterm_releases(sidecars: Sidecars) -> None:
-    """An orderly end releases, so the standby leads in the next term; the file is gone, and the exit code is 0."""
+def test_sigterm_releases_lease_removes_file_and_exits_zero(sidecars: Sidecars) -> None:
     first = sidecars.start("pod-a", "term", "--duration", "30s")
     term = first.until_leader()["term"]
     second = sidecars.start("pod-b", "term", "--duration", "30s")
@@ -111,20 +107,19 @@ def test_sigterm_releases(sidecars: Sidecars) -> None:
 
 @pytest.fixture
 def app() -> Iterator[socket.socket]:
-    """The application: a port that is open while it lives."""
+    """A listening socket that stands in for a running application."""
     with socket.create_server(("127.0.0.1", 0)) as server:
         yield server
 
 
-def test_sigterm_waits_for_the_application(sidecars: Sidecars, app: socket.socket) -> None:
-    """While the application's port is open the sidecar leads on; it releases when the port has closed."""
+def test_draining_sidecar_keeps_lease_until_application_port_closes(sidecars: Sidecars, app: socket.socket) -> None:
     first = sidecars.start("pod-a", "drain", "--duration", "30s", "--drain", f"tcp://127.0.0.1:{app.getsockname()[1]}")
     first.until_leader()
     second = sidecars.start("pod-b", "drain", "--duration", "30s")
     assert first.process is not None
     first.process.terminate()
     until("the signal has arrived", lambda: said.CAMPAIGNS_END in first.log.read_text())
-    # The application is looked at ten times a second.
+    # The sidecar probes the application ten times per second.
     app.settimeout(10)
     app.accept()[0].close()
     assert first.is_leader()
@@ -134,8 +129,8 @@ def test_sigterm_waits_for_the_application(sidecars: Sidecars, app: socket.socke
     second.until_leader()
 
 
-def test_application_that_does_not_end_keeps_its_lease(sidecars: Sidecars, app: socket.socket) -> None:
-    """After the longest wait the sidecar leaves without a release: another leads only when the lease has expired."""
+def test_sidecar_exits_without_releasing_when_drain_times_out(sidecars: Sidecars, app: socket.socket) -> None:
+    """The application is still running, so the standby must wait until the lease expires."""
     options = ("--duration", "2s", "--drain", f"tcp://127.0.0.1:{app.getsockname()[1]}", "--drain-timeout", "0.2")
     first = sidecars.start("pod-a", "stuck", *options)
     first.until_leader()
@@ -148,8 +143,7 @@ def test_application_that_does_not_end_keeps_its_lease(sidecars: Sidecars, app: 
     assert boot_ms() > promised_until_ms
 
 
-def test_failing_application_yields(sidecars: Sidecars, tmp_path: Path) -> None:
-    """A holder whose application fails its check lets another lead, and does not run again before it has recovered."""
+def test_unhealthy_leader_steps_down_and_campaigns_only_after_recovery(sidecars: Sidecars, tmp_path: Path) -> None:
     healthy = tmp_path / "healthy"
     first = sidecars.start("pod-a", "gate", *D1, "--health", f"exec:test -e {healthy}", *GATE)
     first.until_state("unhealthy")
@@ -167,8 +161,8 @@ def test_failing_application_yields(sidecars: Sidecars, tmp_path: Path) -> None:
     assert first.until_leader()["term"] == term + 2
 
 
-def test_not_leader_before_others_are(sidecars: Sidecars) -> None:
-    """Stepping down: not leader at once, and nobody else until the application has acknowledged (H23)."""
+def test_successor_waits_after_step_down_until_application_releases_lease(sidecars: Sidecars) -> None:
+    """The sidecar stops reporting leadership immediately, but keeps the lease during the grace period (H23)."""
     first = sidecars.start("pod-a", "grace", "--duration", "30s", "--step-down-grace", "60")
     term = first.until_leader()["term"]
     second = sidecars.start("pod-b", "grace", "--duration", "30s")
@@ -183,8 +177,8 @@ def test_not_leader_before_others_are(sidecars: Sidecars) -> None:
     assert second.until_leader()["term"] == term + 1
 
 
-def test_transfer_names_the_next_leader(sidecars: Sidecars) -> None:
-    """A standby's API asks the holder to release it in favour of the one that is named, whoever waited first."""
+def test_transfer_requested_at_standby_elects_named_successor(sidecars: Sidecars) -> None:
+    """The named successor wins even though another candidate has waited longer."""
     options = ("--duration", "30s", "--step-down-grace", "0.2", "--max-remaining", "1")
     first = sidecars.start("pod-a", "transfer", *options)
     term = first.until_leader()["term"]
@@ -196,8 +190,8 @@ def test_transfer_names_the_next_leader(sidecars: Sidecars) -> None:
     names(first.log.read_text(), "pod-c")
 
 
-def test_rollout_prefers_the_newest_replicaset(sidecars: Sidecars) -> None:
-    """The pod that ends names a waiting pod of another template, though one of its own waited longer."""
+def test_pod_of_newest_replicaset_is_preferred_as_successor(sidecars: Sidecars) -> None:
+    """A pod of the new ReplicaSet wins even though a pod of the old one has waited longer."""
     options = ("--duration", "30s", "--successor-preference", "newest-replicaset")
     first = sidecars.start("app-old11-aaaaa", "rollout", *options)
     first.until_leader()
@@ -208,8 +202,7 @@ def test_rollout_prefers_the_newest_replicaset(sidecars: Sidecars) -> None:
     latest.until_leader()
 
 
-def test_several_leases_are_won_one_by_one(sidecars: Sidecars) -> None:
-    """One sidecar holds several leases; each has its own term and answer, and the file has all of them."""
+def test_sidecar_holds_and_reports_multiple_leases(sidecars: Sidecars) -> None:
     sidecar = sidecars.start("pod-a", "one", "--lease", "two", *D1)
     for lease in ("one", "two"):
         until(lease, lambda: sidecar.document(lease)["is_leader"])  # noqa: B023
@@ -219,8 +212,7 @@ def test_several_leases_are_won_one_by_one(sidecars: Sidecars) -> None:
     assert _file(sidecar)["lease"] == "test/one"
 
 
-def test_nothing_is_claimed_without_a_quorum(tmp_path: Path) -> None:
-    """All nodes stop: the leader stops saying so before its validity ends, then nobody is named; it recovers alone."""
+def test_sidecars_report_no_leader_until_quorum_recovers(tmp_path: Path) -> None:
     with (
         LocalQuorum(tmp_path / "quorum", 3) as quorum,
         contextlib.closing(Sidecars(tmp_path, quorum.endpoints)) as sidecars,
@@ -234,7 +226,7 @@ def test_nothing_is_claimed_without_a_quorum(tmp_path: Path) -> None:
         stopped_ms = boot_ms()
         asked_ms = stopped_ms
         while leader.ask("GET", "/leader").status == 200:
-            assert asked_ms < stopped_ms + 500, "it says leader for longer than the lease lasts"
+            assert asked_ms < stopped_ms + 500, "leadership was reported beyond the lease duration"
             asked_ms = boot_ms()
         for sidecar in (leader, standby):
             stale = until("stale", lambda: (r := sidecar.ask("GET", "/")).status == 503 and r.json)  # noqa: B023
@@ -248,8 +240,7 @@ def test_nothing_is_claimed_without_a_quorum(tmp_path: Path) -> None:
         assert max(leader.document()["term"], standby.document()["term"]) > term
 
 
-def test_start_without_nodes_answers_and_ends(sidecars: Sidecars) -> None:
-    """With no node to reach, the API is up, says that nothing is known, and the process still ends in order."""
+def test_sidecar_without_reachable_nodes_serves_api_and_exits_cleanly(sidecars: Sidecars) -> None:
     sidecar = sidecars.start("pod-a", "early", "--endpoints", "127.0.0.1:1", "--stale-after", "1")
     assert sidecar.ask("GET", "/readyz").status == 200
     assert sidecar.ask("GET", "/").status == 503
@@ -284,13 +275,12 @@ def test_start_without_nodes_answers_and_ends(sidecars: Sidecars) -> None:
     ],
     ids=lambda value: " ".join(value),
 )
-def test_bad_setting_is_one_sentence(
+def test_invalid_option_exits_2_with_one_line_error(
     options: tuple[str, ...],
     what: str | tuple[str, ...],
     capsys: pytest.CaptureFixture[str],
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """A setting that cannot work ends the command with exit code 2 and a line that names it."""
     from leaderlease.cli import main
 
     for variable in ("POD_NAME", "POD_NAMESPACE", "LEADERLEASE_ENDPOINTS"):
@@ -300,8 +290,7 @@ def test_bad_setting_is_one_sentence(
     refused(Ran(code, *capsys.readouterr()), 2, what)
 
 
-def test_downward_api_names_the_candidate(sidecars: Sidecars, tmp_path: Path) -> None:
-    """POD_NAME, POD_NAMESPACE and POD_UID are taken where no flag says otherwise."""
+def test_identity_and_namespace_default_to_downward_api_variables(sidecars: Sidecars, tmp_path: Path) -> None:
     environment = {**os.environ, "POD_NAME": "pod-x", "POD_NAMESPACE": "shop", "POD_UID": "uid-1"}
     environment |= {"LEADERLEASE_LEASE": "downward", "LEADERLEASE_ENDPOINTS": sidecars.endpoints}
     path = tmp_path / "leader.json"

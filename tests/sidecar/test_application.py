@@ -1,4 +1,4 @@
-"""The lease follows the application: real sidecars, nodes and applications."""
+"""Tests of how a sidecar tracks its application's lifecycle, with real sidecars, nodes and applications."""
 
 import json
 import os
@@ -20,7 +20,7 @@ from support.sidecars import Sidecar, Sidecars
 from support.waiting import until
 
 LONG = ("--duration", "10m")
-"""A lease that cannot expire during a test."""
+"""Options for a lease that is too long to expire during a test."""
 
 
 @pytest.fixture
@@ -32,7 +32,7 @@ def applications() -> Iterator[Callable[..., Application]]:
 
 
 def _pair(sidecars: Sidecars, lease: str, *options: str, shared: tuple[str, ...] = LONG) -> tuple[Sidecar, Sidecar]:
-    """Return a leader with these options, and a standby."""
+    """Start and return two sidecars, a leader configured with ``options`` and a standby."""
     first = sidecars.start("pod-a", lease, *shared, *options)
     first.until_leader()
     second = sidecars.start("pod-b", lease, *shared)
@@ -48,7 +48,7 @@ def _has_recorded(sidecar: Sidecar, sign: str, value: bool = True) -> None:
 
 
 def _deadline_s(sidecar: Sidecar) -> float:
-    """Return until when the application may work, by the monotonic clock."""
+    """Return the application's deadline on the monotonic clock."""
     asked = time.monotonic()
     return asked + sidecar.document()["remaining_ms"] / 1000
 
@@ -63,7 +63,7 @@ def _holder(nodes: LocalQuorum, lease: str) -> str:
 
 
 @pytest.mark.parametrize("options", [("--duration", "4s"), (*LONG, "--max-remaining", "2s")], ids=["all", "limited"])
-def test_the_next_holder_begins_after_the_published_deadline(sidecars: Sidecars, options: tuple[str, ...]) -> None:
+def test_next_holder_starts_after_published_deadline(sidecars: Sidecars, options: tuple[str, ...]) -> None:
     lease = f"deadline-{len(options)}"
     first, second = _pair(sidecars, lease, "--step-down-grace", "0", shared=options)
     deadline_s = _deadline_s(first)
@@ -72,7 +72,7 @@ def test_the_next_holder_begins_after_the_published_deadline(sidecars: Sidecars,
     assert time.monotonic() >= deadline_s
 
 
-def test_a_limited_deadline_in_the_file_moves_between_two_renewals(sidecars: Sidecars) -> None:
+def test_deadline_capped_by_max_remaining_advances_between_renewals(sidecars: Sidecars) -> None:
     sidecar = sidecars.start("pod-a", "moving", *LONG, "--max-remaining", "1s")
     assert sidecar.until_leader()["remaining_ms"] == 1_000
     first_ms = json.loads(sidecar.file.read_text())["valid_until_boottime_ms"]
@@ -80,7 +80,7 @@ def test_a_limited_deadline_in_the_file_moves_between_two_renewals(sidecars: Sid
     until("it has moved", lambda: json.loads(sidecar.file.read_text())["valid_until_boottime_ms"] > first_ms + 1_000)
 
 
-def test_a_restarted_sidecar_waits_for_the_application_to_release_a_permanent_lock(
+def test_restarted_sidecar_waits_for_application_to_release_permanent_lock(
     sidecars: Sidecars, nodes: LocalQuorum
 ) -> None:
     first, second = _pair(sidecars, "awaited", "--step-down-grace", "0", shared=("--duration", "never"))
@@ -93,7 +93,7 @@ def test_a_restarted_sidecar_waits_for_the_application_to_release_a_permanent_lo
 
 
 @pytest.mark.parametrize("duration", ["10m", "never"])
-def test_a_file_that_cannot_be_replaced_is_removed_before_the_release(sidecars: Sidecars, duration: str) -> None:
+def test_unwritable_leader_file_is_removed_before_release(sidecars: Sidecars, duration: str) -> None:
     first, second = _pair(sidecars, f"full-{duration}", shared=("--duration", duration))
     resource.prlimit(first.process.pid, resource.RLIMIT_FSIZE, (0, 0))
     assert first.ask("POST", f"/v1/leases/full-{duration}/release").status == 200
@@ -101,7 +101,7 @@ def test_a_file_that_cannot_be_replaced_is_removed_before_the_release(sidecars: 
     second.until_leader()
 
 
-def test_a_terminating_pod_with_drain_keeps_its_lease_until_the_application_ends(
+def test_terminating_pod_with_drain_keeps_lease_until_application_exits(
     sidecars: Sidecars, nodes: LocalQuorum, applications: Callable[..., Application]
 ) -> None:
     application = applications().start()
@@ -120,7 +120,7 @@ def test_a_terminating_pod_with_drain_keeps_its_lease_until_the_application_ends
 # --- the port ----------------------------------------------------------------------------------------------------
 
 
-def test_only_a_listener_counts_as_an_open_port(applications: Callable[..., Application]) -> None:
+def test_only_listening_socket_counts_as_open_port(applications: Callable[..., Application]) -> None:
     application = applications()
     assert not is_listening(application.port)
     application.start()
@@ -131,11 +131,11 @@ def test_only_a_listener_counts_as_an_open_port(applications: Callable[..., Appl
 
 
 @pytest.mark.skipif(not Path("/proc/net/if_inet6").exists(), reason="needs IPv6")
-def test_a_listener_of_ipv6_counts_as_an_open_port(applications: Callable[..., Application]) -> None:
+def test_ipv6_listener_counts_as_open_port(applications: Callable[..., Application]) -> None:
     assert is_listening(applications("::").start().port)
 
 
-def test_a_closed_port_hands_over_after_the_deadline_and_ranks_the_pod_last(
+def test_closed_app_port_triggers_handover_after_deadline_and_marks_pod_unready(
     sidecars: Sidecars, nodes: LocalQuorum, applications: Callable[..., Application]
 ) -> None:
     application = applications().start()
@@ -156,7 +156,7 @@ def test_a_closed_port_hands_over_after_the_deadline_and_ranks_the_pod_last(
 # --- the lock file -----------------------------------------------------------------------------------------------
 
 
-def test_the_lease_is_released_when_the_last_process_with_the_lock_dies(
+def test_lease_is_released_when_last_process_holding_lock_file_dies(
     sidecars: Sidecars, applications: Callable[..., Application], tmp_path: Path
 ) -> None:
     lock = tmp_path / "app.lock"
@@ -170,7 +170,7 @@ def test_the_lease_is_released_when_the_last_process_with_the_lock_dies(
     assert not json.loads(first.file.read_text())["is_leader"]
 
 
-def test_a_death_while_the_sidecar_is_down_is_noticed_at_its_start(
+def test_restarted_sidecar_detects_application_crash_during_downtime(
     sidecars: Sidecars, applications: Callable[..., Application], tmp_path: Path
 ) -> None:
     lock = tmp_path / "app.lock"
@@ -183,7 +183,7 @@ def test_a_death_while_the_sidecar_is_down_is_noticed_at_its_start(
     second.until_leader()
 
 
-def test_a_death_does_not_release_a_permanent_lock(
+def test_application_crash_does_not_release_permanent_lock(
     sidecars: Sidecars, applications: Callable[..., Application], tmp_path: Path
 ) -> None:
     lock, application = tmp_path / "app.lock", applications()
@@ -199,7 +199,7 @@ def test_a_death_does_not_release_a_permanent_lock(
     assert first.document()["token"] == 1
 
 
-def test_after_a_death_the_next_holder_waits_for_the_lock_delay(
+def test_next_holder_waits_for_lock_delay_after_application_crash(
     sidecars: Sidecars, nodes: LocalQuorum, applications: Callable[..., Application], tmp_path: Path
 ) -> None:
     with leaderlease.blocking.connect(nodes.endpoints) as client:
@@ -214,7 +214,7 @@ def test_after_a_death_the_next_holder_waits_for_the_lock_delay(
     assert time.monotonic() >= deadline_s + 2
 
 
-def test_the_lock_of_a_replaced_file_proves_nothing(
+def test_lease_is_kept_when_old_lock_file_is_unlocked_after_being_replaced(
     sidecars: Sidecars, applications: Callable[..., Application], tmp_path: Path
 ) -> None:
     lock = tmp_path / "app.lock"
@@ -231,7 +231,7 @@ def test_the_lock_of_a_replaced_file_proves_nothing(
     second.until_leader()
 
 
-def test_a_lock_file_that_a_restart_creates_again_proves_nothing(
+def test_restarted_sidecar_keeps_term_when_lock_file_was_deleted(
     sidecars: Sidecars, applications: Callable[..., Application], tmp_path: Path
 ) -> None:
     lock = tmp_path / "app.lock"
@@ -243,7 +243,7 @@ def test_a_lock_file_that_a_restart_creates_again_proves_nothing(
     assert first.start().until_leader()["term"] == 1
 
 
-def test_a_closed_drain_port_is_no_proof_while_the_application_holds_the_lock(
+def test_sidecar_keeps_lease_when_drain_port_closes_while_lock_file_is_held(
     sidecars: Sidecars, nodes: LocalQuorum, applications: Callable[..., Application], tmp_path: Path
 ) -> None:
     lock, application = tmp_path / "app.lock", applications()
@@ -257,7 +257,7 @@ def test_a_closed_drain_port_is_no_proof_while_the_application_holds_the_lock(
     assert _holder(nodes, "graceful") == "pod-a"
 
 
-def test_sigterm_without_drain_is_no_proof_while_the_application_holds_the_lock(
+def test_sidecar_does_not_release_lease_on_sigterm_while_lock_file_is_held(
     sidecars: Sidecars, nodes: LocalQuorum, applications: Callable[..., Application], tmp_path: Path
 ) -> None:
     lock = tmp_path / "app.lock"
@@ -269,7 +269,7 @@ def test_sigterm_without_drain_is_no_proof_while_the_application_holds_the_lock(
 
 
 @pytest.mark.parametrize("duration", ["10m", "never"])
-def test_a_sidecar_that_shuts_down_releases_when_the_lock_is_freed(
+def test_terminating_sidecar_releases_lease_when_lock_file_is_unlocked(
     sidecars: Sidecars, applications: Callable[..., Application], tmp_path: Path, duration: str
 ) -> None:
     lock = tmp_path / "app.lock"
@@ -284,7 +284,7 @@ def test_a_sidecar_that_shuts_down_releases_when_the_lock_is_freed(
     second.until_leader()
 
 
-def test_the_address_of_a_service_in_the_variable_of_the_port_is_ignored(sidecars: Sidecars) -> None:
+def test_service_link_url_in_app_port_variable_is_ignored(sidecars: Sidecars) -> None:
     sidecar = sidecars.make("pod-a", "linked", *LONG)
     sidecar.variables["LEADERLEASE_APP_PORT"] = "tcp://10.96.0.7:80"
     assert sidecar.start().until_leader()["term"] == 1
@@ -294,10 +294,10 @@ def test_the_address_of_a_service_in_the_variable_of_the_port_is_ignored(sidecar
 
 
 @pytest.mark.parametrize("label", ["", "false"])
-def test_a_sidecar_in_a_pod_without_the_label_starts_and_stands_by(
+def test_sidecar_in_unlabeled_pod_starts_but_does_not_campaign(
     sidecars: Sidecars, nodes: LocalQuorum, tmp_path: Path, label: str
 ) -> None:
-    """The copy also lacks the annotation with the CA, so that file is empty."""
+    """A copy of a pod has neither the injection label nor the CA annotation, so its CA file is empty."""
     (tmp_path / "ca.crt").touch()
     copy = sidecars.make("copy", f"copied{label}", *LONG, "--tls-ca", str(tmp_path / "ca.crt"))
     copy.variables["LEADERLEASE_POD_LABEL"] = label
@@ -307,7 +307,7 @@ def test_a_sidecar_in_a_pod_without_the_label_starts_and_stands_by(
     assert copy.stop() == 0
 
 
-def test_a_sidecar_in_a_pod_with_the_label_competes(sidecars: Sidecars) -> None:
+def test_sidecar_in_labeled_pod_acquires_lease(sidecars: Sidecars) -> None:
     sidecar = sidecars.make("pod-a", "labelled", *LONG)
     sidecar.variables["LEADERLEASE_POD_LABEL"] = "labelled"
     assert sidecar.start().until_leader()["term"] == 1
@@ -317,6 +317,6 @@ def test_a_sidecar_in_a_pod_with_the_label_competes(sidecars: Sidecars) -> None:
     ("flag", "value"),
     [("--max-remaining", "0.1"), ("--max-remaining", "0"), ("--app-port", "70000"), ("--lock-file", "/no/such/lock")],
 )
-def test_an_invalid_setting_is_refused_with_its_name_and_value(sidecars: Sidecars, flag: str, value: str) -> None:
+def test_invalid_option_error_includes_flag_and_value(sidecars: Sidecars, flag: str, value: str) -> None:
     with pytest.raises(AssertionError, match=f"(?s)exited during startup.*{flag}.*{value}"):
         sidecars.start("pod-a", "invalid", flag, value)

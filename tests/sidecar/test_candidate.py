@@ -1,6 +1,6 @@
-"""One lease of the sidecar (``sidecar/candidate.py``): what it says and writes down, in which order, what it lets go.
+"""Tests of the order in which ``sidecar/candidate.py`` reports, records and releases a lease.
 
-The candidate, its client and its directory are the real ones; the quorum is ``support.fakenode``, and time is virtual.
+The tests use a real candidate, client and state directory, with a fake quorum (``support.fakenode``) and virtual time.
 """
 
 import asyncio
@@ -23,10 +23,10 @@ def _releases(quorum: FakeQuorum) -> int:
     return sum(isinstance(message, wire.ReleaseRequest) for _, message in quorum.log)
 
 
-async def test_h18_a_nonce_is_written_before_it_leads_and_erased_before_it_stops(
+async def test_h18_nonce_file_is_updated_before_each_leadership_change_is_reported(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
-    """R6: whenever this process ends, a nonce on disk is one that was never said to be lost."""
+    """Whenever the sidecar crashes, it must not resume a lease that it has already reported as lost (R6)."""
     async with living(quorum, tmp_path) as life:
         assert await life.has_said("elected") == ("elected", True, True)
         life.candidate.step_down("", "asked")
@@ -39,8 +39,10 @@ async def test_h18_a_nonce_is_written_before_it_leads_and_erased_before_it_stops
         assert await life.has_said("lost") == ("lost", False, False)
 
 
-async def test_h23_it_stops_leading_before_the_release_leaves(quorum: FakeQuorum, tmp_path: Path) -> None:
-    """R6: at the moment at which a node hears of the release, nobody is told here that this process leads."""
+async def test_h23_sidecar_stops_reporting_leadership_before_sending_release(
+    quorum: FakeQuorum, tmp_path: Path
+) -> None:
+    """Another candidate can be elected as soon as a node receives the release (R6)."""
     leading: list[bool] = []
     async with living(quorum, tmp_path) as life:
         await life.has_said("elected")
@@ -57,8 +59,10 @@ async def test_h23_it_stops_leading_before_the_release_leaves(quorum: FakeQuorum
     assert leading == [False]
 
 
-async def test_h23_a_holder_whose_application_did_not_end_is_left_to_expire(quorum: FakeQuorum, tmp_path: Path) -> None:
-    """R6: the work may go on, so nobody else may begin: no release leaves, and this process stops leading."""
+async def test_h23_lease_is_not_released_on_shutdown_while_application_is_running(
+    quorum: FakeQuorum, tmp_path: Path
+) -> None:
+    """The application may still be working, so the sidecar stops leading and lets the lease expire (R6)."""
     async with living(quorum, tmp_path) as life:
         await life.has_said("elected")
         await life.candidate.retire(False)
@@ -67,8 +71,7 @@ async def test_h23_a_holder_whose_application_did_not_end_is_left_to_expire(quor
         assert _releases(quorum) == 0
 
 
-async def test_a_holder_whose_application_has_ended_lets_go_for_good(quorum: FakeQuorum, tmp_path: Path) -> None:
-    """H23: the work is over."""
+async def test_h23_shutdown_releases_lease_after_application_exits(quorum: FakeQuorum, tmp_path: Path) -> None:
     async with living(quorum, tmp_path) as life:
         await life.has_said("elected")
         await life.candidate.retire(True)
@@ -78,15 +81,15 @@ async def test_a_holder_whose_application_has_ended_lets_go_for_good(quorum: Fak
 
 
 async def _leave_a_nonce(quorum: FakeQuorum, directory: Path) -> str:
-    """Lead, and be killed: the nonce stays on disk."""
+    """Acquire the lease, simulate a crash that leaves the nonce on disk, and return the nonce."""
     async with living(quorum, directory) as life:
         await life.has_said("elected")
         assert life.view.lease is not None
         return life.view.lease.nonce
 
 
-async def test_h18_a_restart_goes_on_with_the_same_nonce_and_term(quorum: FakeQuorum, tmp_path: Path) -> None:
-    """R7: the quorum confirms both."""
+async def test_h18_restarted_sidecar_resumes_lease_with_same_nonce_and_term(quorum: FakeQuorum, tmp_path: Path) -> None:
+    """The quorum must confirm the recorded nonce and term before the sidecar leads again (R7)."""
     nonce = await _leave_a_nonce(quorum, tmp_path)
     async with living(quorum, tmp_path) as life:
         assert await life.has_said("elected") == ("elected", True, True)
@@ -94,8 +97,10 @@ async def test_h18_a_restart_goes_on_with_the_same_nonce_and_term(quorum: FakeQu
         assert (life.view.lease.nonce, life.view.lease.term) == (nonce, 1)
 
 
-async def test_h18_a_nonce_that_was_inherited_takes_no_other_term(quorum: FakeQuorum, tmp_path: Path) -> None:
-    """R6, R7: somebody else held in between: the grant is released, and a new nonce is drawn."""
+async def test_h18_nonce_saved_before_restart_is_not_used_for_different_term(
+    quorum: FakeQuorum, tmp_path: Path
+) -> None:
+    """Another pod held the lease in the meantime, so the sidecar releases its grant and uses a new nonce (R6, R7)."""
     nonce = await _leave_a_nonce(quorum, tmp_path)
     quorum.take(NAME, Holder("pod-b", "", "b" * 32))
     quorum.lease(NAME).holder = None
@@ -106,8 +111,10 @@ async def test_h18_a_nonce_that_was_inherited_takes_no_other_term(quorum: FakeQu
         assert life.view.lease.term == 4, "term 3 was granted to the old nonce, and was released"
 
 
-async def test_h18_a_nonce_that_was_inherited_does_not_go_on_after_its_end(quorum: FakeQuorum, tmp_path: Path) -> None:
-    """R6: the machine slept while the quorum said yes; what an earlier process believed has ended meanwhile."""
+async def test_h18_saved_nonce_is_discarded_if_lease_expires_before_it_is_resumed(
+    quorum: FakeQuorum, tmp_path: Path
+) -> None:
+    """The machine is suspended while the request is in flight, and wakes up after the saved lease has expired (R6)."""
     nonce = await _leave_a_nonce(quorum, tmp_path)
     asked = len(quorum.log)
 
@@ -126,8 +133,10 @@ async def test_h18_a_nonce_that_was_inherited_does_not_go_on_after_its_end(quoru
         assert life.view.lease is None
 
 
-async def test_an_unhealthy_application_is_no_candidate_and_no_leader(quorum: FakeQuorum, tmp_path: Path) -> None:
-    """Its gate has said nothing yet: it does not ask; healthy, it leads; unhealthy, it steps down and lets go."""
+async def test_sidecar_campaigns_and_leads_only_while_application_is_healthy(
+    quorum: FakeQuorum, tmp_path: Path
+) -> None:
+    """The application counts as unhealthy until the first health check result arrives."""
     async with living(quorum, tmp_path, is_checked=True) as life:
         await settle()
         assert life.view.state == "unhealthy"
@@ -142,10 +151,10 @@ async def test_an_unhealthy_application_is_no_candidate_and_no_leader(quorum: Fa
         assert quorum.lease(NAME).holder is None
 
 
-async def test_h23_a_release_that_a_majority_does_not_confirm_is_not_called_done(
+async def test_h23_release_not_confirmed_by_majority_is_reported_as_incomplete(
     quorum: FakeQuorum, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """H21: the node said "done", and a majority still guards the term; or nobody answered at all."""
+    """A release is incomplete if no node replied, or if a majority still reports the term as current (H21)."""
     async with living(quorum, tmp_path) as life:
         await life.has_said("elected")
         released = await life.candidate.release()
@@ -159,10 +168,10 @@ async def test_h23_a_release_that_a_majority_does_not_confirm_is_not_called_done
         assert await life.candidate.releases.confirm(released._replace(problem="no node")) == "no node"
 
 
-async def test_h23_a_holder_that_is_asked_to_step_down_stops_leading_and_lets_go(
+async def test_h23_sidecar_asked_to_step_down_stops_leading_before_handing_over_lease(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
-    """R6: whoever asks, by way of the quorum: first it does not lead any more, then the lease is free."""
+    """The sidecar must stop reporting leadership before the lease becomes free (R6)."""
     async with living(quorum, tmp_path) as life:
         await life.has_said("elected")
         assert life.view.lease is not None
@@ -173,8 +182,9 @@ async def test_h23_a_holder_that_is_asked_to_step_down_stops_leading_and_lets_go
 
 
 @pytest.mark.parametrize("why", ["it ends", "unhealthy"])
-async def test_a_grant_that_is_not_wanted_any_more_is_released(quorum: FakeQuorum, tmp_path: Path, why: str) -> None:
-    """H23: the sidecar was told to end, or its application failed, while it waited: it never says that it leads."""
+async def test_h23_pending_acquire_is_cancelled_on_shutdown_or_failed_health_check(
+    quorum: FakeQuorum, tmp_path: Path, why: str
+) -> None:
     quorum.take(NAME, Holder("pod-b", "", "b" * 32))
     async with living(quorum, tmp_path) as life:
         await quorum.received(wire.AcquireRequest)
@@ -186,8 +196,8 @@ async def test_a_grant_that_is_not_wanted_any_more_is_released(quorum: FakeQuoru
         assert life.said == []
 
 
-async def test_h23_a_lease_is_not_released_while_its_work_has_its_grace(quorum: FakeQuorum, tmp_path: Path) -> None:
-    """R6: it was asked to step down, and then the process ends: the application may still work."""
+async def test_h23_shutdown_during_grace_period_does_not_release_lease(quorum: FakeQuorum, tmp_path: Path) -> None:
+    """The application may still be working when the sidecar exits in the middle of a step-down (R6)."""
     async with living(quorum, tmp_path, grace_s=30.0) as life:
         await life.has_said("elected")
         life.candidate.step_down("", "asked")
@@ -197,10 +207,10 @@ async def test_h23_a_lease_is_not_released_while_its_work_has_its_grace(quorum: 
         assert _releases(quorum) == 0
 
 
-async def test_h23_a_lease_whose_work_has_ended_is_released_before_the_grace_is_over(
+async def test_h23_lease_is_released_during_grace_period_if_application_exited(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
-    """R6: the check of the application said so."""
+    """Waiting is unnecessary once the drain check shows that the application has exited (R6)."""
     async with living(quorum, tmp_path, grace_s=30.0) as life:
         await life.has_said("elected")
         life.candidate.step_down("", "asked")
@@ -208,8 +218,8 @@ async def test_h23_a_lease_whose_work_has_ended_is_released_before_the_grace_is_
         assert quorum.lease(NAME).holder is None
 
 
-async def test_h18_a_record_stays_until_the_release_is_answered(quorum: FakeQuorum, tmp_path: Path) -> None:
-    """R6: marked before the release leaves, erased when it is answered; the next process repeats it."""
+async def test_h18_nonce_file_is_kept_until_release_is_acknowledged(quorum: FakeQuorum, tmp_path: Path) -> None:
+    """The release is recorded in the nonce file before it is sent, so that a restarted sidecar can retry it (R6)."""
     async with living(quorum, tmp_path) as life:
         await life.has_said("elected")
         node = quorum.nodes[0]
@@ -231,10 +241,10 @@ async def test_h18_a_record_stays_until_the_release_is_answered(quorum: FakeQuor
 
 
 @pytest.mark.parametrize("has_ended", [True, False])
-async def test_h18_a_lock_is_not_forgotten_when_no_node_answers_a_restart(
+async def test_h18_permanent_lock_record_survives_shutdown_when_no_node_responds(
     quorum: FakeQuorum, tmp_path: Path, has_ended: bool
 ) -> None:
-    """R6: killed with a lock without an end, started again, and told to end before any node has said a word."""
+    """The sidecar is killed, restarted, and shut down again before any node confirms its lock (R6)."""
     async with living(quorum, tmp_path, duration="never") as life:
         await life.has_said("elected")
         assert life.view.lease is not None
@@ -254,10 +264,10 @@ async def test_h18_a_lock_is_not_forgotten_when_no_node_answers_a_restart(
         assert records(tmp_path)[0].inherited().work_ms == (0 if has_ended else float("inf"))
 
 
-async def test_h23_what_was_given_up_long_before_its_end_is_released_after_its_deadline(
+async def test_h23_lease_lost_at_renew_deadline_is_released_after_published_deadline(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
-    """R6: the application was promised one second, and nobody else could lead for the rest of 30 s."""
+    """The published deadline is only 1 s away, so other candidates need not wait for the full 30 s duration (R6)."""
     node = quorum.nodes[0]
 
     def grant(connection: Any, message: wire.AcquireRequest) -> None:
@@ -275,8 +285,10 @@ async def test_h23_what_was_given_up_long_before_its_end_is_released_after_its_d
         assert (release.nonce, release.is_holder) == (nonce, True)
 
 
-async def test_h23_a_higher_limit_is_recorded_before_the_term_is_resumed(quorum: FakeQuorum, tmp_path: Path) -> None:
-    """A later write could hang, and the next process would not wait for the deadlines of this one."""
+async def test_h23_increased_max_remaining_is_persisted_before_lease_is_resumed(
+    quorum: FakeQuorum, tmp_path: Path
+) -> None:
+    """If the limit were saved later and that write hung, a restarted sidecar would not honor the longer deadlines."""
     async with living(quorum, tmp_path, max_remaining_s=1.0) as life:
         await life.has_said("elected")
     for limit_s in (5.0, 2.0):

@@ -1,4 +1,4 @@
-"""When a sidecar's candidate asks, records, releases and retries (``sidecar/candidate.py``), in virtual time."""
+"""Tests of the timing of lease acquisition, release and retries in ``sidecar/candidate.py``, using virtual time."""
 
 import asyncio
 import json
@@ -30,7 +30,10 @@ FOREVER = float("inf")
 
 
 def _times(quorum: FakeQuorum, kind: type[Any], refusals: int = 0) -> list[int]:
-    """Return a list that collects when such requests arrive. The node refuses the first few."""
+    """Return a list that collects the arrival times of requests of type ``kind``.
+
+    The node rejects the first ``refusals`` of these requests.
+    """
     times: list[int] = []
 
     def answer(connection: FakeConnection, message: Any) -> None:
@@ -45,7 +48,7 @@ def _times(quorum: FakeQuorum, kind: type[Any], refusals: int = 0) -> list[int]:
 
 
 def _inherit(quorum: FakeQuorum, directory: Path, left_ms: float, work_s: float | None = None) -> None:
-    """Leave term 1 as a killed sidecar does; with ``work_s``, it was stepping down."""
+    """Create the state left by a sidecar killed in term 1, during a step-down if ``work_s`` is given."""
     quorum.take(NAME, Holder(ME, "", NONCE))
     quorum.lease(NAME).duration_ms = None if left_ms == FOREVER else 30_000
     state = StateDir(directory, clock)
@@ -56,13 +59,13 @@ def _inherit(quorum: FakeQuorum, directory: Path, left_ms: float, work_s: float 
 
 
 def _marks(directory: Path) -> list[float]:
-    """Return how long the next process would wait before it releases."""
+    """Return, for each recorded release, how many seconds a restarted sidecar would wait before sending it."""
     waits = (record.inherited().work_ms for record in records(directory))
     return [round(wait_ms / 1000, 2) for wait_ms in waits if wait_ms is not None]
 
 
 def _releases(quorum: FakeQuorum) -> list[object]:
-    """Return the messages that would stop the timers of a lease."""
+    """Return the sent messages that free a lease, which are releases and final cancellations."""
     sent = [message for _, message in quorum.log]
     return [one for one in sent if isinstance(one, wire.ReleaseRequest) or getattr(one, "is_final", False)]
 
@@ -70,8 +73,13 @@ def _releases(quorum: FakeQuorum) -> list[object]:
 # --- holding and releasing -------------------------------------------------------------------------------------
 
 
-async def test_h23_a_step_down_releases_exactly_when_its_grace_period_ends(quorum: FakeQuorum, tmp_path: Path) -> None:
-    """R6: a second request changes neither time nor successor. Others then have a second to take the lease."""
+async def test_h23_lease_is_released_exactly_when_step_down_grace_period_expires(
+    quorum: FakeQuorum, tmp_path: Path
+) -> None:
+    """A second step-down request changes neither the release time nor the successor (R6).
+
+    After releasing, the sidecar waits one second before campaigning again, so that others can take the lease.
+    """
     asks, releases = _times(quorum, wire.AcquireRequest), _times(quorum, wire.ReleaseRequest)
     async with living(quorum, tmp_path, grace_s=2.5, max_remaining_s=1) as life:
         view, candidate = life.view, life.candidate
@@ -97,10 +105,10 @@ async def test_h23_a_step_down_releases_exactly_when_its_grace_period_ends(quoru
 
 @pytest.mark.parametrize("cause", [StepDownRequested("", "asked"), HealthChanged(False, "500"), PortChecked(False)])
 @pytest.mark.parametrize(("settings", "promised_ms"), [({}, 28_370), ({"max_remaining_s": 4}, 4_000)])
-async def test_h23_a_release_waits_for_the_last_published_deadline(
+async def test_h23_release_waits_for_last_published_deadline(
     quorum: FakeQuorum, tmp_path: Path, cause: Any, settings: dict[str, float], promised_ms: int
 ) -> None:
-    """R6: the renewals in between do not move it."""
+    """Renewals during the step-down do not extend the published deadline (R6)."""
     releases = _times(quorum, wire.ReleaseRequest)
     async with living(quorum, tmp_path, grace_s=2, **settings) as life:
         life.candidate.handle(PortChecked(True))
@@ -112,9 +120,7 @@ async def test_h23_a_release_waits_for_the_last_published_deadline(
         assert releases[:1] == [1_000 + promised_ms]
 
 
-async def test_h23_a_terminating_holder_renews_until_its_application_has_ended(
-    quorum: FakeQuorum, tmp_path: Path
-) -> None:
+async def test_h23_terminating_holder_renews_until_application_exits(quorum: FakeQuorum, tmp_path: Path) -> None:
     releases = _times(quorum, wire.ReleaseRequest)
     async with living(quorum, tmp_path, duration="3s") as life:
         await settle()
@@ -126,7 +132,7 @@ async def test_h23_a_terminating_holder_renews_until_its_application_has_ended(
         assert releases == [20_000]
 
 
-async def test_h23_a_release_waits_for_the_deadline_in_a_file_that_cannot_be_removed(
+async def test_h23_release_waits_for_published_deadline_if_file_cannot_be_removed(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
     releases = _times(quorum, wire.ReleaseRequest)
@@ -140,10 +146,8 @@ async def test_h23_a_release_waits_for_the_deadline_in_a_file_that_cannot_be_rem
         assert releases == [29_370]
 
 
-async def test_a_permanent_lock_is_reported_again_when_its_application_recovers(
-    quorum: FakeQuorum, tmp_path: Path
-) -> None:
-    """Unless it was asked to step down in between."""
+async def test_permanent_lock_holder_leads_again_when_application_recovers(quorum: FakeQuorum, tmp_path: Path) -> None:
+    """Leadership does not resume if a step-down was requested while the application was unhealthy."""
     async with living(quorum, tmp_path, duration="never") as life:
         await settle()
         life.check_health("status 503")
@@ -167,7 +171,7 @@ async def test_a_permanent_lock_is_reported_again_when_its_application_recovers(
         ((PortChecked(False), LockChecked(False)), [False]),
     ],
 )
-async def test_a_standby_whose_application_has_died_ranks_as_unready(
+async def test_standby_with_crashed_application_is_marked_unready(
     quorum: FakeQuorum, tmp_path: Path, seen: tuple[Any, ...], ranks_as_unready: list[bool]
 ) -> None:
     quorum.take(NAME, OTHER)
@@ -187,7 +191,7 @@ async def test_a_standby_whose_application_has_died_ranks_as_unready(
         ((PortChecked(True), PortChecked(False)), PortChecked(True), ["leading", "leading"]),
     ],
 )
-async def test_a_sole_candidate_whose_application_stays_down_steps_down_again(
+async def test_sole_candidate_steps_down_if_application_stays_down(
     quorum: FakeQuorum, tmp_path: Path, seen: tuple[Any, ...], returns: Any, states: list[str]
 ) -> None:
     async with living(quorum, tmp_path) as life:
@@ -203,12 +207,12 @@ async def test_a_sole_candidate_whose_application_stays_down_steps_down_again(
 
 @pytest.mark.parametrize("sign", [PortChecked, LockChecked])
 @pytest.mark.parametrize(("returns", "promised_ms", "released_ms"), [(False, 3_000, 8_400), (True, 28_370, 29_370)])
-async def test_h23_an_application_that_is_down_at_the_grant_is_promised_little_until_it_returns(
+async def test_h23_deadline_is_short_while_application_is_down_after_grant(
     quorum: FakeQuorum, tmp_path: Path, sign: Any, returns: bool, promised_ms: int, released_ms: int
 ) -> None:
-    """Otherwise nobody works for a whole lease duration after a transfer to a pod that keeps crashing.
+    """Otherwise, a transfer to a crash-looping pod would stop all work for a full lease duration.
 
-    If it stays down, the sidecar steps down at its first pulse after 5 s.
+    If the application stays down, the sidecar steps down at its first periodic check after 5 s.
     """
     releases = _times(quorum, wire.ReleaseRequest)
     async with living(quorum, tmp_path) as life:
@@ -224,10 +228,10 @@ async def test_h23_an_application_that_is_down_at_the_grant_is_promised_little_u
         assert releases[:1] == [released_ms]
 
 
-async def test_an_application_that_listens_only_as_leader_gets_the_whole_deadline_after_a_crash(
+async def test_application_that_listens_only_while_leading_gets_full_deadline_after_crash(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
-    """It may open its port only when the deadline covers a job."""
+    """An application that listens only while leading might not open its port until it has enough time for a job."""
     async with living(quorum, tmp_path) as life:
         await life.has_said("elected")
         life.candidate.handle(PortChecked(True))
@@ -236,7 +240,7 @@ async def test_an_application_that_listens_only_as_leader_gets_the_whole_deadlin
         assert life.view.document().remaining_ms > 29_000
 
 
-async def test_an_application_that_listens_only_as_leader_stays_a_ready_candidate(
+async def test_application_that_listens_only_while_leading_is_not_marked_unready(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
     async with living(quorum, tmp_path, duration="3s") as life:
@@ -250,8 +254,8 @@ async def test_an_application_that_listens_only_as_leader_stays_a_ready_candidat
     assert [one.is_unready for _, one in quorum.log if isinstance(one, wire.AcquireRequest)] == [False, False]
 
 
-async def test_an_early_release_keeps_the_requested_successor(quorum: FakeQuorum, tmp_path: Path) -> None:
-    """The application acknowledges a request to step down."""
+async def test_early_release_keeps_requested_successor(quorum: FakeQuorum, tmp_path: Path) -> None:
+    """The application acknowledges a step-down request by releasing the lease during the grace period."""
     async with living(quorum, tmp_path, grace_s=5) as life:
         await settle()
         quorum.nodes[0].push(wire.StepDownRequested(NAME, records(tmp_path)[0].nonce, "pod-b"))
@@ -262,8 +266,10 @@ async def test_an_early_release_keeps_the_requested_successor(quorum: FakeQuorum
 
 
 @pytest.mark.parametrize("duration_s", [0.3, 3])
-async def test_h18_the_record_follows_each_renewal(quorum: FakeQuorum, tmp_path: Path, duration_s: float) -> None:
-    """R6: it ends with the validity, and is written once per renewal."""
+async def test_h18_nonce_file_is_updated_once_per_renewal(
+    quorum: FakeQuorum, tmp_path: Path, duration_s: float
+) -> None:
+    """The recorded expiry must match the lease's validity (R6)."""
     async with living(quorum, tmp_path, duration=f"{duration_s}s") as life:
         await asyncio.sleep(duration_s / 10)
         for renewals in range(5):
@@ -273,10 +279,10 @@ async def test_h18_the_record_follows_each_renewal(quorum: FakeQuorum, tmp_path:
 
 
 @pytest.mark.parametrize(("max_remaining_s", "expected"), [(1, [2_000]), (4, [4_000]), (FOREVER, [])])
-async def test_h23_a_lost_lease_is_released_only_after_its_deadline_and_grace_period(
+async def test_h23_lost_lease_is_released_only_after_deadline_and_grace_period(
     quorum: FakeQuorum, tmp_path: Path, max_remaining_s: float, expected: list[int]
 ) -> None:
-    """R6: if the application was promised the whole validity, the lease expires instead."""
+    """If the published deadline covers the whole validity period, the lease expires instead of being released (R6)."""
     asks, releases = _times(quorum, wire.AcquireRequest), _times(quorum, wire.ReleaseRequest)
     async with living(quorum, tmp_path, grace_s=2, max_remaining_s=max_remaining_s) as life:
         await settle()
@@ -290,10 +296,9 @@ async def test_h23_a_lost_lease_is_released_only_after_its_deadline_and_grace_pe
 
 
 @pytest.mark.parametrize("duration", ["30s", "never"])
-async def test_an_unanswered_release_is_left_to_the_next_process(
+async def test_unacknowledged_release_is_reported_and_recorded_for_next_process(
     quorum: FakeQuorum, tmp_path: Path, duration: str
 ) -> None:
-    """The caller learns of the problem."""
     quorum.nodes[0].silent.add(wire.ReleaseRequest)
     async with living(quorum, tmp_path, duration=duration) as life:
         await settle()
@@ -303,8 +308,8 @@ async def test_an_unanswered_release_is_left_to_the_next_process(
         assert _marks(tmp_path) == [0]
 
 
-async def test_h18_a_late_answer_to_a_release_leaves_the_next_record(quorum: FakeQuorum, tmp_path: Path) -> None:
-    """R6: the candidate was elected again meanwhile."""
+async def test_h18_late_release_reply_does_not_erase_record_of_next_term(quorum: FakeQuorum, tmp_path: Path) -> None:
+    """The candidate is reelected before the reply to its release arrives (R6)."""
 
     def answer_late(connection: FakeConnection, message: wire.ReleaseRequest) -> None:
         quorum.lease(NAME).holder = None
@@ -321,8 +326,7 @@ async def test_h18_a_late_answer_to_a_release_leaves_the_next_record(quorum: Fak
         assert [record.term for record in records(tmp_path)] == [3]
 
 
-async def test_h21_a_release_is_not_confirmed_by_an_error_or_by_silence(quorum: FakeQuorum, tmp_path: Path) -> None:
-    """The wait for a majority is bounded."""
+async def test_h21_release_confirmation_fails_on_error_or_timeout(quorum: FakeQuorum, tmp_path: Path) -> None:
     _times(quorum, wire.VerifyRequest, refusals=1)
     async with living(quorum, tmp_path) as life:
         names(await life.candidate.releases.confirm(Released(1, False, 30, "")), "not today")
@@ -332,10 +336,10 @@ async def test_h21_a_release_is_not_confirmed_by_an_error_or_by_silence(quorum: 
 
 
 @pytest.mark.parametrize(("duration", "marks"), [("30s", []), ("never", [FOREVER])])
-async def test_h23_only_a_permanent_lock_is_left_for_the_next_process_to_release(
+async def test_h23_shutdown_marks_only_permanent_lock_for_later_release(
     quorum: FakeQuorum, tmp_path: Path, duration: str, marks: list[float]
 ) -> None:
-    """R6: the application has outlived the sidecar, so the next process waits for proof."""
+    """The application outlives the sidecar, so the next sidecar must confirm that the application has stopped (R6)."""
     async with living(quorum, tmp_path, duration=duration, grace_s=2) as life:
         await settle()
         await life.candidate.retire(False)
@@ -356,10 +360,10 @@ async def test_h23_only_a_permanent_lock_is_left_for_the_next_process_to_release
         ("none", "no answer", "", 0),
     ],
 )
-async def test_a_sidecar_names_a_ready_successor_unless_the_lease_has_a_preference(
+async def test_sidecar_picks_ready_successor_unless_lease_declares_preference(
     quorum: FakeQuorum, tmp_path: Path, own: str, declared: str, successor: str, at_ms: int, is_shutdown: bool
 ) -> None:
-    """A node that does not list the candidates delays the release only briefly."""
+    """If the node does not answer the query for candidates, the release is delayed by only 300 ms."""
     info = wire.LeaseInfo(NAME, "held", None, 1, None, None, 0, ("db-3", "db-1", "db-2"), declared, ("db-1",))
     node, found = quorum.nodes[0], () if declared == "unknown lease" else (info,)
     node.answers[wire.GetRequest] = lambda connection, message: connection.push(wire.Leases(message.request, found))
@@ -379,10 +383,9 @@ async def test_a_sidecar_names_a_ready_successor_unless_the_lease_has_a_preferen
 
 
 @pytest.mark.parametrize(("chance", "first_ms"), [(0.0, 125), (1.0, 250)])
-async def test_pauses_after_refusals_double_up_to_a_limit(
+async def test_retry_backoff_doubles_up_to_limit_and_resets_after_election(
     quorum: FakeQuorum, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, chance: float, first_ms: int
 ) -> None:
-    """After an election they start again with the shortest."""
     monkeypatch.setattr(random, "random", lambda: chance)
     asks = _times(quorum, wire.AcquireRequest, refusals=6)
     async with living(quorum, tmp_path) as life:
@@ -396,8 +399,8 @@ async def test_pauses_after_refusals_double_up_to_a_limit(
         assert asks[1] - asks[0] == first_ms
 
 
-async def test_good_health_changes_nothing_for_a_candidate_or_a_leader(quorum: FakeQuorum, tmp_path: Path) -> None:
-    """The candidate keeps its place in the queue."""
+async def test_passing_health_check_does_not_restart_campaign(quorum: FakeQuorum, tmp_path: Path) -> None:
+    """A waiting candidate must keep its place in the queue, and a leader must keep its lease."""
     quorum.take(NAME, OTHER)
     asks = _times(quorum, wire.AcquireRequest)
     async with living(quorum, tmp_path) as life:
@@ -413,10 +416,10 @@ async def test_good_health_changes_nothing_for_a_candidate_or_a_leader(quorum: F
 
 
 @pytest.mark.parametrize("event", ["shutdown", "unhealthy", "lost"])
-async def test_a_grant_that_coincides_with_bad_news_is_never_announced(
+async def test_grant_racing_with_shutdown_health_failure_or_loss_is_not_announced(
     quorum: FakeQuorum, tmp_path: Path, event: str
 ) -> None:
-    """It is released, unless it is lost already."""
+    """The sidecar releases the unused lease unless it is already lost."""
 
     def grant(connection: FakeConnection, message: wire.AcquireRequest) -> None:
         quorum.nodes[0].answers.clear()
@@ -439,8 +442,8 @@ async def test_a_grant_that_coincides_with_bad_news_is_never_announced(
 # --- after a restart -------------------------------------------------------------------------------------------
 
 
-async def test_h18_an_inherited_term_continues_until_its_last_moment(quorum: FakeQuorum, tmp_path: Path) -> None:
-    """R6: the request has the configured duration, and later terms follow as usual."""
+async def test_h18_restarted_sidecar_resumes_lease_that_is_about_to_expire(quorum: FakeQuorum, tmp_path: Path) -> None:
+    """Only 0.5 ms of validity remains, but the sidecar requests the full configured duration (R6)."""
     _inherit(quorum, tmp_path, 0.5)
     async with living(quorum, tmp_path) as life:
         await settle()
@@ -451,7 +454,7 @@ async def test_h18_an_inherited_term_continues_until_its_last_moment(quorum: Fak
         assert elapsed_ms() == 1_000
 
 
-async def test_h23_a_lower_limit_does_not_shorten_what_the_previous_process_published(
+async def test_h23_sidecar_restarted_with_lower_max_remaining_honors_earlier_deadline(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
     _inherit(quorum, tmp_path, 20_000)
@@ -463,7 +466,7 @@ async def test_h23_a_lower_limit_does_not_shorten_what_the_previous_process_publ
 
 
 @pytest.mark.parametrize(("limits_s", "waits_ms"), [((3, 3), 3_000), ((9, 1), 9_000), ((9, 1, 1), 9_000)])
-async def test_h23_after_a_restart_a_handover_waits_for_the_limits_of_the_earlier_processes_and_no_longer(
+async def test_h23_handover_honors_largest_max_remaining_used_before_restart(
     quorum: FakeQuorum, tmp_path: Path, limits_s: tuple[int, ...], waits_ms: int
 ) -> None:
     for limit_s in limits_s[:-1]:
@@ -477,7 +480,7 @@ async def test_h23_after_a_restart_a_handover_waits_for_the_limits_of_the_earlie
         assert elapsed_ms() == waits_ms
 
 
-async def test_h23_a_limit_gives_a_permanent_lock_no_deadline(quorum: FakeQuorum, tmp_path: Path) -> None:
+async def test_h23_max_remaining_does_not_apply_to_permanent_lock(quorum: FakeQuorum, tmp_path: Path) -> None:
     async with living(quorum, tmp_path, duration="never", max_remaining_s=1) as life:
         await settle()
         assert life.view.document().remaining_ms is None
@@ -486,10 +489,10 @@ async def test_h23_a_limit_gives_a_permanent_lock_no_deadline(quorum: FakeQuorum
         assert (life.view.state, _releases(quorum)) == ("stepping_down", [])
 
 
-async def test_h23_a_mark_of_an_earlier_version_is_not_released_on_its_timer(
+async def test_h23_step_down_recorded_by_older_version_does_not_trigger_timed_release(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
-    """R6: it holds the grace period, and does not say which deadline was published."""
+    """Nonce files written by older versions contain only the grace period, not the published deadline (R6)."""
     _inherit(quorum, tmp_path, 20_000, work_s=2)
     path = tmp_path / "shop_billing.nonce"
     path.write_text(json.dumps({key: value for key, value in json.loads(path.read_text()).items() if key != "kind"}))
@@ -501,10 +504,9 @@ async def test_h23_a_mark_of_an_earlier_version_is_not_released_on_its_timer(
         assert (life.candidate.is_free, life.view.state, records(tmp_path)) == (True, "waiting", [])
 
 
-async def test_an_inherited_term_of_an_unhealthy_application_is_never_announced(
+async def test_restarted_sidecar_releases_lease_without_leading_if_application_is_unhealthy(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
-    """The sidecar steps down and stays out of the queue."""
     _inherit(quorum, tmp_path, 5_000)
     async with living(quorum, tmp_path) as life:
         life.check_health("status 503")
@@ -514,8 +516,10 @@ async def test_an_inherited_term_of_an_unhealthy_application_is_never_announced(
         assert (await quorum.received(wire.ReleaseRequest)).successor == ""
 
 
-async def test_h18_an_unconfirmed_nonce_is_given_up_when_its_validity_ends(quorum: FakeQuorum, tmp_path: Path) -> None:
-    """R6: the next request has a new nonce."""
+async def test_h18_restarted_sidecar_uses_new_nonce_if_lease_expires_before_being_resumed(
+    quorum: FakeQuorum, tmp_path: Path
+) -> None:
+    """An expired nonce must not be used again, so the next request carries a new one (R6)."""
     _inherit(quorum, tmp_path, 5_000)
     quorum.take(NAME, OTHER)
     async with living(quorum, tmp_path) as life:
@@ -525,8 +529,10 @@ async def test_h18_an_unconfirmed_nonce_is_given_up_when_its_validity_ends(quoru
         assert not _releases(quorum), "the last renewal may be missing in the record"
 
 
-async def test_h23_a_lock_that_cannot_continue_waits_for_the_application(quorum: FakeQuorum, tmp_path: Path) -> None:
-    """R6: the application has only just learned that it does not lead."""
+async def test_h23_unresumable_permanent_lock_is_kept_until_application_releases_it(
+    quorum: FakeQuorum, tmp_path: Path
+) -> None:
+    """The application has only just learned that it is not the leader, and may still be working (R6)."""
     _inherit(quorum, tmp_path, FOREVER)
     _times(quorum, wire.AcquireRequest, refusals=1)
     async with living(quorum, tmp_path, duration="never", grace_s=2) as life:
@@ -536,10 +542,10 @@ async def test_h23_a_lock_that_cannot_continue_waits_for_the_application(quorum:
         assert (await quorum.received(wire.ReleaseRequest)).nonce == NONCE
 
 
-async def test_h23_a_marked_nonce_is_released_after_its_work_until_a_majority_answers(
+async def test_h23_restarted_sidecar_retries_pending_release_with_backoff_after_deadline(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
-    """R6: the answer that the term has already ended also counts."""
+    """The sidecar stops retrying when a node replies that the term is no longer current (R6)."""
     _inherit(quorum, tmp_path, 5_000, work_s=2)
     quorum.take(NAME, OTHER)
     releases = _times(quorum, wire.ReleaseRequest, refusals=6)
@@ -550,8 +556,10 @@ async def test_h23_a_marked_nonce_is_released_after_its_work_until_a_majority_an
         assert (releases, records(tmp_path)) == ([2_000, 2_250, 2_750, 3_750, 5_750, 9_750, 14_750], [])
 
 
-async def test_a_shutdown_releases_an_unconfirmed_term_whose_work_has_ended(quorum: FakeQuorum, tmp_path: Path) -> None:
-    """If no node answers, the next process need not wait."""
+async def test_lease_being_resumed_is_released_on_shutdown_if_application_has_exited(
+    quorum: FakeQuorum, tmp_path: Path
+) -> None:
+    """No node acknowledges the release, so it is recorded on disk for the next sidecar to retry immediately."""
     _inherit(quorum, tmp_path, FOREVER)
     quorum.nodes[0].silent |= {wire.AcquireRequest, wire.ReleaseRequest}
     async with living(quorum, tmp_path, duration="never") as life:
@@ -562,10 +570,13 @@ async def test_a_shutdown_releases_an_unconfirmed_term_whose_work_has_ended(quor
 
 
 @pytest.mark.parametrize("is_granted", [True, False])
-async def test_h23_a_shutdown_does_not_release_an_unconfirmed_term_whose_work_continues(
+async def test_h23_lease_being_resumed_is_not_released_on_shutdown_while_application_runs(
     quorum: FakeQuorum, tmp_path: Path, is_granted: bool
 ) -> None:
-    """R6: the previous process promised the application 20 s. A final cancellation would release the lease, too."""
+    """The previous sidecar process published a deadline 20 s in the future (R6).
+
+    The sidecar must send neither a release nor a final cancellation, which would also free the lease.
+    """
     _inherit(quorum, tmp_path, 20_000)
     node = quorum.nodes[0]
     node.silent.add(wire.AcquireRequest)

@@ -1,4 +1,4 @@
-"""What proves that the application has ended, when the sidecar has been asked to end."""
+"""Tests of how a terminating sidecar detects that its application has exited."""
 
 import contextlib
 import socket
@@ -16,7 +16,7 @@ from support.sidecars import Sidecars
 
 @pytest.fixture
 def busy() -> Iterator[int]:
-    """The port of an application that lives and does not come to accept: what connects now gets no answer."""
+    """A listening port whose accept queue is full, so that new connections time out."""
     with contextlib.ExitStack() as stack:
         server = stack.enter_context(socket.create_server(("127.0.0.1", 0), backlog=0))
         is_full = False
@@ -33,8 +33,8 @@ def closed() -> int:
     return free_ports(1)[0]
 
 
-async def test_only_a_refused_connection_is_an_end(busy: int, closed: int) -> None:
-    """A full queue, a name that cannot be found and a silent server say nothing about the application."""
+async def test_only_refused_connection_counts_as_application_exit(busy: int, closed: int) -> None:
+    """A full accept queue, a DNS failure or a timeout does not prove that the application has exited."""
     assert await has_ended(GateConfig("tcp", "127.0.0.1", closed))
     assert await has_ended(GateConfig("tcp", "localhost", closed))
     assert await has_ended(GateConfig("http", "127.0.0.1", closed))
@@ -43,8 +43,8 @@ async def test_only_a_refused_connection_is_an_end(busy: int, closed: int) -> No
     assert not await has_ended(GateConfig("tcp", "no..host", closed))
 
 
-async def test_a_command_that_gives_no_verdict_is_no_end() -> None:
-    """One that says no is an end; one that hangs or is not there is none."""
+async def test_exec_check_detects_application_exit_only_on_nonzero_status() -> None:
+    """A check that hangs or cannot be started does not prove that the application has exited."""
     python = sys.executable
     assert await has_ended(parse_gate(f'exec:{python} -c "raise SystemExit(1)"', timeout_s=30))
     assert not await has_ended(parse_gate(f'exec:{python} -c ""', timeout_s=30))
@@ -53,7 +53,7 @@ async def test_a_command_that_gives_no_verdict_is_no_end() -> None:
 
 
 def test_busy_application_keeps_its_lease(sidecars: Sidecars, busy: int) -> None:
-    """SIGTERM reaches the sidecar while the application has no time to accept: the lease is not released under it."""
+    """The sidecar receives SIGTERM while the application's accept queue is full, and must not release the lease."""
     first = sidecars.start(
         "pod-a", "busy", "--duration", "30s", "--drain", f"tcp://127.0.0.1:{busy}", "--drain-timeout", "1"
     )

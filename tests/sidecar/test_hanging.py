@@ -1,4 +1,4 @@
-"""A real sidecar or wrapper renews while its files, its log or its checks hang, and still keeps its promise."""
+"""Tests that real sidecars and wrappers keep renewing and honor deadlines while files, logs or checks hang."""
 
 import contextlib
 import fcntl
@@ -36,7 +36,7 @@ WAITS = ("sh", "-c", "echo $LEASE_TERM; read line")
 
 @pytest.fixture
 def hang() -> Iterator[Hang]:
-    """A function that makes the next replacement of a file hang, given its temporary file."""
+    """A function that makes the next atomic write of a file hang. It takes the path of the temporary file."""
     with contextlib.ExitStack() as stack:
         yield lambda path: stack.enter_context(contextlib.closing(HangingFile(path)))
 
@@ -50,7 +50,7 @@ def _record(sidecar: Sidecar, lease: str) -> Path:
 
 
 def _lead(sidecars: Sidecars, lease: str, *options: str) -> Sidecar:
-    """Return a leader that has written both of its files."""
+    """Start a sidecar and return it once it is the leader and has written its leader file and nonce file."""
     sidecar = sidecars.start("pod-a", lease, *options)
     until("the file reports it", lambda: sidecar.file.exists() and json.loads(sidecar.file.read_text())["is_leader"])
     until("the record is written", lambda: list(sidecar.state.glob("*.nonce")))
@@ -63,7 +63,7 @@ def _is_held(nodes: LocalQuorum, name: str) -> bool:
 
 
 def _renews(nodes: LocalQuorum, name: str) -> None:
-    """Wait until term 1 has outlasted a lease of 3 s that began now."""
+    """Wait for longer than the 3 s lease duration, then assert that term 1 is still current."""
     end_s = time.monotonic() + 3.2
     until("the time has passed", lambda: time.monotonic() > end_s)
     assert _is_held(nodes, name)
@@ -72,7 +72,7 @@ def _renews(nodes: LocalQuorum, name: str) -> None:
 # --- the sidecar -------------------------------------------------------------------------------------------------
 
 
-def test_a_sidecar_renews_and_answers_while_its_files_hang(sidecars: Sidecars, nodes: LocalQuorum, hang: Hang) -> None:
+def test_sidecar_renews_and_serves_while_file_writes_hang(sidecars: Sidecars, nodes: LocalQuorum, hang: Hang) -> None:
     sidecar = _lead(sidecars, "files", *SHORT)
     files = [hang(_file(sidecar)), hang(_record(sidecar, "files"))]
     for file in files:
@@ -85,7 +85,7 @@ def test_a_sidecar_renews_and_answers_while_its_files_hang(sidecars: Sidecars, n
     until("the file is current", lambda: json.loads(sidecar.file.read_text())["valid_until_boottime_ms"] > boot_ms())
 
 
-def test_h23_a_shutdown_releases_nothing_while_the_file_can_report_the_term(
+def test_h23_lease_is_not_released_on_shutdown_while_file_still_reports_leadership(
     sidecars: Sidecars, nodes: LocalQuorum, hang: Hang
 ) -> None:
     sidecar = _lead(sidecars, "exit", *LONG)
@@ -96,7 +96,7 @@ def test_h23_a_shutdown_releases_nothing_while_the_file_can_report_the_term(
 
 
 @pytest.mark.nightly
-def test_h23_with_a_file_that_hangs_the_next_holder_begins_after_the_deadline_of_the_late_write(
+def test_h23_next_holder_waits_for_published_deadline_when_file_write_hangs(
     sidecars: Sidecars, nodes: LocalQuorum, hang: Hang
 ) -> None:
     sidecar = _lead(sidecars, "deadline", *LONG, "--max-remaining", "2s", "--step-down-grace", "0")
@@ -110,7 +110,7 @@ def test_h23_with_a_file_that_hangs_the_next_holder_begins_after_the_deadline_of
 
 
 @pytest.mark.parametrize("proof", ["release", "lock file"])
-def test_a_proof_counts_when_a_slow_write_has_ended(
+def test_early_release_proceeds_once_slow_file_write_completes(
     sidecars: Sidecars, nodes: LocalQuorum, hang: Hang, tmp_path: Path, proof: str
 ) -> None:
     """Otherwise a slow disk would make the next holder wait for ten minutes."""
@@ -133,10 +133,10 @@ def test_a_proof_counts_when_a_slow_write_has_ended(
 
 
 @pytest.mark.parametrize("duration", ["10m", "never"])
-def test_h18_a_release_waits_until_its_record_is_marked(
+def test_h18_release_is_not_sent_until_recorded_on_disk(
     sidecars: Sidecars, nodes: LocalQuorum, hang: Hang, duration: str
 ) -> None:
-    """The next process could otherwise resume a term whose release is on its way."""
+    """Otherwise, a restarted sidecar could resume a term whose release is in flight."""
     lease = f"mark-{duration}"
     sidecar = _lead(sidecars, lease, "--duration", duration)
     record = hang(_record(sidecar, lease))
@@ -148,9 +148,7 @@ def test_h18_a_release_waits_until_its_record_is_marked(
 
 
 @pytest.mark.nightly
-def test_a_sidecar_renews_while_every_file_that_it_polls_hangs(
-    sidecars: Sidecars, nodes: LocalQuorum, tmp_path: Path
-) -> None:
+def test_sidecar_renews_while_all_polled_files_hang(sidecars: Sidecars, nodes: LocalQuorum, tmp_path: Path) -> None:
     require("process", os.geteuid() == 0 and shutil.which("strace"), "not root, or no strace")
     (port,), lock = free_ports(1), tmp_path / "app.lock"
     options = ("--lock-file", str(lock), "--app-port", str(port), "--drain", f"tcp://127.0.0.1:{port}")
@@ -169,8 +167,8 @@ def test_a_sidecar_renews_while_every_file_that_it_polls_hangs(
 
 
 @pytest.mark.nightly
-def test_a_sidecar_imports_nothing_while_it_leads(sidecars: Sidecars) -> None:
-    """An import reads the disk in the event loop."""
+def test_sidecar_imports_no_modules_while_leading(sidecars: Sidecars) -> None:
+    """An import would block the event loop on disk I/O."""
     sidecar = sidecars.make("pod-a", "imports", *LONG, "--health", "exec:true")
     sidecar.variables["PYTHONPROFILEIMPORTTIME"] = "1"
     sidecar.start().until_leader()
@@ -185,9 +183,7 @@ def test_a_sidecar_imports_nothing_while_it_leads(sidecars: Sidecars) -> None:
 
 
 @pytest.mark.nightly
-def test_h23_a_wrapper_renews_while_its_status_file_hangs_and_releases_after_its_removal(
-    runs: Runs, hang: Hang, tmp_path: Path
-) -> None:
+def test_h23_hanging_status_file_delays_release_but_not_renewals(runs: Runs, hang: Hang, tmp_path: Path) -> None:
     status = tmp_path / "status"
     process = runs.start(*WAITS, options=(*SHORT, "--status-file", str(status)), stdin=subprocess.PIPE)
     assert next_line(process) == "1"
@@ -200,10 +196,10 @@ def test_h23_a_wrapper_renews_while_its_status_file_hangs_and_releases_after_its
     assert end(process)[0] == 0
 
 
-def test_h23_a_permanent_lock_is_released_only_when_its_status_file_is_gone(
+def test_h23_permanent_lock_is_released_only_after_status_file_is_removed(
     runs: Runs, hang: Hang, tmp_path: Path
 ) -> None:
-    """The first write hangs. The command starts without the file, and the write ends after the command."""
+    """The first write hangs, so the command starts without the file and exits before the write completes."""
     status = tmp_path / "status"
     with leaderlease.blocking.connect(runs.quorum.endpoints) as client, client.lead(runs.lease, "other"):
         process = runs.start("true", options=("-q", "--duration", "never", "--status-file", str(status)))
@@ -220,8 +216,8 @@ def test_h23_a_permanent_lock_is_released_only_when_its_status_file_is_gone(
     assert (end(process)[0], status.exists(), runs.holder()) == (0, False, "")
 
 
-def test_a_wrapper_runs_its_command_and_exits_although_its_log_is_full(runs: Runs) -> None:
-    """The command still has a blocking standard error."""
+def test_wrapper_runs_command_and_exits_when_log_pipe_is_full(runs: Runs) -> None:
+    """The command's standard error must stay in blocking mode."""
     with contextlib.closing(Pipe()) as pipe:
         pipe.fill()
         process = runs.start(sys.executable, "-c", "import os; print(os.get_blocking(2))", stderr=pipe.inlet)
@@ -231,7 +227,7 @@ def test_a_wrapper_runs_its_command_and_exits_although_its_log_is_full(runs: Run
 # --- the log of nodes and sidecars -------------------------------------------------------------------------------
 
 
-def test_a_node_and_a_sidecar_serve_with_a_full_log_and_survive_sighup(tmp_path: Path) -> None:
+def test_node_and_sidecar_serve_with_full_log_pipe_and_survive_sighup(tmp_path: Path) -> None:
     client, peer, web, api = free_ports(4)
     node = ["node", "--name", "a", "--data", str(tmp_path / "a"), "--peers", f"a=127.0.0.1:{peer}", "--bootstrap"]
     node += [f"--listen-{kind}=127.0.0.1:{port}" for kind, port in (("client", client), ("peer", peer), ("http", web))]

@@ -1,4 +1,4 @@
-"""Tests the application's health checks and the verdict that follows from them."""
+"""Tests of application health checks and the resulting health status."""
 
 import asyncio
 import errno
@@ -34,19 +34,19 @@ def _verdicts(config: GateConfig, results: str) -> str:
         (3, 3, "++-+++", "?????h"),
     ],
 )
-def test_verdict_needs_results_in_a_row(failures: int, successes: int, results: str, verdicts: str) -> None:
-    """Only so many failures, or successes, in a row change what is thought of the application."""
+def test_health_changes_only_after_enough_consecutive_results(
+    failures: int, successes: int, results: str, verdicts: str
+) -> None:
     config = GateConfig("tcp", "h", 1, failures=failures, successes=successes)
     assert _verdicts(config, results) == verdicts
 
 
-def test_without_a_check_the_application_is_healthy() -> None:
-    """Nothing to check, nothing to wait for."""
+def test_application_is_healthy_when_no_check_is_configured() -> None:
     assert Gate(None).is_healthy is True
 
 
-def test_budget_counts_every_period_and_timeout() -> None:
-    """What the documentation states as the time until a failing application stops leading is computed in one place."""
+def test_failure_detection_time_includes_every_period_and_timeout() -> None:
+    """``budget_s`` is the documented time until a failing application stops leading."""
     assert parse_gate("tcp://h:1", period_s=1.0, timeout_s=0.5, failures=3).budget_s == 4.5
 
 
@@ -76,15 +76,13 @@ async def _answering(answer: bytes) -> asyncio.Server:
         (b"HTTP/1.1 2xx\r\n", said.NO_HTTP),
     ],
 )
-async def test_http_check_reads_the_status(answer: bytes, reason: str) -> None:
-    """2xx and 3xx pass; everything else fails, and says why."""
+async def test_http_check_passes_only_on_2xx_or_3xx(answer: bytes, reason: str) -> None:
     async with await _answering(answer) as server:
         port = server.sockets[0].getsockname()[1]
         assert await check(parse_gate(f"http://127.0.0.1:{port}/healthz", timeout_s=10)) == reason
 
 
-async def test_checks_end_in_time_and_say_why() -> None:
-    """A check that hangs, is refused, or cannot be run is a failure with a reason."""
+async def test_failed_or_timed_out_check_returns_reason() -> None:
     python = sys.executable
     names(await check(parse_gate(f'exec:{python} -c "import time; time.sleep(60)"', timeout_s=0.2)), "0.2 s")
     names(await check(parse_gate(f'exec:{python} -c "raise SystemExit(3)"', timeout_s=30)), "3")
@@ -98,8 +96,8 @@ async def test_checks_end_in_time_and_say_why() -> None:
 
 
 @pytest.mark.parametrize("command", ["PGPASSWORD=hunter2 pg_isready", "'curl -u me:hunter2 localhost'"])
-async def test_check_that_cannot_start_shows_no_secret_of_its_command(command: str) -> None:
-    """The reason is logged, and served to everybody who can reach the pod."""
+async def test_check_startup_error_does_not_leak_secrets_from_command(command: str) -> None:
+    """The error message is logged and is visible to any client that can reach the pod."""
     reason = await check(parse_gate(f"exec:{command}", timeout_s=30))
     names(reason, os.strerror(errno.ENOENT))
     assert "hunter2" not in reason

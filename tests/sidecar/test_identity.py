@@ -1,4 +1,4 @@
-"""What a restart may go on with: rules over records on a real directory, and a clock that the test moves."""
+"""Tests of which recorded nonces a restarted sidecar may resume, with a real directory and a fake clock."""
 
 import contextlib
 import errno
@@ -29,7 +29,7 @@ NONCE = "0123456789abcdef" * 2
 
 
 class Clock:
-    """Both clocks, moved by hand."""
+    """Fake boot and raw clocks that the test advances."""
 
     def __init__(self) -> None:
         self.now = Instant(50_000.0, 40_000.0)
@@ -38,19 +38,18 @@ class Clock:
         return self.now
 
     def move(self, boot_ms: float, raw_ms: float) -> None:
-        """Let time pass."""
+        """Advance both clocks."""
         self.now = Instant(self.now.boot_ms + boot_ms, self.now.raw_ms + raw_ms)
 
 
 @pytest.fixture
 def clock() -> Clock:
-    """A clock."""
     return Clock()
 
 
 @pytest.fixture
 def state(tmp_path: Path, clock: Clock) -> StateDir:
-    """A directory with the record of a lease that is valid for three seconds."""
+    """A state directory with a nonce file for a lease that is valid for three seconds."""
     made = StateDir(tmp_path, clock)
     save(made, LEASE, "pod-a", NONCE, 7, 3_000.0, clock())
     return made
@@ -61,8 +60,7 @@ def _content(directory: Path) -> Path:
     return found
 
 
-def test_record_goes_on_within_its_validity(state: StateDir, clock: Clock) -> None:
-    """The same nonce and term are found, with what is left of the validity."""
+def test_record_is_loaded_with_remaining_validity(state: StateDir, clock: Clock) -> None:
     clock.move(1_000, 900)
     record = state.load(LEASE, "pod-a")
     assert record is not None
@@ -70,12 +68,14 @@ def test_record_goes_on_within_its_validity(state: StateDir, clock: Clock) -> No
 
 
 @pytest.mark.parametrize(("boot_ms", "raw_ms"), [(3_000, 3_000), (3_000, 0), (0, 3_000)])
-def test_record_is_dead_when_either_clock_says_so(state: StateDir, clock: Clock, boot_ms: int, raw_ms: int) -> None:
-    """A nonce whose validity has passed by one clock, for example in a suspend, never goes on (H18, H31)."""
+def test_record_is_discarded_when_expired_on_either_clock(
+    state: StateDir, clock: Clock, boot_ms: int, raw_ms: int
+) -> None:
+    """Only one of the clocks may advance, for example during a suspend (H18, H31)."""
     clock.move(boot_ms, raw_ms)
     assert state.load(LEASE, "pod-a") is None
     clock.move(-3_000, -3_000)
-    assert state.load(LEASE, "pod-a") is None, "what was dead once stays dead"
+    assert state.load(LEASE, "pod-a") is None, "an expired record must stay discarded"
 
 
 @pytest.mark.parametrize(
@@ -91,8 +91,8 @@ def test_record_is_dead_when_either_clock_says_so(state: StateDir, clock: Clock,
     ],
     ids=str,
 )
-def test_record_of_others_is_not_used(state: StateDir, tmp_path: Path, change: dict[str, str]) -> None:
-    """H33: another boot has other clocks; another identity or lease is somebody else; a nonce has one form."""
+def test_mismatched_or_malformed_record_is_discarded(state: StateDir, tmp_path: Path, change: dict[str, str]) -> None:
+    """The identity, lease and boot ID must all match. Clock readings are not comparable across reboots (H33)."""
     path = _content(tmp_path)
     record = msgspec.json.decode(path.read_bytes(), type=Record)
     path.write_bytes(msgspec.json.encode(msgspec.structs.replace(record, **change)))
@@ -105,15 +105,14 @@ def test_record_of_others_is_not_used(state: StateDir, tmp_path: Path, change: d
     [b"", b"{", b"[]", b'{"nonce": 7}', b'{"nonce": "\xd4"}', b'{"\xd4": 7}', b"\xff" * 10_000],
     ids=lambda content: repr(content[:20]),
 )
-def test_damaged_record_is_a_new_beginning(state: StateDir, tmp_path: Path, content: bytes) -> None:
-    """What cannot be read is removed, and a new nonce is drawn."""
+def test_corrupt_record_is_deleted(state: StateDir, tmp_path: Path, content: bytes) -> None:
     _content(tmp_path).write_bytes(content)
     assert state.load(LEASE, "pod-a") is None
     assert not list(tmp_path.glob("*.nonce"))
 
 
 class Place:
-    """A directory with the record of a lock without an end, and where the next process finds it."""
+    """A state directory with a permanent lock's record, for simulating restarts, reboots and copies."""
 
     def __init__(self, directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self.directory = directory / "state"
@@ -124,24 +123,24 @@ class Place:
         monkeypatch.setattr(identity, "SYSTEMD", directory / "none")
 
     def write(self, pod_uid: str = "pod-1", remaining_ms: float = float("inf")) -> None:
-        """Hold it in a pod, and be killed."""
+        """Write the record that a killed sidecar in this pod would leave."""
         state = StateDir(self.directory, self.clock, pod_uid)
         save(state, LEASE, "pod-a", NONCE, 7, remaining_ms, self.clock())
         state.close()
 
     def boot(self) -> None:
-        """Start the machine anew: its clocks begin again."""
+        """Simulate a reboot, which changes the boot ID and resets the clocks."""
         self._boot.write_text("second\n")
         self.clock.now = Instant(5_000.0, 5_000.0)
 
     def copy(self) -> None:
-        """Put the files into another directory."""
+        """Switch to a copy of the directory."""
         copied = self.directory.with_name("copy")
         shutil.copytree(self.directory, copied)
         self.directory = copied
 
     def find(self, pod_uid: str = "pod-1") -> str:
-        """Say what a new process does with the nonce."""
+        """Return what a new process would do with the recorded nonce."""
         state = StateDir(self.directory, self.clock, pod_uid)
         record = state.load(LEASE, "pod-a")
         state.close()
@@ -153,8 +152,8 @@ def place(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Place:
     return Place(tmp_path, monkeypatch)
 
 
-def test_h18_a_nonce_goes_on_in_the_pod_boot_and_directory_that_wrote_it(place: Place) -> None:
-    """R6, H33: elsewhere its holder may be alive, and two would lead under one term."""
+def test_h18_nonce_is_resumed_only_in_same_pod_and_directory(place: Place) -> None:
+    """If a nonce were resumed elsewhere while its holder still runs, two processes could lead in one term (R6, H33)."""
     place.write()
     assert place.find() == "goes on"
     assert place.find("pod-2") == "nothing"
@@ -163,8 +162,8 @@ def test_h18_a_nonce_goes_on_in_the_pod_boot_and_directory_that_wrote_it(place: 
     assert place.find() == "nothing"
 
 
-def test_a_record_of_an_earlier_version_goes_on_as_it_did_there(place: Place) -> None:
-    """It names neither machine nor directory, and a lock without an end outlived a boot."""
+def test_permanent_lock_recorded_by_older_version_is_resumed_after_reboot(place: Place) -> None:
+    """Older versions record neither machine nor directory, and keep a permanent lock across reboots."""
     place.write()
     (path,) = place.directory.glob("*.nonce")
     record = msgspec.json.decode(path.read_bytes(), type=Record)
@@ -173,8 +172,8 @@ def test_a_record_of_an_earlier_version_goes_on_as_it_did_there(place: Place) ->
     assert place.find() == "goes on"
 
 
-def test_h18_a_lock_whose_holder_ended_with_an_earlier_boot_is_released(place: Place) -> None:
-    """R6, H33: the process is gone, and no time ends the lock; a lease that ends by time just does."""
+def test_h18_permanent_lock_from_previous_boot_is_marked_for_release(place: Place) -> None:
+    """The reboot stopped the holder, but its lock would never expire. A timed lease needs no release (R6, H33)."""
     place.write()
     place.boot()
     assert place.find() == "releases it"
@@ -185,18 +184,18 @@ def test_h18_a_lock_whose_holder_ended_with_an_earlier_boot_is_released(place: P
 
 
 @pytest.mark.parametrize("found_by", ["pod-2", ""])
-def test_h18_a_lock_that_was_held_on_another_machine_waits_for_its_holder(
+def test_h18_permanent_lock_from_another_machine_is_neither_resumed_nor_released(
     place: Place, found_by: str, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """R6, H33: the volume was detached by force, and nobody can know that the old holder has stopped."""
+    """After a forced volume detach, the previous holder may still be running (R6, H33)."""
     place.write("pod-1" if found_by else "")
     place.boot()
     assert place.find(found_by) == "nothing"
     assert "term 7" in caplog.text
 
 
-def test_a_record_of_an_earlier_version_goes_on_in_its_boot(place: Place) -> None:
-    """It names neither pod nor directory."""
+def test_record_from_older_version_is_resumed_within_same_boot(place: Place) -> None:
+    """Older versions record neither the pod nor the directory."""
     place.write()
     path = _content(place.directory)
     record = msgspec.json.decode(path.read_bytes())
@@ -204,8 +203,8 @@ def test_a_record_of_an_earlier_version_goes_on_in_its_boot(place: Place) -> Non
     assert place.find() == "goes on"
 
 
-def test_h18_what_was_marked_is_released_and_never_believed(place: Place) -> None:
-    """R6: also by an earlier version, which knows no marks and finds its validity over."""
+def test_h18_record_marked_for_release_is_never_resumed(place: Place) -> None:
+    """Older versions ignore the ``is_released`` flag, so the record must also appear to have expired (R6)."""
     place.write()
     state = StateDir(place.directory, place.clock, "pod-1")
     assert state.load(LEASE, "pod-a") is not None
@@ -216,16 +215,16 @@ def test_h18_what_was_marked_is_released_and_never_believed(place: Place) -> Non
     assert (record.work_s, record.remaining_ms(place.clock()) <= 0) == (2.0, True)
 
 
-def test_a_record_is_erased_for_the_nonce_that_it_names(state: StateDir, tmp_path: Path) -> None:
-    """A late answer about an earlier nonce leaves the present one."""
+def test_record_is_erased_only_if_nonce_matches(state: StateDir, tmp_path: Path) -> None:
+    """A late reply for an earlier nonce must not erase the current record."""
     state.erase(LEASE, "f" * 32)
     assert _content(tmp_path).exists()
     state.erase(LEASE, NONCE)
     assert not list(tmp_path.glob("*.nonce"))
 
 
-def test_h31_a_pause_while_a_record_is_written_makes_it_end_sooner(tmp_path: Path, clock: Clock) -> None:
-    """R6: the clock is read first; what passes until the write is not added to the validity."""
+def test_h31_pause_before_saving_record_does_not_extend_validity(tmp_path: Path, clock: Clock) -> None:
+    """The validity is measured from the earlier clock reading, not from the time of the write (R6)."""
     state = StateDir(tmp_path, clock)
     now = clock()
     remaining_ms = 3_000.0
@@ -235,13 +234,13 @@ def test_h31_a_pause_while_a_record_is_written_makes_it_end_sooner(tmp_path: Pat
     assert state.load(LEASE, "pod-a") is None
 
 
-def test_nonce_is_for_its_owner_only(state: StateDir, tmp_path: Path) -> None:
-    """Whoever reads the nonce could release the lease: nobody else may."""
+def test_nonce_file_is_accessible_only_to_owner(state: StateDir, tmp_path: Path) -> None:
+    """Any user who can read the nonce can release the lease."""
     assert _content(tmp_path).stat().st_mode & 0o077 == 0
 
 
-def test_others_may_read_the_file_of_the_leader_whatever_the_umask_is(tmp_path: Path, clock: Clock) -> None:
-    """The application may run as another user than the sidecar."""
+def test_leader_file_is_world_readable_regardless_of_umask(tmp_path: Path, clock: Clock) -> None:
+    """The application and the sidecar may run as different users."""
     file = tmp_path / "leader.json"
     before = os.umask(0o077)
     try:
@@ -253,16 +252,14 @@ def test_others_may_read_the_file_of_the_leader_whatever_the_umask_is(tmp_path: 
     assert file.stat().st_mode & 0o777 == 0o644
 
 
-def test_one_process_has_the_directory(state: StateDir, tmp_path: Path, clock: Clock) -> None:
-    """A second one is refused; after the first has gone, it is served."""
+def test_state_directory_is_locked_until_closed(state: StateDir, tmp_path: Path, clock: Clock) -> None:
     with raises(ConfigError, str(tmp_path), said.STATE_IN_USE):
         StateDir(tmp_path, clock)
     state.close()
     assert StateDir(tmp_path, clock).load(LEASE, "pod-a") is not None
 
 
-def test_without_a_directory_nothing_is_kept(clock: Clock) -> None:
-    """No directory: every call is allowed, and every start begins anew."""
+def test_nothing_is_persisted_without_state_directory(clock: Clock) -> None:
     state = StateDir(None, clock)
     save(state, LEASE, "pod-a", NONCE, 7, 3_000.0, clock())
     assert state.load(LEASE, "pod-a") is None
@@ -273,7 +270,7 @@ def test_without_a_directory_nothing_is_kept(clock: Clock) -> None:
 def test_record_that_cannot_be_written_is_removed(
     state: StateDir, tmp_path: Path, clock: Clock, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """A full disk costs the restart its lease, said in the log; no older record is left to be believed."""
+    """An outdated record must not be used, so a sidecar that restarts with a full disk loses its lease."""
 
     def full(*arguments: object) -> None:
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
@@ -283,16 +280,16 @@ def test_record_that_cannot_be_written_is_removed(
         for _ in range(3):
             save(state, LEASE, "pod-a", NONCE, 8, 3_000.0, clock())
     names(caplog.text, LEASE, os.strerror(errno.ENOSPC))
-    assert len(caplog.records) == 1, "once, not with each renewal"
+    assert len(caplog.records) == 1, "the failure must be logged only once"
     assert state.load(LEASE, "pod-a") is None
     save(state, LEASE, "pod-a", NONCE, 8, 3_000.0, clock())
     monkeypatch.setattr(identity, "write_atomically", full)
     save(state, LEASE, "pod-a", NONCE, 8, 3_000.0, clock())
-    assert len(caplog.records) == 2, "the next time that it fails is told again"
+    assert len(caplog.records) == 2, "a failure after recovery must be logged again"
 
 
-def test_h18_where_boots_cannot_be_told_apart_no_nonce_goes_on(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """R6, H33: two readings of a clock are comparable within one boot only."""
+def test_h18_nonce_is_not_resumed_without_boot_id(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Clock readings are comparable only if the machine has not rebooted between them (R6, H33)."""
     monkeypatch.setattr(identity, "BOOT_ID", tmp_path / "there is none")
     clock = lambda: Instant(1_000.0, 1_000.0)  # noqa: E731
     state = StateDir(tmp_path, clock)
@@ -301,8 +298,8 @@ def test_h18_where_boots_cannot_be_told_apart_no_nonce_goes_on(tmp_path: Path, m
     state.close()
 
 
-def test_h18_a_copy_of_a_directory_releases_no_lock_after_a_reboot(place: Place) -> None:
-    """R6, H33: a cloned machine has the same ID, and the original may still be running."""
+def test_h18_sidecar_with_copied_state_directory_does_not_release_lock_after_reboot(place: Place) -> None:
+    """A cloned machine has the same machine ID as the original, which may still be running (R6, H33)."""
     place.write()
     place.copy()
     place.boot()
@@ -313,10 +310,10 @@ def test_h18_a_copy_of_a_directory_releases_no_lock_after_a_reboot(place: Place)
     ("before", "after", "found"),
     [("one", "one", "releases it"), ("one", "two", "nothing"), ("none", "none", "nothing")],
 )
-def test_h18_outside_kubernetes_only_the_same_machine_id_proves_a_reboot(
+def test_h18_reboot_detection_outside_kubernetes_requires_same_machine_id(
     place: Place, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, before: str, after: str, found: str
 ) -> None:
-    """R6, H33: two machines without an ID do not count as the same."""
+    """Two machines that both lack a machine ID are not treated as the same machine (R6, H33)."""
     for name in ("one", "two"):
         (tmp_path / name).write_text(name)
     monkeypatch.setattr(identity, "SYSTEMD", tmp_path)
@@ -327,16 +324,16 @@ def test_h18_outside_kubernetes_only_the_same_machine_id_proves_a_reboot(
     assert place.find("") == found
 
 
-def test_h18_an_erased_record_does_not_come_back(state: StateDir) -> None:
-    """R6: there is nothing left to mark, and a second erasure does no harm."""
+def test_h18_marking_erased_record_for_release_does_not_recreate_it(state: StateDir) -> None:
+    """A restarted sidecar must not find an erased nonce (R6). Erasing a record twice is harmless."""
     state.erase(LEASE)
     state.erase(LEASE)
     state.mark(LEASE, 0.0)
     assert state.load(LEASE, "pod-a") is None
 
 
-def test_h19_the_files_have_the_names_that_other_versions_use(tmp_path: Path, clock: Clock) -> None:
-    """Two versions with different lock files could share a nonce. All files are private."""
+def test_h19_state_files_have_stable_names_and_owner_only_permissions(tmp_path: Path, clock: Clock) -> None:
+    """If two versions used different lock file names, both could run at the same time with the same nonce."""
     directory = tmp_path / "new" / "state"
     state = StateDir(directory, clock)
     save(state, LEASE, "pod-a", NONCE, 7, 3_000.0, clock())
@@ -346,10 +343,10 @@ def test_h19_the_files_have_the_names_that_other_versions_use(tmp_path: Path, cl
     assert modes == dict.fromkeys(("lock", "since", "shop_billing.nonce"), 0o600)
 
 
-def test_closing_again_or_without_a_directory_closes_no_other_file(
+def test_redundant_close_does_not_close_any_file_descriptor(
     state: StateDir, clock: Clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The descriptor may have been reused."""
+    """The descriptor number may have been reused for another file."""
     state.close()
     closed: list[int] = []
     with monkeypatch.context() as patch:
@@ -359,10 +356,10 @@ def test_closing_again_or_without_a_directory_closes_no_other_file(
     assert closed == []
 
 
-def test_the_first_start_is_remembered_if_it_can_be_written(
+def test_first_start_time_is_persisted(
     state: StateDir, tmp_path: Path, clock: Clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Otherwise the present time counts."""
+    """If the start time cannot be stored, the current time is used instead."""
     monkeypatch.setattr(time, "time", lambda: 100.5)
     assert state.since() == 100.5
     monkeypatch.setattr(time, "time", lambda: 200.0)
@@ -372,9 +369,7 @@ def test_the_first_start_is_remembered_if_it_can_be_written(
     assert state.since() == 200
 
 
-def test_a_partial_write_spoils_neither_the_file_nor_the_next_write(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_partial_write_corrupts_neither_file_nor_next_write(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The disk becomes full in the middle of a write."""
     file, write = tmp_path / "file", os.write
     file.write_bytes(b"old")
@@ -387,23 +382,23 @@ def test_a_partial_write_spoils_neither_the_file_nor_the_next_write(
     assert file.read_bytes() == b"new"
 
 
-def test_an_oversized_record_is_not_used(state: StateDir, tmp_path: Path) -> None:
+def test_oversized_record_is_ignored(state: StateDir, tmp_path: Path) -> None:
     """Only a bounded part of the file is read."""
     path = _content(tmp_path)
     path.write_bytes(b" " * identity.RECORD_BYTES_MAX + path.read_bytes())
     assert state.load(LEASE, "pod-a") is None
 
 
-def test_a_private_file_is_private_from_its_creation(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Another user who opened it before its mode was set could read the nonce later."""
+def test_private_file_has_owner_only_permissions_from_creation(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Otherwise, another user could open the file before its permissions are set and read the nonce later."""
     modes: list[int] = []
     monkeypatch.setattr(os, "fchmod", lambda handle, _: modes.append(os.fstat(handle).st_mode & 0o777))
     identity.write_atomically(tmp_path / "file", b"secret", 0o600)
     assert modes == [0o600]
 
 
-def test_h19_a_directory_stays_locked_while_a_write_is_under_way(tmp_path: Path, clock: Clock) -> None:
-    """The late write would replace a record of the next process."""
+def test_h19_directory_stays_locked_while_write_is_in_progress(tmp_path: Path, clock: Clock) -> None:
+    """Otherwise, the delayed write could overwrite the next process's record."""
     state = StateDir(tmp_path, clock)
     state.worker = Worker("test", 0)
     with contextlib.closing(HangingFile(tmp_path / ".shop_a.nonce.tmp")):

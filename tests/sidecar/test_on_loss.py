@@ -1,4 +1,4 @@
-"""What docs/sidecar.md tells applications to do about a lost lease, done as it stands there."""
+"""Tests that run the examples for handling a lost lease exactly as they appear in docs/sidecar.md."""
 
 import contextlib
 import os
@@ -20,7 +20,7 @@ APPLICATION = "#!/bin/bash\ntrap 'echo down >> log; exit 0' TERM\necho up >> log
 
 
 def _block(language: str, word: str) -> str:
-    """Return the block of a language that contains a word."""
+    """Return the code block in docs/sidecar.md that is written in ``language`` and contains ``word``."""
     found = re.findall(rf"^```{language}\n(.*?)^```", PAGE.read_text(), re.MULTILINE | re.DOTALL)
     (block,) = [text for text in found if word in text]
     return str(block)
@@ -33,7 +33,7 @@ def _log(directory: Path) -> list[str]:
 
 @pytest.fixture
 def leader(sidecars: Sidecars, request: pytest.FixtureRequest) -> Sidecar:
-    """A sidecar that leads, for a lease of its test's own."""
+    """A sidecar that holds a lease unique to the test."""
     lease = f"loss-{zlib.crc32(request.node.name.encode())}"
     made = sidecars.start("pod-a", lease, "--duration", "30s", "--step-down-grace", "60")
     made.until_leader()
@@ -45,9 +45,7 @@ def _step_down(leader: Sidecar) -> None:
     assert leader.ask("POST", f"/v1/leases/{lease}/step-down").status == 202
 
 
-def test_file_tells_whether_to_act(leader: Sidecar) -> None:
-    """The lines of the page say yes while the sidecar leads, and no when it does not, or is gone."""
-
+def test_documented_file_check_passes_only_while_sidecar_leads(leader: Sidecar) -> None:
     def says() -> str:
         environment = {**os.environ, "LEADERLEASE_FILE": str(leader.file)}
         command = [sys.executable, "-S", "-c", _block("python", "may_act")]
@@ -61,8 +59,7 @@ def test_file_tells_whether_to_act(leader: Sidecar) -> None:
 
 
 @pytest.mark.parametrize("loss", ["step-down", "kill"])
-def test_shell_ends_the_application(leader: Sidecar, tmp_path: Path, loss: str) -> None:
-    """The lines of the page start it when the sidecar leads, and end it when that leads no more or has died."""
+def test_documented_shell_script_stops_application_on_lease_loss(leader: Sidecar, tmp_path: Path, loss: str) -> None:
     if shutil.which("curl") is None:
         pytest.skip("no curl")
     application = tmp_path / "billing"

@@ -1,4 +1,4 @@
-"""What a sidecar or a wrapper is left with: programs of health checks, and orphans where it is process 1."""
+"""Tests that sidecars and wrappers clean up health check processes and, as PID 1, reap orphans."""
 
 import subprocess
 import sys
@@ -34,8 +34,7 @@ asyncio.run(main())
 
 
 @pytest.mark.parametrize("is_in_time", [False, True])
-async def test_check_leaves_nothing_behind(tmp_path: Path, is_in_time: bool) -> None:
-    """What it has started ends with it, whether it was in time or not."""
+async def test_background_processes_are_killed_when_check_exits_or_times_out(tmp_path: Path, is_in_time: bool) -> None:
     file = tmp_path / "pid"
     wait = "" if is_in_time else "; wait"
     reason = await check(parse_gate(f"exec:sh -c 'sleep 1000 & echo $! > {file}{wait}'", timeout_s=5))
@@ -43,8 +42,8 @@ async def test_check_leaves_nothing_behind(tmp_path: Path, is_in_time: bool) -> 
     await until_async(lambda: not is_alive(int(file.read_text())))
 
 
-def test_wrapper_reaps_what_it_has_not_started(runs: Runs) -> None:
-    """As process 1 of a container it is handed orphans; CMD's exit code is right all the same."""
+def test_wrapper_reaps_children_it_did_not_start(runs: Runs) -> None:
+    """As PID 1 in a container, the wrapper inherits orphans. Reaping them must not affect CMD's exit code."""
     runs.program = ("-c", BORN_WITH_A_CHILD)
     process = runs.start("sh", "-c", "echo $OTHER; read line; exit 7", stdin=subprocess.PIPE)
     other = Path("/proc", next_line(process))
@@ -54,7 +53,6 @@ def test_wrapper_reaps_what_it_has_not_started(runs: Runs) -> None:
     assert end(process)[0] == 7
 
 
-def test_sidecar_reaps_orphans_and_not_its_own() -> None:
-    """Who has started a process learns how it ended."""
+def test_reaping_orphans_preserves_exit_codes_of_own_subprocesses() -> None:
     done = subprocess.run([sys.executable, "-c", REAPS], capture_output=True, text=True, timeout=60)
     assert (done.stdout, done.stderr) == ("{3}\n", "")

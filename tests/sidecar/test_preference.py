@@ -1,4 +1,4 @@
-"""What a lease declares beyond its duration, with real nodes and sidecars: who is preferred, when a holder stops."""
+"""Tests of declared preferences, renew deadlines and release responses, with real nodes and sidecars."""
 
 import asyncio
 import json
@@ -19,7 +19,7 @@ from support.waiting import PATIENCE_S, until
 
 QUICK_HANDOVER = ("--step-down-grace", "0.1", "--max-remaining", "1")
 GIVES_UP_S = 46.0
-"""A holder of a lease of 60 s without a declared deadline goes on for longer than this after its last renewal."""
+"""The minimum time for which the holder of a 60 s lease leads after a renewal if no renew deadline is set."""
 
 
 def _declare(endpoints: Sequence[str], lease: str, **fields: Any) -> None:
@@ -31,7 +31,7 @@ def _declare(endpoints: Sequence[str], lease: str, **fields: Any) -> None:
 
 
 def _at(nodes: LocalQuorum, number: int) -> tuple[str, ...]:
-    """Return the options of a sidecar whose nearest node is this one."""
+    """Return the options for a sidecar that tries node ``number`` first."""
     endpoints = nodes.endpoints[number:] + nodes.endpoints[:number]
     return ("--endpoints", ",".join(endpoints), *QUICK_HANDOVER)
 
@@ -40,8 +40,8 @@ def _waits(sidecar: Sidecar, leader: str) -> None:
     until(f"{sidecar.identity} is connected and knows who leads", lambda: sidecar.document()["leader"] == leader)
 
 
-def test_highest_priority_follows_a_crash(nodes: LocalQuorum, sidecars: Sidecars) -> None:
-    """The leader is killed: of those that wait at different nodes, the one with the highest priority leads."""
+def test_highest_priority_candidate_is_elected_after_leader_crash(nodes: LocalQuorum, sidecars: Sidecars) -> None:
+    """Each candidate waits at a different node."""
     _declare(nodes.endpoints, "crash", duration="1s", preference="Priority")
     first = sidecars.start("pod-a", "crash", *_at(nodes, 0), "--priority", "9")
     term = first.until_leader()["term"]
@@ -54,8 +54,7 @@ def test_highest_priority_follows_a_crash(nodes: LocalQuorum, sidecars: Sidecars
     assert best.until_leader()["term"] == term + 1
 
 
-def test_lowest_ordinal_takes_its_place_back(nodes: LocalQuorum, sidecars: Sidecars) -> None:
-    """The lowest of a StatefulSet leads again when it is back, and the one that leads meanwhile steps down for it."""
+def test_leader_steps_down_when_lower_ordinal_joins(nodes: LocalQuorum, sidecars: Sidecars) -> None:
     _declare(nodes.endpoints, "ordinal", duration="30s", preference="Ordinal")
     second = sidecars.start("db-1", "ordinal", *_at(nodes, 0))
     term = second.until_leader()["term"]
@@ -65,8 +64,8 @@ def test_lowest_ordinal_takes_its_place_back(nodes: LocalQuorum, sidecars: Sidec
     names(second.log.read_text(), "db-0")
 
 
-def test_working_leader_is_left_alone_for_so_long(nodes: LocalQuorum, sidecars: Sidecars) -> None:
-    """With noFailback the better one waits; when the declaration allows it, it leads. Nobody restarts anything."""
+def test_no_failback_keeps_leader_until_setting_is_removed(nodes: LocalQuorum, sidecars: Sidecars) -> None:
+    """The changed declaration takes effect without restarting either sidecar."""
     _declare(nodes.endpoints, "patience", duration="30s", preference="Ordinal", no_failback="24h")
     second = sidecars.start("db-1", "patience", *_at(nodes, 0))
     term = second.until_leader()["term"]
@@ -77,8 +76,8 @@ def test_working_leader_is_left_alone_for_so_long(nodes: LocalQuorum, sidecars: 
     assert first.until_leader()["term"] == term + 1
 
 
-def test_rollout_moves_to_the_newest_replicaset(nodes: LocalQuorum, sidecars: Sidecars) -> None:
-    """The first pod of a later template takes the lease over; one of the old template that is replaced later waits."""
+def test_lease_moves_to_newest_replicaset_during_rollout(nodes: LocalQuorum, sidecars: Sidecars) -> None:
+    """A pod of the old ReplicaSet does not take the lease back, even if it was created more recently."""
     _declare(nodes.endpoints, "rollout2", duration="30s", preference="NewestReplicaSet")
     old = sidecars.start("app-old11-aaaaa", "rollout2", *_at(nodes, 0))
     old.until_leader()
@@ -93,8 +92,7 @@ def test_rollout_moves_to_the_newest_replicaset(nodes: LocalQuorum, sidecars: Si
     until("an old one leads, for nobody else can", lambda: any(one.is_leader() for one in (old, other, replaced)))
 
 
-def test_age_of_a_pod_outlives_its_sidecar(sidecars: Sidecars) -> None:
-    """A sidecar that is started again says the age of its pod, not its own."""
+def test_pod_start_time_survives_sidecar_restart(sidecars: Sidecars) -> None:
     sidecar = sidecars.start("pod-a", "age")
     since = (sidecar.state / "since").read_text()
     sidecar.kill()
@@ -104,21 +102,21 @@ def test_age_of_a_pod_outlives_its_sidecar(sidecars: Sidecars) -> None:
 
 @pytest.fixture
 def alone(tmp_path: Path) -> Iterator[LocalQuorum]:
-    """A quorum of one node, which its test will kill."""
+    """A single-node quorum that the test may kill."""
     with LocalQuorum(tmp_path / "quorum", 1) as made:
         yield made
 
 
 @pytest.fixture
 def its_sidecars(alone: LocalQuorum, tmp_path: Path) -> Iterator[Sidecars]:
-    """Sidecars at that node."""
+    """A factory for sidecars connected to the single-node quorum."""
     made = Sidecars(tmp_path, alone.endpoints)
     yield made
     made.close()
 
 
-def test_leader_stops_at_the_declared_deadline(alone: LocalQuorum, its_sidecars: Sidecars) -> None:
-    """No node answers: with renewDeadline 1s, sidecar and command stop long before a lease of a minute would end."""
+def test_leader_stops_at_renew_deadline_when_quorum_is_down(alone: LocalQuorum, its_sidecars: Sidecars) -> None:
+    """With a ``renewDeadline`` of 1 s, both the sidecar and the command stop well before the 60 s lease expires."""
     for lease in ("deadline", "command"):
         _declare(alone.endpoints, lease, duration="60s", renew_deadline="1s", retry_period="200ms")
     leader = its_sidecars.start("pod-a", "deadline")
@@ -142,8 +140,8 @@ def test_leader_stops_at_the_declared_deadline(alone: LocalQuorum, its_sidecars:
             command.kill()
 
 
-def test_release_says_what_is_true(alone: LocalQuorum, its_sidecars: Sidecars) -> None:
-    """200 when a majority has released it; when nobody can say, 202 if time ends the lease, and 504 if nothing does."""
+def test_release_status_code_shows_whether_majority_confirmed(alone: LocalQuorum, its_sidecars: Sidecars) -> None:
+    """A confirmed release returns 200. An unconfirmed one returns 202, or 504 for a permanent lock."""
     for lease, duration in (("short", "60s"), ("endless", "never")):
         _declare(alone.endpoints, lease, duration=duration)
     sidecar = its_sidecars.start("pod-a", "short", "--lease", "endless")
@@ -165,8 +163,8 @@ def test_release_says_what_is_true(alone: LocalQuorum, its_sidecars: Sidecars) -
     assert not sidecar.document("endless")["is_leader"]
 
 
-def test_rollout_names_no_successor_that_has_not_started(nodes: LocalQuorum, sidecars: Sidecars) -> None:
-    """A leader that ends names a pod of another template only if that one is ready; else whoever is leads."""
+def test_rollout_does_not_choose_unready_pod_as_successor(nodes: LocalQuorum, sidecars: Sidecars) -> None:
+    """The only pod of the new ReplicaSet is unready, so a ready pod of the old one is elected."""
     _declare(nodes.endpoints, "starting", duration="30s")
     old = sidecars.start("app-old11-aaaaa", "starting", *_at(nodes, 0))
     term = old.until_leader()["term"]

@@ -1,4 +1,7 @@
-"""What an application is told (``sidecar/view.py``, ``file.py``): computed from clocks when it asks, never too much."""
+"""Tests of the lease status reported to the application (``sidecar/view.py``, ``file.py``).
+
+The status is computed from the clocks on each request and must never overstate the validity.
+"""
 
 import contextlib
 import json
@@ -27,7 +30,7 @@ VALIDITY_MS = int(validity_ms(3_000))
 
 
 class Told:
-    """A view under a clock that a test moves."""
+    """A view with a fake clock that the test advances."""
 
     def __init__(self) -> None:
         self.now_ms = 1_000.0
@@ -35,12 +38,12 @@ class Told:
         self.view = View(NAME, ME, STALE_MS, self.clock)
 
     def clock(self) -> Instant:
-        """Read, and let some time pass with each reading if the test wants that."""
+        """Advance the clock by ``step_ms`` and return its reading."""
         self.now_ms += self.step_ms
         return Instant(self.now_ms, self.now_ms)
 
     def hold(self, term: int = 7, duration_ms: int | None = 3_000) -> None:
-        """Hold the lease from now on, as the SDK would have it."""
+        """Give the view a newly granted lease, as the SDK would."""
         campaign = Campaign(NAME, Holder(ME, "", "a" * 32), duration_ms, True, 500)
         campaign.believe(1, self.clock())
         campaign.term, campaign.phase = term, Phase.HELD
@@ -48,8 +51,8 @@ class Told:
         self.view.observe(ME, term)
 
 
-def test_h32_a_leader_whose_time_has_run_out_does_not_lead_though_nobody_said_so() -> None:
-    """R6: the process was stopped, and no event has arrived yet: neither token nor time is left."""
+def test_h32_view_stops_reporting_leadership_at_expiry_without_any_event() -> None:
+    """After a process pause, the validity can expire before any loss event is handled (R6)."""
     told = Told()
     told.hold()
     document = told.view.document()
@@ -60,8 +63,8 @@ def test_h32_a_leader_whose_time_has_run_out_does_not_lead_though_nobody_said_so
     assert (document.is_leader, document.token, document.remaining_ms) == (False, None, 0)
 
 
-def test_h23_who_steps_down_does_not_lead_any_more_though_it_still_holds() -> None:
-    """R6: the lease is kept so that nobody else leads while the work ends."""
+def test_h23_view_does_not_report_leadership_during_step_down() -> None:
+    """The sidecar still holds the lease, so that no other candidate leads while the application stops (R6)."""
     told = Told()
     told.hold()
     told.view.is_stepping_down = True
@@ -70,16 +73,16 @@ def test_h23_who_steps_down_does_not_lead_any_more_though_it_still_holds() -> No
     assert document.term == 7
 
 
-def test_a_token_is_for_its_holder_only() -> None:
-    """R7: who else leads, and under which term, is a hint; it is nothing to write with."""
+def test_standby_reports_no_fencing_token() -> None:
+    """The leader and term shown by a standby are only hints and must not be used for writes (R7)."""
     told = Told()
     told.view.confirm("pod-b", 9, told.clock())
     document = told.view.document()
     assert (document.leader, document.term, document.token, document.is_leader) == ("pod-b", 9, None, False)
 
 
-def test_the_token_of_a_leader_is_that_of_its_lease() -> None:
-    """R7: whatever was heard of a later term meanwhile: this process works under its own."""
+def test_leader_reports_own_token_after_observing_later_term() -> None:
+    """A process may write only under the term that it was granted (R7)."""
     told = Told()
     told.hold(7)
     told.view.observe("pod-b", 8)
@@ -89,8 +92,8 @@ def test_the_token_of_a_leader_is_that_of_its_lease() -> None:
     assert (told.view.document().leader, told.view.document().term) == ("pod-b", 8)
 
 
-def test_h21_what_nobody_has_confirmed_for_long_is_no_answer() -> None:
-    """It counts from the question to the majority, not from the answer; then nobody is named any more."""
+def test_h21_view_becomes_stale_without_recent_confirmation() -> None:
+    """The age is measured from when the quorum read was sent, not from when the reply arrived."""
     told = Told()
     assert told.view.document().is_stale
     asked = told.clock()
@@ -108,8 +111,8 @@ def test_h21_what_nobody_has_confirmed_for_long_is_no_answer() -> None:
     assert told.view.document().age_ms == 0
 
 
-def test_h21_a_doubt_ends_what_was_confirmed() -> None:
-    """This process lost the lease; what a majority said before that says nothing about now."""
+def test_h21_confirmed_view_becomes_stale_when_invalidated() -> None:
+    """After the sidecar loses its lease, earlier confirmations by a majority are out of date."""
     told = Told()
     told.view.confirm("pod-b", 9, told.clock())
     told.view.doubt()
@@ -117,16 +120,15 @@ def test_h21_a_doubt_ends_what_was_confirmed() -> None:
     assert (document.is_stale, document.age_ms, document.as_of) == (True, None, "")
 
 
-def test_the_age_of_what_a_leader_says_is_that_of_its_last_renewal() -> None:
-    """A majority confirmed it then, and not when somebody asks."""
+def test_leader_reports_age_of_last_renewal() -> None:
     told = Told()
     told.hold()
     told.now_ms += 700
     assert told.view.document().age_ms == 700
 
 
-def test_a_reason_is_bounded() -> None:
-    """It may come from a check's output."""
+def test_long_reason_is_truncated() -> None:
+    """The reason can contain the output of a health check."""
     told = Told()
     told.view.reason = "x" * 10_000
     assert len(told.view.document().reason) == REASON_CHARS_MAX
@@ -139,8 +141,8 @@ def _file(told: Told, path: Path) -> dict[str, object]:
     return content
 
 
-def test_h31_the_file_names_a_deadline_that_is_never_too_late(tmp_path: Path) -> None:
-    """R6: the clock is read before the validity is computed, so time that passes in between shortens it."""
+def test_h31_file_deadline_never_exceeds_validity(tmp_path: Path) -> None:
+    """The clock is read before the remaining time, so a delay between the two only makes the deadline earlier (R6)."""
     told = Told()
     told.hold()
     ends_ms = told.now_ms + VALIDITY_MS
@@ -151,8 +153,7 @@ def test_h31_the_file_names_a_deadline_that_is_never_too_late(tmp_path: Path) ->
     assert content["valid_until_boottime_ms"] < ends_ms
 
 
-def test_the_file_of_who_does_not_lead_names_no_deadline_and_goes_with_the_sidecar(tmp_path: Path) -> None:
-    """H23: not while it steps down either; and a file that nobody keeps up to date is removed."""
+def test_h23_leader_file_has_no_deadline_during_step_down_and_can_be_removed(tmp_path: Path) -> None:
     told = Told()
     told.hold()
     told.view.is_stepping_down = True
@@ -162,8 +163,8 @@ def test_the_file_of_who_does_not_lead_names_no_deadline_and_goes_with_the_sidec
     assert not (tmp_path / "leader.json").exists()
 
 
-def test_a_new_view_knows_no_leader_and_no_term() -> None:
-    """A majority can confirm that nobody has ever held the lease."""
+def test_new_view_reports_no_leader_and_term_zero() -> None:
+    """The view is not stale, because a majority has confirmed that the lease has never been held."""
     told = Told()
     assert not told.view.confirm("", 0, told.clock())
     document = told.view.document()
@@ -171,8 +172,7 @@ def test_a_new_view_knows_no_leader_and_no_term() -> None:
     assert (document.leader, document.term, document.is_stale) == ("", 0, False)
 
 
-def test_h21_a_lease_confirms_its_holder_exactly_while_it_is_valid() -> None:
-    """Afterwards the sidecar does not name itself as the leader."""
+def test_h21_view_becomes_stale_exactly_when_own_lease_expires() -> None:
     told = Told()
     told.hold()
     told.now_ms += validity_ms(3_000) - 0.5
@@ -181,8 +181,8 @@ def test_h21_a_lease_confirms_its_holder_exactly_while_it_is_valid() -> None:
     assert (told.view.is_stale(), told.view.document().leader) == (True, "")
 
 
-def test_a_permanent_lock_has_no_deadline_and_no_age(tmp_path: Path) -> None:
-    """It needs no renewal."""
+def test_permanent_lock_reports_no_deadline_and_zero_age(tmp_path: Path) -> None:
+    """A permanent lock needs no renewal, so its status never becomes stale."""
     told = Told()
     told.hold(duration_ms=None)
     told.now_ms += 2 * STALE_MS
@@ -195,8 +195,7 @@ def test_a_permanent_lock_has_no_deadline_and_no_age(tmp_path: Path) -> None:
     ]
 
 
-def test_as_of_is_the_time_of_the_confirmation_in_utc(monkeypatch: pytest.MonkeyPatch) -> None:
-    """It has milliseconds."""
+def test_as_of_field_reports_confirmation_time_in_utc_with_milliseconds(monkeypatch: pytest.MonkeyPatch) -> None:
     told = Told()
     told.view.confirm("pod-b", 9, told.clock())
     told.now_ms += 5_250
@@ -204,8 +203,8 @@ def test_as_of_is_the_time_of_the_confirmation_in_utc(monkeypatch: pytest.Monkey
     assert told.view.document().as_of == "1970-01-02T00:01:04.750Z"
 
 
-def test_the_file_has_the_whole_validity_at_the_top_and_under_the_name_of_the_lease(tmp_path: Path) -> None:
-    """That name has no namespace."""
+def test_file_reports_full_validity_at_top_level_and_per_lease(tmp_path: Path) -> None:
+    """The keys under ``leases`` do not include the namespace."""
     told = Told()
     told.hold()
     content = _file(told, tmp_path / "leader.json")
@@ -213,10 +212,8 @@ def test_the_file_has_the_whole_validity_at_the_top_and_under_the_name_of_the_le
     assert content["valid_until_boottime_ms"] == told.now_ms + VALIDITY_MS
 
 
-def test_a_file_that_cannot_be_written_is_logged_once_per_outage(
-    tmp_path: Path, caplog: pytest.LogCaptureFixture
-) -> None:
-    """Removing a file that does not exist is no failure."""
+def test_file_write_failure_is_logged_once_per_outage(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    """Removing a file that does not exist must not be logged as a failure."""
     told, folder = Told(), tmp_path / "missing"
     told.view.state = "waiting"
     file = LeaderFile(folder / "leader.json", [told.view], told.clock)
@@ -234,7 +231,7 @@ def _break_writes(path: Path) -> None:
     path.with_name(f".{path.name}.tmp").mkdir()
 
 
-def test_a_file_that_cannot_be_replaced_stays_only_while_its_term_leads(tmp_path: Path) -> None:
+def test_unwritable_file_is_removed_when_leadership_ends(tmp_path: Path) -> None:
     told, path = Told(), tmp_path / "leader.json"
     told.hold()
     told.view.state = "leading"
@@ -248,8 +245,8 @@ def test_a_file_that_cannot_be_replaced_stays_only_while_its_term_leads(tmp_path
     assert (path.exists(), file.reports(told.view)) == (False, False)
 
 
-def test_the_file_of_the_previous_process_stays_until_a_term_in_it_ends(tmp_path: Path) -> None:
-    """Another lease of the sidecar is still being resumed all the while."""
+def test_file_from_previous_process_is_kept_until_its_term_ends(tmp_path: Path) -> None:
+    """The file must be updated even though the sidecar is still resuming another lease."""
     before, path = Told(), tmp_path / "leader.json"
     before.hold()
     _file(before, path)
@@ -262,8 +259,8 @@ def test_the_file_of_the_previous_process_stays_until_a_term_in_it_ends(tmp_path
     assert (json.loads(path.read_text())["is_leader"], file.reports(view)) == (False, False)
 
 
-def test_h23_a_write_counts_as_published_while_it_waits_and_while_it_is_under_way(tmp_path: Path) -> None:
-    """No file exists yet, and the sidecar stops leading before the write ends."""
+def test_h23_deadline_counts_as_published_while_file_write_is_pending(tmp_path: Path) -> None:
+    """No file exists yet, and the sidecar stops leading before the write completes."""
     told, worker, go = Told(), Worker("test", 0), threading.Event()
     told.hold()
     told.view.state = "leading"
@@ -283,8 +280,7 @@ def test_h23_a_write_counts_as_published_while_it_waits_and_while_it_is_under_wa
     assert not json.loads((tmp_path / "leader.json").read_text())["is_leader"]
 
 
-def test_older_terms_change_nothing() -> None:
-    """What arrives late, of a term that is over, is neither a leader nor a confirmation."""
+def test_view_ignores_updates_from_older_terms() -> None:
     told = Told()
     view = told.view
     view.confirm("new", 5, told.clock())
@@ -294,8 +290,8 @@ def test_older_terms_change_nothing() -> None:
     assert (view.document().leader, view.document().age_ms) == ("new", 9_000)
 
 
-def test_changes_of_the_leader_are_counted_once() -> None:
-    """The end of a term is no change of the leader; the next one is."""
+def test_each_leader_change_is_counted_once() -> None:
+    """The counter increases when a new leader is observed, not when the lease becomes vacant."""
     view = Told().view
     for leader, term in (("a", 1), ("a", 1), ("", 1), ("b", 2), ("", 2), ("a", 3)):
         view.observe(leader, term)

@@ -1,6 +1,6 @@
-"""One client of a simulated quorum: production's session core on a simulated machine, and what it does with its leases.
+"""A simulated client that runs the production session core on a simulated machine.
 
-Production's ``Links`` decides where it dials and when it moves. This file stands in for sockets and timers only.
+The production ``Links`` class decides where to connect and when to switch nodes. Only sockets and timers are simulated.
 """
 
 from collections import Counter
@@ -32,7 +32,7 @@ def _routes(nodes: list[str]) -> Routes:
 
 
 class _Socket:
-    """One attempt, and then its connection."""
+    """A connection attempt and the resulting connection."""
 
     def __init__(self, actor: "Actor", link: Link) -> None:
         self._actor = actor
@@ -44,7 +44,7 @@ class _Socket:
         self.vouching = Vouching(actor.world, actor.name)
 
     def dial(self, limit_ms: float) -> None:
-        """Connect to the node of its route."""
+        """Connect to the node on this link's route."""
         actor = self._actor
         timeout = self._timeout = actor.process.later(limit_ms, lambda: actor.unlinked(self, "no connection in time"))
 
@@ -58,7 +58,7 @@ class _Socket:
         actor.world.network.connect(actor.process, f"{self.link.route.endpoint.host}/client", self, on_result)
 
     def hang_up(self) -> None:
-        """End the attempt or the connection."""
+        """Cancel the attempt or abort the connection."""
         self._is_over = True
         if self._timeout is not None:
             self._timeout.cancel()
@@ -66,12 +66,12 @@ class _Socket:
             self.end.abort()
 
     def connection_made(self, end: End) -> None:
-        """Say hello."""
+        """Notify the actor, which starts the handshake."""
         self.end = end
         self._actor.linked(self)
 
     def data_received(self, data: bytes) -> None:
-        """Hand on what these bytes complete."""
+        """Decode the bytes and pass complete messages to the actor."""
         try:
             messages = self.decoder.feed(data)
         except RemoteProtocolError as error:
@@ -85,16 +85,16 @@ class _Socket:
         self._actor.received(self, messages)
 
     def connection_lost(self, error: Exception | None) -> None:
-        """Tell the actor, once."""
+        """Notify the actor that the connection was lost."""
         self._actor.unlinked(self, "the connection was lost")
 
 
 class Actor:
-    """One life of a client process.
+    """A simulated client process.
 
     Args:
-        nodes: Names, in the order in which it tries them.
-        is_admin: It declares and revokes, and holds nothing.
+        nodes: Node names, in the order in which the client tries them.
+        is_admin: Whether the client only declares and revokes leases, and never holds one.
     """
 
     def __init__(self, world: "World", name: str, nodes: list[str], *, is_admin: bool = False) -> None:
@@ -109,7 +109,7 @@ class Actor:
         self.times_asked: Counter[str] = Counter()
         self.watched_terms: dict[str, int] = {}
         self.is_asking: Counter[str] = Counter()
-        """Leases that it has asked about, or asked to revoke, and has no answer yet."""
+        """The number of unanswered queries and revocations for each lease."""
         self.asked_at: dict[str, set[str]] = {}
         self.routes = _routes(nodes)
         # Every third client behaves as with TLS.
@@ -123,7 +123,7 @@ class Actor:
         self.process.soon(self.pump)
 
     def may_go_to(self, nodes: list[str]) -> None:
-        """Let it use all of these nodes, if it knew but one."""
+        """Allow a client that knows only one node to use all of ``nodes``."""
         if len(self.routes.own) == 1:
             self.routes.own = _routes(nodes).own
 
@@ -132,10 +132,10 @@ class Actor:
         clock, now = self.process.clock, self.engine.now
         return Instant(clock.boot_ms(now), clock.raw_ms(now))
 
-    # --- what it does --------------------------------------------------------------------------------------------
+    # --- actions ---
 
     def want(self, lease: "Lease", is_waiting: bool) -> None:
-        """Begin a campaign, unless this process has one for the lease."""
+        """Start a campaign for the lease unless this client already has one or the lease is marked idle."""
         if lease.name in self.campaigns or lease.name in self.world.idle:
             return
         self._nonces += 1
@@ -149,7 +149,7 @@ class Actor:
         self.pump()
 
     def release(self, name: str, successor: str) -> None:
-        """Release, if it holds."""
+        """Release the lease if this client holds it."""
         campaign = self.campaigns.get(name)
         if campaign is None or campaign.phase is not Phase.HELD:
             return
@@ -161,7 +161,7 @@ class Actor:
         self.pump()
 
     def abandon(self, name: str) -> None:
-        """Stop asking."""
+        """Cancel the pending campaign for the lease."""
         campaign = self.campaigns.get(name)
         if campaign is not None and campaign.phase is Phase.WANTED:
             del self.campaigns[name]
@@ -170,7 +170,7 @@ class Actor:
             self.pump()
 
     def ask(self, message: Any, is_repeatable: bool = True) -> None:
-        """Send a request; the referee judges the answer."""
+        """Send a request and pass the reply to the safety checker."""
         request = self.core.ask(message, is_repeatable=is_repeatable)
         judge, name = self.referee.reading(self, message), getattr(message, "name", "")
         self.is_asking[name] += 1
@@ -184,25 +184,25 @@ class Actor:
         self.pump()
 
     def watch(self, name: str) -> None:
-        """Follow a lease."""
+        """Start watching a lease."""
         self.watched_terms[name] = 0
         self.core.watch(name, True, 0)
         self.pump()
 
     def elsewhere(self, error: Exception) -> None:
-        """Go to another node, as people do, where this one says that it reaches no majority."""
+        """Switch to another node if the error shows that the current node cannot reach a majority."""
         if getattr(error, "code", "") == "quorum" and self.core.is_open:
             self.core.close("the node reaches no majority", self.clock())
             self.pump()
 
     def move(self) -> None:
-        """Lose the connection, and go to the next node."""
+        """Close the connection and switch to the next node."""
         if self.core.is_open:
             self.core.close("it goes elsewhere", self.clock())
             self.pump()
 
     def die(self, how: str) -> None:
-        """End this process; what it believed, it believes no more."""
+        """Kill this process and notify the safety checker that its campaigns have stopped."""
         if self.process.is_dead:
             return
         self.engine.say(self.name, f"dies: {how}")
@@ -217,13 +217,13 @@ class Actor:
     # --- the session ---------------------------------------------------------------------------------------------
 
     def linked(self, socket: _Socket) -> None:
-        """Take note that a connection stands."""
+        """Handle an established connection."""
         self.links.reached(socket.link, self.clock())
         self.links.opened(socket.link, self.clock())
         self.pump()
 
     def received(self, socket: _Socket, messages: list[Any]) -> None:
-        """Hand messages to the session."""
+        """Pass received messages to the client session."""
         now, link = self.clock(), socket.link
         for message in messages:
             is_current = link is self.links.current and self.core.is_open
@@ -241,12 +241,12 @@ class Actor:
         self.pump()
 
     def unlinked(self, socket: _Socket, reason: str) -> None:
-        """Take note that an attempt has failed, or a connection is gone."""
+        """Handle a failed connection attempt or a lost connection."""
         self.links.lost(socket.link, reason, self.clock())
         self.pump()
 
     def pump(self) -> None:
-        """Take what the session wants done."""
+        """Process the session's pending events and actions, and schedule its writes and its next timer."""
         links = self.links
         self._take_events()
         links.settle(self.clock())
@@ -268,7 +268,7 @@ class Actor:
             self._timer = None
         due_ms = links.due_ms(self.clock())
         if due_ms != float("inf"):
-            # A floor, as a real loop has: a clock that runs faster than timers do would have it turn for ever.
+            # Add a minimum delay, as a real event loop does. Otherwise a fast clock would cause an endless loop.
             self._timer = self.process.later(due_ms + 0.01, self._tick)
 
     def _tick(self) -> None:
@@ -327,7 +327,7 @@ class Actor:
                 self.campaigns.pop(campaign.name, None)
                 self.referee.stopped(self, campaign, f"lost: {reason}")
                 self.world.wants_again(self, campaign)
-                # Its work ends a moment later; then the rest is released (H23).
+                # The work stops shortly afterwards, and the client then releases the lease early (H23).
                 if self.engine.random.random() < 0.5:
                     work_ms = self.engine.random.random() * 50
                     self.process.later(work_ms, lambda: self._work_ended(campaign))

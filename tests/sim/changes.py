@@ -1,10 +1,10 @@
-"""The administrator of a simulated quorum: one method for each kind of change in ``plan.CHANGES``.
+"""The administrator of a simulated quorum, with one method for each kind of change in ``plan.CHANGES``.
 
-Each method is a generator that yields how many milliseconds it waits.
+Each method is a generator that yields the number of milliseconds to wait.
 
-Rule 1: the administrator believes the nodes. Once any of them reports a change as done, removed disks may be erased.
-Rule 2: except for a recovery, a disk is lost only while the other members that have opened the epoch are a majority.
-Rule 3: after the faults, the running change must end and every member must open the latest epoch.
+- Rule 1: the administrator trusts the nodes. Once any node reports a change as done, removed disks may be erased.
+- Rule 2: except in a recovery, a disk is lost only if the other members that have opened the epoch form a majority.
+- Rule 3: after the faults stop, the current change must finish and every member must open the latest epoch.
 """
 
 import random
@@ -25,11 +25,11 @@ POLL_MS = 100.0
 
 
 class Changes:
-    """Makes one change after the other until the faults end.
+    """Performs membership changes one at a time until the faults stop.
 
     Attributes:
-        running: The kind of change in progress; empty between two.
-        answer: What a node said last about it.
+        running: The kind of change in progress, or an empty string between changes.
+        answer: The latest status of that change, as reported by a node.
     """
 
     def __init__(self, world: "World") -> None:
@@ -42,12 +42,12 @@ class Changes:
         self._steps = self._all()
 
     def go_on(self) -> None:
-        """Take the next step, and plan the one after it."""
+        """Run the next step of the membership changes and schedule the following step."""
         if (wait_ms := next(self._steps, None)) is not None:
             self.world.engine.later(wait_ms, self.go_on)
 
     def unfinished(self) -> str:
-        """Return what is left to do (rule 3); empty if nothing is."""
+        """Describe the unfinished work (rule 3), or return an empty string if there is none."""
         if self.running:
             return f"the change '{self.running}' has not ended: {self.answer}"
         latest = self.roster.latest
@@ -67,12 +67,12 @@ class Changes:
     # --- requests ------------------------------------------------------------------------------------------------
 
     def _members(self) -> list[Member]:
-        """Return the members that are awake, in random order."""
+        """Return the members in random order, excluding any member that ``_sleep`` has taken offline."""
         members = [member for member in self.roster.latest.members if member.name != self._asleep]
         return self.chance.sample(members, len(members))
 
     def _learners(self, count: int) -> tuple[str, ...]:
-        """Return up to ``count`` learners on machines without a member. One that waits there already is taken."""
+        """Return up to ``count`` learners on machines without a member, reusing learners that are already waiting."""
         free = [name for name in self.world.plan.node_names if self.roster.latest.named(name) is None]
         former = {member.uuid for one in self.roster.configurations for member in one.members}
         uuids = []
@@ -89,7 +89,7 @@ class Changes:
         return self.chance.choice(nodes) if nodes else None
 
     def _is_done(self, request: MembersRequest) -> bool:
-        """Ask any node for a change, and return whether it reports the end."""
+        """Send a change request to a random node, and return whether it reports the change as done."""
         if (node := self._node()) is None:
             return False
         try:
@@ -108,7 +108,7 @@ class Changes:
         return members.issuperset(request.add) and members.isdisjoint(request.remove)
 
     def _ask_peers(self) -> None:
-        """Name the members to each learner that knows none of them, as a real node learns them from ``--peers``."""
+        """Give the configuration to each learner that knows no current member, as ``--peers`` does for a real node."""
         for node in list(self.world.nodes.values()):
             known = {member.name for member in node.engine_parts.membership.known.members} - {node.name}
             is_waiting = node.is_running and node.is_learner and self.roster.latest.member(node.member) is None
@@ -116,7 +116,7 @@ class Changes:
                 node.engine_parts.membership.learn(self.roster.deciding())
 
     def _change(self, *rivals: MembersRequest) -> Steps:
-        """Ask for changes until one of them is chosen, and for that one until it is reported as done."""
+        """Retry the competing requests until one is chosen, then poll until a node reports that change as complete."""
         before, wanted = self.roster.latest, list(rivals)
         while not any(self._is_done(request) for request in wanted):
             yield POLL_MS * (0.1 + 2 * self.chance.random())
@@ -141,7 +141,7 @@ class Changes:
             self.counts["a member was removed"] += 1
 
     def _move(self) -> Steps:
-        """Members that work are replaced by nodes on other machines, perhaps all at once."""
+        """Replace some or all healthy members with nodes on other machines."""
         learners = self._learners(self.chance.randint(1, len(self._members())))
         if learners:
             removed = tuple(member.uuid for member in self._members()[: len(learners)])
@@ -149,7 +149,7 @@ class Changes:
             self.counts["a member moved to another machine"] += 1
 
     def _replace(self) -> Steps:
-        """A member loses its disk. The learner of its name replaces it, on request or automatically."""
+        """Erase a member's disk and replace the member with a learner of the same name, on request or automatically."""
         latest, lost = self.roster.latest, self._members()[0]
         if not latest.quorum().is_met(self.roster.opened(latest) - {lost.uuid}):
             yield from self._add()
@@ -166,7 +166,7 @@ class Changes:
         self.counts["a lost member was replaced automatically"] += 1
 
     def _compact(self) -> Steps:
-        """Some leases are left alone first, so that there is something to drop; the others are in use."""
+        """Compact the quorum, after leaving some leases idle so that there are vacant leases to drop."""
         world = self.world
         idle = [lease.name for lease in world.plan.leases if self.chance.random() < 0.7]
         world.idle.update(idle)
@@ -179,7 +179,7 @@ class Changes:
                 actor.die("killed before a compaction")
                 world.client_died(actor)
         yield world.some_duration_ms() * 1.5 * self.chance.random()
-        # They are wanted again before, while or after they are dropped.
+        # Clients request the idle leases again before, during or after the drop.
         world.engine.later(2_000 * self.chance.random(), world.end_idling)
         yield from self._change(MembersRequest(0, compact=self.roster.latest.epoch))
         self.counts["a quorum was compacted"] += 1
@@ -197,7 +197,7 @@ class Changes:
             yield from self._change(self._request(max(0, more), max(0, -more)))
 
     def _race(self) -> Steps:
-        """Two different changes are asked for at once. A learner of the one that loses keeps waiting."""
+        """Request two conflicting membership changes concurrently. The learner in the losing change keeps waiting."""
         if len(members := self._members()) < 2:
             yield from self._add()
             return
@@ -208,7 +208,7 @@ class Changes:
         self.counts["one of two changes at once won"] += 1
 
     def _sleep(self) -> Steps:
-        """A member is down or cut off for several epochs. In the end it may know none of the others."""
+        """Keep a member down or partitioned for several epochs, after which it may know none of the other members."""
         world = self.world
         yield from self._resize_to(3)
         while len(self.roster.opened(self.roster.latest)) < 3:
@@ -236,7 +236,7 @@ class Changes:
         world.start_node(name)
 
     def _recover(self) -> Steps:
-        """A majority of the disks is lost while clients hold leases. A new era begins as ``node/era.py`` demands."""
+        """Destroy a majority of the disks while clients hold leases, then recover as ``node/lifecycle/`` requires."""
         world, members = self.world, self._members()
         self.counts["a majority of disks was lost under a holder"] += bool(world.referee.held())
         for member in members[: (len(members) + 1) // 2]:
@@ -245,7 +245,7 @@ class Changes:
         for name in world.plan.node_names:
             self.roster.take_disk(name)
         yield world.epochs.longest_grant_ms
-        # --locks-ended: whoever holds a permanent lock, or may still hear of its grant, has stopped.
+        # --locks-ended requires stopping every client that holds a permanent lock or could still receive its grant.
         for actor in dict.fromkeys(world.referee.live_nonces.values()):
             if not actor.process.is_dead and world.endless & actor.campaigns.keys():
                 actor.die("is stopped before the new era")

@@ -1,6 +1,6 @@
-"""What happened around the holders of a run, so that ``support.promise`` can judge each loss as it happens.
+"""A record of the disruptions in a run, which ``support.promise`` uses to check each lease loss.
 
-Troubles are recorded where they take effect, not where they are drawn: a message that was late, a write that was slow.
+Disruptions are recorded when they take effect (a late message, a slow write), not when the fault is injected.
 """
 
 import math
@@ -37,9 +37,9 @@ if TYPE_CHECKING:
 
 READY_LOOK_MS = 20.0
 ROUND_TRIP_LATENCIES = 6
-"""The longest usual round trip, in typical delays of one message."""
+"""The longest normal round trip, as a multiple of the typical message delay."""
 WRITE_FSYNCS = 2.3
-"""The longest usual write, in typical ones."""
+"""The longest normal write, as a multiple of the typical fsync time."""
 Key = tuple[object, ...]
 
 
@@ -51,7 +51,7 @@ class WatchedPlatter(Platter):
         self._chronicle, self._name = chronicle, name
 
     def takes_ms(self, engine: Engine) -> float:
-        """Draw the duration of one commit."""
+        """Return a random duration for one commit, and record a stall if the duration is unusually long."""
         takes_ms = super().takes_ms(engine)
         if takes_ms > self._chronicle.write_ms:
             self._chronicle.add(Stall(self._name, engine.now, engine.now + takes_ms))
@@ -59,7 +59,7 @@ class WatchedPlatter(Platter):
 
 
 class Chronicle:
-    """The troubles, members and holdings of one run. It changes nothing in the run."""
+    """Records the disruptions, memberships and holding periods of a run without affecting the run."""
 
     def __init__(self, world: "World") -> None:
         self._world, self._engine = world, world.engine
@@ -73,12 +73,12 @@ class Chronicle:
         self._over: list[Holding] = []
         self._revoked: dict[str, float] = {}
         self._revoked_terms: set[tuple[str, int]] = set()
-        """A request for one term may be sent before that term is granted, and arrive after it."""
+        """The terms for which revocation was requested. A request may be sent before the term is granted."""
 
     # --- troubles ------------------------------------------------------------------------------------------------
 
     def add(self, trouble: Trouble) -> None:
-        """Record a trouble whose end is known."""
+        """Record a disruption whose end time is known."""
         self._troubles.append(trouble)
 
     def _begin(self, key: Key, trouble: Trouble) -> None:
@@ -89,21 +89,21 @@ class Chronicle:
             self.add(replace(trouble, until_ms=self._engine.now))
 
     def paused(self, process: Process) -> None:
-        """A process has stopped, or goes on."""
+        """Record that a process was paused or resumed."""
         if process.is_stopped:
             self._begin((Pause, process), Pause(process.host, self._engine.now))
         else:
             self._end((Pause, process))
 
     def blocked(self, source: str, target: str, is_blocked: bool) -> None:
-        """One direction is cut, or repaired."""
+        """Record that one direction of a link was blocked or restored."""
         if is_blocked:
             self._begin((Cut, source, target), Cut(source, target, self._engine.now))
         else:
             self._end((Cut, source, target))
 
     def broken(self, source: str, target: str) -> None:
-        """A message is lost or damaged, or a connection is reset: on a real stream, each ends the connection."""
+        """Record a lost or corrupted message, or a reset. On a real stream, each of these closes the connection."""
         now_ms, last = self._engine.now, self._last_cut.get((source, target))
         if last is not None and now_ms - self._troubles[last].until_ms < RECONNECT_MS:
             self._troubles[last] = replace(self._troubles[last], until_ms=now_ms)
@@ -112,12 +112,12 @@ class Chronicle:
             self.add(Cut(source, target, now_ms, now_ms))
 
     def delayed(self, source: str, target: str, delay_ms: float) -> None:
-        """A message takes this long."""
+        """Record a message delay if it is unusually long."""
         if 2 * delay_ms > self.round_trip_ms:
             self.add(Late(source, target, self._engine.now, self._engine.now + delay_ms))
 
     def knows_only(self, client: str, nodes: list[str]) -> None:
-        """A client has the endpoints of these nodes."""
+        """Record that a client can connect only to ``nodes``, so that all other nodes count as unreachable."""
         for node in self._world.plan.node_names:
             if node in nodes:
                 self._end(("unknown", client, node))
@@ -125,7 +125,7 @@ class Chronicle:
                 self._begin(("unknown", client, node), Cut(client, node, self._engine.now))
 
     def revoked(self, lease: str, term: int = 0) -> None:
-        """Somebody asks for the end of another's lease, or gives up the quorum."""
+        """Record that a lease is being revoked, either at a client's request or because the quorum was abandoned."""
         self._revoked_terms.add((lease, term))
         self._revoked[lease] = self._engine.now
         self.add(Revoked(lease, self._engine.now, self._engine.now))
@@ -133,14 +133,14 @@ class Chronicle:
     # --- nodes ---------------------------------------------------------------------------------------------------
 
     def went(self, name: str) -> None:
-        """A node dies, begins to leave, or has not started yet."""
+        """Record that a node has crashed, is shutting down, or has not started yet."""
         self._begin((Down, name), Down(name, self._engine.now))
 
     def lost_power(self, name: str) -> None:
-        """Count the clients' new connections to a node as broken.
+        """Record recently opened client connections to a node as broken when the node loses power.
 
-        A holder does not dial its own node again while the connection is new. Only a simulated node can be back by
-        then: a real one waits for twice its disk timeout.
+        A holder does not reconnect to its current node while the connection is still new. Only a simulated node can
+        restart that quickly, because a real node waits for twice its disk timeout.
         """
         for actor in self._world.actors.values():
             link = actor.links.current
@@ -148,11 +148,11 @@ class Chronicle:
                 self.broken(actor.process.host, name)
 
     def is_down(self, name: str) -> bool:
-        """Tell whether a node has gone, and is not ready again."""
+        """Return whether a node went down and is not ready again yet."""
         return (Down, name) in self._lasting
 
     def started(self, node: "Node") -> None:
-        """Count a node as down until it is ready. If it cannot reach all others, it gets as long as a repaired link."""
+        """Count a node as down until it is ready, allowing it ``RECONNECT_MS`` to reach all of its peers."""
         world, started_ms = self._world, self._engine.now
 
         def look() -> None:
@@ -168,13 +168,13 @@ class Chronicle:
         look()
 
     def chosen(self, configuration: Configuration) -> None:
-        """A change of members begins, or an era."""
+        """Record that a new configuration was chosen, through a membership change or the creation of a cluster."""
         self._members.append(Members(tuple(member.name for member in configuration.members), self._engine.now))
         if configuration.epoch == 1:
             self._retire(1)
 
     def opened(self) -> None:
-        """A node has opened an epoch, which may end a change."""
+        """Record that a node has opened an epoch, which may complete a membership change."""
         roster = self._world.roster
         self._retire(1 if roster.deciding() is roster.latest else 2)
 
@@ -185,7 +185,7 @@ class Chronicle:
     # --- holders -------------------------------------------------------------------------------------------------
 
     def won(self, actor: "Actor", campaign: Campaign) -> None:
-        """A holding begins. A client that only polls one node is not judged."""
+        """Record the start of a holding period. Clients that only poll one node are not checked."""
         if actor.name != actor.process.host:
             return
         timing = Timing(
@@ -198,7 +198,7 @@ class Chronicle:
         self._held[campaign.holder.nonce] = Holding(actor.name, campaign.name, timing, now_ms, now_ms, is_lost=False)
 
     def stopped(self, campaign: Campaign, how: str) -> None:
-        """A holding ends; a loss that the promise rules out ends the run."""
+        """Record the end of a holding period, and fail the run if a lease loss violates the availability guarantee."""
         if (held := self._held.pop(campaign.holder.nonce, None)) is None:
             return
         now_ms, is_lost = self._engine.now, how.startswith("lost")
@@ -215,7 +215,7 @@ class Chronicle:
         self._world.counts["a loss was outside the promise"] += 1
 
     def count_covered(self) -> None:
-        """Count for how long leases were held, and for how much of that a loss would have failed the run."""
+        """Record the total time for which leases were held, and how much of it the availability guarantee covered."""
         running = [replace(one, until_ms=self._engine.now) for one in self._held.values()]
         timed = [one for one in running if one.timing.duration_ms != math.inf]
         verdict = judge([*self._over, *timed], self._around())

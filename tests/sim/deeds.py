@@ -1,8 +1,8 @@
-"""What people and programs do besides holding leases: one method for each kind of deed in ``plan.DEEDS``.
+"""Client actions other than holding leases, with one method for each kind in ``plan.DEEDS``.
 
-Rule 1: each kind has instants and a random source of its own, and is on in a part of the seeds: a new kind changes what
-        those seeds do, and no others.
-Rule 2: nothing here breaks what users are promised: whoever speaks for a holder knows that it has ended.
+- Rule 1: each kind has its own schedule and random generator, and is enabled in only some seeds. Adding a kind
+  therefore changes only those seeds.
+- Rule 2: no action voids the guarantees. A client acts as another holder only if that holder has died.
 """
 
 import random
@@ -19,21 +19,21 @@ if TYPE_CHECKING:
     from sim.world import World
 
 SLOW_MS = (600.0, 1_000.0, 2_000.0)
-"""How long one commit takes on a disk that is slow for a while."""
+"""Commit durations of a temporarily slow disk."""
 
 LOOKS_MAX = 400
-"""How often it is looked whether a node has granted what is to be cancelled then."""
+"""The maximum number of times to poll for a grant in order to cancel it."""
 
 
 class Deeds:
-    """Does one thing after the other, until the faults end."""
+    """Performs random client actions until the faults stop."""
 
     def __init__(self, world: "World") -> None:
         self.world = world
         self.engine, self.counts = world.engine, world.counts
 
     def begin(self) -> None:
-        """Plan the first of each kind."""
+        """Schedule the first action of each kind."""
         for kind in self.world.plan.deeds:
             if kind == "change_members":
                 self.world.changes.go_on()
@@ -62,7 +62,7 @@ class Deeds:
     # --- kinds ---------------------------------------------------------------------------------------------------
 
     def _release_for_another(self, chance: random.Random) -> None:
-        """By nonce, over another session. As clients of earlier versions say it, only where the holder has died."""
+        """Release another client's lease by nonce. The legacy request format is used only if the holder has died."""
         name = chance.choice(self.world.plan.leases).name
         _, duration_ms, nonce = self.world.referee.last_term(name)
         owner = self.world.referee.live_nonces.get(nonce)
@@ -79,7 +79,7 @@ class Deeds:
         actor.ask(wire.ReleaseRequest(0, name, nonce, is_holder=is_holder))
 
     def _ask_elsewhere(self, chance: random.Random) -> None:
-        """A client loses its connection while it asks, and its node hears of that late."""
+        """Disconnect a client during an acquire request, so that its node detects the disconnect only later."""
         asking = [(actor, campaign) for actor, campaign in self._campaigns(Phase.WANTED) if campaign.request]
         if not asking:
             return
@@ -91,7 +91,7 @@ class Deeds:
         self._move(actor)
 
     def _cancel(self, chance: random.Random) -> None:
-        """A client asks, and takes it back a moment later: at any stage of the election."""
+        """Request a lease and cancel the request at a random stage of the election."""
         free = [(a, lease) for a in self._actors() for lease in self.world.plan.leases if lease.name not in a.campaigns]
         if not free:
             return
@@ -105,7 +105,7 @@ class Deeds:
             self._cancel_what_is_granted(actor, lease.name, latency_ms / 4, LOOKS_MAX)
 
     def _cancel_what_is_granted(self, actor: Actor, name: str, every_ms: float, looks: int) -> None:
-        """Take it back when its node has granted it and the client has not heard of that."""
+        """Cancel the request after the node has granted it but before the client receives the grant."""
         campaign, node = actor.campaigns.get(name), self.world.nodes.get(actor.node)
         if campaign is None or campaign.phase is not Phase.WANTED or node is None or not looks:
             return
@@ -117,7 +117,7 @@ class Deeds:
             actor.process.later(every_ms, again)
 
     def _slow_disks(self, chance: random.Random) -> None:
-        """Some disks, or all, take longer than half a second for each commit."""
+        """Temporarily make some or all disks take more than half a second per commit."""
         platters = [p for p in self.world.platters.values() if p.fsync_ms < SLOW_MS[0]]
         usual_ms = self.world.plan.fsync_ms
         slow = [platter for platter in platters if chance.random() < 0.7]
@@ -133,7 +133,7 @@ class Deeds:
         self.engine.later(2_000 + 4_000 * chance.random(), end)
 
     def _move_while_asked(self, chance: random.Random) -> None:
-        """Somebody asks a holder to step down while it goes to another node."""
+        """Ask a holder to step down while it is switching nodes."""
         holding, others = self._campaigns(Phase.HELD), self._actors()
         if not holding:
             return
@@ -146,7 +146,7 @@ class Deeds:
         self.counts["a holder moved while it was asked to step down"] += 1
 
     def _redeclare(self, chance: random.Random) -> None:
-        """Something else is declared, or nothing, while somebody holds; often that holder moves in the same moment."""
+        """Change or withdraw the declaration of a held lease, often while its holder switches nodes."""
         holding = self._campaigns(Phase.HELD)
         if not self.world.plan.is_declared or not holding:
             return
@@ -156,7 +156,10 @@ class Deeds:
             actor.process.later(chance.choice([0.0, 5.0, 50.0, 500.0]), lambda: self._move(actor))
 
     def _another(self, lease: "Lease", chance: random.Random) -> wire.Spec | None:
-        """Draw a declaration; one that has to be open again is the next one, or that after the faults."""
+        """Pick a random lease declaration.
+
+        A declaration that blocks grants stays in effect until it is replaced or the faults stop.
+        """
         names, duration_ms = self.world.plan.client_names, lease.duration_ms or 1_000
         usual = wire.Spec(lease.duration_ms, lease.lock_delay_ms)
         some = tuple(chance.sample(names, len(names) // 2))
@@ -177,7 +180,7 @@ class Deeds:
         )
 
     def _poll(self, chance: random.Random) -> None:
-        """A program asks again and again, without waiting, at the node of a holder."""
+        """Send repeated non-waiting acquire requests to a holder's node."""
         holding = self._campaigns(Phase.HELD)
         if not holding:
             return

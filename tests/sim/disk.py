@@ -1,11 +1,11 @@
-"""What a simulated machine keeps: the rows of production's database, and a disk that may go wrong under them.
+"""Simulated storage: the rows of the production database, on a disk that can fail.
 
-Rule 1: every row is encoded and summed up by production (``storage/rows.py``), and every boot begins with production's
-        reading of all of them: what comes back is what was decoded, never an object that was kept in memory.
-Rule 2: a transaction is whole or not there; SQLite promises that, and its log is read by ``storage/wal.py``, which has
-        tests of its own. A disk that breaks the promise is one of the damages.
-Rule 3: whatever is damaged, opening finds it and the node stays out (R9, H25); what goes back as a whole is for peers
-        to find (H24).
+- Rule 1: production code (``storage/rows.py``) encodes and checksums every row, and decodes all rows on each start. No
+  in-memory object survives a restart.
+- Rule 2: transactions are atomic, as SQLite guarantees. Its log is read by ``storage/wal.py``, which has its own tests.
+  A torn transaction is one of the simulated kinds of damage.
+- Rule 3: opening the disk detects any damage, and the node does not start (R9, H25). A rollback of the whole disk must
+  be detected by peers (H24).
 """
 
 import random
@@ -36,11 +36,11 @@ DAMAGES = ("a flipped bit", "a lost row", "a row of before", "two rows exchanged
 
 
 class Rows(MemoryDisk):
-    """A disk as rows.
+    """A disk modeled as database rows.
 
     Attributes:
-        rows: By kind and key, as in the database.
-        damage: What was done to them; empty if nothing was.
+        rows: The rows by kind and key, as in the database.
+        damage: The kind of damage applied, or an empty string.
     """
 
     def __init__(self, member: str) -> None:
@@ -51,7 +51,7 @@ class Rows(MemoryDisk):
         self._ledger = Contents().ledger
 
     def copy(self) -> "Rows":
-        """Return this disk as it is now, unlocked."""
+        """Return an unlocked snapshot of this disk."""
         twin = super().copy()
         assert isinstance(twin, Rows)
         twin.rows, twin.before = dict(self.rows), dict(self.before)
@@ -59,21 +59,21 @@ class Rows(MemoryDisk):
         return twin
 
     def format(self, configuration: Configuration) -> None:
-        """Make it the disk of a member that has not lived yet."""
+        """Initialize the disk for a member that has never started."""
         self._enter([(MEMBER, "", Self(self.member, 0, ""))])
         self.write([("", configuration)])
 
     def format_blank(self) -> None:
-        """Make it the disk of a node that no quorum knows."""
+        """Initialize the disk for a node that belongs to no quorum."""
         self._enter([(MEMBER, "", Self(self.member, 0, ""))])
 
     def begin(self, boot_nonce: str) -> None:
-        """Begin the next boot, durably."""
+        """Record a new node incarnation on the disk."""
         super().begin(boot_nonce)
         self._enter([(MEMBER, "", Self(self.member, self.boot.incarnation, self.boot.boot_nonce, self.boot.earlier))])
 
     def write(self, batch: Sequence[tuple[str, Body]]) -> None:
-        """Take one transaction, whole, as the rows that production would write."""
+        """Apply one transaction atomically, as the rows that production code would write."""
         super().write(batch)
         self._enter([(KINDS[type(body)], key, body) for key, body in batch])
 
@@ -93,10 +93,10 @@ class Rows(MemoryDisk):
         self.rows[place] = row
 
     def open(self) -> None:
-        """Read everything with production's eyes, and hold what it saw (rule 1).
+        """Load the disk's state by decoding all rows with production code (rule 1).
 
         Raises:
-            CorruptRecord: It is not what was written.
+            CorruptRecord: The rows differ from those that were written.
         """
         contents = read_contents(_Table(self.rows))  # type: ignore[arg-type]
         if contents.problems:
@@ -107,13 +107,13 @@ class Rows(MemoryDisk):
         self.ceiling, self.configuration, self.peers = loaded.ceiling, loaded.configuration, dict(contents.peers)
         self._ledger = contents.ledger
 
-    # --- what disks do wrong -----------------------------------------------------------------------------------------
+    # --- damage ---
 
     def hurt(self, kind: str, batch: Sequence[tuple[str, Body]], chance: random.Random) -> bool:
-        """Damage the rows in one of the ways of ``DAMAGES``; tell whether it could be done.
+        """Apply one of ``DAMAGES`` to the rows, and return whether they changed.
 
         Args:
-            batch: What was being written; half of it is there afterwards, for ``half a transaction``.
+            batch: The transaction being written, part of which is applied for ``half a transaction``.
         """
         whole = dict(self.rows)
         rows = self.rows
@@ -145,13 +145,13 @@ class Rows(MemoryDisk):
 
 
 class _Table:
-    """What ``read_contents`` asks of SQLite, which itself finds nothing wrong: its pages are whole."""
+    """A stand-in for the SQLite connection used by ``read_contents``. Its integrity check always passes."""
 
     def __init__(self, rows: dict[tuple[str, str], Row]) -> None:
         self._rows = [rows[place] for place in sorted(rows)]
 
     def execute(self, statement: str) -> Any:
-        """Answer one of its two questions."""
+        """Return the result of the integrity check for a PRAGMA, and otherwise all rows."""
         return _Answer([("ok",)]) if statement.startswith("PRAGMA") else self._rows
 
 
@@ -161,12 +161,12 @@ class _Answer(list[Any]):
 
 
 class Platter:
-    """The hardware under one member: how long it takes, and what it is told to do wrong.
+    """The disk hardware of one member, with its latency and injected faults.
 
     Attributes:
-        stalled_until: No commit ends before.
-        is_full: Every write fails, also the first of a boot.
-        fails_next_start: The fsync of the next incarnation fails; what it wrote is there.
+        stalled_until: No commit completes before this time.
+        is_full: Whether every write fails, including the first one at startup.
+        fails_next_start: Whether the next incarnation's fsync fails, although its data reaches the disk.
     """
 
     def __init__(self, fsync_ms: float) -> None:
@@ -176,13 +176,13 @@ class Platter:
         self.fails_next_start = False
 
     def takes_ms(self, engine: Engine) -> float:
-        """Draw the duration of one commit."""
+        """Return a random duration for one commit."""
         usual = self.fsync_ms * (0.3 + 2.0 * engine.random.random() ** 4)
         return max(usual, self.stalled_until - engine.now)
 
 
 class Disk(MemoryStorage):
-    """One boot on a disk: commits take time, and the process hears of each one a moment after it is durable."""
+    """The storage of one node process. Commits take time and are reported shortly after they become durable."""
 
     def __init__(
         self,
@@ -197,23 +197,23 @@ class Disk(MemoryStorage):
         self.on_write: Callable[[], None] | None = None
         """Called once, in the middle of the next write."""
         self.on_step: Callable[[str], None] = lambda step: None
-        """Called with each step of a change of members that is queued."""
+        """Called whenever a step of a membership change is queued."""
         super().__init__(disk, self._plan, **kwargs)
 
     def configure(
         self, configuration: Configuration, on_durable: Callable[[], None], dropped: Sequence[str] = ()
     ) -> None:
-        """Queue the configuration, which ends a copy, and report that."""
+        """Queue the configuration write that completes a state transfer, and call ``on_step``."""
         super().configure(configuration, on_durable, dropped)
         self.on_step("stored the copy")
 
     def drop(self, keys: Sequence[str], on_durable: Callable[[], None]) -> None:
-        """Queue the removal of registers, and report that."""
+        """Queue the removal of registers and call ``on_step``."""
         super().drop(keys, on_durable)
         self.on_step("dropped registers")
 
     def _plan(self, flush: Callable[[], None]) -> None:
-        # What is queued until the end of this turn is one transaction, as the writer's thread takes it.
+        # Everything queued in this loop iteration forms one transaction, as in the real writer thread.
         self._process.soon(self._begin)
 
     def _begin(self) -> None:
@@ -222,7 +222,7 @@ class Disk(MemoryStorage):
         if self.on_write is not None:
             self._engine.later(takes_ms / 2, self.on_write, self._process)
             self.on_write = None
-        # The kernel finishes a write whether the process runs or not; a crash decides about it by itself.
+        # The kernel completes a write even if the process is paused. A crash determines the outcome separately.
         self._engine.later(takes_ms, self._written)
 
     def _written(self) -> None:
@@ -238,26 +238,26 @@ class Disk(MemoryStorage):
             self._ask()
 
     def heal(self) -> None:
-        """Take back what it was told to do wrong."""
+        """Clear all injected faults."""
         self.on_write = None
         self._will_fail = self._will_stick = False
 
     @property
     def has_stuck(self) -> bool:
-        """Tell whether the write that failed is on the disk all the same."""
+        """Whether the failed write reached the disk anyway."""
         return self._will_fail and self._will_stick
 
     @property
     def under_way(self) -> list[tuple[str, Body]]:
-        """What is being written."""
+        """The entries currently being written."""
         return [(key, body) for key, body, _, _ in list(self._queue)[: self._writing]]
 
     @property
     def is_untold(self) -> bool:
-        """Tell whether something is durable that the process has not heard of."""
+        """Whether a durable commit has not been reported to the process yet."""
         return bool(self._committed)
 
     @property
     def queued(self) -> int:
-        """Records that are not durable."""
+        """The number of records that are not durable yet."""
         return len(self._queue)

@@ -1,4 +1,4 @@
-"""What the disks of a simulated quorum have kept."""
+"""Queries of the durable state on the disks of a simulated quorum."""
 
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
@@ -11,19 +11,19 @@ if TYPE_CHECKING:
 
 
 def _term(world: "World", disk: Rows, lease: str) -> int:
-    """Return the term above which a member on this disk continues: that of its register, or the floor."""
+    """Return the lease's term on this disk, or the cluster's minimum term if that is higher."""
     record = disk.records.get(LEASE + lease)
     return max(world.roster.latest.floor, record.value.term if record is not None and record.value is not None else 0)
 
 
 def durable_terms(world: "World") -> list[dict[str, int]]:
-    """Return what is durable: lease -> term, for each member."""
+    """Return each member's durable terms, by lease."""
     disks = [disk for disk in world.honest_disks() if world.roster.latest.member(disk.member) is not None]
     return [{lease: _term(world, disk, lease) for lease in world.leases} for disk in disks]
 
 
 def unknown_boots(world: "World") -> Iterator[tuple[str, str]]:
-    """Yield (node, peer) where a node talks to a peer whose present boot is not on its disk."""
+    """Yield (node, peer) for each node that is connected to a peer but has not stored the peer's incarnation."""
     living = {node.member: node for node in world.nodes.values() if not node.process.is_dead}
     for node in living.values():
         if node.storage.queued:
@@ -39,6 +39,6 @@ def unknown_boots(world: "World") -> Iterator[tuple[str, str]]:
 
 
 def lost_by_majority(world: "World", lease: str, term: int) -> int | None:
-    """Return how many disks have this term of a lease or a later one; None where they are a majority."""
+    """Return how many disks store ``term`` or a later term for the lease, or None if those disks form a majority."""
     having = {disk.member for disk in world.roster.disks() if _term(world, disk, lease) >= term}
     return None if world.roster.deciding().quorum().is_met(having) else len(having)

@@ -1,10 +1,10 @@
-"""Virtual time: one heap of events, one random source, one trace.
+"""The simulator's event loop: virtual time, an event heap, a random generator and a trace.
 
-Rule 1: everything that happens is an event, and events of one instant run in the order in which they were planned; so
-        a seed decides a run, on any machine and under any hash seed.
-Rule 2: an event belongs to a process, or to the world. A dead process runs nothing; a stopped one runs everything that
-        came meanwhile when it goes on, in order.
-Rule 3: a process may be told to die after so many more events of its own: between any two of them.
+- Rule 1: everything is an event, and simultaneous events run in the order in which they were scheduled. The seed
+  therefore determines the run, on any machine and with any hash seed.
+- Rule 2: an event belongs to a process or to the world. A dead process runs no events. A paused process runs its
+  backlog in order when it resumes.
+- Rule 3: a process can be set to crash after a given number of its own events, and so between any two of them.
 """
 
 import hashlib
@@ -18,12 +18,12 @@ Call = Callable[[], None]
 
 
 class Clock:
-    """The three clocks of one machine, in milliseconds; each has a rate of its own.
+    """The three clocks of one machine, in milliseconds, each with its own rate.
 
     Args:
-        raw: Rate of CLOCK_MONOTONIC_RAW: true time times this.
-        boot: Rate of CLOCK_BOOTTIME, which goes on while the machine is suspended.
-        mono: Rate of what the event loop sleeps by, which nothing is decided by.
+        raw: The rate of CLOCK_MONOTONIC_RAW relative to true time.
+        boot: The rate of CLOCK_BOOTTIME, which keeps running while the machine is suspended.
+        mono: The rate of the event loop's timer clock, on which no decision is based.
         since_ms: When the machine was started.
     """
 
@@ -47,12 +47,12 @@ class Clock:
         return 1_000.0 + (now - self.since_ms) * self.rates[1]
 
     def mono_ms(self, now: float) -> float:
-        """Return what timers count by."""
+        """Return the event loop's timer clock."""
         return 1_000.0 + self._awake_ms(now) * self.rates[2]
 
 
 class Timer:
-    """A planned call; also what production's ``call_later`` returns."""
+    """A scheduled call, which is also the handle that ``call_later`` returns to production code."""
 
     __slots__ = ("call", "process")
 
@@ -61,12 +61,12 @@ class Timer:
         self.process = process
 
     def cancel(self) -> None:
-        """Forget the call."""
+        """Cancel the call."""
         self.call = None
 
 
 class Process:
-    """One life of a node or of a client."""
+    """A simulated node or client process."""
 
     __slots__ = ("_engine", "backlog", "clock", "host", "is_dead", "is_stopped", "left", "name", "on_countdown")
 
@@ -82,27 +82,27 @@ class Process:
         self.on_countdown: Call | None = None
 
     def stop(self) -> None:
-        """Freeze it, as SIGSTOP or a suspended machine does."""
+        """Pause the process, as SIGSTOP or a suspend does."""
         self.is_stopped = True
 
     def go_on(self) -> None:
-        """Run what has waited, in order."""
+        """Resume the process and run its backlog in order."""
         self.is_stopped = False
         backlog, self.backlog = self.backlog, []
         for timer in backlog:
             self._engine.plan(0.0, timer)
 
     def later(self, delay_ms: float, call: Call) -> Timer:
-        """Call after this long on this machine's timer clock."""
+        """Schedule a call after ``delay_ms`` on this machine's timer clock."""
         return self._engine.later(delay_ms / self.clock.rates[2] if delay_ms > 0 else 0.0, call, self)
 
     def soon(self, call: Call) -> None:
-        """Call after everything that is planned for now."""
+        """Schedule a call after all events that are already due."""
         self._engine.later(0.0, call, self)
 
 
 class Loop:
-    """What ``node/connection.py`` needs of an event loop."""
+    """The subset of the event loop interface that ``node/connection.py`` uses."""
 
     def __init__(self, engine: "Engine", process: Process) -> None:
         self._engine = engine
@@ -113,20 +113,20 @@ class Loop:
         return self._process.clock.mono_ms(self._engine.now) / 1000
 
     def call_soon(self, call: Callable[..., Any], *args: Any) -> None:
-        """Call in the next turn."""
+        """Schedule a call for the next loop iteration."""
         self._process.soon(lambda: call(*args))
 
     def call_later(self, delay_s: float, call: Callable[..., Any], *args: Any) -> Timer:
-        """Call later."""
+        """Schedule a call after ``delay_s`` seconds."""
         return self._process.later(delay_s * 1000, lambda: call(*args))
 
 
 class Engine:
-    """The heap of events.
+    """The event scheduler.
 
     Args:
-        seed: Decides everything.
-        trace: Takes readable lines, or None.
+        seed: The seed that determines the whole run.
+        trace: An optional callback that receives readable trace lines.
     """
 
     def __init__(self, seed: str, trace: Callable[[str], None] | None = None) -> None:
@@ -139,37 +139,37 @@ class Engine:
         self._hash = hashlib.blake2b(digest_size=16)
 
     def plan(self, delay_ms: float, timer: Timer) -> None:
-        """Put a timer into the heap."""
+        """Schedule an existing timer to fire after ``delay_ms``."""
         self._count += 1
         _push(self._heap, (self.now + delay_ms, self._count, timer))
 
     def later(self, delay_ms: float, call: Call, process: Process | None = None) -> Timer:
-        """Call after ``delay_ms`` of true time."""
+        """Schedule a call after ``delay_ms`` of simulated time, unaffected by clock drift."""
         return self.at(self.now + delay_ms, call, process)
 
     def at(self, at_ms: float, call: Call, process: Process | None = None) -> Timer:
-        """Call at this instant. A difference to now is rounded, and may turn round what is planned for one instant."""
+        """Schedule a call at an absolute time, which avoids rounding errors that could reorder simultaneous events."""
         timer = Timer(call, process)
         self._count = count = self._count + 1
         _push(self._heap, (at_ms, count, timer))
         return timer
 
     def say(self, who: str, text: str) -> None:
-        """Note what happened, for the digest and, when it is wanted, for people."""
+        """Add a log line to the run's hash and, if tracing is enabled, to the trace."""
         self._hash.update(f"{self.now:.6f} {who} {text}\n".encode())
         if self.trace is not None:
             self.trace(f"{self.now:13.3f} {who:5} {text}")
 
     def note(self, data: bytes) -> None:
-        """Take bytes into the digest."""
+        """Add ``data`` to the hash that identifies the run."""
         self._hash.update(data)
 
     def digest(self) -> str:
-        """Return what names this run up to now: equal for equal runs."""
+        """Return a hash of the run so far. Identical runs have the same hash."""
         return self._hash.hexdigest()
 
     def run(self, until_ms: float) -> None:
-        """Let everything happen up to this instant."""
+        """Run all events up to ``until_ms``."""
         heap = self._heap
         while heap and heap[0][0] <= until_ms:
             self.now, _, timer = _pop(heap)

@@ -1,9 +1,9 @@
-"""Checkers of epochs and eras. They judge messages and disks, and never ask a node in which state it is.
+"""Checks of epochs and eras, based only on messages and disks and never on a node's internal state.
 
-Rule 1: nobody answers in two epochs. A member answers only in an epoch that its disk has opened, and never again after
-        it has called itself sealed, restarted on a sealed disk, or opened a later one (K2, K4).
-Rule 2: an epoch opens only after a majority of the previous one has durably left that (K3).
-Rule 3: terms rise across eras and compactions: a new term is above all of earlier eras, and above the floor.
+- Rule 1: no member replies in two epochs at once. A member replies only in an epoch that its disk has opened, and stops
+  once it has reported itself sealed, restarted on a sealed disk, or opened a later epoch (K2, K4).
+- Rule 2: an epoch opens only after a majority of the previous epoch's members have durably left that epoch (K3).
+- Rule 3: terms increase across eras and compactions. A new term exceeds the floor and every term of earlier eras.
 """
 
 from typing import TYPE_CHECKING, Any
@@ -19,14 +19,14 @@ if TYPE_CHECKING:
 
 
 def _first_epoch(disk: Rows) -> int:
-    """Return the first epoch in which a node on this disk may still answer."""
+    """Return the earliest epoch in which a node that uses this disk may still reply to requests."""
     seal = disk.records.get(SEAL_KEY)
     sealed_by = seal.value.term if seal is not None and seal.value is not None else 0
     return max(sealed_by, disk.configuration.epoch if disk.configuration is not None else 0)
 
 
 class EpochChecker:
-    """Watches one run.
+    """Checks the epoch rules during one run.
 
     Attributes:
         longest_grant_ms: The longest duration plus lock delay that was ever proposed.
@@ -41,11 +41,11 @@ class EpochChecker:
         self.longest_grant_ms = 0
 
     def started(self, node: "Node") -> None:
-        """Record what the disk of a node says at its start."""
+        """Record the epoch on a node's disk at startup."""
         self._advance(node, _first_epoch(node.disk))
 
     def opened(self, node: "Node", configuration: Configuration) -> None:
-        """Check rule 2."""
+        """Check that a majority has durably left the previous epoch (rule 2)."""
         epoch, roster = configuration.epoch, self._world.roster
         self._advance(node, epoch)
         left = {disk.member for disk in roster.disks() if _first_epoch(disk) >= epoch}
@@ -53,7 +53,7 @@ class EpochChecker:
             self._world.referee.violated(f"epoch: {node.name} opens {epoch} while {epoch - 1} can still decide (K3)")
 
     def sent(self, node: "Node", target: str, message: Any) -> None:
-        """Judge what a node is about to send."""
+        """Check a message that a node is about to send."""
         kind = type(message)
         if kind is Renew:
             self._asked_in[node.member, Renewed, message.attempt] = message.epoch
@@ -71,7 +71,7 @@ class EpochChecker:
             self.proposed(node, message)
 
     def proposed(self, node: "Node", message: Accept) -> None:
-        """Check rule 3."""
+        """Check that a new term exceeds the minimum term and all terms proposed before the last recovery (rule 3)."""
         value, world = message.value, self._world
         if value.holder is None or not message.key.startswith(LEASE):
             return

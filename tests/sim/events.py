@@ -1,12 +1,12 @@
-"""What must have happened at least once in the runs of CI: states, not lines.
+"""Events that must occur at least once across the simulator runs in CI.
 
-A fault that is never drawn, or a corner that no schedule reaches any more, would leave a checker with nothing to check;
-``test_swarm.py`` fails on it. Names are those that the simulator counts. Those of ``RARE`` take more seeds than a plain
-``make test`` runs.
+If a fault were never injected or a state never reached, a checker would have nothing to check, so ``test_swarm.py``
+fails when an event is missing. Each name is a simulator counter. The events in ``RARE`` need more seeds than ``make
+test`` runs by default.
 """
 
 EVENTS = (
-    # Grants and their ends.
+    # Grants, releases and expiry.
     "granted",
     "granted for ever",
     "granted too late to be believed",
@@ -48,7 +48,7 @@ EVENTS = (
     "another duration was declared while somebody held",
     "a renewal of a hundred leases",
     "a lease that an answer vouched for was guarded",
-    # What people and programs do besides.
+    # Other client actions.
     "a holder was released by somebody else, at its node",
     "a holder was released by somebody else, at another node",
     "a dead holder was released as by an earlier client",
@@ -106,7 +106,7 @@ EVENTS = (
     "a rollout ended",
     "a lease was held through a whole rollout",
     "a node was sent what it had missed",
-    # Members; ``test_changes.py`` demands each kind of change.
+    # Membership. ``test_changes.py`` requires each kind of change.
     "a node heard that it is no member any more",
     "a member began another epoch",
     # Network.
@@ -120,7 +120,7 @@ EVENTS = (
 )
 
 RARE_FROM_SEEDS = 500
-"""With so many fixed seeds all must be reached."""
+"""The minimum number of fixed seeds at which the events in ``RARE`` are also required."""
 RARE = frozenset(
     {
         "a renewal of a hundred leases",

@@ -1,9 +1,10 @@
-"""What is done to a simulated quorum: one function for each kind of fault in ``plan.FAULTS``.
+"""Fault injection for a simulated quorum, with one method for each kind in ``plan.FAULTS``.
 
-Rule 1: every fault ends by itself, and all that goes on is ended by ``World.heal``; then the quorum must come back.
-Rule 2: of disks that lie, at most a minority: the protocol promises nothing for more (H24, H25).
-Rule 3: each fault has a number, an instant and a random source of its own, so that leaving others out changes neither
-        when it comes nor what it is.
+- Rule 1: every fault is temporary, and ``World.heal`` ends those still active. The quorum must then recover.
+- Rule 2: at most a minority of disks is corrupted or rolled back. The protocol guarantees nothing beyond that (H24,
+  H25).
+- Rule 3: each fault has its own number, time and random generator, so omitting other faults changes neither its time
+  nor its kind.
 """
 
 import random
@@ -25,7 +26,7 @@ ROLLOUT_GAP_MAX_MS = 3_000.0
 
 
 class Faults:
-    """Draws one fault after another."""
+    """Injects a random sequence of faults."""
 
     def __init__(self, world: "World") -> None:
         self.world = world
@@ -33,13 +34,13 @@ class Faults:
         self.chance = self._schedule = random.Random(f"faults {world.plan.seed}")
         self.count = 0
         self.happened: list[int] = []
-        """Numbers of those that came, in order."""
+        """The numbers of the injected faults, in order."""
         self._undo: dict[int, Callable[[], None]] = {}
         self._count = 0
         self.is_over = False
 
     def begin(self) -> None:
-        """Plan the first fault."""
+        """Schedule the first fault."""
         if self.world.plan.drawn:
             self._plan()
 
@@ -62,7 +63,7 @@ class Faults:
         self._plan()
 
     def heal(self) -> None:
-        """End everything that goes on."""
+        """Undo all active faults and stop injecting new ones."""
         self.is_over = True
         for number in list(self._undo):
             self._end(number)
@@ -78,10 +79,10 @@ class Faults:
         if undo is not None:
             undo()
 
-    # --- what is drawn -------------------------------------------------------------------------------------------
+    # --- random choices ---
 
     def _span_ms(self) -> float:
-        """Draw how long: mostly about a lease, sometimes a moment, sometimes for long."""
+        """Pick a fault duration: usually about one lease duration, sometimes much shorter or longer."""
         lease_ms = self.world.some_duration_ms()
         return self.chance.choice([0.05, 0.3, 0.6, 1.0, 1.1, 1.5, 4.0]) * lease_ms * (0.8 + 0.4 * self.chance.random())
 
@@ -105,14 +106,14 @@ class Faults:
             node.die("killed")
 
     def _kill_soon(self) -> None:
-        """Between two events of its own, perhaps in the middle of a broadcast."""
+        """Kill a node between two of its events, possibly in the middle of a broadcast."""
         node = self._node()
         if node is not None and node.process.on_countdown is None:
             node.process.left = 1 + int(60 * self.chance.random() ** 2)
             node.process.on_countdown = lambda: node.die("killed between two events")
 
     def _flap(self) -> None:
-        """It dies soon after each of its next starts, perhaps on a disk that takes long: lives without a write."""
+        """Put a node into a crash loop, sometimes with a stalled disk so that it crashes before any write completes."""
         if (node := self._node()) is not None:
             lives = self.chance.choice([2, 4])
             self.world.flaps[node.name] = [1 + int(200 * self.chance.random() ** 2) for _ in range(lives)]
@@ -121,7 +122,7 @@ class Faults:
             node.die("killed, for the first time")
 
     def _haste(self) -> None:
-        """Nodes begin attempts at the wrong moment, for candidates and holders: what they know is but a hint (R1)."""
+        """Make nodes start Paxos rounds at arbitrary times. Safety must not depend on a node's local state (R1)."""
         key = LEASE + self.chance.choice(self.world.plan.leases).name
         span_ms = self._span_ms()
         for _ in range(self.chance.choice([1, 3, 6, 10])):
@@ -144,7 +145,7 @@ class Faults:
             self.world.counts["a holder was prepared for once more, without need"] += 1
             leases.take(key, RenewalRejected(lease.tenure))
         elif lease.queue:
-            # A read that says "vacant" while somebody holds: what a node knows is but a hint.
+            # Fake a read that reports the lease as vacant. Safety must not depend on such a hint.
             self.world.counts["an attempt at the wrong moment"] += 1
             leases.take(key, ReadFinished(is_available=True, is_vacant=True))
 
@@ -226,7 +227,7 @@ class Faults:
     # --- network -------------------------------------------------------------------------------------------------
 
     def cut(self, pairs: list[tuple[str, str]], text: str, span_ms: float | None = None) -> None:
-        """Cut these directions for a while."""
+        """Temporarily block traffic for each (source, target) pair."""
         network = self.world.network
         self.engine.say("net", f"cut: {text}")
         for source, target in pairs:
@@ -243,7 +244,7 @@ class Faults:
         return [other for other in self.world.plan.node_names if other != name]
 
     def _isolate(self) -> None:
-        """One node from all others; its clients stay with it, or not."""
+        """Partition one node from the other nodes, and sometimes from the clients too."""
         name = self.chance.choice(self.world.plan.node_names)
         others = self._others(name)
         if self.chance.random() < 0.4:
@@ -251,7 +252,7 @@ class Faults:
         self.cut([pair for other in others for pair in ((name, other), (other, name))], f"{name} from {others}")
 
     def _one_way(self) -> None:
-        """One direction only: it hears and is not heard, or the other way round."""
+        """Block either the outgoing or the incoming traffic between a node and some of its peers."""
         name = self.chance.choice(self.world.plan.node_names)
         others = self._others(name)
         others = others[: 1 + int(self.chance.random() * len(others))]
@@ -261,7 +262,7 @@ class Faults:
             self.cut([(other, name) for other in others], f"what {others} say to {name}")
 
     def _split(self) -> None:
-        """Two groups of any sizes, clients among them."""
+        """Partition the nodes and clients into two random groups."""
         hosts = [*self.world.plan.node_names, *self.world.plan.client_names]
         left = [host for host in hosts if self.chance.random() < 0.5]
         right = [host for host in hosts if host not in left]
@@ -269,7 +270,7 @@ class Faults:
         self.cut(pairs, f"{left} from {right}")
 
     def _swizzle(self) -> None:
-        """Cut off some nodes one by one, and bring them back in another order."""
+        """Partition some nodes one at a time, and reconnect them in random order."""
         names = [name for name in self.world.plan.node_names if self.chance.random() < 0.5]
         for name in names:
             others = self._others(name)
@@ -285,7 +286,7 @@ class Faults:
             self.cut(pairs, f"{name} (swizzle)", span_ms)
 
     def _cut_client(self) -> None:
-        """A client from its node, or from all; one way or both."""
+        """Partition a client from its node or from all nodes, in one or both directions."""
         actor = self._client()
         if actor is None:
             return
@@ -308,13 +309,13 @@ class Faults:
         self.world.network.reset_one(self.chance.choice)
 
     def _noise(self) -> None:
-        """Bits flip on the way: a frame that does not match its checksum ends its connection."""
+        """Flip bits in transit. The receiver closes the connection when a frame has a bad checksum."""
         network = self.world.network
         network.noise = self.chance.choice([0.002, 0.01, 0.05])
         self._for(self._span_ms(), lambda: setattr(network, "noise", 0.0))
 
     def _stranger(self) -> None:
-        # A learner is a stranger to everybody, and talked to.
+        # Exclude learners, because members accept connections from them although they are not members.
         nodes = [node for node in self.world.nodes.values() if not node.process.is_dead and not node.is_learner]
         if len(nodes) > 1:
             target, model = self.chance.sample(nodes, 2)
@@ -329,7 +330,7 @@ class Faults:
         self._for(stall_ms, lambda: setattr(platter, "stalled_until", 0.0))
 
     def _fsync_error(self) -> None:
-        """The next write fails, or the first of the next life; what it wrote may be there all the same."""
+        """Fail a node's next write, or its first write after a restart. The data may reach the disk anyway."""
         if (node := self._node()) is None:
             return
         if self.chance.random() < 0.25:
@@ -339,13 +340,13 @@ class Faults:
             node.storage.fail(sticks=self.chance.random() < 0.4)
 
     def _full_disk(self) -> None:
-        """Nothing can be written for a while: the node leaves, and comes back when there is room again."""
+        """Fill a disk temporarily. The node exits and can restart once space is available."""
         platter = self.world.platters[self.chance.choice(self.world.plan.node_names)]
         platter.is_full = True
         self._for(self._span_ms() + self.chance.choice([0.0, 3_000.0]), lambda: setattr(platter, "is_full", False))
 
     def _bad_disk(self) -> None:
-        """What its disk holds is damaged: the next start must find it, and the node stays out."""
+        """Corrupt a node's disk. The node must detect the damage and refuse to start."""
         if (name := self._may_lose_a_disk()) is None:
             return
         node = self.world.nodes[name]
@@ -366,13 +367,13 @@ class Faults:
             self.world.lost_disks.discard(name)
 
     def _old_disk(self) -> None:
-        """Its disk goes back to what it was some lives ago: its peers must not listen to it."""
+        """Roll a node's disk back to an earlier incarnation. Its peers must reject it."""
         world = self.world
         name = self._may_lose_a_disk()
         if name is None:
             return
         backups = [disk for disk in world.backups[name] if world.would_be_recognised(name, disk)]
-        # Nor may its own memory be all that earlier ones are recognised by.
+        # Earlier rollbacks must stay detectable without this node's records.
         are_others_known = all(world.would_be_recognised(other, world.disks[other]) for other in world.images)
         if not backups or not are_others_known:
             world.lost_disks.discard(name)

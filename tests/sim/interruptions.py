@@ -20,13 +20,13 @@ STEPS = {
     "opened": 1,
     "dropped registers": 3,
 }
-"""Each step with its weight: few nodes propose, and a write has many places for a crash."""
+"""The weight of each step. Proposing is rare and a write has many crash points, so both weigh more."""
 SPANS_MS = (20.0, 20.0, 300.0, 300.0, 2_500.0, 8_000.0)
-"""How long a node is away. The longest is longer than a removed node lingers."""
+"""Durations of an interruption. The longest exceeds the time for which a removed node keeps running."""
 
 
 class Interruptions:
-    """Draws once for each node, epoch and step whether it is interrupted."""
+    """Decides at random, once per node, epoch and step, whether to interrupt the node."""
 
     def __init__(self, world: "World") -> None:
         self._world = world
@@ -34,7 +34,7 @@ class Interruptions:
         self._seen: set[tuple[str, int, str]] = set()
 
     def sent(self, node: "Node", message: Any) -> None:
-        """Recognise a step by what a node sends."""
+        """Detect a step of a membership change from a message that the node sends."""
         kind = type(message)
         if kind is Following:
             self.reached(node, "followed")
@@ -44,7 +44,7 @@ class Interruptions:
             self.reached(node, "proposed" if kind is Accept else "accepted")
 
     def reached(self, node: "Node", step: str) -> None:
-        """Perhaps interrupt a node that has just taken one of ``STEPS``."""
+        """Randomly crash or partition a node that has just taken one of ``STEPS``."""
         world, chance = self._world, self._chance
         place = (node.member, world.roster.latest.epoch, step)
         if world.is_healed or place in self._seen:
@@ -68,6 +68,6 @@ class Interruptions:
         world = self._world
         world.counts[f"a node crashed when it {step}"] += 1
         world.pause_ms = span_ms
-        # A large copy takes many transactions, so any first part of it may be durable.
+        # A large copy takes many transactions, so any prefix of it may be durable.
         node.die(f"killed when it {step}", written=self._chance.randint(0, node.storage.queued))
         world.pause_ms = None

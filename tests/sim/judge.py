@@ -1,4 +1,4 @@
-"""What members say to each other, judged against their disks and all that was said before; see ``referee.py``."""
+"""Checks of the messages between members against their disks and earlier messages. See also ``referee.py``."""
 
 from collections import Counter
 from typing import TYPE_CHECKING, Any
@@ -36,19 +36,19 @@ if TYPE_CHECKING:
 
 
 STALLED_MS = 2.0 * STALL_MS
-"""A disk that long behind is not overlooked by accident: a read may have begun before the stall was noticed."""
+"""A stall that a node must have detected. The margin allows for a read that began before the detection."""
 REMEMBERED_TERMS = 4
-"""A node remembers 16 transitions: the ends of this many terms at least."""
+"""A node keeps 16 transitions, which include the ends of at least this many terms."""
 
 
 def _continues(earlier: Value, later: Value) -> bool:
-    """Tell whether a value keeps the term of an earlier one, ends it, or begins a later term."""
+    """Return whether ``later`` keeps the term of ``earlier``, ends that term, or starts a higher one."""
     is_end = later.term == earlier.term and later.holder is None and not later.body
     return later.term > earlier.term or later == earlier or is_end
 
 
 class _Key:
-    """What is known of one register."""
+    """The checker's state for one register."""
 
     __slots__ = ("accepts", "acks", "chosen", "duel", "epoch", "owners", "standbys", "top", "top_value")
 
@@ -57,17 +57,17 @@ class _Key:
         self.acks: dict[tuple[Ballot, int], set[str]] = {}
         self.chosen: set[tuple[int, str]] = set()
         self.duel: list[Ballot] = []
-        """Ballots that were prepared since something was chosen, where proposers took turns."""
+        """The ballots that alternating proposers have prepared since a value was last chosen."""
         self.owners: dict[int, str] = {}
         self.standbys: set[Ballot] = set()
         self.top = ZERO
         self.epoch = 0
-        """In which it was chosen."""
+        """The epoch in which ``top`` was chosen."""
         self.top_value: Value | None = None
 
 
 class MemberJudge:
-    """The online checks of one run: here, what members send, propose, choose and keep.
+    """Checks the values that members send, propose, choose and store during a run.
 
     Attributes:
         history: For ``support.checkers``.
@@ -92,18 +92,18 @@ class MemberJudge:
         self._fence: dict[str, tuple[int, str]] = {}
         self.live_nonces: dict[str, Actor] = {}
         self._released_nonces: set[str] = set()
-        """Nonces that somebody has released, be it their holder or not."""
+        """Nonces that were released, whether by their holder or by another client."""
         self._armed: dict[tuple[str, str], dict[str, float]] = {}
         self._timed_ms: dict[str, float] = {}
-        """When any member last got a value of each register, and perhaps a timer for it."""
+        """For each register, when a member last installed a value and possibly started its timer."""
         self._released: set[tuple[str, Ballot, bytes]] = set()
         self._runs: dict[tuple[str, str], Ballot] = {}
-        """By member and register: since which ballot all that was promised and accepted there was for its holder."""
+        """By member and register: the ballot since which every promise and accept was for the current holder."""
         self._handed: dict[str, dict[str, Ballot]] = {}
-        """By member and register: the last ballot that its latest life accepted, durably or not."""
+        """By member and register: the last ballot that its latest incarnation accepted, durably or not."""
 
     def violated(self, text: str) -> None:
-        """Stop the run: something happened that must not.
+        """Abort the run because an invariant was violated.
 
         Raises:
             Violation: Always.
@@ -112,7 +112,7 @@ class MemberJudge:
         raise Violation(text)
 
     def begin_era(self) -> None:
-        """Ballots and epochs begin again. What was chosen stays known: clients may still hear of it."""
+        """Reset ballots and epochs for a new era, but keep the chosen values, which clients may still receive."""
         before, self._keys = self._keys, {}
         for name, key in before.items():
             self._key(name).chosen = key.chosen
@@ -126,7 +126,7 @@ class MemberJudge:
     # --- what members send ---------------------------------------------------------------------------------------
 
     def sent(self, node: "Node", target: str, message: Any) -> None:
-        """Judge what a member is about to say to another."""
+        """Check a message that a member is about to send to a peer."""
         kind = type(message)
         if kind in (Promise, Accepted) and self._are_rolled_back(node.member, target):
             return
@@ -164,7 +164,7 @@ class MemberJudge:
             self._on_disk(node, message.key, message.accepted, "reports in a peek")
 
     def _are_rolled_back(self, *members: str) -> bool:
-        """Tell whether all others refuse these members: what they tell each other is no majority, and binds nobody."""
+        """Return whether all these members were rolled back. Messages within that rejected minority are not binding."""
         return {self.world.disks[name].member for name in self.world.images}.issuperset(members)
 
     def _prepare(self, node: "Node", message: Prepare) -> None:
@@ -183,7 +183,7 @@ class MemberJudge:
             self.counts["two proposers took each other's promises away"] += len(duel) == 4
 
     def must_promise(self, node: "Node", message: Prepare) -> bool | None:
-        """Say whether a guard here must let a ballot pass that comes now (R1); None if no guard stands."""
+        """Return whether the node's guard must allow this Prepare (R1), or None if no guard applies."""
         acceptor = node.driver.acceptor
         register = acceptor.registers.get(message.key)
         if message.epoch != acceptor.epoch or acceptor.next is not None:
@@ -198,7 +198,7 @@ class MemberJudge:
         return any(accepted < pair.ballot < message.ballot and pair.nonce != value.nonce for pair in message.seen)
 
     def answered(self, node: "Node", message: Prepare, *, must: bool) -> None:
-        """Compare what a member did with a ballot with what its guard had to do."""
+        """Check that the member promised or rejected a ballot as its guard required."""
         register = node.driver.acceptor.registers[message.key]
         pending = register.pending
         has_promised = register.promised == message.ballot or (pending is not None and pending[1] is message)
@@ -207,7 +207,7 @@ class MemberJudge:
             self.violated(f"belief: {node.name} {did} {message.ballot} of {message.key} against its guard (R1)")
 
     def _completes(self, node: "Node", message: Accept) -> None:
-        """A lease without an end that was found half-finished is finished, for whoever that was (R7)."""
+        """Check that a proposer completes a partially accepted permanent lock for its original candidate (R7)."""
         running = node.driver.attempts.get(message.key)
         if running is None or running.attempt.ballot != message.ballot:
             return
@@ -225,7 +225,7 @@ class MemberJudge:
             )
 
     def hears(self, node: "Node", message: Any) -> None:
-        """A member is told, or tells, what was chosen: then it knows who has held a permanent lock and released it."""
+        """Record a Chosen message that a member sent or received, to track the lock releases that it knows about."""
         if type(message) is not Chosen:
             return
         ballot, term, nonce = node.heard.get(message.key, (ZERO, 0, ""))
@@ -237,7 +237,7 @@ class MemberJudge:
             node.released[message.key, nonce] = (term, node.ports.now_us())
 
     def _is_not_late(self, node: "Node", message: Accept) -> None:
-        """A nonce that has believed gets no other term from a node that can know of it (H18); others may be late."""
+        """Check that a node does not knowingly propose a second term for a nonce that already held one (H18)."""
         running, value = node.driver.attempts.get(message.key), message.value
         op = self._acquires.get(value.nonce)
         if running is None or running.attempt.ballot != message.ballot or op is None or not 0 < op.term < value.term:
@@ -325,7 +325,7 @@ class MemberJudge:
             self.counts["a renewal went on beside the holder's own new ballot"] += record.promised > ballot
 
     def handed(self, node: "Node", message: Prepare | Accept) -> None:
-        """A member promises, or hands a value to its disk: if that is for another, it renews no more from now on."""
+        """Record a promise or a submitted value. If it is for another candidate, the member must stop renewing."""
         if isinstance(message, Accept):
             self._handed.setdefault(node.member, {})[message.key] = message.ballot
         record = node.disk.records.get(message.key)
@@ -339,7 +339,7 @@ class MemberJudge:
             self._runs.pop((node.member, message.key), None)
 
     def began(self, node: "Node", *, is_opening: bool = False) -> None:
-        """A life or an epoch begins: it stands by earlier promises, and waits for whoever may still believe (R5)."""
+        """After a restart or epoch change, check that a member keeps its promises and guards possible holders (R5)."""
         acceptor, now_ms = node.driver.acceptor, node.ports.now_ms()
         # K9: a compaction may leave vacant leases as they are, also with a promise that was made for their holder.
         vacant = acceptor.registers.keys() - acceptor.spared if acceptor.spared is not None else set()
@@ -353,7 +353,7 @@ class MemberJudge:
         if node.name in self.world.images:
             return
         for (member, key), before in self._promised.items():
-            # K5: what was promised in an earlier epoch binds nobody.
+            # K5: promises from an earlier epoch are not binding.
             if member == node.member and before.epoch == acceptor.epoch:
                 register = acceptor.registers.get(key)
                 promised = register.promised if register is not None else acceptor._floor
@@ -371,7 +371,7 @@ class MemberJudge:
                     )
                 continue
             if is_opening:
-                # ``timers.py`` judges these.
+                # ``timers.py`` checks these timers.
                 self.counts["a compaction found a lease expired"] += (
                     acceptor.spared is not None and key in acceptor.expired
                 )
@@ -393,11 +393,11 @@ class MemberJudge:
                 self._arm(item.key, register.value.nonce, node.member)
 
     def _arm(self, key: str, nonce: str, member: str) -> None:
-        """A member guards for this nonce, for a whole duration from now on."""
+        """Record that a member now guards this nonce for a full duration."""
         self._armed.setdefault((key, nonce), {})[member] = self.world.engine.now
 
     def _is_guarded(self, actor: "Actor", campaign: Campaign) -> None:
-        """What a client counts from lies before the instants at which a majority armed for it (R6)."""
+        """Check that a client's validity starts no later than the timers of a majority (R6)."""
         belief = campaign.belief
         assert belief is not None
         clock = actor.process.clock
@@ -429,7 +429,7 @@ class MemberJudge:
             self._count_adoption(key, ballot, value)
 
     def _follows(self, name: str, chosen: Value | None, later: Value, ballot: Ballot) -> None:
-        """A value proposed above a chosen one must continue it."""
+        """Check that a value proposed under a higher ballot continues the chosen value."""
         if chosen is not None and not _continues(chosen, later):
             self.violated(
                 f"agreement: {name}: term {chosen.term} of {chosen.nonce[:8]} was chosen, and {ballot} proposes "
@@ -437,7 +437,7 @@ class MemberJudge:
             )
 
     def _specs_grow(self, node: "Node", name: str) -> None:
-        """Within one life and epoch, what a node knows to be declared never goes back to an older ballot."""
+        """Check that a node's declaration never reverts to an older ballot within one incarnation and epoch."""
         known = node.sessions.declarations._known.get(name, (ZERO, 0))[0]
         life = (node.member, node.storage.identity.boot.incarnation, node.driver.epoch, name)
         if known < self._specs.get(life, ZERO):
@@ -456,16 +456,16 @@ class MemberJudge:
                 return
 
     def learns(self, node: "Node", learned: Learned) -> None:
-        """A member stores a value below its promise: a majority must have accepted it (F8)."""
+        """Check that a value stored below the member's promise was accepted by a majority (F8)."""
         self.counts["a member stored a chosen value that it had refused"] += 1
         acks = self._key(learned.key).acks.get((learned.ballot, node.driver.epoch), set())
         if not node.driver.quorum.is_met(acks):
             self.violated(f"agreement: {node.name} stores {learned.ballot} of {learned.key}, which is not chosen (F8)")
 
     def restarted(self, node: "Node") -> None:
-        """Count the records that a member starts with: a crash may have hidden that they became durable.
+        """Count the records that a member starts with, because a crash may have hidden that they became durable.
 
-        A sealed member may have stored a copy for the next epoch. That is no vote in the epoch that it is still in.
+        A sealed member may have stored a copy for the next epoch. That copy is not a vote in its current epoch.
         """
         handed = self._handed.pop(node.member, {})
         for record in node.disk.records.values():
@@ -473,11 +473,11 @@ class MemberJudge:
             self.installed(node, record, is_vote=is_vote)
 
     def installed(self, node: "Node", record: Record, *, is_whole: bool = True, is_vote: bool = True) -> None:
-        """A record is durable and installed: perhaps this makes its value chosen.
+        """Count a durable, installed record, and check agreement if its value is now chosen.
 
         Args:
-            is_whole: Its timer runs for the whole duration, which is not so after a copy or a read.
-            is_vote: It counts toward a majority of the member's epoch.
+            is_whole: Whether its timer runs for the full duration. This is not the case after a copy or a read.
+            is_vote: Whether it counts toward a majority of the member's epoch.
         """
         if record.value is None:
             return
@@ -506,17 +506,17 @@ class MemberJudge:
         if ballot > key.top:
             self._follows(record.key, key.top_value, value, ballot)
             for later, theirs in key.accepts.items():
-                # What was accepted in an epoch that has ended, and not copied, is nothing any more (K3).
+                # A value accepted in a past epoch and not copied no longer has any effect (K3).
                 if later > ballot and later.epoch >= epoch:
                     self._follows(record.key, value, theirs, later)
             key.top, key.top_value, key.epoch = ballot, value, max(key.epoch, epoch)
             key.duel.clear()
-            # Not the acknowledgements: an earlier ballot may get its last one after a later ballot was chosen.
+            # Keep the acknowledgements: an earlier ballot may get its last one after a later ballot was chosen.
             for old in [b for b in key.accepts if b < ballot]:
                 del key.accepts[old]
 
     def _has_rival(self, name: str, copied: Ballot) -> bool:
-        """Tell whether a disk has a higher ballot whose proposer overlooked this one, which so was never chosen."""
+        """Return whether a disk has a higher, conflicting ballot, which proves that ``copied`` was never chosen."""
         key = self._key(name)
         value = key.accepts[copied]
         records = (disk.records.get(name) for disk in self.world.disks.values())
@@ -537,18 +537,18 @@ class MemberJudge:
             self.counts[f"chosen: {message.reason}"] += 1
 
     def is_chosen(self, lease: str, term: int, nonce: str) -> bool:
-        """Tell whether this nonce was ever chosen for this term."""
+        """Return whether this nonce was ever chosen for this term."""
         return (term, nonce) in self._key(LEASE + lease).chosen
 
     # --- disks ---------------------------------------------------------------------------------------------------
 
     def check_boots(self) -> None:
-        """Refuse a member that talks to another and has not that one's boot on its disk: it may go back (H24)."""
+        """Check that members have stored each connected peer's boot, which is needed to detect a rollback (H24)."""
         for node, peer in unknown_boots(self.world):
             self.violated(f"durability: {node} talks to {peer} without having stored its incarnation (R8)")
 
     def check_disks(self, name: str | None = None) -> None:
-        """Refuse disks of which no majority has what was acknowledged."""
+        """Check that every acknowledged term is on a majority of the disks."""
         for lease in [name] if name is not None else list(self._acknowledged):
             term = self._acknowledged.get(lease, 0)
             if (having := lost_by_majority(self.world, lease, term)) is not None:

@@ -1,19 +1,17 @@
-"""Linearizability of one lease (Wing and Gong's search, as Lowe made it fast; unknown outcomes fork the model).
+"""A linearizability checker for one lease: Wing and Gong's search with Lowe's optimization.
 
-The model of a lease is what clients were promised: ``(term, nonce)``, where nonce is empty when nobody holds.
+The model state is ``(term, nonce)``, with an empty nonce for a vacant lease. Unknown outcomes fork the search.
 
-| operation | takes effect as |
-|---|---|
-| acquire(nonce) -> term | the term rises to exactly this one, and the nonce holds; or it held under this term already |
-| acquire(nonce) -> unknown | never, or under some terms that nobody else gets |
-| denied(nonce) | this nonce does not hold from the answer on; before, it may have held unseen until its time ran out |
-| release(nonce) | nobody holds, if this nonce did; only of leases without end |
-| revoke(term) | nobody holds, if this was the term |
-| read -> (term, nonce) | exactly this is the state |
+- acquire(nonce) -> term: the term increases to this one and the nonce holds the lease, or it already held this term.
+- acquire(nonce) -> unknown: has no effect, or takes effect under terms that no other nonce gets.
+- denied(nonce): the nonce does not hold the lease after the reply. It may have held it unobserved until it expired.
+- release(nonce): the lease becomes vacant if this nonce held it. This applies only to permanent locks.
+- revoke(term): the lease becomes vacant if this was its term.
+- read -> (term, nonce): the state is exactly this pair.
 
-Time may end a lease at any moment, so "nobody holds" needs no proof; that it ends too early is for the belief checker
-to find. A release of a lease that ends by time stops timers, without a quorum: it is no operation here, for a read may
-say "held" for one more duration. What was not answered has no end: it may take effect at any later time, or never.
+A lease may expire at any time, so a vacancy needs no explanation; the belief checker detects early expiry. Releasing a
+timed lease stops timers without a quorum and is not modeled, because a read may report "held" for one more duration. An
+unanswered operation may take effect at any later time, or never.
 """
 
 import math
@@ -24,17 +22,17 @@ from itertools import permutations
 State = tuple[int, str]
 FREE: State = (0, "")
 NODES_MAX = 2_000_000
-"""Steps of one search; a history that needs more is too tangled to judge, and that is said."""
+"""The step limit of one search. A history that needs more steps raises an error."""
 
 
 @dataclass(slots=True)
 class Op:
-    """One operation.
+    """One operation in a lease's history.
 
     Attributes:
-        invoked: When it began.
-        returned: When its answer came; infinity if none ever did.
-        term: Of the answer; of a revoke, what was asked.
+        invoked: When the operation began.
+        returned: When the reply arrived, or infinity if none did.
+        term: The term in the reply or, for a revoke, in the request.
     """
 
     kind: str
@@ -45,12 +43,12 @@ class Op:
 
     @property
     def is_known(self) -> bool:
-        """Tell whether it was answered."""
+        """Whether the operation received a reply."""
         return self.returned != float("inf")
 
     @property
     def is_certain(self) -> bool:
-        """Tell whether it took effect."""
+        """Whether the operation is known to have taken effect."""
         return self.is_known and self.kind != "tried"
 
 
@@ -63,7 +61,7 @@ def step(state: State, op: Op) -> State | None:
                 return op.term, op.nonce
             return None
         case "denied":
-            # Time has ended what it held, or it holds nothing.
+            # The nonce's lease has expired, or it never held one.
             return (term, "") if nonce == op.nonce else state
         case "release":
             return (term, "") if nonce == op.nonce else state
@@ -75,17 +73,17 @@ def step(state: State, op: Op) -> State | None:
 
 
 def is_past(state: State, op: Op) -> bool:
-    """Tell whether this answer can no more be explained: terms only rise."""
+    """Return whether the reply's term is below the current one. Terms only increase, so no later state matches."""
     return op.is_known and op.kind in ("acquire", "read") and op.term < state[0]
 
 
 def relevant(operations: Iterable[Op]) -> list[Op]:
-    """Return the operations that can matter; what is unknown appears once for each term under which it was seen.
+    """Return the operations that can affect the result, with an unknown acquire repeated for each observed term.
 
-    A nonce asks again, elsewhere, until it is answered, so it may be chosen for more than one term, of which it
-    believes one at most. What nobody ever saw can only forbid what others saw, and is left out; likewise a release or a
-    revoke that was not answered, which time could stand in for. A denial is what holds at its end; until then its nonce
-    may have been chosen too slowly to be told.
+    A client retries at other nodes until it gets a reply, so its nonce may be chosen for several terms, of which it
+    uses at most one. Unobserved grants could only rule out valid orders and are omitted. So are unanswered releases and
+    revocations, which expiry can explain. A denial applies when it returns; before that, the nonce may have been chosen
+    too late for the client to be notified.
     """
     operations = list(operations)
     seen: dict[str, set[int]] = {}
@@ -109,17 +107,17 @@ def relevant(operations: Iterable[Op]) -> list[Op]:
 
 
 def is_linearizable(operations: Iterable[Op]) -> bool:
-    """Tell whether there is an order that keeps real time and explains every answer.
+    """Return whether some order of the operations respects real time and explains every reply.
 
-    What is answered and changes nothing here is put here, and no other place is tried for it: moved to the front of an
-    order it spoils nothing, for what it would have ended later may as well go on.
+    An answered operation that leaves the state unchanged is placed immediately, and no other position is tried. This is
+    safe because a lease that it would have ended later can simply continue.
 
     Raises:
         RuntimeError: The search took more than ``NODES_MAX`` steps.
     """
     order = sorted(relevant(operations), key=lambda op: (op.invoked, op.returned))
     count = len(order)
-    # The state, which operations up to a frontier are done, as (first open index, set of done ones above it).
+    # A search node is (first unplaced index, placed indices above it, model state).
     start: tuple[int, frozenset[int], State] = (0, frozenset(), FREE)
     stack, visited, steps = [start], {start}, 0
     while stack:
@@ -147,7 +145,7 @@ def is_linearizable(operations: Iterable[Op]) -> bool:
                     found.append((op.returned, index, state))
                 limit = min(limit, op.returned)
             index += 1
-        # What was answered first is tried first: it comes off the stack first.
+        # Push in reverse order, so that the operation answered first is tried first.
         for _, index, after in sorted(found, reverse=True):
             _push(stack, visited, (first, done | {index}, after))
         if steps > NODES_MAX:
@@ -171,7 +169,7 @@ def _push(
 
 
 def is_linearizable_by_force(operations: Sequence[Op]) -> bool:
-    """Tell the same by trying every order and every fate of what is unknown; for up to seven operations."""
+    """Check linearizability by trying every order and every unknown outcome. Suitable for up to seven operations."""
     operations = relevant(operations)
     unknown = [i for i, op in enumerate(operations) if not op.is_certain]
     for fate in range(1 << len(unknown)):
@@ -188,7 +186,7 @@ def _keeps_time(order: Sequence[Op]) -> bool:
 
 
 def _explains(order: Sequence[Op]) -> bool:
-    """Also try that time ends the lease before each operation: the state becomes free under its term."""
+    """Return whether this order explains every reply, allowing the lease to expire before any operation."""
     states = {FREE}
     for op in order:
         states |= {(term, "") for term, _ in states}

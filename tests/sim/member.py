@@ -1,7 +1,7 @@
-"""One node of a simulated quorum: production's driver, sessions, server and peers on a simulated machine.
+"""A simulated node that runs the production driver, sessions, server and peers on a simulated machine.
 
-What ``node/node.py`` wires together on asyncio is wired together here on the engine; only sockets, clocks, timers,
-chance and the disk are not production's.
+The wiring mirrors ``node/node.py``, with the simulation engine in place of asyncio. Only sockets, clocks, timers,
+randomness and the disk are simulated.
 """
 
 from typing import TYPE_CHECKING, Any
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 
 
 class Link(PeerLink):
-    """Production's link, dialled by the engine instead of by a task."""
+    """The production peer link, driven by the simulation engine instead of an asyncio task."""
 
     def __init__(self, member: "Node", peers: Peers, to: Member) -> None:
         super().__init__(peers, to)
@@ -49,7 +49,7 @@ class Link(PeerLink):
         self._dialling: Timer | None = None
 
     def dial(self) -> None:
-        """Try once; whatever the end, it is tried again."""
+        """Make one connection attempt. The link retries if the attempt fails or the connection later closes."""
         node = self._node
         self._waiting = None
         if not self.addresses():
@@ -92,7 +92,7 @@ class Link(PeerLink):
         self._waiting = self._node.process.later(pause_ms, self.dial)
 
     def give_up(self) -> None:
-        """Dial no more."""
+        """Stop reconnecting and close the connection."""
         self._is_over = True
         for timer in (self._waiting, self._dialling):
             if timer is not None:
@@ -101,7 +101,7 @@ class Link(PeerLink):
             self._node.process.soon(lambda: connection.drop("this node is shutting down"))
 
     def hurry(self, host: str = "") -> None:
-        """Dial now, if this link waits; names are never old here."""
+        """Skip the remaining backoff and dial now. ``host`` is ignored because simulated names are never stale."""
         if self._waiting is not None:
             self._waiting.cancel()
             self.dial()
@@ -117,29 +117,29 @@ class Link(PeerLink):
 
 
 class Connections(Peers):
-    """Production's, with links of this engine."""
+    """The production ``Peers`` class with simulated links."""
 
     def __init__(self, node: "Node", *arguments: Any, **more: Any) -> None:
         self._node = node
         super().__init__(*arguments, **more)
 
     def make_link(self, member: Member) -> PeerLink:
-        """Return a link that has not begun."""
+        """Return a simulated link that has not been started."""
         return Link(self._node, self, member)
 
     def begin(self, link: PeerLink) -> None:
-        """Dial."""
+        """Start dialing the link."""
         assert isinstance(link, Link)
         link.dial()
 
     def give_up(self, link: PeerLink) -> None:
-        """Dial no more."""
+        """Stop dialing the link."""
         assert isinstance(link, Link)
         link.give_up()
 
 
 class Ports:
-    """The world of one life of a node; see ``node/engine/core/ports.py``."""
+    """The simulated clocks, timers and network of one node process. See ``node/engine/core/ports.py``."""
 
     def __init__(self, node: "Node") -> None:
         self._node = node
@@ -157,26 +157,26 @@ class Ports:
         return int(self._clock.raw_ms(self._engine.now) * 1000)
 
     def wall_ms(self) -> int:
-        """Return a wall clock that is worth nothing: each machine has its own, and it goes backwards."""
+        """Return a deliberately unreliable wall clock, which differs between machines and can run backwards."""
         return 1_700_000_000_000 + int(self._engine.now * self._node.wall_rate)
 
     def send(self, member: str, message: Any) -> None:
-        """Send to a peer, under the eyes of the referee."""
+        """Send a message to a peer after the referee has checked it."""
         self._node.sends(member, message)
         self._node.peers.send(member, message)
 
     def reply(self, member: str, message: Any) -> None:
-        """Answer a peer, under the eyes of the referee."""
+        """Send a reply to a peer after the referee has checked it."""
         self._node.sends(member, message)
         self._node.peers.reply(member, message)
 
     def halt(self, reason: str) -> None:
-        """Stop: proof of a bug."""
+        """Fail the run, because a node halts only when it detects a bug."""
         self._node.referee.violated(f"halt: {self._node.name}: {reason}")
 
 
 class Node:
-    """One life of a member."""
+    """One incarnation of a member."""
 
     def __init__(self, world: "World", configuration: Configuration, member: Member, disk: Rows) -> None:
         self.world = world
@@ -193,9 +193,9 @@ class Node:
         self.ports = Ports(self)
         self.platter = world.platters[self.name]
         self.heard: dict[str, tuple[Ballot, int, str]] = {}
-        """By register: under which ballot what was chosen last, as far as this life was told."""
+        """By register: the ballot, term and nonce of the latest chosen value that this incarnation knows."""
         self.released: dict[tuple[str, str], tuple[int, int]] = {}
-        """By register and nonce: which term it was heard to have released it, and when."""
+        """By register and nonce: the released term, and when this node learned of the release."""
         self.storage = Disk(
             self.engine,
             self.process,
@@ -208,7 +208,7 @@ class Node:
         self._build()
 
     def _build(self) -> None:
-        """As ``node.Node._build``."""
+        """Wire the node's components together, as ``node.Node._build`` does."""
         identity, member = self.storage.identity, self.member
         self.driver = Driver(self.configuration, member, identity.boot.incarnation, self.storage, self.ports)
         self.referee.began(self)
@@ -244,12 +244,12 @@ class Node:
         self.referee.installed(self, record, is_whole=record.promised == record.accepted)
 
     def _judge_copies(self) -> None:
-        """Show the checkers its timers as it seals and opens, and the values that it stores after a read."""
+        """Add hooks that check the node's timers on sealing and opening, and the values that it stores after a read."""
         driver = self.driver
         on_sealed, on_open, learn = driver.hooks.on_sealed, driver.hooks.on_open, driver.learn
 
         def judged_open(changed: list[Record], removed: list[str]) -> None:
-            # Before the open renewals are repeated.
+            # Check the timers before pending renewals are retried.
             self.world.timers.opened(self, driver.configuration)
             on_open(changed, removed)
 
@@ -283,21 +283,21 @@ class Node:
 
     @property
     def is_learner(self) -> bool:
-        """Tell whether this node has no vote yet."""
+        """Whether this node is still joining and does not vote yet."""
         return self.driver.epoch == 0
 
     @property
     def is_running(self) -> bool:
-        """Tell whether its process is neither dead nor stopped."""
+        """Whether the process is neither dead nor paused."""
         return not self.process.is_dead and not self.process.is_stopped
 
     @property
     def is_serving(self) -> bool:
-        """Tell whether it takes clients."""
+        """Whether the node accepts clients."""
         return not self.is_learner and self.engine_parts.membership.is_member
 
     def sends(self, member: str, message: Any) -> None:
-        """Show a message for a peer to all who watch."""
+        """Pass an outgoing peer message to all checkers and observers."""
         self.referee.sent(self, member, message)
         if self.world.plan.changes:
             self.world.epochs.sent(self, member, message)
@@ -305,7 +305,7 @@ class Node:
             self.world.interruptions.sent(self, message)
 
     def _on_known(self, configuration: Configuration) -> None:
-        """As ``node.Node._on_known``."""
+        """Handle a newly chosen configuration, as ``node.Node._on_known`` does."""
         self.world.roster.chosen(configuration)
         self.world.interruptions.reached(self, "learned")
         self.peers.follow(configuration)
@@ -314,13 +314,13 @@ class Node:
             self.server.leave(is_member=False)
 
     def _exit(self) -> None:
-        """End as a removed node does; nobody starts it again."""
+        """Exit permanently, as a removed node does."""
         self.counts["a removed node ended"] += 1
         self.world.refuses_to_start.add(self.name)
         self.die("is not a member any more")
 
     def _on_opened(self, configuration: Configuration) -> None:
-        """As ``node.Node._on_opened``."""
+        """Handle a newly opened epoch, as ``node.Node._on_opened`` does."""
         self.counts["a member began another epoch"] += 1
         self.world.epochs.opened(self, configuration)
         self.world.chronicle.opened()
@@ -334,7 +334,7 @@ class Node:
                 self.referee.installed(self, record, is_whole=False)
 
     def hello(self) -> Hello:
-        """As ``node.Node.hello``."""
+        """Return the handshake message for peers, as ``node.Node.hello`` does."""
         identity, configuration = self.storage.identity, self.configuration
         is_learner = self.is_learner
         return Hello(
@@ -367,12 +367,13 @@ class Node:
     def _accept_client(self) -> Connection:
         return Connection(self.loop, NODE, self.server, self.server.on_made)  # type: ignore[arg-type]
 
-    # --- how it ends ---------------------------------------------------------------------------------------------
+    # --- crash and shutdown ---
 
     def die(self, how: str, *, is_silent: bool = False, loses_write: bool = False, written: int | None = None) -> None:
-        """End this life now, between two events; whether a write that is under way gets through is chance, or not.
+        """Crash the node now, between two events.
 
-        ``written`` says instead how many of the queued records are durable.
+        A write in progress survives at random, unless ``loses_write`` is set. If ``written`` is given, it sets the
+        number of queued records that become durable.
         """
         process = self.process
         if process.is_dead:
@@ -399,7 +400,7 @@ class Node:
         self.world.node_died(self)
 
     def leave(self) -> None:
-        """As ``node.Node.stop``: clients go elsewhere first, and this node still votes for what they ask there."""
+        """Shut down as ``node.Node.stop`` does: redirect the clients, and keep voting while they switch nodes."""
         if self.process.is_dead:
             return
         self.counts["a node left in order"] += 1
@@ -426,7 +427,7 @@ class Node:
         self.die(str(error))
 
     def _judge_when_alone(self) -> None:
-        """Show the referee what the only member broadcasts: it reaches no port."""
+        """Pass the broadcasts of a single-member quorum to the referee, because they never go through ``Ports``."""
         driver, broadcast = self.driver, self.driver.broadcast
 
         def judged(message: Any) -> None:
@@ -437,7 +438,7 @@ class Node:
         driver.broadcast = judged  # type: ignore[method-assign]
 
     def _judge_promises(self, acceptor: Acceptor) -> None:
-        """Have each ballot judged where it is answered: what the node says to itself comes right behind it."""
+        """Check each ballot as the acceptor handles it, before the node's messages to itself can change the state."""
         handle = acceptor.handle
 
         def judged(origin: str, message: AcceptorRequest, now_ms: int) -> list[Effect]:
@@ -459,7 +460,7 @@ class Node:
         acceptor.handle = judged  # type: ignore[method-assign]
 
     def _count_cancels(self) -> None:
-        """Say at which stage of its election a client took its request back."""
+        """Count cancelled requests by the stage that their election had reached."""
         routes = self.sessions.routes
         handle = routes[CancelRequest].handler
 

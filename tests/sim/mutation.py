@@ -1,12 +1,13 @@
-"""Does the swarm notice a rule that is left out? Each mutant of ``mutants/`` under the fixed seeds 0, 1, 2 and so on.
+"""Mutation testing of the simulator: runs each mutant in ``mutants/`` with the fixed seeds 0, 1, 2 and so on.
 
     python tests/sim/mutation.py [--minutes M] [--seeds N] [--all] [--table] [WORD...]
 
-Prints after how many seeds each was killed, and by which statement; ``--table`` prints a table.
-All get a few seeds first, and who survives gets more, until the time is used up. What was found is kept in
-``build/sim-mutants.json``, and the next call goes on there, as long as neither production nor simulator has changed.
-``NOT_REACHED`` says of some why chance cannot come to them; they are tried with ``--all`` alone, if at all. Ends with 1
-if another one survived, or was not tried. Directed tests kill every mutant (``mutants/run.py``).
+Prints how many seeds it took to kill each mutant, and which check failed; ``--table`` prints a table. Every mutant gets
+a few seeds first, and survivors get more until the time runs out. Results are saved in ``build/sim-mutants.json``, and
+the next run resumes from them unless the production code or the simulator has changed.
+
+``NOT_REACHED`` lists the mutants that random runs cannot kill; they are tried only with ``--all``, if at all. Exits
+with 1 if any other mutant survived or was not tried. Directed tests kill every mutant (``mutants/run.py``).
 """
 
 import argparse
@@ -39,7 +40,7 @@ REPLACED = (
     "node/bootstrap.py",
     "node/node.py",
 )
-"""What the simulator replaces or leaves out: its mutants are for directed tests and real processes."""
+"""Code that the simulator replaces or omits. Directed tests and real processes cover its mutants."""
 NOT_SIMULATED = "not simulated"
 HONEST = "members do not lie"
 CLOCKS = "the simulator's clocks stand in for the platform's"
@@ -103,19 +104,19 @@ NOT_REACHED = {
 """Mutants that no seed can kill, and why."""
 STORE = ROOT / "build" / "sim-mutants.json"
 ROUNDS = (3, 10, 30, 100, 300, 1000)
-"""So many seeds each has had after each round; survivors alone go into the next one."""
+"""The total number of seeds per mutant after each round. Only survivors enter the next round."""
 WORKERS = 2
 SEED_TIMEOUT_S = 90
-"""For one seed, which takes a second or so; what takes longer does not end."""
+"""The time limit for one seed, which normally takes about a second. A slower run is treated as hung."""
 FAILED = re.compile(r"^seed (\d+): (.*)$", re.MULTILINE)
 
 
 class Found(NamedTuple):
-    """What the swarm says of one mutant.
+    """The result of the simulator runs for one mutant.
 
     Attributes:
-        seeds: So many were run: all that it survived, or up to the one that killed it.
-        said: The statement that failed, or why it could not be tried; empty while it survives.
+        seeds: The number of seeds run, up to and including any seed that killed the mutant.
+        said: The check that failed, or why the mutant could not be tried. Empty while it survives.
     """
 
     seeds: int = 0
@@ -128,18 +129,18 @@ class Found(NamedTuple):
 
 
 def reason_of(mutant: Mutant) -> str:
-    """Say why no seed can kill it; nothing if one should."""
+    """Return why no seed can kill the mutant, or an empty string if a seed should kill it."""
     package = ROOT / "operator" / "leaderlease"
     file = mutant.applied(package)[0].relative_to(package).as_posix()
     return NOT_SIMULATED if file.startswith(REPLACED) else NOT_REACHED.get(mutant.name, "")
 
 
 class Campaign:
-    """Runs mutants of one version of the code, and remembers what came of them.
+    """Runs mutants against one version of the code and stores the results.
 
     Args:
-        scratch: Where the copy of that version is kept: what is edited meanwhile changes nothing.
-        until: When it stops, monotonic seconds.
+        scratch: The directory for a copy of that version, so that concurrent edits have no effect.
+        until: The deadline, in seconds on the monotonic clock.
     """
 
     def __init__(self, scratch: Path, until: float) -> None:
@@ -157,19 +158,19 @@ class Campaign:
         self.found = {name: Found(*one) for name, one in kept.get(self._code, {}).items()}
 
     def keep(self) -> None:
-        """Write down what was found."""
+        """Save the results."""
         STORE.parent.mkdir(exist_ok=True)
         STORE.write_text(json.dumps({self._code: self.found}, indent=1))
 
     def try_until(self, mutant: Mutant, seeds: int) -> None:
-        """Let a mutant go on from the seed where it stands up to this number, if it still survives."""
+        """Run more seeds on a surviving mutant, up to a total of ``seeds``."""
         before = self.found.get(self.key(mutant), Found())
         if not before.said and before.seeds < seeds and time.monotonic() < self._until:
             self.found[self.key(mutant)] = self._run(mutant, before.seeds, seeds)
 
     @staticmethod
     def key(mutant: Mutant) -> str:
-        """Return what its finding is kept under: another patch of the same name is another mutant."""
+        """Return the key of the mutant's result. A changed patch gets a new key even if its name is the same."""
         return hashlib.sha256("\0".join(mutant[:5]).encode()).hexdigest()
 
     def _run(self, mutant: Mutant, first: int, end: int) -> Found:
@@ -198,7 +199,7 @@ class Campaign:
 
 
 def main() -> int:
-    """The command line."""
+    """Run the command line and return the exit code."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--minutes", type=float, default=20.0, help="for all of them together")
     parser.add_argument("--seeds", type=int, default=100, help="for each of them, at most")

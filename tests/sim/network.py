@@ -1,9 +1,10 @@
-"""Connections between machines: streams that delay, stall, break and stay half open; or datagrams that also get lost.
+"""A simulated network of streams that delay, stall, break or stay half open, and of lossy datagrams.
 
-Rule 1: bytes are what production wrote: every message is encoded and decoded, and streams are cut anywhere.
-Rule 2: a stream keeps the order. Where a direction is cut, its bytes wait and arrive late, as TCP sends them again;
-        the other side learns of an end only by that same way.
-Rule 3: in a ``datagram`` network each write between nodes, after the hello, is lost, doubled or overtaken by chance.
+- Rule 1: the network carries the bytes written by production code. Every message is encoded and decoded, and a stream
+  can be split at any byte.
+- Rule 2: a stream preserves order. Bytes sent in a blocked direction arrive late, as with TCP retransmission, and so
+  does the notification of a close.
+- Rule 3: in a ``datagram`` network, each write between nodes after the hello may be lost, duplicated or reordered.
 """
 
 from collections import Counter
@@ -16,13 +17,13 @@ from sim.engine import Engine, Process
 
 @dataclass
 class Weather:
-    """What the network of one run is like.
+    """The network conditions of one run.
 
     Attributes:
-        latency_ms: Typical one-way delay; each is drawn between a half and three times of it.
-        spike: Share of writes that take up to ``spike_ms``.
-        loss: Share of datagrams that are lost; 0 with ``doubled`` 0 and ``is_datagram`` False is a stream.
-        cut: Share of stream writes that arrive in two pieces.
+        latency_ms: The typical one-way delay. Actual delays range from 0.5 to 3 times this value.
+        spike: The fraction of writes that are delayed by up to ``spike_ms``.
+        loss: The fraction of datagrams that are lost. For streams, this and ``doubled`` are 0.
+        cut: The fraction of stream writes that arrive in two pieces.
     """
 
     latency_ms: float = 1.0
@@ -58,39 +59,39 @@ class End:
             self.network.carry(self, data)
 
     def close(self) -> None:
-        """End both sides."""
+        """Close the connection and notify the other side."""
         self._end(is_told=True)
 
     abort = close
 
     def is_closing(self) -> bool:
-        """Tell whether this side has ended."""
+        """Return whether this side is closed."""
         return self.is_over
 
     def get_write_buffer_size(self) -> int:
-        """Return what waits for a network that is cut."""
+        """Return the number of bytes waiting on a blocked link."""
         return sum(len(data) for data, _ in self.waiting)
 
     def get_extra_info(self, name: str) -> Any:
         """Return the address of the other side."""
         return (self.other.process.name, 1) if name == "peername" else None
 
-    # --- inside --------------------------------------------------------------------------------------------------
+    # --- called by the network ---
 
     def made(self) -> None:
-        """The connection stands."""
+        """Notify the protocol that the connection is established."""
         if not self.is_over:
             self.is_made = True
             self.protocol.connection_made(self)
 
     def take(self, data: bytes) -> None:
-        """Bytes have arrived."""
+        """Deliver received bytes to the protocol."""
         if not self.is_over and self.is_made:
             self.network.engine.note(data)
             self.protocol.data_received(data)
 
     def gone(self) -> None:
-        """The other side has ended."""
+        """Handle a close by the other side."""
         if not self.is_over:
             self.is_over = True
             self.network.ends.pop(self, None)
@@ -143,7 +144,7 @@ class Network:
     def connect(
         self, process: Process, address: str, protocol: Any, on_result: Callable[[End | None, str], None]
     ) -> None:
-        """Dial; ``on_result`` gets this side's end, or why there is none. A cut network gives no result at all."""
+        """Connect, and call ``on_result`` with the local end or an error. It is never called if the link is blocked."""
         found = self.listening.get(address)
         target_host = address.partition("/")[0]
         there, back = (process.host, target_host), (target_host, process.host)
@@ -168,7 +169,7 @@ class Network:
         self.engine.later(rtt, arrive, process)
 
     def carry(self, end: End, data: bytes) -> None:
-        """Bring bytes to the other side, sooner or later or never."""
+        """Send bytes to the other side, subject to delay, loss and partitions."""
         if self.on_write is not None:
             self.on_write(end, data)
         end.written += 1
@@ -196,7 +197,7 @@ class Network:
             self._fly(end, data, is_ordered=True)
 
     def carry_end(self, end: End) -> None:
-        """Let the other side know, by the same way, that this one has ended."""
+        """Notify the other side of a close, with the same delays and partitions as for data."""
         pair = (end.process.host, end.other.process.host)
         if pair in self.blocked:
             end.waiting.append((b"", True))
@@ -213,7 +214,7 @@ class Network:
             at = end.arrives_at = max(end.arrives_at, at)
             end.first_at = end.first_at or at
         else:
-            # Never before the first write, the hello: it would be refused, and rightly so.
+            # Never overtake the first write, the hello: the peer would correctly reject the message.
             at = max(at, end.first_at)
             if at < end.arrives_at:
                 self.counts["message overtook another"] += 1
@@ -237,7 +238,7 @@ class Network:
         self.on_blocked(source, target, True)
 
     def unblock(self, source: str, target: str) -> None:
-        """Undo one cut; what has waited is sent again."""
+        """Undo one ``block``, and send the waiting data if the direction is now open."""
         self.blocked[source, target] -= 1
         if self.blocked[source, target] > 0:
             return
@@ -257,7 +258,7 @@ class Network:
                     self._fly(end, data, is_ordered=True)
 
     def process_died(self, process: Process, *, is_silent: bool) -> None:
-        """End the connections of a process; a machine without power tells nobody."""
+        """Close a process's connections. With ``is_silent``, as after a power loss, the peers are not notified."""
         for end in [end for end in self.ends if end.process is process]:
             end.is_over = True
             del self.ends[end]
@@ -268,7 +269,7 @@ class Network:
                 del self.listening[address]
 
     def reset_one(self, choose: Callable[[list[End]], End]) -> None:
-        """Break one connection, as a middlebox that forgot it does."""
+        """Reset one connection, as a middlebox does when it loses its state."""
         ends = [end for end in self.ends if end.is_made]
         if ends:
             end = choose(ends)

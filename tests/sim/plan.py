@@ -1,7 +1,8 @@
-"""What one run is like: drawn from its seed alone, so that a seed is all that anybody has to remember.
+"""The parameters of a simulator run, derived only from its seed so that the seed reproduces the run.
 
-Each kind of fault is on in about half of the runs (swarm testing): a run without crashes goes where crashes would keep
-it from going. A ``Cut`` takes things away and leaves the rest as it was drawn: so a failing run is made smaller.
+Each kind of fault is enabled in about half of the runs (swarm testing), because a run without crashes reaches states
+that crashes would prevent. A ``Cut`` shrinks a failing run by removing parts of the plan and keeping the rest
+unchanged.
 """
 
 import random
@@ -51,7 +52,7 @@ STORMS = (
     "restart_then_minority",
     "missed_grants_then_minority",
 )
-"""Faults that come together; ``storms.py`` has a method for each. A run has either these or ``FAULTS``."""
+"""Combined faults; ``storms.py`` has a method for each. A run has either these or ``FAULTS``."""
 STORM_DIGIT = 5
 """The seeds that end with this digit have storms."""
 DEEDS = (
@@ -64,13 +65,13 @@ DEEDS = (
     "redeclare",
     "change_members",
 )
-"""What clients do besides holding leases; ``deeds.py`` has a method for each, but ``changes.py`` for the last."""
+"""Client actions other than holding leases. ``changes.py`` implements the last one, and ``deeds.py`` the others."""
 CHANGES = ("replace", "add", "remove", "move", "resize", "race", "sleep", "compact", "recover")
-"""Kinds of change of the members."""
+"""The kinds of membership change."""
 MACHINES_MIN = 5
-"""For nodes, in a run whose members change."""
+"""The minimum number of node machines in a run with membership changes."""
 DEED_SHARE = 0.2
-"""Share of the seeds in which one of them is on."""
+"""The fraction of seeds in which each of ``DEEDS`` is enabled."""
 DURATIONS_MS = (100, 150, 300, 300, 500, 1_000, 1_000, 2_000, 3_000)
 
 
@@ -85,21 +86,21 @@ class Lease:
     retry_period_ms: int = 0
 
     def spec(self, duration_ms: int | None) -> Spec:
-        """Return its declaration, with this duration."""
+        """Return the lease's declaration with the given duration."""
         deadline_ms, period_ms = self.renew_deadline_ms, self.retry_period_ms
         return Spec(duration_ms, self.lock_delay_ms, renew_deadline_ms=deadline_ms, retry_period_ms=period_ms)
 
 
 @dataclass(frozen=True)
 class Cut:
-    """What is taken away from what a seed drew; nothing, if nothing is said.
+    """The parts to remove from a seed's plan. By default, nothing is removed.
 
     Attributes:
-        without: Kinds of fault that do not happen.
-        only: Numbers of the faults that happen; None is all.
-        active_ms: When the faults end, at the latest.
-        clients: How many are left.
-        leases: Which are left; None is all.
+        without: The kinds of fault to disable.
+        only: The numbers of the faults to keep, or None for all.
+        active_ms: The latest time at which the faults stop.
+        clients: The maximum number of clients.
+        leases: The leases to keep, or None for all.
     """
 
     without: tuple[str, ...] = ()
@@ -109,7 +110,7 @@ class Cut:
     leases: tuple[str, ...] | None = None
 
     def variables(self) -> str:
-        """Return it as ``make sim`` takes it."""
+        """Format the cut as variables for ``make sim``."""
         parts = [
             f"WITHOUT={','.join(self.without)}" if self.without else "",
             f"ONLY={','.join(map(str, self.only)) or 0}" if self.only is not None else "",
@@ -125,7 +126,7 @@ NOTHING = Cut()
 
 @dataclass
 class Plan:
-    """Sizes, weather, clocks, disks, faults and the load of one run."""
+    """The sizes, network conditions, clocks, disks, faults and load of one run."""
 
     seed: int
     nodes: int
@@ -192,7 +193,7 @@ def _leases(draw: random.Random) -> list[Lease]:
 
 
 def _weather(draw: random.Random, shortest_ms: int) -> Weather:
-    # Up to a lease and a half: what is late is worse than what is lost.
+    # Latency spikes last up to 1.5 lease durations, because late messages are more dangerous than lost ones.
     latency_ms = draw.choice([0.1, 0.3, 1.0, 1.0, 3.0, min(20.0, shortest_ms / 12)])
     is_datagram = draw.random() < 0.5
     return Weather(
@@ -207,7 +208,7 @@ def _weather(draw: random.Random, shortest_ms: int) -> Weather:
 
 
 def _rates(draw: random.Random, hosts: list[str], rho: float) -> dict[str, tuple[float, float, float]]:
-    """Clocks at the ends of what is allowed, more often than not; a holder's two clocks may disagree."""
+    """Pick each host's clock rates, often at the limits of the allowed drift. A holder's two clocks may differ."""
     rates = {}
     kind = draw.choice(["true", "ends", "ends", "spread"])
     for host in hosts:
@@ -218,19 +219,19 @@ def _rates(draw: random.Random, hosts: list[str], rho: float) -> dict[str, tuple
             boot = raw if draw.random() < 0.6 else 1 + rho * draw.choice([-1, 1])
         else:
             raw, boot = 1 + rho * draw.uniform(-1, 1), 1 + rho * draw.uniform(-1, 1)
-        # Timers only decide when somebody looks: chrony may slew them by a tenth.
+        # The timer clock only determines when checks run, and chrony may slew it by 10%.
         mono = raw * (1 + draw.choice([0.0, 0.0005, -0.0005, 0.05, -0.05]))
         rates[host] = (raw, boot, mono)
     return rates
 
 
 def _is_on(deed: str, seed: int) -> bool:
-    """Draw each by itself: a new one changes no other, and nothing else of a seed."""
+    """Return whether a seed enables an action. Each has its own generator, so adding one changes nothing else."""
     return random.Random(f"{deed} {seed}").random() < DEED_SHARE
 
 
 def _add_changes(plan: Plan, cut: Cut) -> None:
-    """Draw how the members change."""
+    """Add random membership changes to the plan."""
     draw = random.Random(f"members {plan.seed}")
     more = [f"n{number}" for number in range(plan.nodes, MACHINES_MIN)]
     plan.hosts += more
@@ -246,7 +247,7 @@ def _add_changes(plan: Plan, cut: Cut) -> None:
 
 
 def _add_storms(plan: Plan, cut: Cut) -> None:
-    """Replace faults, weather and load by those under which holders must keep their leases."""
+    """Replace the faults, network conditions and load with ones under which holders must keep their leases."""
     draw = random.Random(f"storms {plan.seed}")
     duration_ms = draw.choice([1_000, 3_000, 3_000])
     declared = draw.choice([(0, 0), (0, 0), (duration_ms * 2 // 3, duration_ms // 6)])
@@ -269,7 +270,7 @@ def _add_storms(plan: Plan, cut: Cut) -> None:
 
 
 def make_plan(seed: int, cut: Cut = NOTHING, *, may_have_storms: bool = True) -> Plan:
-    """Draw the plan of a seed, and take away what is not wanted."""
+    """Generate the plan for a seed and apply ``cut`` to it."""
     draw = random.Random(f"plan {seed}")
     leases = _leases(draw)
     shortest_ms = min((one.duration_ms for one in leases if one.duration_ms is not None), default=1_000)
@@ -321,7 +322,7 @@ def make_plan(seed: int, cut: Cut = NOTHING, *, may_have_storms: bool = True) ->
 
 
 def plan_of_changes(seed: int, changes: tuple[str, ...], interruptions: float) -> Plan:
-    """Return a small plan with these kinds of change, and no faults but their interruptions."""
+    """Return a small plan with these membership changes, whose only faults are interruptions of the changes."""
     cut = Cut(without=FAULTS + DEEDS, active_ms=6_000.0, clients=3, leases=("sim/l0", "sim/l1"))
     plan = make_plan(seed, cut, may_have_storms=False)
     _add_changes(plan, cut)

@@ -1,10 +1,10 @@
-"""Everything that must hold, watched while it happens; and what happened, for the checkers that look at it afterwards.
+"""Checks invariants during a simulator run, and records a history for the checkers that run afterwards.
 
-Rule 1: belief is asked of the clients' own clocks at the instant at which another nonce begins to believe: exact, also
-        for processes that are stopped, and without any tolerance.
-Rule 2: what a member sends is compared with what is on its disk in that moment (R4), with what it promised before, and
-        with all that was ever proposed; so a broken rule is found where it breaks, not when two holders come of it.
-Rule 3: an observer never changes the run.
+- Rule 1: when a client starts to believe that it holds a lease, every other client's validity is read from its own
+  clocks. The check is exact, has no tolerance, and includes paused processes.
+- Rule 2: each message from a member is compared with its disk at that moment (R4), its earlier promises, and all
+  earlier proposals. A violation is therefore detected where it occurs, before it produces two holders.
+- Rule 3: an observer never changes the run.
 """
 
 from collections.abc import Callable
@@ -24,12 +24,12 @@ if TYPE_CHECKING:
 
 
 class Referee(MemberJudge):
-    """The online checks of one run: here, what clients hear and believe."""
+    """Extends the member checks with checks of the clients' replies and beliefs."""
 
-    # --- what clients hear ---------------------------------------------------------------------------------------
+    # --- replies to clients ---
 
     def heard(self, actor: "Actor", message: Any) -> None:
-        """Judge what a node says to a client."""
+        """Check a message from a node to a client."""
         counts = self.counts
         match message:
             case wire.Granted():
@@ -54,7 +54,7 @@ class Referee(MemberJudge):
                 counts["a token was verified" if message.is_current else "a stale token was recognised"] += 1
 
     def _is_not_robbed(self, actor: "Actor", message: wire.Failed) -> None:
-        """Who holds goes on, at whichever node it asks and whatever is declared by now (S4)."""
+        """Check that the current holder is not rejected, regardless of the node and the declaration (S4)."""
         campaign = actor.core._asks.get(message.request)
         if campaign is None or message.code != "refused" or not self.believes(actor, campaign):
             return
@@ -66,9 +66,9 @@ class Referee(MemberJudge):
         self.history.append(Event(self.world.engine.now, kind, lease, nonce, term, until_ms, node))
 
     def _until(self, actor: "Actor", campaign: Campaign) -> float:
-        """Return the true instant at which this belief ends by itself, if the machine is not suspended before.
+        """Return the true time at which the client's validity expires, unless its machine is suspended first.
 
-        While it is, only one of its clocks goes on: ``suspended`` says what is true then.
+        Only one clock runs during a suspend, so ``suspended`` records a corrected time.
         """
         belief = campaign.belief
         assert belief is not None
@@ -82,9 +82,9 @@ class Referee(MemberJudge):
         return min(now + left_boot / clock.rates[1], ends_raw)
 
     def suspended(self, process: "Process") -> None:
-        """A machine sleeps: what its holder believes now ends by the clock that goes on (section 4), perhaps later.
+        """Record new expiry times for a suspended holder, based on the clock that keeps running (section 4).
 
-        It may wake and count by both clocks again, and end sooner: then it says so itself.
+        After resuming, the holder uses both clocks again and may expire earlier, which it then reports itself.
         """
         for name, believing in self._believing.items():
             for nonce, (actor, campaign) in believing.items():
@@ -92,7 +92,7 @@ class Referee(MemberJudge):
                     self._event(Kind.RENEWED, name, nonce, campaign.term, self._until(actor, campaign))
 
     def asked(self, actor: "Actor", campaign: Campaign) -> None:
-        """A campaign begins."""
+        """Record the start of a campaign."""
         nonce = campaign.holder.nonce
         self.live_nonces[nonce] = actor
         op = Op("acquire", nonce, self.world.engine.now)
@@ -100,7 +100,7 @@ class Referee(MemberJudge):
         self.operations.setdefault(campaign.name, []).append(op)
 
     def won(self, actor: "Actor", campaign: Campaign) -> None:
-        """A nonce begins to believe."""
+        """Record that a client now believes that it holds a lease, and check exclusion, term order and durability."""
         now, name, nonce = self.world.engine.now, campaign.name, campaign.holder.nonce
         self.world.engine.say(actor.name, f"BELIEVES {name} term {campaign.term}, nonce {nonce[:8]}")
         for other, (owner, theirs) in self._believing.setdefault(name, {}).items():
@@ -148,13 +148,13 @@ class Referee(MemberJudge):
             counts["taken after a lock delay"] += 1
 
     def renewed(self, actor: "Actor", campaign: Campaign) -> None:
-        """A belief was prolonged."""
+        """Check and record an extension of a client's validity."""
         if campaign.duration_ms is not None:
             self._is_guarded(actor, campaign)
         self._event(Kind.RENEWED, campaign.name, campaign.holder.nonce, campaign.term, self._until(actor, campaign))
 
     def stopped(self, actor: "Actor", campaign: Campaign, how: str) -> None:
-        """A nonce believes no more, by its own word."""
+        """Record that a client has stopped believing that it holds a lease."""
         nonce = campaign.holder.nonce
         self.world.engine.say(actor.name, f"no longer believes {campaign.name} term {campaign.term}: {how}")
         if self._believing.get(campaign.name, {}).pop(nonce, None) is not None:
@@ -165,11 +165,11 @@ class Referee(MemberJudge):
         self.world.chronicle.stopped(campaign, how)
 
     def rejected(self, actor: "Actor", campaign: Campaign, denied: Any, error: LeaderLeaseError | None) -> None:
-        """A campaign is over without a lease."""
+        """Record that a campaign ended without a grant."""
         nonce = campaign.holder.nonce
         op = self._acquires[nonce]
         if denied is not None and actor.times_asked[nonce] > 1:
-            # What it asked for elsewhere may still be granted there: this answer is about one node's queue only.
+            # The denial covers only one node's queue. A request sent to another node may still be granted.
             self.counts["denied after it had asked elsewhere"] += 1
         elif denied is not None:
             self.counts["denied"] += 1
@@ -180,12 +180,12 @@ class Referee(MemberJudge):
             self._event(Kind.UNKNOWN, campaign.name, nonce, 0)
 
     def gave_up(self, actor: "Actor", campaign: Campaign) -> None:
-        """A campaign was abandoned; the outcome stays unknown."""
+        """Record an abandoned campaign, whose outcome stays unknown."""
         self._event(Kind.UNKNOWN, campaign.name, campaign.holder.nonce, 0)
         self.counts["abandoned while it asked"] += 1
 
     def is_wanted(self, nonce: str) -> bool:
-        """Tell whether a living process asks for, or holds, a lease with this nonce."""
+        """Return whether a live process is requesting or holding a lease with this nonce."""
         actor = self.live_nonces.get(nonce)
         return (
             actor is not None
@@ -196,7 +196,7 @@ class Referee(MemberJudge):
     # --- requests ------------------------------------------------------------------------------------------------
 
     def releasing(self, actor: "Actor", campaign: Campaign, successor: str) -> Callable[[Any, Any], None]:
-        """A release was sent; return who takes the answer."""
+        """Record a release request and return the callback for its reply."""
         self._released_nonces.add(campaign.holder.nonce)
         op = Op("release", campaign.holder.nonce, self.world.engine.now)
         if campaign.duration_ms is None:
@@ -212,7 +212,7 @@ class Referee(MemberJudge):
         return answered
 
     def reading(self, actor: "Actor", message: Any) -> Callable[[Any, Any], None] | None:
-        """A question was asked; return who takes the answer."""
+        """Record a request and return the callback that checks its reply, if there is one."""
         match message:
             case wire.GetRequest(_, name):
                 began = self.world.engine.now
@@ -268,7 +268,7 @@ class Referee(MemberJudge):
             self.counts[f"read as {info.state}"] += 1
 
     def _guards(self, key: str) -> set[int]:
-        """Return the terms for which a timer of a living member runs in this instant."""
+        """Return the terms for which a member's timer is currently running."""
         terms = set()
         for node in self.world.nodes.values():
             register = node.driver.acceptor.registers.get(key)
@@ -277,7 +277,7 @@ class Referee(MemberJudge):
         return terms
 
     def _verified(self, actor: "Actor", name: str, term: int, asked_ms: float, guards: set[int], answer: Any) -> None:
-        """A token is current only where somebody still waits for its holder, at some time while it was asked for."""
+        """Check that a token is reported as current only if a timer was running at some point during the request."""
         if answer is None or not answer.is_current or term in guards or term in self._guards(LEASE + name):
             return
         key = LEASE + name
@@ -290,7 +290,7 @@ class Referee(MemberJudge):
         )
 
     def watched(self, actor: "Actor", transition: wire.Transition) -> None:
-        """A watch told of a transition; where it missed terms it says so."""
+        """Check that a watch reports missed terms instead of skipping them silently."""
         self.counts[f"watched: {transition.kind}"] += 1
         before, term = actor.watched_terms.get(transition.name, 0), transition.term
         is_gap = term > before + 1
@@ -303,7 +303,7 @@ class Referee(MemberJudge):
         actor.watched_terms[transition.name] = term
 
     def write(self, lease: str, nonce: str, term: int) -> None:
-        """A write with a token reaches the resource, which keeps the highest."""
+        """Apply a write to a fenced resource, which rejects tokens below the highest that it has seen."""
         highest, writer = self._fence.get(lease, (0, ""))
         if term < highest:
             self.counts["an old token was fenced off"] += 1
@@ -314,7 +314,7 @@ class Referee(MemberJudge):
         self._event(Kind.WRITE, lease, nonce, term)
 
     def held(self) -> set[tuple[str, str]]:
-        """Return lease and nonce of everybody who believes in this instant."""
+        """Return (lease, nonce) for every client that currently believes that it holds a lease."""
         return {
             (name, nonce)
             for name, believing in self._believing.items()
@@ -323,25 +323,25 @@ class Referee(MemberJudge):
         }
 
     def is_held_with_another(self, name: str, duration_ms: int | None) -> bool:
-        """Tell whether somebody believes that it holds this lease, for another duration than this."""
+        """Return whether a client believes that it holds this lease with a duration other than ``duration_ms``."""
         return any(
             self.believes(actor, campaign) and campaign.duration_ms != duration_ms
             for actor, campaign in self._believing.get(name, {}).values()
         )
 
     def last_term(self, name: str) -> tuple[int, int | None, str]:
-        """Return the last term that anybody believed in, its duration and its nonce; 0 where nobody did."""
+        """Return the term, duration and nonce of the last grant that a client used. The term is 0 if there is none."""
         return self._terms.get(name, (0, 0, ""))
 
     def is_believed(self, name: str, nonce: str) -> bool:
-        """Tell whether whoever has this nonce believes in this instant that it holds the lease."""
+        """Return whether the client with this nonce currently believes that it holds the lease."""
         actor, campaign = self._believing.get(name, {}).get(nonce, (None, None))
         return actor is not None and campaign is not None and self.believes(actor, campaign)
 
     def believes_until(self, name: str, nonce: str) -> float:
-        """Return the true instant at which this nonce stops believing without a renewal; 0 if it has stopped."""
+        """Return the true time at which this nonce's validity expires unless renewed, or 0 if it has already ended."""
         return self._until(*self._believing[name][nonce]) if self.is_believed(name, nonce) else 0.0
 
     def believes(self, actor: "Actor", campaign: Campaign) -> bool:
-        """Tell whether it believes in this instant."""
+        """Return whether the client currently believes that it holds the lease."""
         return campaign.phase is Phase.HELD and campaign.remaining_ms(actor.clock()) > 0

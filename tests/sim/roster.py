@@ -1,4 +1,4 @@
-"""Who the members of a simulated quorum are and were, and which disks they have."""
+"""The current and former members of a simulated quorum, and their disks."""
 
 from typing import TYPE_CHECKING
 from uuid import UUID
@@ -18,8 +18,8 @@ class Roster:
     """The configurations and disks of one run.
 
     Attributes:
-        configurations: All that were chosen in this era, the latest last.
-        gone: Disks that were lost or set aside, as they were then.
+        configurations: The configurations chosen in this era, oldest first.
+        gone: Lost or removed disks, in their final state.
     """
 
     def __init__(self, world: "World") -> None:
@@ -28,7 +28,7 @@ class Roster:
         self.gone: list[Rows] = []
 
     def found(self, names: list[str], era: int = 0) -> None:
-        """Give these machines the disks of a first start."""
+        """Initialize the disks of these machines as the first members of a new quorum."""
         members = {self._new_uuid(name): (name, f"{name}/peer") for name in names}
         first = first_configuration(cluster_of(CLUSTER, era), members, era)
         self.configurations = [first]
@@ -58,7 +58,7 @@ class Roster:
         return [*self._world.honest_disks(), *self.gone]
 
     def opened(self, configuration: Configuration) -> set[str]:
-        """Return who has durably opened this configuration, or a later one."""
+        """Return the members that have durably opened this configuration or a later one."""
         return {
             disk.member
             for disk in self.disks()
@@ -71,7 +71,7 @@ class Roster:
         return latest if latest.epoch == 1 or latest.quorum().is_met(self.opened(latest)) else self.configurations[-2]
 
     def ask_peers(self, name: str) -> Configuration | None:
-        """As ``lifecycle.decision``: return the latest configuration in the hellos that a blank node gets."""
+        """Return the latest configuration among a blank node's reachable peers, as ``lifecycle.decision`` does."""
         blocked = self._world.network.blocked
         found = [
             node.configuration
@@ -81,7 +81,7 @@ class Roster:
         return max(found, key=lambda configuration: configuration.epoch, default=None)
 
     def _new_uuid(self, name: str) -> str:
-        """Draw the uuid of a new disk. While members never change, a readable name serves as one."""
+        """Return the UUID for a new disk. Runs without membership changes use a readable name instead."""
         if not self._world.plan.changes:
             return f"{int(name[1:]):08x}-member"
         return str(UUID(int=self._world.engine.random.getrandbits(128)))

@@ -1,68 +1,68 @@
-"""Seeds that once found something, with a line on what; CI runs them first.
+"""Regression seeds, each with a description of the failure that it exposed. CI runs them first.
 
-What a seed does changes when the simulator draws differently, so each bug has a directed test as well.
+A seed's behavior changes whenever the simulator's random choices do, so each bug also has a directed test.
 """
 
 FOUND = {
     108: "a silent candidate was probed before each ballot, using a ballot that its own partially accepted lock "
     "rejected "
-    "(rules/test_ends.py::test_a_silent_candidate_whose_own_guard_stands_is_elected)",
+    "(rules/test_ends.py::test_idle_candidate_is_elected_after_only_one_node_accepted_its_first_attempt)",
     182: "a candidate whose guard blocked another client's repeated releases never got a turn between them "
-    "(rules/test_ends.py::test_a_candidate_has_its_turn_between_releases_that_are_stopped)",
+    "(rules/test_ends.py::test_blocked_releases_do_not_starve_candidate)",
     78: "a release that a guard blocked was retried repeatedly, ahead of the revocation that would have lifted the "
     "guard "
-    "(rules/test_ends.py::test_a_revocation_does_not_wait_behind_a_release_that_it_makes_possible)",
+    "(rules/test_ends.py::test_revocation_is_not_stuck_behind_blocked_release)",
     404: "a late grant for an abandoned campaign was renewed although no client held it "
-    "(client/core/test_session.py::test_grant_that_came_too_late_is_released_when_its_campaign_is_given_up)",
+    "(client/core/test_session.py::test_stale_grant_is_released_when_campaign_is_abandoned)",
     387: "a holder's second request at another node was stuck behind a candidate whose attempts timed out "
-    "(rules/test_regressions.py::test_who_holds_for_ever_is_not_stuck_behind_a_candidate_whose_attempts_run_out_of_time)",
+    "(rules/test_regressions.py::test_permanent_lock_holder_is_not_blocked_by_candidate_whose_attempts_time_out)",
     51: "an acquire was never answered: the timer of a forgotten vacancy displaced its attempt "
-    "(rules/test_regressions.py::test_an_acquire_right_after_a_durable_release_is_answered)",
+    "(rules/test_regressions.py::test_acquire_immediately_after_durable_release_is_granted)",
     0: "a node with a rolled-back disk was accepted after one more restart "
-    "(rules/test_regressions.py::test_h24_h33_a_disk_that_went_back_once_is_refused_for_good)",
+    "(rules/test_regressions.py::test_h24_h33_peer_with_rolled_back_disk_is_rejected_permanently)",
     56: "as seed 0, and acknowledged terms were lost as a result",
     268: "a permanent lock needed manual repair after a member was lost during its release "
-    "(rules/test_regressions.py::test_r1_a_half_finished_release_of_a_lock_without_end_does_not_wait_for_an_operator)",
+    "(rules/test_regressions.py::test_r1_permanent_lock_becomes_available_although_one_node_missed_its_release)",
     828115313613: "a delayed request elected a candidate that had already held and released the lease at another node "
-    "(rules/test_regressions.py::test_h18_a_request_that_comes_after_its_holder_has_released_elects_nobody)",
+    "(rules/test_regressions.py::test_h18_request_arriving_after_release_of_its_nonce_is_rejected)",
     828115314137: "as seed 828115313613, at a node where the candidate had waited earlier "
-    "(rules/test_regressions.py::test_h18_who_has_held_and_released_is_not_elected_where_it_asked_before)",
+    "(rules/test_regressions.py::test_h18_stale_request_at_another_node_is_not_granted_after_release)",
     107695917937: "a delayed hello from an earlier incarnation was treated as proof of a rolled-back disk "
-    "(rules/test_regressions.py::test_h24_the_hello_of_an_ended_life_that_comes_late_is_no_proof_of_a_rolled_back_disk)",
+    "(rules/test_regressions.py::test_h24_delayed_hello_from_old_incarnation_is_not_treated_as_rollback)",
     107695917467: "false alarm: the referee predicted a holder's deadline from the clock of a suspended machine",
     393953241349: "an incomplete release of a permanent lock, known to one of three members, was found only by chance "
-    "(rules/test_regressions.py::test_r1_the_member_that_knows_of_the_end_of_a_lock_is_waited_for)",
+    "(rules/test_regressions.py::test_r1_node_waits_for_slow_member_that_accepted_lock_release)",
     309982587658: "each revocation postponed the check for an incomplete release of a permanent lock "
-    "(rules/test_regressions.py::test_r1_whoever_asks_often_puts_off_no_look_at_a_lock)",
+    "(rules/test_regressions.py::test_r1_new_candidates_do_not_postpone_recheck_of_permanent_lock)",
     243963935224: "false alarm: a member let a ballot pass and immediately promised its own, "
     "and the referee saw only the second",
     10815233378: "false alarm: the simulated network rounded timestamps, which reordered a stream "
-    "(sim/test_network.py::test_a_stream_keeps_its_order_whatever_instants_are_drawn)",
+    "(sim/test_network.py::test_stream_preserves_order_despite_floating_point_rounding)",
     217627956996: "a watch at a node with no record of the lease reported the end of a term but not its start "
-    "(node/engine/core/test_chosen.py::test_the_first_that_is_heard_of_a_later_term_is_a_gap)",
+    "(node/engine/core/test_chosen.py::test_unknown_lease_with_term_above_1_triggers_resync)",
     629469487966: "false alarm: a value that a node reads, because it may not store it, was counted as stored",
     828115313773: "false alarm: the linearizability search gave up on 23 concurrent reads "
-    "(sim/test_linearizability.py::test_reads_that_wait_for_long_are_no_burden)",
+    "(sim/test_linearizability.py::test_search_handles_many_long_concurrent_reads)",
     9: "false alarm: all peers rejected a member with a rolled-back disk, and the judge reported its guard as missing",
     224: "false alarm: a member promised for a register that a compaction had dropped, but not yet removed from its "
     "disk",
     338: "the release of a permanent lock was confirmed while only one disk had it "
-    "(rules/test_regressions.py::test_r7_release_of_a_permanent_lock_is_answered_only_when_a_majority_has_it)",
+    "(rules/test_regressions.py::test_r7_permanent_lock_release_is_acknowledged_only_after_majority_accepts)",
     566033095347: "as seed 338, and a revocation then found the tombstone and left it incomplete",
     299: "new members that had not copied yet answered each other's read of the register of permanent locks "
-    "(node/engine/grants/test_locks.py::test_new_members_that_have_not_copied_yet_do_not_take_each_others_word_that_locks_are_free)",
+    "(node/engine/grants/test_locks.py::test_new_members_do_not_grant_locks_before_copying_data)",
     278: "a value that was never chosen was copied to a majority, beside a higher ballot: a limit in docs/protocol.md "
-    "(rules/test_k.py::test_k5_of_two_copied_values_that_were_never_chosen_only_one_is_granted)",
+    "(rules/test_k.py::test_k5_only_one_of_two_partially_accepted_leases_is_granted_in_new_epoch)",
     340352091428: "false alarm: a revocation was sent before its term was granted, and arrived after it",
     340352091758: "false alarm: a holder tried the endpoints of removed members, and the checker allowed no time",
     1595: "a holder stayed with a node that had resumed only some of its leases "
-    "(client/transport/test_members_behind.py::test_a_holder_asks_further_nodes_while_its_new_node_lacks_one_of_its_leases)",
+    "(client/transport/test_members_behind.py::test_holder_keeps_lease_that_is_missing_on_its_new_node)",
     2465: "a holder that needed a new ballot had moved to a node whose disk stalled "
-    "(client/transport/test_members_behind.py::test_a_node_whose_disk_stalls_gets_a_holder_a_new_ballot_from_the_others)",
+    "(client/transport/test_members_behind.py::test_node_with_stalled_disk_completes_new_ballot_through_other_members)",
     788685174326: "a request of an abandoned connection reached the queue late, and took the lease from its holder "
-    "(rules/test_holding_on.py::test_s4_a_late_request_of_an_abandoned_connection_takes_no_lease)",
+    "(rules/test_holding_on.py::test_s4_late_request_on_abandoned_connection_does_not_take_over_lease)",
     567999918983: "false alarm: the checker counted a copy that a crash had interrupted as a vote of the old epoch",
     439326465808: "false alarm: a late renewal reached an expired lease during a compaction "
-    "(rules/test_k9.py::test_k9_a_late_renewal_prevents_a_drop_unless_another_candidate_has_a_promise)",
+    "(rules/test_k9.py::test_k9_compaction_keeps_lease_renewed_late_unless_promised_to_another_candidate)",
     439326465876: "false alarm: a node was back 5 ms after a power loss, and did not reset a holder's new connection",
 }

@@ -1,7 +1,7 @@
-"""Faults that come together, and are meant to stay inside the promise: one method for each kind in ``plan.STORMS``.
+"""Combined faults that holders are guaranteed to survive, with one method for each kind in ``plan.STORMS``.
 
-One storm follows the other, after a calm that is sometimes too short for the members to catch up. The checker decides
-which losses count, here as in every run, so a storm that goes too far only lowers the covered time.
+The quiet period between storms is sometimes too short for the members to catch up. As in every run, the checker decides
+which losses violate the guarantee, so an excessive storm only reduces the covered time.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -16,14 +16,17 @@ if TYPE_CHECKING:
 
 PAUSE_SHARE = 1.1 / 3
 PAUSE_SHARES_WITH_FAILURES = (0.6 / 3, 0.5 / 3, 0.4 / 3)
-"""Of the duration: the longest pauses that the promise allows beside no failure, and beside one, two and three."""
+"""The longest tolerated pauses with one, two and three failures, as fractions of the lease duration.
+
+``PAUSE_SHARE`` is the limit when no node has failed.
+"""
 FAILURES = ("killed", "without power", "hung", "cut off", "cut from nodes", "cut from clients", "mute", "deaf")
 STALL_MAX_MS = 20_000.0
 READY_LOOK_MS = 20.0
 
 
 class Storms(Faults):
-    """Draws one storm after another."""
+    """Injects a random sequence of storms."""
 
     def __init__(self, world: "World") -> None:
         super().__init__(world)
@@ -51,7 +54,7 @@ class Storms(Faults):
     # --- parts ---------------------------------------------------------------------------------------------------
 
     def _fail_minority(self, spared: Sequence[str] = ()) -> None:
-        """Mostly the largest minority, and mostly the nodes of the holders."""
+        """Fail a minority of the members, usually the largest possible and usually including a holder's node."""
         most = (len(self._members()) - 1) // 2
         names = [name for name in self._members() if name not in spared]
         self.chance.shuffle(names)
@@ -87,7 +90,7 @@ class Storms(Faults):
 
     def _stall_disks(self) -> None:
         stall_ms = self.chance.choice([self._span_max_ms, self._span_max_ms, STALL_MAX_MS])
-        # A write that has begun keeps its length, so it must end before progress is asked for.
+        # A write in progress cannot be shortened, so the stall must end before the run checks for progress.
         stall_ms = min(stall_ms, self.world.plan.active_ms - self.engine.now)
         share = self.chance.choice([0.5, 1.0, 1.0])
         for name, platter in self.world.platters.items():
@@ -126,7 +129,7 @@ class Storms(Faults):
             self._soon(partial(self._pause, actor.process, "is stopped", span_ms))
 
     def _restart_then_minority(self) -> None:
-        """The next failure comes as soon as the restarted members are ready, while they still refuse older ballots."""
+        """Restart a minority, then fail others while the restarted members are ready but still reject older ballots."""
         self._go_through(self._restart_then_fail(self._some_members()))
 
     def _restart_then_fail(self, names: list[str]) -> Iterator[float]:
@@ -137,7 +140,7 @@ class Storms(Faults):
         self._fail_minority(spared=names)
 
     def _missed_grants_then_minority(self) -> None:
-        """Some members cannot write while leases change hands, and holders may then move to them."""
+        """Stall some members' disks during handovers, then fail others so that holders may move to the stalled ones."""
         world, names = self.world, self._some_members()
         stall_ms = self._duration_ms * self.chance.choice([0.5, 2.0])
         for name in names:

@@ -1,4 +1,4 @@
-"""A process that dials a member and does not belong here: every kind must be turned away (R8, H24, H28, H36)."""
+"""Simulated peers that do not belong to the quorum and that members must reject (R8, H24, H28, H36)."""
 
 from typing import TYPE_CHECKING, Any
 
@@ -22,12 +22,12 @@ FAR_VERSION = 99
 
 
 class Stranger:
-    """One attempt to be listened to.
+    """One connection attempt by an invalid peer.
 
     Args:
         kind: One of ``KINDS``.
-        target: Whom it dials.
-        model: Whose hello it says, but for what makes it a stranger.
+        target: The node to connect to.
+        model: The node whose Hello is copied and then altered according to ``kind``.
     """
 
     def __init__(self, world: "World", kind: str, target: "Node", model: "Node") -> None:
@@ -40,13 +40,13 @@ class Stranger:
         world.network.connect(process, f"{target.name}/peer", self, lambda end, error: None)
 
     def connection_made(self, end: End) -> None:
-        """Say hello, and ask for a promise in the same breath."""
+        """Send a Hello and a Prepare in one write."""
         ballot = Ballot(1 << 20, self._hello.member, 1)
         key = f"l/{self._world.plan.leases[0].name}"
         end.write(PEER.encode_many([self._hello, Prepare(self._target.configuration.epoch, key, ballot, "x" * 32)]))
 
     def data_received(self, data: bytes) -> None:
-        """Only a refusal is right."""
+        """Fail the run if the member accepts the handshake."""
         try:
             messages = self._decoder.feed(data)
         except RemoteProtocolError:
@@ -58,7 +58,7 @@ class Stranger:
             self._world.counts["a stranger was turned away"] += 1
 
     def connection_lost(self, error: Exception | None) -> None:
-        """It was."""
+        """Ignore the disconnect, which is expected."""
 
 
 def _hello(kind: str, target: "Node", model: "Node") -> Hello:
@@ -70,7 +70,7 @@ def _hello(kind: str, target: "Node", model: "Node") -> Hello:
         case "no member":
             changes = {"member": "99999999-member"}
         case "other members":
-            # Of the epoch in which the target is: what others say of earlier and later ones is not compared.
+            # Use the target's epoch, because configurations of other epochs are not compared.
             known = target.configuration
             fewer = msgspec.structs.replace(known, members=known.members[1:])
             changes = {"configuration": encode_configuration(fewer), "epoch": known.epoch}

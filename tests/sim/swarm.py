@@ -1,10 +1,10 @@
-"""Run seeds: one with a readable trace, a range, or new ones for some minutes on all cores.
+"""Run the simulator with one traced seed, a range of seeds, or new seeds for a set time on all cores.
 
-    python tests/sim/swarm.py --seed 51                 who sent what when, and the verdict
-    python tests/sim/swarm.py --seeds 0:500             a range
-    python tests/sim/swarm.py --minutes 2               new seeds; what fails is made smaller and printed
+    python tests/sim/swarm.py --seed 51                 print the message trace and the result
+    python tests/sim/swarm.py --seeds 0:500             run a range of seeds
+    python tests/sim/swarm.py --minutes 2               run new seeds; shrink and print failures
 
-Ends with 1 if any seed failed.
+Exits with 1 if any seed failed.
 """
 
 import argparse
@@ -31,9 +31,9 @@ from sim.world import Result, World  # noqa: E402
 STORE = TESTS.parent / "build" / "sim"
 """Where the traces of failed seeds are kept."""
 SHRINKS_MAX = 150
-"""Runs that are spent on making one failing seed smaller."""
+"""The maximum number of runs spent on shrinking one failing seed."""
 TAIL_LINES_MAX = 400
-"""Lines of a story: its end is what matters."""
+"""The number of lines kept from the end of a failure's trace."""
 
 
 def run_seed(seed: int, cut: Cut = NOTHING, trace: Callable[[str], None] | None = None) -> Result:
@@ -42,7 +42,7 @@ def run_seed(seed: int, cut: Cut = NOTHING, trace: Callable[[str], None] | None 
 
 
 def run_all(seeds: Iterable[int], until: float = float("inf"), workers: int | None = None) -> Iterator[Result]:
-    """Run seeds on all cores until they, or the time, are used up; results come as they end."""
+    """Run seeds on all cores and yield the results, until the seeds or the time run out."""
     workers = workers or os.cpu_count() or 1
 
     def wanted() -> Iterator[int]:
@@ -66,10 +66,10 @@ def run_all(seeds: Iterable[int], until: float = float("inf"), workers: int | No
 
 
 class Shrinker:
-    """Takes away what a failing seed does not need to fail alike: time, leases, clients, faults one by one.
+    """Shrinks a failing run by removing time, leases, clients and faults that the failure does not need.
 
     Args:
-        failed: What to begin with.
+        failed: The result of the failing run.
     """
 
     def __init__(self, failed: Result) -> None:
@@ -79,7 +79,7 @@ class Shrinker:
         self._kind = failed.violation.partition(":")[0]
 
     def run(self) -> Cut:
-        """Return the smallest that was found in ``SHRINKS_MAX`` runs."""
+        """Return the cut for the smallest failing run found within ``SHRINKS_MAX`` runs."""
         self._end_sooner()
         leases = make_plan(self.seed).leases
         named = tuple(lease.name for lease in leases if re.search(rf"{lease.name}\b", self.result.violation))
@@ -105,7 +105,7 @@ class Shrinker:
         return True
 
     def _end_sooner(self) -> None:
-        """What failed while faults went on fails in the same instant when they end just then; else halve."""
+        """Stop the faults just after the failure or, if the failure came later, repeatedly halve the fault period."""
         active_ms = make_plan(self.seed, self.cut).active_ms
         if self.result.simulated_ms < active_ms:
             self._try(replace(self.cut, active_ms=self.result.simulated_ms + 1))
@@ -114,7 +114,7 @@ class Shrinker:
             active_ms /= 2
 
     def _leave_faults_out(self) -> None:
-        """Zeller's delta debugging: drop chunks of faults, smaller and smaller ones."""
+        """Remove progressively smaller chunks of faults (Zeller's delta debugging)."""
         chunk = len(self.result.faults)
         while chunk:
             kept = self.result.faults
@@ -125,7 +125,7 @@ class Shrinker:
 
 
 def explain(failed: Result, store: Path = STORE) -> str:
-    """Make a failed run smaller, keep its story, and say how to see it again."""
+    """Shrink a failed run, save its trace, and return instructions for reproducing it."""
     shrinker = Shrinker(failed)
     cut = shrinker.run()
     path = store / f"seed-{failed.seed}.txt"
@@ -141,11 +141,11 @@ def explain(failed: Result, store: Path = STORE) -> str:
 
 
 def story(failed: Result, cut: Cut) -> str:
-    """Tell a failed run so that a person can follow it: what was done, and who said what about its lease."""
+    """Return a readable trace of a failed run, limited to the faults and the messages about the affected lease."""
     lines: list[str] = []
     try:
         run_seed(failed.seed, cut, lines.append)
-    except Exception:  # the find itself: with a trace it is not caught, so that people see where it came from
+    except Exception:  # the failure itself, which a traced run raises to show its origin
         lines.append(f" ! {traceback.format_exc()}")
     named = re.search(r"sim/l\d+", failed.violation)
     lease = re.compile(rf"{named[0]}\b") if named else re.compile("")
@@ -167,7 +167,7 @@ def story(failed: Result, cut: Cut) -> str:
 
 
 def _broadcasts(lines: list[str]) -> list[str]:
-    """Put what one process says to several in one instant on one line."""
+    """Merge the trace lines of each broadcast into one line."""
     merged: list[str] = []
     instant, at = "", dict[str, int]()
     for line in lines:
@@ -189,7 +189,7 @@ class Tally:
     def __init__(self) -> None:
         self.counts: Counter[str] = Counter()
         self.seeds: Counter[str] = Counter()
-        """By what happened: in how many runs it did."""
+        """For each event, the number of runs in which it occurred."""
         self.failed: list[Result] = []
         self.runs = 0
         self.simulated_ms = 0.0
@@ -197,7 +197,7 @@ class Tally:
         self._began = time.monotonic()
 
     def add(self, result: Result) -> None:
-        """Take one run."""
+        """Add the result of one run."""
         self.runs += 1
         self.counts.update(result.counts)
         self.seeds.update(name for name, count in result.counts.items() if count)
@@ -211,7 +211,7 @@ class Tally:
         return [event for event in EVENTS if not self.counts[event]]
 
     def report(self) -> str:
-        """Say how much was run, and how fast."""
+        """Return a summary of the runs, including speed, coverage and failures."""
         minutes = (time.monotonic() - self._began) / 60
         hours = self.simulated_ms / 3_600_000
         rare = sorted(EVENTS, key=lambda event: self.seeds[event])[:3]
@@ -240,7 +240,7 @@ def _names(text: str) -> tuple[str, ...]:
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """The command line."""
+    """Run the command line and return the exit code."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--seed", type=int, help="replay one seed with its trace")
     parser.add_argument("--without", default="", help="faults to leave out of --seed, with commas")

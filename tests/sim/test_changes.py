@@ -1,4 +1,4 @@
-"""Simulated changes of members: each kind happens and breaks no rule, and the checkers notice broken ones."""
+"""Tests that simulated membership changes keep all invariants, and that the checkers detect injected bugs."""
 
 from collections import Counter
 from collections.abc import Iterator
@@ -17,7 +17,7 @@ from sim.world import Result, World
 pytestmark = pytest.mark.thorough
 
 SEEDS_MAX = 200
-"""A test takes seeds until it has seen what it wants, so it does not depend on what one seed does."""
+"""A test runs up to this many seeds until it sees the expected events, so it depends on no particular seed."""
 WANTED = {
     "replace": {"a member lost its disk", "a lost member was replaced automatically"},
     "add": {"a learner became a member", "a timer was carried into an epoch"},
@@ -46,20 +46,19 @@ def _reaches(runs: Iterator[Result], wanted: set[str]) -> None:
 
 
 @pytest.mark.parametrize("kind", CHANGES)
-def test_each_kind_of_change_happens_and_breaks_no_rule(kind: str) -> None:
-    """Under all checkers, while clients hold leases."""
+def test_each_kind_of_membership_change_completes_without_violations(kind: str) -> None:
+    """All checkers are active, and clients hold leases during the change."""
     _reaches(_runs(kind), WANTED[kind])
 
 
 @pytest.mark.nightly
-def test_each_step_of_a_change_survives_a_crash_and_a_partition() -> None:
-    """The change ends once the faults have."""
+def test_membership_change_survives_crash_or_partition_at_every_step() -> None:
+    """The change must complete once the faults stop."""
     wanted = {f"a node {how} when it {step}" for step in STEPS for how in ("crashed", "was cut off")}
     _reaches(_runs("compact", "compact", "move", interruptions=0.2), wanted)
 
 
-def test_a_sealed_member_that_renews_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
-    """It answers in an epoch that it has left."""
+def test_checker_detects_renewal_by_sealed_member(monkeypatch: pytest.MonkeyPatch) -> None:
     renew = Acceptor.renew
 
     def renew_although_sealed(acceptor: Acceptor, msg: Renew, now_ms: int) -> Renewed:
@@ -72,28 +71,28 @@ def test_a_sealed_member_that_renews_is_noticed(monkeypatch: pytest.MonkeyPatch)
     assert any("has ended for it" in result.violation for result in _runs("move", interruptions=0.2))
 
 
-def test_a_copy_from_a_minority_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Two epochs could then decide at the same time."""
+def test_checker_detects_epoch_copied_from_minority(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Copying from a minority would let two epochs choose values at the same time."""
     monkeypatch.setattr(reconfiguration, "quorum_of", lambda members: quorum_of({min(members)}))
     assert any("can still decide" in result.violation for result in _runs("compact", interruptions=0.2))
 
 
-def test_a_timer_that_starts_again_in_a_new_epoch_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
-    """An expired lease would return."""
+def test_checker_detects_timer_restarted_in_new_epoch(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Restarting the timer would revive an expired lease."""
     monkeypatch.setattr(table, "carried_expiry", lambda value, ends_ms, now_ms: expiry(value, now_ms))
     assert any("than any member had left" in result.violation for result in _runs("compact"))
 
 
-def test_a_timer_that_loses_time_in_a_new_epoch_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
-    """When the member opens, before a second holder comes of it."""
+def test_checker_detects_timer_shortened_in_new_epoch(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The violation is reported when the member opens the epoch, before it can produce a second holder."""
     carried = table.carried_expiry
     monkeypatch.setattr(table, "carried_expiry", lambda value, ends_ms, now_ms: carried(value, ends_ms - 100, now_ms))
     assert any("ends before its holder" in result.violation for result in _runs("compact"))
 
 
 @pytest.mark.parametrize("kind", ["recover", "compact"])
-def test_a_term_below_the_floor_is_noticed(kind: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """When it is proposed, before any client has it."""
+def test_checker_detects_term_below_floor(kind: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The violation is reported when the term is proposed, before any client receives it."""
     decide = proposer.decide
     monkeypatch.setattr(proposer, "decide", lambda intent, seen, floor=0: decide(intent, seen))
     assert any(result.violation.startswith("tokens") and "proposes term" in result.violation for result in _runs(kind))

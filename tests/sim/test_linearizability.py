@@ -1,4 +1,4 @@
-"""The linearizability checker refuses what it must, and agrees with trying every order on small histories."""
+"""Tests of the linearizability checker on known histories and against a brute-force search."""
 
 import random
 import time
@@ -56,15 +56,13 @@ BAD = {
 
 
 @pytest.mark.parametrize("operations", GOOD.values(), ids=GOOD)
-def test_accepts(operations: list[Op]) -> None:
-    """An order explains every answer."""
+def test_linearizable_history_is_accepted(operations: list[Op]) -> None:
     assert is_linearizable(operations)
     assert is_linearizable_by_force(operations)
 
 
 @pytest.mark.parametrize("operations", BAD.values(), ids=BAD)
-def test_refuses(operations: list[Op]) -> None:
-    """No order does."""
+def test_non_linearizable_history_is_rejected(operations: list[Op]) -> None:
     assert not is_linearizable(operations)
     assert not is_linearizable_by_force(operations)
 
@@ -83,8 +81,7 @@ def _random_history(draw: random.Random) -> list[Op]:
     return operations
 
 
-def test_it_agrees_with_trying_every_order() -> None:
-    """On thousands of small random histories, about as many of them good as bad."""
+def test_search_agrees_with_brute_force_on_random_histories() -> None:
     draw = random.Random(7)
     verdicts = {True: 0, False: 0}
     for _ in range(500):
@@ -95,16 +92,16 @@ def test_it_agrees_with_trying_every_order() -> None:
     assert min(verdicts.values()) > 50
 
 
-def test_reads_that_wait_for_long_are_no_burden() -> None:
-    """Thirty questions, open while all else happened, are answered together after it (seed 828115313773)."""
+def test_search_handles_many_long_concurrent_reads() -> None:
+    """Thirty reads stay pending during the other operations and then return together (seed 828115313773)."""
     many = [read("c", number, 900, 3) for number in range(30)]
     history = [acquire("a", 100, 110, 1), acquire("b", 200), acquire("c", 300, 950, 3), read("b", 400, 410, 2), *many]
     assert is_linearizable(history)
     assert not is_linearizable([*history, read("b", 960, 970, 2)])
 
 
-def test_ten_thousand_operations_of_one_lease_are_put_in_order() -> None:
-    """Overlapping asks of many clients, with unknown ones among them."""
+def test_ten_thousand_operations_are_checked_within_a_minute() -> None:
+    """The acquire requests overlap, and about 10% of them have an unknown outcome."""
     draw = random.Random(3)
     operations, now = [], 0.0
     for term in range(1, 5_001):

@@ -1,4 +1,4 @@
-"""The simulated network itself: what it promises, it keeps for any instants that are drawn."""
+"""Tests of the simulated network's ordering guarantee."""
 
 from collections import Counter
 from typing import Any
@@ -10,7 +10,7 @@ WRITES = 2_000
 
 
 class _Sink:
-    """Keeps what arrives."""
+    """A protocol that collects the bytes it receives."""
 
     def __init__(self) -> None:
         self.end: End | None = None
@@ -25,10 +25,11 @@ class _Sink:
         self.data += data
 
 
-def test_a_stream_keeps_its_order_whatever_instants_are_drawn() -> None:
-    """Most writes wait for the one before, and arrive at the very same instant (seed 10815233378).
+def test_stream_preserves_order_despite_floating_point_rounding() -> None:
+    """Most writes wait for the previous one and arrive at exactly the same time (seed 10815233378).
 
-    A delay of more than 1024 ms, from between 512 and 1024 to below 2048, has a bit too few for the sum to be exact.
+    The times provoke rounding: a delay above 1024 ms, from a start between 512 and 1024 ms to an arrival before 2048
+    ms, has one bit too few for the sum to be exact.
     """
     engine = Engine("a stream")
     network = Network(engine, Weather(latency_ms=1.0, spike_ms=1_200.0), Counter())

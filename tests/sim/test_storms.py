@@ -1,4 +1,4 @@
-"""Holders keep their leases while faults come together, and the simulator notices when they do not."""
+"""Tests that holders keep their leases under combined faults, and that the simulator detects when they do not."""
 
 from collections import Counter
 from collections.abc import Iterator
@@ -35,7 +35,7 @@ def _runs(storm: str) -> Iterator[Result]:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("storm", STORMS)
-def test_holders_keep_their_leases_in_each_kind_of_storm(storm: str) -> None:
+def test_holders_keep_leases_under_each_fault_combination(storm: str) -> None:
     counts = Counter[str]()
     for result in islice(_runs(storm), 3):
         assert not result.violation, result.seed
@@ -46,7 +46,7 @@ def test_holders_keep_their_leases_in_each_kind_of_storm(storm: str) -> None:
 
 @pytest.mark.nightly
 @pytest.mark.timeout(1_200)
-def test_holders_keep_their_leases_in_many_storms() -> None:
+def test_holders_keep_leases_under_combined_faults_across_many_seeds() -> None:
     tally = Tally()
     for result in run_all(_seeds(NIGHTLY_SEEDS)):
         tally.add(result)
@@ -57,15 +57,15 @@ def test_holders_keep_their_leases_in_many_storms() -> None:
 
 
 @pytest.mark.thorough
-def test_a_renewal_that_waits_for_a_hung_member_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_checker_detects_renewal_that_waits_for_hung_member(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Renewals, "_is_decided", lambda renewals, round_: False)
     monkeypatch.setattr(Renewals, "_expire", lambda renewals, attempt: None)
     assert any(result.violation.startswith("kept") for result in _runs("minority"))
 
 
 @pytest.mark.thorough
-def test_a_renewal_that_needs_the_disk_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Every renewal is refused, so each takes a new ballot."""
+def test_checker_detects_renewal_that_depends_on_disk(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The injected bug rejects every renewal, so each one needs a new ballot and a disk write."""
 
     def refuse(acceptor: Acceptor, msg: Renew, now_ms: int) -> Renewed:
         return Renewed(msg.attempt, nacked=tuple(range(len(msg.items))))

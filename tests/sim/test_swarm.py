@@ -1,7 +1,9 @@
-"""Whole quorums under every fault: no seed may fail, every interesting state must be reached, and runs repeat exactly.
+"""Simulations of whole quorums under all kinds of faults.
 
-``SIM_SEEDS`` says how many fixed seeds (default 80; ``make nightly`` takes 500), ``SIM_MINUTES`` for how long
-``make nightly`` runs new ones, ``SIM_FIRST`` which is the first of those (default: any).
+No seed may fail, every interesting state must be reached, and runs must be deterministic.
+
+``SIM_SEEDS`` sets the number of fixed seeds (default 80; ``make nightly`` uses 500). ``SIM_MINUTES`` sets how long
+``make nightly`` runs new seeds, and ``SIM_FIRST`` sets the first new seed (default: random).
 """
 
 import os
@@ -31,7 +33,7 @@ WITHOUT_LIMIT = pytest.mark.timeout(600 + 30 * SEEDS + 180 * MINUTES)
 
 @pytest.fixture(scope="module")
 def fixed() -> Tally:
-    """The fixed seeds, those that once found something first."""
+    """The results of the fixed seeds. Seeds that reproduce past bugs run first."""
     total = Tally()
     for result in run_all([*FOUND, *(seed for seed in range(SEEDS) if seed not in FOUND)]):
         total.add(result)
@@ -44,8 +46,8 @@ def _explained(tally: Tally) -> str:
     return "\n".join([*map(explain, tally.failed[:3]), *others])
 
 
-def test_no_rule_is_broken_in_a_few_runs() -> None:
-    """The first seeds; ``make thorough`` takes many more."""
+def test_first_few_seeds_violate_no_invariant() -> None:
+    """``make thorough`` runs many more seeds."""
     failed = [result for result in run_all(iter(range(FEW))) if result.violation]
     assert not failed, "\n".join(explain(result) for result in failed[:1])
 
@@ -53,15 +55,15 @@ def test_no_rule_is_broken_in_a_few_runs() -> None:
 @WITHOUT_LIMIT
 @pytest.mark.thorough
 @pytest.mark.longer
-def test_no_fixed_seed_breaks_a_rule(fixed: Tally) -> None:
-    """Belief, tokens, agreement, promise, durability, honesty, progress and linearizability hold in every run."""
+def test_fixed_seeds_violate_no_invariant(fixed: Tally) -> None:
+    """The checkers are belief, tokens, agreement, promise, durability, honesty, progress and linearizability."""
     assert not fixed.failed, _explained(fixed)
 
 
 @WITHOUT_LIMIT
 @pytest.mark.nightly
-def test_no_new_seed_breaks_a_rule() -> None:
-    """Nor in runs that nobody has seen before; what fails is printed, made smaller and stored."""
+def test_new_random_seeds_violate_no_invariant() -> None:
+    """A failing run is printed, shrunk and saved."""
     new = Tally()
     for result in run_all(iter(range(FIRST, 1 << 62)), time.monotonic() + 60 * MINUTES):
         new.add(result)
@@ -73,7 +75,7 @@ def test_no_new_seed_breaks_a_rule() -> None:
 @pytest.mark.thorough
 @pytest.mark.longer
 def test_every_interesting_state_is_reached(fixed: Tally) -> None:
-    """A corner that no schedule comes to any more is a corner that nobody checks."""
+    """If no seed reaches a state, the simulator does not test it."""
     assert len(EVENTS) >= 40
     assert set(EVENTS) >= RARE
     assert set(fixed.missing()) <= (RARE if SEEDS < RARE_FROM_SEEDS else set())
@@ -82,14 +84,14 @@ def test_every_interesting_state_is_reached(fixed: Tally) -> None:
 @WITHOUT_LIMIT
 @pytest.mark.thorough
 @pytest.mark.longer
-def test_every_kind_of_fault_is_drawn(fixed: Tally) -> None:
-    """Each of them happens, or a renamed one would be missed by nobody."""
+def test_every_kind_of_fault_is_injected(fixed: Tally) -> None:
+    """Without this check, renaming a fault could silently disable it."""
     assert not [fault for fault in FAULTS if not fixed.counts[f"fault: {fault}"]]
 
 
 @WITHOUT_LIMIT
-def test_a_run_is_the_same_under_any_hash_seed() -> None:
-    """Same seed, same run: an order that a set decides would be seen here."""
+def test_run_is_identical_under_different_hash_seeds() -> None:
+    """This detects code that depends on the iteration order of a set."""
     script = Path(__file__).parent / "swarm.py"
     command = [sys.executable, str(script), "--seeds", "0:5", "--digests", "--workers", "1"]
     runs = [
@@ -102,8 +104,7 @@ def test_a_run_is_the_same_under_any_hash_seed() -> None:
     assert len(runs[0]) == 5
 
 
-def test_a_trace_changes_nothing_and_says_who_sent_what() -> None:
-    """Looking at a run is not taking part in it."""
+def test_tracing_logs_messages_without_changing_the_run() -> None:
     lines: list[str] = []
     traced = run_seed(1, trace=lines.append)
     assert traced.digest == run_seed(1).digest
@@ -111,16 +112,16 @@ def test_a_trace_changes_nothing_and_says_who_sent_what() -> None:
     assert any("BELIEVES" in line for line in lines)
 
 
-def test_a_plan_without_a_fault_draws_all_else_alike() -> None:
-    """What shrinking takes away is that fault and nothing else."""
+def test_removing_one_fault_leaves_rest_of_plan_unchanged() -> None:
+    """Shrinking relies on this to remove one fault at a time."""
     plan = make_plan(3)
     smaller = make_plan(3, Cut(without=plan.faults[:1], active_ms=1_000))
     assert smaller.faults == plan.faults[1:]
     assert (smaller.rates, smaller.leases, smaller.weather) == (plan.rates, plan.leases, plan.weather)
 
 
-def test_a_fault_that_is_left_out_by_its_number_leaves_the_others_as_they_were() -> None:
-    """Every fault has an instant and a random source of its own, so what is left keeps its number and its time."""
+def test_skipping_faults_by_number_leaves_other_faults_unchanged() -> None:
+    """Each fault has its own time and random generator, so the remaining faults keep their numbers and times."""
 
     def faults(cut: Cut) -> list[str]:
         lines: list[str] = []
@@ -132,10 +133,8 @@ def test_a_fault_that_is_left_out_by_its_number_leaves_the_others_as_they_were()
     assert faults(Cut(active_ms=10_000, only=(1, 2))) == every[:2]
 
 
-def test_a_seed_that_fails_is_made_smaller_and_its_story_is_kept(
-    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
-) -> None:
-    """With R2 broken, fewer faults and less time still show it, and a story to read is kept."""
+def test_failing_seed_is_shrunk_and_its_trace_is_saved(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    """The test breaks R2 on purpose. The shrunk run must reproduce the same kind of violation."""
     renew = Acceptor.renew
 
     def renew_whatever_was_promised(acceptor: Acceptor, msg: Renew, now_ms: int) -> Renewed:
@@ -158,8 +157,8 @@ def test_a_seed_that_fails_is_made_smaller_and_its_story_is_kept(
     assert "Renew(" in story
 
 
-def test_clocks_beyond_the_bound_are_noticed() -> None:
-    """Holders whose clocks run far slower than those of nodes believe for too long: the checker must see it."""
+def test_checker_detects_violation_when_clock_drift_exceeds_bound() -> None:
+    """A holder whose clock is much slower than the nodes' clocks considers its lease valid for too long."""
     violations = []
     for seed in range(20):
         plan = make_plan(seed, may_have_storms=False)

@@ -1,4 +1,4 @@
-"""The checker of answers to keepalives finds a node that says too much."""
+"""The checker of keepalive replies, which detects a node that confirms a failed renewal."""
 
 import pytest
 
@@ -6,8 +6,8 @@ from leaderlease.node.engine.grants.renewals import PendingKeepAlive
 from sim.swarm import run_seed
 
 
-def test_an_answer_that_leaves_out_what_failed_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
-    """S1: a client would go on holding what no majority guards, and the checker needs no second holder to see it."""
+def test_checker_detects_keepalive_reply_that_omits_failed_renewals(monkeypatch: pytest.MonkeyPatch) -> None:
+    """S1: the client would keep a lease that no majority guards. The checker detects this without a second holder."""
     finish_round = PendingKeepAlive.finish_round
 
     def finish_as_if_all_went_well(ask: PendingKeepAlive) -> None:

@@ -1,7 +1,8 @@
-"""Checks the timers with which members open an epoch (F10), in true time.
+"""Checks the timers with which members open an epoch (F10), against the simulator's true time.
 
-Rule 1: no timer ends while its holder believes. Only a late member is exempt: the others may have renewed the holder.
-Rule 2: no timer ends later than some member's did before, plus the pause of the change.
+Rule 1: no timer expires while the holder still considers its lease valid. Only a member that opens the epoch late is
+        exempt, because the others may have renewed the lease.
+Rule 2: no timer expires later than the latest timer before the change, plus the pause that the change caused.
 """
 
 from collections.abc import Iterator
@@ -16,20 +17,20 @@ if TYPE_CHECKING:
     from sim.world import World
 
 ROUNDING_MS = 4.0
-"""Source and reader both read their clocks in whole milliseconds."""
+"""The tolerance for rounding: the source and the receiver both read their clocks in whole milliseconds."""
 
 
 class TimerChecker:
-    """Watches one run."""
+    """Checks the timers of one run."""
 
     def __init__(self, world: "World") -> None:
         self._world = world
         self._latest_ms: dict[tuple[str, str], float] = {}
-        """By lease and nonce: the latest end of any member's timer, if the slowest clock counts what is left of it."""
+        """The latest expiry of any member's timer, by lease and nonce, assuming the slowest allowed clock."""
         self._chosen_ms: dict[tuple[str, int], float] = {}
 
     def sent(self, node: "Node", message: Any) -> None:
-        """Record when a change began, and the timers of a member that reports some."""
+        """Record when a membership change began, or the timers of a member that sends them."""
         if type(message) is Moved:
             chosen = message.configuration
             self._chosen_ms.setdefault((chosen.cluster, chosen.epoch), self._world.engine.now)
@@ -37,13 +38,13 @@ class TimerChecker:
             self.note(node)
 
     def note(self, node: "Node") -> None:
-        """Record the timers of a member that may be a source."""
+        """Record the timers of a member that others may copy from."""
         now, slowest = self._world.engine.now, 1 - self._world.plan.rho_ppm / 1e6
         for key, nonce, left_ms in _timers(node):
             self._latest_ms[key, nonce] = max(self._latest_ms.get((key, nonce), 0.0), now + left_ms / slowest)
 
     def opened(self, node: "Node", configuration: Configuration) -> None:
-        """Check both rules."""
+        """Check both timer rules when a node opens an epoch."""
         world, rate = self._world, node.process.clock.rates[0]
         now, referee = world.engine.now, world.referee
         is_late = node.driver.quorum.is_met(world.roster.opened(configuration) - {node.member})

@@ -1,4 +1,4 @@
-"""The trace of a run: who sends what to whom, a message a line."""
+"""Formats the trace of a run: one line per message, with its sender and receiver."""
 
 import re
 from collections.abc import Collection
@@ -26,7 +26,7 @@ LINE_MAX = 260
 
 
 def _short(message: Any) -> str:
-    """Say a message in one line: ballots as counter.member.incarnation, nonces by their first digits."""
+    """Format a message on one line, with ballots as counter.member.incarnation and nonces abbreviated."""
     text = repr(message)
     for pattern, short in _SHORTER:
         text = pattern.sub(short, text)
@@ -34,13 +34,13 @@ def _short(message: Any) -> str:
 
 
 def show_write(engine: Engine, nodes: Collection[str], end: Any, data: bytes) -> None:
-    """Say who sends what to whom.
+    """Add the messages of one network write to the trace.
 
     Args:
-        engine: Has the time, and takes the lines.
+        engine: Provides the time and receives the trace lines.
         nodes: Names of the processes that are nodes.
-        end: Of the connection on which it is written.
-        data: Frames.
+        end: The sending end of the connection.
+        data: The encoded frames.
     """
     reader = PEER if end.is_peers else CLIENT if end.process.name in nodes else NODE
     for message in reader.decoder().feed(data):

@@ -1,9 +1,10 @@
-"""What answers to renewals promise, compared with the timers of the members in that instant.
+"""Checks each renewal reply against the members' timers at that moment.
 
-Rule 1: which leases an answer vouches for is worked out from the messages alone, as the comments in ``wire/session/``
-        say it: from each change by its ordinal, and from the mark, with no help of the client or of the node.
-Rule 2: an answer promises one more duration from the send of its keepalive on. A majority must wait for so long: by a
-        timer that runs, or by a disk that has the lease, for it waits for a whole duration when it comes back (R5).
+Rule 1: the leases that a reply confirms are derived from the messages alone, as ``wire/session/`` specifies: from the
+        ordinal of each change and from the mark. No client or node state is used.
+Rule 2: a reply extends the lease by one duration, counted from when the keepalive was sent. A majority must guard the
+        lease for that long. A member counts if its timer is running, or if it is down and has the lease on disk,
+        because it waits a full duration after a restart (R5).
 """
 
 from dataclasses import dataclass
@@ -26,7 +27,7 @@ def _mark(nonce: str) -> int:
 
 @dataclass
 class _Span:
-    """From which change of the node on it renews a lease for this connection, and which ended that."""
+    """The range of change ordinals in which the node renews a lease for this connection."""
 
     name: str
     nonce: str
@@ -36,7 +37,7 @@ class _Span:
 
 
 class Vouching:
-    """The answers on one connection of one client."""
+    """Checks the renewal replies on one client connection."""
 
     def __init__(self, world: "World", client: str) -> None:
         self._world = world
@@ -46,14 +47,14 @@ class Vouching:
         self._resumes: dict[int, tuple[float, wire.ResumeRequest]] = {}
 
     def sent(self, message: wire.KeepAlive | wire.ResumeRequest) -> None:
-        """Take note of when a renewal left."""
+        """Record when a renewal was sent."""
         if isinstance(message, wire.KeepAlive):
             self._sent_ms[message.seq] = self._world.engine.now
         else:
             self._resumes[message.request] = (self._world.engine.now, message)
 
     def heard(self, message: object) -> None:
-        """Take what the node says about leases, and judge what it vouches for."""
+        """Track the grants and losses that the node reports, and check the renewals that it confirms."""
         match message:
             case wire.Granted():
                 if not any(span.nonce == message.nonce and span.end == float("inf") for span in self._spans):
@@ -66,7 +67,7 @@ class Vouching:
                 self._judge(message)
             case wire.Resumed() if message.request in self._resumes:
                 sent_ms, request = self._resumes.pop(message.request)
-                # None: the duration of the value, which the request does not name.
+                # The request has no duration. None means the duration of the stored value.
                 self._check(
                     [_Span(name=name, nonce=nonce, duration_ms=None, first=0) for name, nonce, _ in request.leases],
                     message.failed,
@@ -84,14 +85,14 @@ class Vouching:
             counts["an answer vouched for other leases than its client knew"] += 1
             return
         sent_ms = self._sent_ms[message.seq]
-        # An answer that another has overtaken says nothing more.
+        # Ignore later replies to older keepalives, because this reply supersedes them.
         self._sent_ms = {seq: at_ms for seq, at_ms in self._sent_ms.items() if seq >= message.seq}
         self._check(carried, message.failed, sent_ms)
 
     def _check(self, carried: list[_Span], failed: tuple[str, ...], sent_ms: float) -> None:
         counts, referee = self._world.counts, self._world.referee
         for span in carried:
-            # Who has released it is guarded no more, by its own word.
+            # A lease that its holder has released no longer needs a guard.
             if span.name in failed or not referee.is_believed(span.name, span.nonce):
                 continue
             counts["a lease that an answer vouched for was guarded"] += 1
@@ -103,7 +104,7 @@ class Vouching:
                 )
 
     def _guards(self, disk: Rows, span: _Span, sent_ms: float) -> bool:
-        """Tell whether a member lets nobody else have this lease, for a duration from ``sent_ms`` on."""
+        """Return whether a member denies this lease to other candidates for one duration after ``sent_ms``."""
         key, now = LEASE + span.name, self._world.engine.now
         node = next((node for node in self._world.nodes.values() if node.disk is disk), None)
         if (
@@ -111,7 +112,7 @@ class Vouching:
             or node.process.is_dead
             or (disk.configuration and disk.configuration.epoch > node.driver.epoch)
         ):
-            # A lost disk lets nobody in. A start, or the opening that is durable already, arms a full timer.
+            # A lost disk grants nothing. A restart, or an epoch opening that is already durable, starts a full timer.
             record = disk.records.get(key)
             return record is not None and record.value is not None and record.value.nonce == span.nonce
         register = node.driver.acceptor.registers.get(key)

@@ -1,7 +1,7 @@
-"""A whole quorum with its clients, from a plan: how it starts, what clients do, and how it ends.
+"""Simulates a whole quorum and its clients from a plan: startup, client workload and final checks.
 
-Two phases, as in VOPR and Paxos Made Live: first safety under every fault that the plan drew; then the faults stop, and
-every lease that somebody wants must be held again within ``PROGRESS_MS`` and its own duration.
+A run has two phases, as in VOPR and Paxos Made Live. The first checks safety under all faults of the plan. Then the
+faults stop, and every requested lease must be held again within ``PROGRESS_MS`` plus its own duration.
 """
 
 import logging
@@ -45,22 +45,22 @@ from support.checkers.reports import check_agreement, check_honesty
 from support.checkers.terms import check_durability, check_fence, check_tokens
 
 PROGRESS_MS = 15_000.0
-"""What a lease may take on top of its duration and lock delay to be held again after the faults."""
+"""The time allowed for a lease to be held again after the faults, in addition to its duration and lock delay."""
 CHANGE_MS = 30_000.0
-"""What a change of members may take to end after the faults."""
+"""The time allowed for a membership change to complete after the faults."""
 CHECKED_EVERY_MS = 1_000.0
 LOOK_MS = 500.0
 RESTART_MS = 500.0
-"""Until a node that could not start is started again."""
+"""The delay before a node that failed to start tries again."""
 HEALED_LATENCY_SHARE = 30
-"""The shortest lease over the typical delay once the faults have ended: a slow network is a fault, too."""
+"""The minimum ratio of the shortest lease to the typical latency after the faults. A slow network is also a fault."""
 OPERATIONS_MAX = 10_000
-"""Operations of one lease that are searched for an order."""
+"""The maximum number of operations per lease that are checked for linearizability."""
 
 
 @dataclass
 class Result:
-    """What one run was."""
+    """The outcome of one run."""
 
     seed: int
     digest: str
@@ -69,15 +69,15 @@ class Result:
     events: int
     violation: str = ""
     faults: tuple[int, ...] = ()
-    """Numbers of the faults that came."""
+    """The numbers of the faults that were injected."""
 
 
 class World:
-    """One run.
+    """One simulation run.
 
     Args:
-        plan: What it is like.
-        trace: Takes readable lines, or None.
+        plan: The parameters of the run.
+        trace: Receives the trace lines. None disables tracing.
     """
 
     def __init__(self, plan: Plan, trace: Callable[[str], None] | None = None) -> None:
@@ -97,29 +97,29 @@ class World:
         self.is_rolling = False
         self.is_healed = False
         self.pause_ms: float | None = None
-        """How long nodes stay down that die now; None leaves it to chance."""
+        """The downtime of nodes that crash from now on. None means a random downtime."""
         self.refuses_to_start: set[str] = set()
         self.lost_disks: set[str] = set()
         self.flaps: dict[str, list[int]] = {}
-        """After how many events of its own each of a node's next lives ends."""
+        """For each node, the number of events after which each of its next incarnations is killed."""
         self.backups: dict[str, list[Rows]] = {}
         self.disks: dict[str, Rows] = {}
         self.roster = Roster(self)
         self.roster.found(plan.node_names[: plan.nodes - plan.spare])
         self.changes, self.interruptions, self.epochs = Changes(self), Interruptions(self), EpochChecker(self)
         self.images: dict[str, Rows] = {}
-        """What disks held before they were rolled back: what was lost is no fault of the protocol."""
+        """The contents of disks before a rollback. The protocol is not responsible for data lost that way."""
         self.nodes: dict[str, Node] = {}
         self.actors: dict[str, Actor] = {}
         self.leases = {lease.name: lease for lease in plan.leases}
         self._lives = Counter[str]()
         self._declaring: dict[str, Request] = {}
         self.endless = {lease.name for lease in plan.leases if lease.duration_ms is None}
-        """Leases that were ever declared without an end."""
+        """Leases that were declared as permanent locks at any time."""
         self.idle: set[str] = set()
-        """Leases that nobody asks for at present."""
+        """Leases that no client currently requests."""
         self.closed: set[str] = set()
-        """Leases whose present declaration admits nobody, or not everybody."""
+        """Leases whose current declaration excludes some or all candidates."""
         if trace is not None:
             self.network.on_write = partial(show_write, self.engine, self.plan.node_names)
 
@@ -135,7 +135,7 @@ class World:
             self._run()
         except Violation as error:
             violation = str(error)
-        except Exception as error:  # a bug that shows as an exception is a find like any other
+        except Exception as error:  # report an exception like any other violation
             violation = f"exception: {type(error).__name__}: {error}"
             if self.engine.trace is not None:
                 raise
@@ -166,14 +166,14 @@ class World:
         self._check(healed_ms)
 
     def _end_changes(self, until_ms: float) -> None:
-        """Let the last change end, so that progress is asked of the last members."""
+        """Wait for the last membership change to complete, so that progress is checked with the final members."""
         while self.plan.changes and (left := self.changes.unfinished()):
             if self.engine.now >= until_ms:
                 self.referee.violated(f"progress: {CHANGE_MS:g} ms after the faults {left}")
             self.engine.run(self.engine.now + LOOK_MS)
 
     def _run_until_held(self, healed_ms: float, until_ms: float) -> None:
-        """End early: when every lease has been held since the faults stopped, waiting longer proves nothing more."""
+        """Run until every lease is held, or until ``until_ms``. Running longer would prove nothing more."""
         while self.engine.now < until_ms:
             self.engine.run(min(until_ms, self.engine.now + CHECKED_EVERY_MS))
             believing = self.referee._believing
@@ -189,7 +189,7 @@ class World:
         check_tokens(history)
         check_fence(history)
         check_agreement(history)
-        # What may come too late, and what may not, the referee has watched as it was proposed.
+        # The referee has already checked, at proposal time, which values may take effect late.
         check_honesty(history, may_be_late=True)
         wanted = {lease.name: self._patience_ms(lease) for lease in self.plan.leases}
         check_progress(history, healed_ms, wanted, PROGRESS_MS)
@@ -204,12 +204,12 @@ class World:
                 self.referee.violated(f"linearizability: no order explains the answers about {name}")
 
     def _patience_ms(self, lease: Lease) -> float:
-        """Return what a lease may take on top of ``PROGRESS_MS``; what is never renewed is missed late."""
+        """Return the time allowed for a lease beyond ``PROGRESS_MS``. The loss of a permanent lock is detected late."""
         own_ms = max(lease.duration_ms or 0, IDLE_PERIOD_MS + RECHECK_MS if lease.name in self.endless else 0)
         return float(own_ms + lease.lock_delay_ms)
 
     def heal(self) -> float:
-        """End all faults; return when."""
+        """Stop all faults and return the current time."""
         self.engine.say("net", "ALL FAULTS END")
         self.is_healed = True
         self.flaps.clear()
@@ -224,7 +224,7 @@ class World:
             platter.stalled_until = 0.0
             platter.is_full = platter.fails_next_start = False
         for name in sorted(self.lost_disks):
-            # A member whose disk lies is replaced by people; until then it is out.
+            # A member with a bad disk stays out of service until an administrator replaces it.
             self.refuses_to_start.add(name)
             self.nodes[name].die("is taken out of service")
         for node in list(self.nodes.values()):
@@ -247,7 +247,7 @@ class World:
         return self.engine.now
 
     def _look_for_dead_locks(self) -> None:
-        """After the faults the operator looks at every lease without end until somebody who lives has it."""
+        """After the faults, make the operator poll every permanent lock, so that it revokes those of dead holders."""
         for lease in self.plan.leases:
             if lease.name in self.endless and lease.name not in self.operator.is_asking:
                 self.operator.ask(wire.GetRequest(0, lease.name))
@@ -256,7 +256,7 @@ class World:
     # --- nodes ---------------------------------------------------------------------------------------------------
 
     def start_node(self, name: str) -> None:
-        """Begin a life of a node on what its disk holds."""
+        """Start a new incarnation of a node from its disk."""
         if name in self.refuses_to_start or (name in self.nodes and not self.nodes[name].process.is_dead):
             return
         self.network.hosts_down.discard(name)
@@ -283,7 +283,7 @@ class World:
             node.process.on_countdown = lambda: node.die("killed again")
 
     def _opens(self, name: str, disk: Rows) -> bool:
-        """Read the disk and write the first thing of this life, or find out why not."""
+        """Read the disk and attempt the first write of this incarnation. Return whether the node can start."""
         believed, platter = disk.records, self.platters[name]
         try:
             disk.open()
@@ -309,7 +309,7 @@ class World:
         return False
 
     def node_died(self, node: Node) -> None:
-        """Plan its next life."""
+        """Schedule the restart of a node."""
         self.chronicle.went(node.name)
         dead = sum(other.process.is_dead for other in self.nodes.values())
         if dead > self.plan.nodes // 2:
@@ -322,13 +322,14 @@ class World:
         self.engine.later(pause_ms, lambda: self.start_node(node.name))
 
     def honest_disks(self) -> list[Rows]:
-        """Return the disks, those that were rolled back as they were before."""
+        """Return all disks, using the earlier contents of any disk that was rolled back."""
         return [self.images.get(name, disk) for name, disk in self.disks.items()]
 
     def would_be_recognised(self, name: str, disk: Rows) -> bool:
-        """Tell whether every member with an honest disk knows, durably, a life that its next one contradicts.
+        """Return whether every member with an intact disk has stored a boot that conflicts with this disk's next boot.
 
-        One that has not met the life that was lost takes a disk that went back for a new life; that is not promised.
+        A member that never saw the lost incarnation mistakes a rollback for a normal restart. The protocol does not
+        guarantee detection in that case.
         """
         known = (theirs.peers.get(disk.member, Boot(0, "")) for other, theirs in self._honest(name))
         return all(life.conflicts_with(disk.boot.next("")) for life in known)
@@ -337,14 +338,14 @@ class World:
         return [(other, disk) for other, disk in self.disks.items() if other != name and other not in self.lost_disks]
 
     def roll_back(self, name: str, backup: Rows) -> None:
-        """Put a backup in place of a disk; it is started once and its peers must refuse it."""
+        """Replace a disk with a backup. The node is started once, and its peers must reject it."""
         self.images[name] = self.disks[name]
         self.disks[name] = backup.copy()
 
     # --- clients -------------------------------------------------------------------------------------------------
 
     def some_duration_ms(self) -> float:
-        """Return the duration of one of the leases, 1 000 ms for one without end."""
+        """Return the duration of a random lease, or 1 000 ms for a permanent lock."""
         return float(self.engine.random.choice(self.plan.leases).duration_ms or 1_000)
 
     def _operator(self) -> Actor:
@@ -356,7 +357,7 @@ class World:
             self.declare(lease, lease.spec(lease.duration_ms))
 
     def declare(self, lease: Lease, spec: wire.Spec | None) -> None:
-        """Have a lease declared, or withdrawn; what fails is asked for again, until something else is wanted."""
+        """Declare a lease or withdraw its declaration. Retry on failure until a newer declaration replaces this one."""
         core = self.operator.core
         if (before := self._declaring.get(lease.name)) is not None:
             core.drop(before)
@@ -383,7 +384,7 @@ class World:
         self.operator.pump()
 
     def start_client(self, name: str) -> None:
-        """Begin a life of a client: it wants every lease, some at once and some by and by."""
+        """Start a client that requests every lease, each after a random delay."""
         chance = self.engine.random
         nodes = list(self.plan.node_names)
         chance.shuffle(nodes)
@@ -398,7 +399,7 @@ class World:
             actor.watch(chance.choice(self.plan.leases).name)
 
     def client_died(self, actor: Actor) -> None:
-        """Plan its next life, with new nonces."""
+        """Schedule the restart of a client, with new nonces."""
         self.engine.later(100 + 2_000 * self.engine.random.random(), lambda: self._again(actor))
 
     def _again(self, actor: Actor) -> None:
@@ -419,11 +420,11 @@ class World:
                 self._want_in(actor, self.leases[name], self.engine.random.random() * 200)
 
     def wants_again(self, actor: Actor, campaign: Campaign) -> None:
-        """A campaign has ended: the next one begins by and by."""
+        """Schedule the next campaign after one has finished."""
         self._want_in(actor, campaign.owner, 1 + self.engine.random.expovariate(1 / (1 + self.plan.hold_ms / 2)))
 
     def plans_for(self, actor: Actor, campaign: Campaign) -> None:
-        """A lease was won: work, and perhaps let it go again."""
+        """Schedule the work under a newly acquired lease, and possibly its release."""
         chance, lease = self.engine.random, campaign.owner
         actor.process.later(0.0, lambda: self._work(actor, campaign))
         if self.is_healed:
@@ -437,14 +438,14 @@ class World:
             self.hand_on(actor, lease)
 
     def hand_on(self, actor: Actor, lease: Lease) -> None:
-        """Release a lease if this client holds it, and ask for it again by and by."""
+        """Release a lease if this client holds it, and request it again after a random delay."""
         chance = self.engine.random
         successor = chance.choice(self.plan.client_names) if chance.random() < self.plan.handovers else ""
         actor.release(lease.name, successor)
         self._want_in(actor, lease, chance.expovariate(1 / (1 + self.plan.hold_ms / 2)))
 
     def _work(self, actor: Actor, campaign: Campaign) -> None:
-        """Write with the token while it believes; a write is on its way for as long as it likes."""
+        """Write with the fencing token while the client considers its lease valid. Each write has a random delay."""
         if not self.referee.believes(actor, campaign):
             return
         name, nonce, term = campaign.name, campaign.holder.nonce, campaign.term
@@ -484,7 +485,7 @@ class World:
         self._plan_reads()
 
     def _declare(self, lease: Lease) -> None:
-        """Change what is declared under load: twice as long, or back."""
+        """Redeclare a lease under load, with its original duration or twice that."""
         if not self.plan.is_declared or self.is_healed:
             return
         duration_ms = lease.duration_ms
@@ -493,7 +494,7 @@ class World:
         self.declare(lease, lease.spec(duration_ms))
 
     def was_read(self, actor: Actor, info: wire.LeaseInfo) -> None:
-        """The operator revokes a lease without end whose holder is certainly gone."""
+        """Make the operator revoke a permanent lock whose holder is known to be gone."""
         if actor is not self.operator or info.duration_ms is not None or info.holder is None:
             return
         if not self.referee.is_wanted(info.holder.nonce):

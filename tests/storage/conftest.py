@@ -1,4 +1,4 @@
-"""Directories in the states that tests of the disk start from."""
+"""Fixtures that prepare data directories for the storage tests."""
 
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Flipped bits and torn writes in the database and its log: damage is seen, and a crash is not damage."""
+"""Bit flips and torn writes in the database and its WAL: corruption is detected, and a crash is not mistaken for it."""
 
 import contextlib
 import itertools
@@ -21,9 +21,9 @@ from support import messages as said
 from support.disks import Owner, record
 
 FRAME_BYTES = FRAME_HEADER_BYTES + 4096
-"""Of the log: one page."""
+"""The size of one WAL frame, which holds one page."""
 FLIPS = 60
-"""Places that each damage test tries."""
+"""The number of positions that each bit flip test tries."""
 
 
 def _flip(path: Path, position: int, bit: int) -> None:
@@ -34,8 +34,8 @@ def _flip(path: Path, position: int, bit: int) -> None:
         file.write(bytes([byte ^ 1 << bit]))
 
 
-def test_flipped_bit_in_the_database_is_seen_or_harmless(filled: Path) -> None:
-    """Rule 4: wherever one bit flips, what can be read is exactly what was written."""
+def test_bit_flip_in_database_is_detected_or_harmless(filled: Path) -> None:
+    """Rule 4: if no problem is reported, the data read is exactly the data written."""
     whole = read_image(filled)
     path = filled / DATABASE
     randomness = random.Random(1)
@@ -56,7 +56,7 @@ def test_flipped_bit_in_the_database_is_seen_or_harmless(filled: Path) -> None:
 
 
 def _crashed_copy(directory: Path, target: Path) -> Path:
-    """Return what a crash would leave: the log not yet in the database."""
+    """Copy the files as a crash would leave them, with the WAL not yet checkpointed."""
     target.mkdir()
     for name in (DATABASE, wal_of(directory / DATABASE).name):
         shutil.copy(directory / name, target / name)
@@ -64,15 +64,15 @@ def _crashed_copy(directory: Path, target: Path) -> Path:
 
 
 def _written(log: Path) -> int:
-    """Return how many bytes of a log are header and frames, and not its blank rest."""
+    """Return the number of bytes that the header and frames of a WAL use, without the zero padding."""
     used = len(log.read_bytes().rstrip(b"\0"))
     return HEADER_BYTES + -(-max(0, used - HEADER_BYTES) // FRAME_BYTES) * FRAME_BYTES
 
 
-def test_flipped_bit_in_the_log_loses_at_most_the_last_transaction(
+def test_bit_flip_in_wal_is_detected_or_loses_only_the_latest_writes(
     storage: SqliteStorage, owner: Owner, directory: Path, tmp_path: Path
 ) -> None:
-    """H25: SQLite alone would silently go back to the frame before the damage."""
+    """H25: on its own, SQLite would silently roll back to the frame before the corruption."""
     samples = [record("l/0", number) for number in range(1, 16)]
     owner.store(storage, *samples)
     crashed = _crashed_copy(directory, tmp_path / "crashed")
@@ -125,8 +125,10 @@ def test_torn_frame_anywhere_in_last_transaction_is_not_reported_as_damage(tmp_p
         assert read_wal(log) == before
 
 
-def test_damaged_log_stays_as_it_is(storage: SqliteStorage, owner: Owner, directory: Path, tmp_path: Path) -> None:
-    """A refusal is no repair: the next start must be refused as well."""
+def test_corrupt_wal_is_rejected_and_left_unchanged(
+    storage: SqliteStorage, owner: Owner, directory: Path, tmp_path: Path
+) -> None:
+    """A failed start must not repair the WAL, so that the next start fails too."""
     owner.store(storage, *(record("l/0", number) for number in range(1, 6)))
     crashed = _crashed_copy(directory, tmp_path / "crashed")
     log = wal_of(crashed / DATABASE)
@@ -138,8 +140,10 @@ def test_damaged_log_stays_as_it_is(storage: SqliteStorage, owner: Owner, direct
     assert log.read_bytes() == before
 
 
-def test_torn_last_write_is_no_damage(storage: SqliteStorage, owner: Owner, directory: Path, tmp_path: Path) -> None:
-    """A crash in the middle of a write: all that was acknowledged before it is there."""
+def test_torn_last_write_is_not_treated_as_corruption(
+    storage: SqliteStorage, owner: Owner, directory: Path, tmp_path: Path
+) -> None:
+    """After a crash during a write, all previously acknowledged records are still present."""
     owner.store(storage, record("l/0", 1))
     size = _written(wal_of(directory / DATABASE))
     owner.store(storage, record("l/0", 2))
@@ -152,8 +156,8 @@ def test_torn_last_write_is_no_damage(storage: SqliteStorage, owner: Owner, dire
     assert opened.load().records == (record("l/0", 1),)
 
 
-def test_log_keeps_its_size(storage: SqliteStorage, owner: Owner, directory: Path) -> None:
-    """Commits overwrite: a log that grows makes each fdatasync take twice as long."""
+def test_wal_size_stays_constant_after_commit(storage: SqliteStorage, owner: Owner, directory: Path) -> None:
+    """Commits overwrite preallocated space, because each fdatasync takes twice as long if the file grows."""
     log = wal_of(directory / DATABASE)
     assert log.stat().st_size == LOG_BYTES
     written = _written(log)
@@ -162,8 +166,8 @@ def test_log_keeps_its_size(storage: SqliteStorage, owner: Owner, directory: Pat
     assert _written(log) > written
 
 
-def test_blank_log_holds_nothing(owner: Owner, filled: Path) -> None:
-    """What a crash in the middle of a start leaves: all that was durable before it is there."""
+def test_zero_filled_wal_is_treated_as_empty(owner: Owner, filled: Path) -> None:
+    """A crash during startup can leave a zero-filled WAL. All earlier durable data must still be loaded."""
     before = read_image(filled).loaded()
     for size in (1 << 20, LOG_BYTES):
         wal_of(filled / DATABASE).write_bytes(bytes(size))
@@ -172,8 +176,10 @@ def test_blank_log_holds_nothing(owner: Owner, filled: Path) -> None:
         assert opened.load() == before
 
 
-def test_header_that_was_lost_is_damage(storage: SqliteStorage, owner: Owner, directory: Path, tmp_path: Path) -> None:
-    """H25: without its header SQLite takes the log for an empty one, and would forget what stands behind it."""
+def test_zeroed_wal_header_is_reported_as_corruption(
+    storage: SqliteStorage, owner: Owner, directory: Path, tmp_path: Path
+) -> None:
+    """H25: SQLite treats a WAL without a header as empty, and would discard its frames."""
     owner.store(storage, record("l/0", 1))
     crashed = _crashed_copy(directory, tmp_path / "crashed")
     with wal_of(crashed / DATABASE).open("r+b") as log:
@@ -182,10 +188,10 @@ def test_header_that_was_lost_is_damage(storage: SqliteStorage, owner: Owner, di
         owner.open(crashed)
 
 
-def test_crashed_copy_opens_with_all_of_it(
+def test_all_records_are_recovered_after_crash(
     storage: SqliteStorage, owner: Owner, directory: Path, tmp_path: Path
 ) -> None:
-    """The log is put into the database at the next start, whatever its length, over several restarts of the log."""
+    """The next start checkpoints the whole WAL. The test writes enough records to restart the WAL several times."""
     samples = [record(f"l/{number % 900}", number + 1) for number in range(9000)]
     done: list[int] = []
     for sample in samples:
@@ -201,10 +207,10 @@ def test_crashed_copy_opens_with_all_of_it(
     assert inspect(crashed).problems == ()
 
 
-def test_start_makes_durable_what_it_starts_from(
+def test_open_checkpoints_recovered_wal_into_database(
     storage: SqliteStorage, owner: Owner, directory: Path, tmp_path: Path
 ) -> None:
-    """H26: a failed fsync may leave a log that only the page cache knows; opening writes it all to the database."""
+    """H26: after a failed fsync, the WAL may exist only in the page cache."""
     owner.store(storage, record("l/0", 1))
     crashed = _crashed_copy(directory, tmp_path / "crashed")
     opened = owner.open(crashed)

@@ -1,4 +1,4 @@
-"""R9, H24, H25: what an opening must refuse even where every checksum holds, and what formatting must make durable."""
+"""Data that must be rejected even if its checksums are valid, and the durability of formatting (R9, H24, H25)."""
 
 import sqlite3
 from pathlib import Path
@@ -31,8 +31,8 @@ def _change(database: Path, *statements: tuple[str, tuple[object, ...]]) -> None
     connection.close()
 
 
-def test_h25_a_row_of_a_kind_that_this_version_does_not_know_keeps_the_node_out(tmp_path: Path) -> None:
-    """R9: its checksum and the sum hold; what it promised or accepted must not be ignored all the same."""
+def test_h25_row_of_unknown_kind_prevents_startup(tmp_path: Path) -> None:
+    """R9: the checksums are valid, but the row may hold a promise or an accepted value, so it cannot be ignored."""
     database = _closed(tmp_path / "data")
     connection = sqlite3.connect(database)
     rows = connection.execute("SELECT kind, key, body, crc FROM entry").fetchall()
@@ -49,16 +49,18 @@ def test_h25_a_row_of_a_kind_that_this_version_does_not_know_keeps_the_node_out(
         Owner().open(tmp_path / "data")
 
 
-def test_h25_a_database_without_a_format_version_is_not_ours(tmp_path: Path) -> None:
-    """R9: nothing in it is believed."""
+def test_h25_database_without_format_version_is_rejected(tmp_path: Path) -> None:
+    """R9: none of the database's contents can be trusted."""
     database = _closed(tmp_path / "data")
     _change(database, ("PRAGMA user_version=0", ()))
     with pytest.raises(CorruptRecord, match=said.NO_FORMAT):
         Owner().open(tmp_path / "data")
 
 
-def test_h25_sqlite_must_recover_exactly_what_was_checked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """R9: our own reading of the files came to another sum: nothing is written to them."""
+def test_h25_open_fails_if_sqlite_recovery_differs_from_verified_data(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """R9: if the storage's own reader computes a different checksum than SQLite's data has, nothing is written."""
     _closed(tmp_path / "data")
 
     def read_other(path: Path) -> object:
@@ -70,7 +72,7 @@ def test_h25_sqlite_must_recover_exactly_what_was_checked(tmp_path: Path, monkey
     with pytest.raises(CorruptRecord, match=said.OTHER_RECOVERY):
         Owner().open(tmp_path / "data")
     monkeypatch.undo()
-    assert Owner().open(tmp_path / "data").identity.boot.incarnation == 2, "the opening that failed was no boot"
+    assert Owner().open(tmp_path / "data").identity.boot.incarnation == 2, "a failed open must not count as a boot"
 
 
 def _log(tmp_path: Path, transactions: int) -> bytes:
@@ -85,8 +87,8 @@ def _log(tmp_path: Path, transactions: int) -> bytes:
 
 
 @pytest.mark.parametrize("transactions", [1, 2])
-def test_h25_a_damaged_header_of_the_log_is_no_empty_log(tmp_path: Path, transactions: int) -> None:
-    """R9: a header with frames behind it was whole once: whichever bit is wrong, durable data is lost."""
+def test_h25_corrupt_wal_header_is_not_mistaken_for_empty_wal(tmp_path: Path, transactions: int) -> None:
+    """R9: a header that is followed by frames was once valid, so any flipped bit in it means lost durable data."""
     data = _log(tmp_path, transactions)
     path = tmp_path / "copy-wal"
     path.write_bytes(data)
@@ -97,11 +99,11 @@ def test_h25_a_damaged_header_of_the_log_is_no_empty_log(tmp_path: Path, transac
         path.write_bytes(damaged)
         assert read_wal(path).problem, f"byte {at}"
     path.write_bytes(data[:HEADER_BYTES])
-    assert read_wal(path).problem == "", "a header alone holds nothing"
+    assert read_wal(path).problem == "", "a header without frames is a valid empty WAL"
 
 
-def test_r9_pages_of_a_transaction_without_an_end_are_none_of_the_database(tmp_path: Path) -> None:
-    """A crash came before its last page: SQLite drops all of it, so what was checked must not have any of it."""
+def test_r9_wal_reader_ignores_pages_of_incomplete_transaction(tmp_path: Path) -> None:
+    """SQLite discards a transaction whose last page is missing after a crash, so verification must discard it too."""
     connection = sqlite3.connect(tmp_path / "db", isolation_level=None)
     for statement in ("PRAGMA journal_mode=WAL", "CREATE TABLE t (x)", "INSERT INTO t VALUES (1)"):
         connection.execute(statement).fetchall()
@@ -116,8 +118,8 @@ def test_r9_pages_of_a_transaction_without_an_end_are_none_of_the_database(tmp_p
     assert read_wal(cut) == before
 
 
-def test_h24_a_formatted_directory_is_durable_with_its_name(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """R8: else a power loss takes the member with what it promised, and an empty directory is formatted anew."""
+def test_h24_formatting_syncs_data_directory_and_its_parents(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """R8: otherwise a power loss could erase the member and its promises, and the directory would be reformatted."""
     synced: list[tuple[Path, bool]] = []
     place = tmp_path / "new" / "also-new" / "data"
     monkeypatch.setattr(

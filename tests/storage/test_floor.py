@@ -1,4 +1,4 @@
-"""A disk with a term floor has a format of its own."""
+"""The format version of a disk that stores a term floor."""
 
 import contextlib
 import sqlite3
@@ -11,8 +11,8 @@ from support.disks import Owner, configuration
 
 
 @pytest.mark.parametrize(("floor", "version"), [(0, 1), (7, 2)])
-def test_only_a_floor_raises_the_format(tmp_path: Path, floor: int, version: int) -> None:
-    """K9: a version that ignores the floor would repeat terms, so it must refuse that disk, and no other."""
+def test_format_version_is_raised_only_with_term_floor(tmp_path: Path, floor: int, version: int) -> None:
+    """K9: a release that ignores the floor would repeat terms, so it must reject exactly the disks that have one."""
     following = configuration().next(configuration().members, floor)
     with contextlib.closing(Owner().open(tmp_path)) as storage:
         storage.configure(following, lambda: None)

@@ -1,4 +1,4 @@
-"""The twin of the disk: what only a simulator asks of it."""
+"""Features of the in-memory storage that only the simulator uses."""
 
 from collections.abc import Callable
 
@@ -13,8 +13,8 @@ def disk() -> MemoryDisk:
     return MemoryDisk(MEMBERS[0])
 
 
-def test_crash_loses_what_was_not_flushed(disk: MemoryDisk) -> None:
-    """No record, no callback, and the next boot may open at once."""
+def test_crash_loses_unflushed_records(disk: MemoryDisk) -> None:
+    """The callback is not called, and the disk can be reopened immediately."""
     storage = MemoryStorage(disk)
     storage.append(record("l/a", 1), lambda: pytest.fail("announced"))
     storage.crash()
@@ -22,8 +22,8 @@ def test_crash_loses_what_was_not_flushed(disk: MemoryDisk) -> None:
     assert MemoryStorage(disk).load().records == ()
 
 
-def test_crash_between_commit_and_announcement(disk: MemoryDisk) -> None:
-    """Durable, and nobody was told: both ways there."""
+def test_crash_after_commit_keeps_record_but_skips_callback(disk: MemoryDisk) -> None:
+    """The test covers both ways to reach this state: ``commit()`` before the crash, and ``crash(batches=1)``."""
     first = MemoryStorage(disk)
     first.append(record("l/a", 1), lambda: pytest.fail("announced"))
     first.commit()
@@ -35,8 +35,8 @@ def test_crash_between_commit_and_announcement(disk: MemoryDisk) -> None:
     assert MemoryStorage(disk).load().records == (record("l/a", 1), record("l/b", 2))
 
 
-def test_crash_respects_batches(disk: MemoryDisk) -> None:
-    """Rule 2: all of a batch or nothing of it."""
+def test_crash_keeps_only_whole_batches(disk: MemoryDisk) -> None:
+    """Rule 2: a batch is written atomically."""
     storage = MemoryStorage(disk)
     for number in range(2 * BATCH_MAX):
         storage.append(record(f"l/{number:05}", 1), lambda: None)
@@ -44,8 +44,8 @@ def test_crash_respects_batches(disk: MemoryDisk) -> None:
     assert len(MemoryStorage(disk).load().records) == BATCH_MAX
 
 
-def test_dead_life_does_not_unlock_the_next_one(disk: MemoryDisk) -> None:
-    """A late close of a crashed boot must not let a third one in."""
+def test_closing_crashed_storage_does_not_release_successors_lock(disk: MemoryDisk) -> None:
+    """Otherwise a third instance could open the disk while the second is using it."""
     first = MemoryStorage(disk)
     first.crash()
     MemoryStorage(disk)
@@ -53,8 +53,7 @@ def test_dead_life_does_not_unlock_the_next_one(disk: MemoryDisk) -> None:
     assert disk.is_locked
 
 
-def test_announced_batch_before_a_failed_one_still_arrives(disk: MemoryDisk) -> None:
-    """A failure takes back nothing that is durable."""
+def test_committed_batch_is_acknowledged_even_if_next_batch_fails(disk: MemoryDisk) -> None:
     failures: list[Exception] = []
     done: list[str] = []
     storage = MemoryStorage(disk, None, failures.append)
@@ -68,7 +67,7 @@ def test_announced_batch_before_a_failed_one_still_arrives(disk: MemoryDisk) -> 
 
 
 def test_flush_is_scheduled_once_per_batch(disk: MemoryDisk) -> None:
-    """The simulator decides when; what is appended by a callback gets a flush of its own."""
+    """The simulator decides when a flush runs. A record that a callback appends gets its own flush."""
     planned: list[Callable[[], None]] = []
     done: list[str] = []
     storage = MemoryStorage(disk, planned.append)
@@ -81,8 +80,8 @@ def test_flush_is_scheduled_once_per_batch(disk: MemoryDisk) -> None:
     assert (done, len(planned)) == (["b", "c"], 0)
 
 
-def test_stalled_disk_shows_its_age() -> None:
-    """H26: by the clock that was given, since the oldest entry was queued."""
+def test_stalled_disk_reports_age_of_oldest_pending_write() -> None:
+    """H26: the age is measured with the injected clock, from the time the entry was queued."""
     now_ms = [100.0]
     storage = MemoryStorage(MemoryDisk(MEMBERS[0]), now_ms=lambda: now_ms[0])
     storage.append(record("l/a", 1), lambda: None)
@@ -93,8 +92,8 @@ def test_stalled_disk_shows_its_age() -> None:
     assert storage.oldest_pending_ms() == 0.0
 
 
-def test_copied_disk_is_another_disk(disk: MemoryDisk) -> None:
-    """H24: a clone has the same member and goes its own way."""
+def test_cloned_disk_is_independent_of_original(disk: MemoryDisk) -> None:
+    """H24: the clone has the same member identity, but does not receive later writes."""
     clone = disk.copy()
     storage = MemoryStorage(disk)
     storage.append(record("l/a", 1), lambda: None)

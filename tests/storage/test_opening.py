@@ -1,4 +1,4 @@
-"""Who had a directory last: a log that went missing, a volume that moved, a disk that is lost in use."""
+"""Detection of a missing WAL, a volume that moved to another machine, and a disk that is lost while in use."""
 
 import itertools
 import shutil
@@ -35,8 +35,8 @@ def _crashed(directory: Path, name: str = "crashed") -> Path:
 
 
 @pytest.mark.parametrize("is_first_life", [True, False])
-def test_a_log_that_was_deleted_is_missed(owner: Owner, directory: Path, is_first_life: bool) -> None:
-    """Rule 1, R9: the database alone has forgotten what was promised since its last checkpoint."""
+def test_deleted_wal_is_detected_after_crash(owner: Owner, directory: Path, is_first_life: bool) -> None:
+    """Rule 1, R9: without the WAL, the database lacks the promises made since its last checkpoint."""
     if not is_first_life:
         owner.open(directory).close()
     storage = owner.open(directory)
@@ -48,18 +48,23 @@ def test_a_log_that_was_deleted_is_missed(owner: Owner, directory: Path, is_firs
         owner.open(crashed)
     assert f"{DATABASE}-wal" in str(caught.value)
     assert inspect(crashed).problems
-    assert [one.accepted.counter for one in owner.open(directory).load().records] == [1], "an orderly end leaves no log"
+    assert [one.accepted.counter for one in owner.open(directory).load().records] == [1], "a clean close leaves no WAL"
 
 
-def test_a_crash_before_the_first_record_is_no_damage(owner: Owner, storage: SqliteStorage, directory: Path) -> None:
-    """An empty log is a log: a node may be killed, and its opening fail, at any time."""
+def test_empty_wal_after_crash_is_not_treated_as_corruption(
+    owner: Owner, storage: SqliteStorage, directory: Path
+) -> None:
+    """An empty WAL is valid, because a node can be killed, or fail to open its storage, at any time."""
     crashed = _crashed(directory)
     wal_of(crashed / DATABASE).write_bytes(b"")
     assert owner.open(crashed).identity.member == storage.identity.member
 
 
-def test_a_version_before_this_file_leaves_no_trace(owner: Owner, directory: Path) -> None:
-    """It ignores the file of a boot that crashed, and removes its own log at its end: a later boot, and no damage."""
+def test_stale_marker_file_left_by_older_version_is_not_corruption(owner: Owner, directory: Path) -> None:
+    """An older version ignores the marker file of a crashed boot, and removes its own WAL at shutdown.
+
+    The database then has a later boot than the marker, so the missing WAL is not an error.
+    """
     storage = owner.open(directory)
     crashed = _crashed(directory)
     storage.close()
@@ -70,10 +75,10 @@ def test_a_version_before_this_file_leaves_no_trace(owner: Owner, directory: Pat
     assert owner.open(crashed).identity.boot.incarnation == 3
 
 
-def test_a_look_with_another_program_after_a_crash_is_no_damage(
+def test_storage_opens_after_external_sqlite_client_reads_crashed_database(
     owner: Owner, storage: SqliteStorage, directory: Path
 ) -> None:
-    """It copies the whole log into the database and removes it, as SQLite does when the last one closes."""
+    """When the last connection closes, SQLite checkpoints the whole WAL and removes it."""
     crashed = _crashed(directory)
     connection = sqlite3.connect(crashed / DATABASE)
     assert connection.execute("SELECT count(*) FROM entry").fetchone()
@@ -82,10 +87,10 @@ def test_a_look_with_another_program_after_a_crash_is_no_damage(
     assert [one.accepted.counter for one in owner.open(crashed).load().records] == [2]
 
 
-def test_a_log_that_was_deleted_after_a_checkpoint_is_missed(
+def test_wal_deleted_after_checkpoint_is_detected(
     owner: Owner, directory: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """R9: the database is whole, of this boot, and older than what was acknowledged."""
+    """R9: the database is intact and belongs to this boot, but it lacks acknowledged writes."""
     monkeypatch.setattr(writer, "CHECKPOINT_ROWS", 3)
     storage = owner.open(directory)
     owner.store(storage, *(record("l/a", counter) for counter in range(1, 12)))
@@ -96,10 +101,10 @@ def test_a_log_that_was_deleted_after_a_checkpoint_is_missed(
         owner.open(crashed)
 
 
-def test_an_opening_that_fails_half_way_can_be_repeated(
+def test_open_can_be_retried_after_failing_partway(
     owner: Owner, storage: SqliteStorage, directory: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """SQLite removes a log that it has copied, also when the node never came up."""
+    """SQLite removes a checkpointed WAL even if the node then fails to start."""
     crashed = _crashed(directory)
 
     def no_space(directory: Path, copied: int, stored_s: float | None) -> None:
@@ -112,8 +117,10 @@ def test_an_opening_that_fails_half_way_can_be_repeated(
     assert [one.accepted.counter for one in owner.open(crashed).load().records] == [2]
 
 
-def test_names_are_durable_before_anything_is_acknowledged(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Not every SQLite syncs the directory in which it made its log: a power loss would take the log away."""
+def test_directory_is_synced_after_wal_and_marker_file_are_created(
+    directory: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Some SQLite builds do not sync the directory after creating the WAL, so a power loss could remove the WAL."""
     synced: list[tuple[int, bool]] = []
 
     def sync(path: Path) -> None:
@@ -128,10 +135,10 @@ def test_names_are_durable_before_anything_is_acknowledged(directory: Path, monk
 # --- a volume that moved -------------------------------------------------------------------------------------
 
 
-def test_only_a_volume_that_moved_after_a_crash_is_waited_for(
+def test_startup_waits_only_if_volume_moved_to_another_machine_after_crash(
     owner: Owner, storage: SqliteStorage, directory: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """R9: an orderly end and the same kernel prove that nobody else answers as this member."""
+    """R9: a clean shutdown or an unchanged kernel proves that no other process is acting as this member."""
     here, moved = _crashed(directory, "here"), _crashed(directory, "moved")
     assert owner.open(here).wait_s == 0
     monkeypatch.setattr(opening, "kernel", lambda: "of another machine")
@@ -143,16 +150,16 @@ def test_only_a_volume_that_moved_after_a_crash_is_waited_for(
     died_later = _crashed(moved, "died later")
     heir.close()
     left = owner.open(died_waiting)
-    assert left.wait_s == heir_wait_s(PROOF_S), "it had not waited to the end"
+    assert left.wait_s == heir_wait_s(PROOF_S), "the previous process crashed before its wait was over"
     left.close()
-    assert owner.open(died_waiting).wait_s == heir_wait_s(PROOF_S), "nor had one that was told to stop meanwhile"
+    assert owner.open(died_waiting).wait_s == heir_wait_s(PROOF_S), "a shutdown during the wait must not skip the wait"
     assert owner.open(died_later).wait_s == 0
     monkeypatch.undo()
     assert owner.open(moved).wait_s == 0
 
 
-def test_the_heir_answers_after_the_last_word_of_the_process_before() -> None:
-    """R9: whenever the volume was taken away, and however late its last success was reported."""
+def test_new_process_waits_until_previous_disk_ownership_proof_expires() -> None:
+    """R9: this holds regardless of when the volume was detached and how late the last write was confirmed."""
     steps = [0.0, 0.4, 1.0, PROOF_S - 0.01, PROOF_S, PROOF_S + 0.01, 60.0]
     for write_s, report_s, pause_s in itertools.product(steps, repeat=3):
         at = [0.0]
@@ -168,8 +175,8 @@ def test_the_heir_answers_after_the_last_word_of_the_process_before() -> None:
         assert not proof.holds() or at[0] < taken_away_s + heir_wait_s(PROOF_S)
 
 
-def test_a_write_after_a_pause_renews_no_proof_that_has_ended() -> None:
-    """R9: the writer may wake before whoever looks at the proof; another process may have had the disk meanwhile."""
+def test_write_after_pause_does_not_renew_expired_ownership_proof() -> None:
+    """R9: another process may have used the disk during the pause, and the writer may resume before any check runs."""
     at = [0.0]
     proof = Proof(lambda: (int(at[0] * 1e9),), timeout_s=PROOF_S)
     at[0] = PROOF_S
@@ -180,8 +187,8 @@ def test_a_write_after_a_pause_renews_no_proof_that_has_ended() -> None:
     assert not proof.holds()
 
 
-def test_a_machine_that_slept_has_proved_nothing() -> None:
-    """One clock stands still in a suspend: the other one counts."""
+def test_ownership_proof_expires_while_machine_is_suspended() -> None:
+    """One of the two clocks stops during a suspend, so the other must be enough to expire the proof."""
     at = [0, 0]
     proof = Proof(lambda: tuple(at), timeout_s=PROOF_S)
     at[0] = int(PROOF_S * 1e9)
@@ -193,8 +200,8 @@ def test_a_machine_that_slept_has_proved_nothing() -> None:
 # --- a disk that is lost while it is in use --------------------------------------------------------------------
 
 
-def test_an_idle_disk_is_written_to(directory: Path, owner: Owner, monkeypatch: pytest.MonkeyPatch) -> None:
-    """R9: each second, by a row that every version knows; nobody is told of it."""
+def test_idle_storage_writes_heartbeats(directory: Path, owner: Owner, monkeypatch: pytest.MonkeyPatch) -> None:
+    """R9: every second, the storage rewrites a row that all versions can read. This triggers no callback."""
     monkeypatch.setattr(writer, "HEARTBEAT_S", 0.01)
     storage = owner.open(directory)
     while len(storage._writer._fsyncs) < 3:
@@ -203,14 +210,14 @@ def test_an_idle_disk_is_written_to(directory: Path, owner: Owner, monkeypatch: 
     storage.close()
     found = inspect(directory)
     assert found.problems == ()
-    assert found.checked == 2, "the identity and the sum"
+    assert found.checked == 2, "expected only the identity row and the checksum row"
 
 
 @pytest.mark.parametrize("what", [".", LOCK, DATABASE, f"{DATABASE}-wal"])
-def test_a_directory_that_is_removed_ends_the_node(
+def test_removing_data_directory_or_its_files_reports_disk_failure(
     directory: Path, owner: Owner, monkeypatch: pytest.MonkeyPatch, what: str
 ) -> None:
-    """It went on, and counted as a member that can be lost; its next start would have been blank."""
+    """Otherwise the node would still count as a healthy member, although it would restart without its data."""
     monkeypatch.setattr(writer, "HEARTBEAT_S", 0.01)
     storage = owner.open(directory)
     if what == ".":
@@ -224,8 +231,8 @@ def test_a_directory_that_is_removed_ends_the_node(
     assert str(directory) in str(failure)
 
 
-def test_a_lock_that_was_replaced_is_noticed(directory: Path, owner: Owner, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Whoever makes the file anew would be let in beside this process."""
+def test_replaced_lock_file_is_detected(directory: Path, owner: Owner, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A second process could lock the new file and use the directory at the same time."""
     monkeypatch.setattr(writer, "HEARTBEAT_S", 0.01)
     storage = owner.open(directory)
     (directory / LOCK).rename(directory / "old")
@@ -238,8 +245,10 @@ def test_a_lock_that_was_replaced_is_noticed(directory: Path, owner: Owner, monk
 # --- what a disk needs -----------------------------------------------------------------------------------------
 
 
-def test_an_old_sqlite_is_named(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Enterprise distributions have one without what the storage needs."""
+def test_old_sqlite_is_rejected_with_found_and_required_versions(
+    directory: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Enterprise distributions ship SQLite versions that lack features the storage needs."""
     monkeypatch.setattr(storage_directory.sqlite3, "sqlite_version_info", (3, 34, 1))
     monkeypatch.setattr(storage_directory.sqlite3, "sqlite_version", "3.34.1")
     with pytest.raises(StorageError, match=r"3\.34\.1 .* 3\.36"):

@@ -1,4 +1,4 @@
-"""Where a data directory may lie: below a folder that may be passed and not read, or on one that refuses locks."""
+"""Data directories in unusual locations: under an unreadable parent, or on a file system that restricts locks."""
 
 import ctypes
 import os
@@ -15,11 +15,9 @@ _PR_CAPBSET_DROP, _CAP_DAC_OVERRIDE, _CAP_DAC_READ_SEARCH = 24, 1, 2
 OPEN = "import sys; from support.disks import Owner; from pathlib import Path; Owner().open(Path(sys.argv[1])).close()"
 
 
-def test_a_folder_that_may_be_passed_and_not_read(tmp_path: Path) -> None:
-    """The first start failed there, and the second worked."""
-
+def test_storage_opens_under_traversable_but_unreadable_parent(tmp_path: Path) -> None:
     def as_everybody() -> None:
-        # Root ignores permissions unless this is taken from what it may ever get.
+        # Root ignores permissions unless these capabilities are dropped from its bounding set.
         for capability in (_CAP_DAC_OVERRIDE, _CAP_DAC_READ_SEARCH):
             ctypes.CDLL(None).prctl(_PR_CAPBSET_DROP, capability)
 
@@ -37,8 +35,10 @@ def test_a_folder_that_may_be_passed_and_not_read(tmp_path: Path) -> None:
     assert (above / "data").is_dir()
 
 
-def test_a_look_locks_by_a_file_that_is_open_for_writing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """NFS gives an exclusive lock for nothing less; a copy that is read-only is looked at all the same."""
+def test_inspection_opens_lock_file_for_writing_and_falls_back_to_read_only(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """NFS grants exclusive locks only on files opened for writing, but inspecting a read-only copy must also work."""
     Owner().open(tmp_path / "data").close()
     flags: list[int] = []
     is_read_only = [False]

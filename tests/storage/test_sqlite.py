@@ -1,4 +1,4 @@
-"""The disk in production: directories that must be refused, damage that must be seen, deaths that must not matter."""
+"""The SQLite storage: rejection of unusable directories, detection of corruption, and crash recovery."""
 
 import random
 import shutil
@@ -31,29 +31,29 @@ WRITER = Path(__file__).parents[1] / "support" / "acknowledging_writer.py"
 
 
 def _edit(directory: Path, statement: str, *values: object) -> None:
-    """Change the database as no LeaderLease does."""
+    """Modify the database directly, bypassing the storage layer."""
     connection = sqlite3.connect(directory / DATABASE, isolation_level=None)
     assert connection.execute(statement, values).rowcount != 0
     connection.close()
 
 
-def test_other_cluster_is_refused_by_both_names(owner: Owner, filled: Path) -> None:
-    """A directory that was mixed up: the text names it, both clusters and what to do."""
+def test_directory_of_another_cluster_is_rejected(owner: Owner, filled: Path) -> None:
+    """The error names the directory and both cluster IDs."""
     with raises(WrongDirectory, str(filled), CLUSTER, OTHER_CLUSTER):
         owner.open(filled, OTHER_CLUSTER)
     owner.open(filled, CLUSTER).close()
 
 
-def test_blank_directory_fits_any_cluster(owner: Owner, directory: Path) -> None:
-    """Before the bootstrap there is nothing to contradict."""
+def test_unconfigured_directory_can_be_opened_for_any_cluster(owner: Owner, directory: Path) -> None:
+    """The directory has no cluster ID until bootstrap."""
     owner.open(directory).close()
     storage = owner.open(directory, CLUSTER)
     assert (storage.identity.cluster, storage.identity.boot.incarnation) == ("", 2)
     storage.close()
 
 
-def test_newer_format_is_refused_untouched(owner: Owner, filled: Path) -> None:
-    """A downgrade: refused by number, and the incarnation stays for the version that can read it."""
+def test_database_with_newer_format_is_rejected_and_left_unchanged(owner: Owner, filled: Path) -> None:
+    """After a downgrade, the incarnation must stay unchanged for the version that can read the database."""
     _edit(filled, f"PRAGMA user_version={FORMAT + 1}")
     before = (filled / DATABASE).read_bytes()
     with raises(WrongDirectory, f"format {FORMAT + 1}", f"up to {FORMAT}"):
@@ -61,16 +61,16 @@ def test_newer_format_is_refused_untouched(owner: Owner, filled: Path) -> None:
     assert (filled / DATABASE).read_bytes() == before
 
 
-def test_locked_directory_is_refused_by_every_way_in(storage: SqliteStorage, owner: Owner, directory: Path) -> None:
-    """Two nodes on one disk would be one member twice (H24)."""
+def test_locked_directory_cannot_be_opened_or_inspected(storage: SqliteStorage, owner: Owner, directory: Path) -> None:
+    """H24: two nodes that share a disk would both act as the same member."""
     for way_in in (owner.open, inspect):
         with pytest.raises(WrongDirectory, match=f"{directory}: {said.LOCKED}"):
             way_in(directory)
     assert storage.identity.boot.incarnation == 1
 
 
-def test_database_that_another_program_holds_is_refused(owner: Owner, filled: Path) -> None:
-    """Somebody who looks with the sqlite3 shell and forgets it: refused at once, not waited for."""
+def test_database_locked_by_another_program_is_rejected(owner: Owner, filled: Path) -> None:
+    """A forgotten sqlite3 shell can hold such a lock. Opening fails immediately instead of waiting."""
     with closing(sqlite3.connect(filled / DATABASE, isolation_level=None)) as connection:
         connection.execute("BEGIN IMMEDIATE")
         with pytest.raises(WrongDirectory, match=said.LOCKED):
@@ -78,15 +78,15 @@ def test_database_that_another_program_holds_is_refused(owner: Owner, filled: Pa
     owner.open(filled).close()
 
 
-def test_file_in_the_place_of_the_directory(owner: Owner, tmp_path: Path) -> None:
-    """Not a directory: one sentence, no traceback of the operating system."""
+def test_regular_file_as_data_directory_raises_storage_error(owner: Owner, tmp_path: Path) -> None:
+    """The user gets a short message with the path instead of an OSError traceback."""
     (tmp_path / "file").write_text("")
     with pytest.raises(StorageError, match=str(tmp_path / "file")):
         owner.open(tmp_path / "file")
 
 
-def test_emptied_directory_is_a_new_member(owner: Owner, filled: Path) -> None:
-    """H24: a member uuid belongs to a disk's content; without content it is a stranger."""
+def test_emptied_directory_gets_new_member_uuid(owner: Owner, filled: Path) -> None:
+    """H24: the member UUID identifies the data on a disk, so it must not outlive that data."""
     before = inspect(filled).identity
     shutil.rmtree(filled)
     storage = owner.open(filled)
@@ -95,8 +95,8 @@ def test_emptied_directory_is_a_new_member(owner: Owner, filled: Path) -> None:
     assert storage.identity.member != before.member
 
 
-def test_half_a_formatting_is_started_again(owner: Owner, directory: Path) -> None:
-    """A crash while formatting leaves a scratch file and no database; nobody has heard of that member."""
+def test_interrupted_formatting_is_restarted(owner: Owner, directory: Path) -> None:
+    """A crash during formatting leaves only temporary files. No peer knows the member yet, so a retry is safe."""
     directory.mkdir()
     (directory / f"{DATABASE}.new").write_bytes(b"half")
     (directory / f"{DATABASE}.new-journal").write_bytes(b"half")
@@ -105,15 +105,14 @@ def test_half_a_formatting_is_started_again(owner: Owner, directory: Path) -> No
 
 
 @pytest.mark.parametrize("content", [b"", b"no database", b"\0" * 8192], ids=["empty", "text", "zeros"])
-def test_database_that_is_none_is_never_formatted_again(owner: Owner, filled: Path, content: bytes) -> None:
-    """H24: what lost its content on the disk must not come back as a blank voter."""
+def test_corrupt_database_is_not_reinitialized(owner: Owner, filled: Path, content: bytes) -> None:
+    """H24: a member that lost its data must not vote again with empty state."""
     (filled / DATABASE).write_bytes(content)
     with pytest.raises(CorruptRecord, match=said.NO_OLD_COPY):
         owner.open(filled)
 
 
-def test_log_without_its_database_is_refused(owner: Owner, directory: Path) -> None:
-    """Somebody removed one of two files that belong together."""
+def test_wal_without_database_is_rejected(owner: Owner, directory: Path) -> None:
     directory.mkdir()
     wal_of(directory / DATABASE).write_bytes(b"x" * 100)
     with pytest.raises(CorruptRecord, match=f"{DATABASE} is missing"):
@@ -138,8 +137,10 @@ def test_log_without_its_database_is_refused(owner: Owner, directory: Path) -> N
         ("DROP TABLE entry", "no such table"),
     ],
 )
-def test_every_kind_of_row_is_protected(owner: Owner, filled: Path, statement: str, problem: str) -> None:
-    """Rule 4: changed, moved or missing, whichever row it is; the node refuses and inspection says the same."""
+def test_modified_or_missing_row_of_any_kind_is_detected(
+    owner: Owner, filled: Path, statement: str, problem: str
+) -> None:
+    """Rule 4: opening the storage fails, and inspection reports the same problem."""
     _edit(filled, statement)
     with pytest.raises(CorruptRecord, match=problem) as caught:
         owner.open(filled)
@@ -148,8 +149,8 @@ def test_every_kind_of_row_is_protected(owner: Owner, filled: Path, statement: s
         assert any(problem in found for found in inspect(filled).problems)
 
 
-def test_row_that_went_back_to_an_older_version_is_seen(owner: Owner, filled: Path) -> None:
-    """H25: a lost write leaves an old row with a good checksum of its own."""
+def test_row_reverted_to_older_version_is_detected(owner: Owner, filled: Path) -> None:
+    """H25: a lost write leaves an old row whose own checksum is still valid."""
     with closing(sqlite3.connect(filled / DATABASE)) as connection:
         old = connection.execute("SELECT * FROM entry WHERE key = 'l/7'").fetchone()
     storage = owner.open(filled)
@@ -160,14 +161,14 @@ def test_row_that_went_back_to_an_older_version_is_seen(owner: Owner, filled: Pa
         owner.open(filled)
 
 
-def test_commit_means_fsync(storage: SqliteStorage) -> None:
-    """H26: with less than FULL, SQLite does not fsync the commits of a write-ahead log."""
+def test_database_is_configured_to_fsync_every_commit(storage: SqliteStorage) -> None:
+    """H26: in WAL mode, SQLite syncs each commit only if the synchronous setting is at least FULL."""
     assert storage._connection.execute("PRAGMA synchronous").fetchone() == (2,)
     assert storage._connection.execute("PRAGMA journal_mode").fetchone() == ("wal",)
 
 
-def test_write_that_fails_tells_the_owner_once(storage: SqliteStorage, owner: Owner, directory: Path) -> None:
-    """R9: a sentence that names the directory, and an age that keeps growing: nothing is durable any more."""
+def test_write_failure_is_reported_once(storage: SqliteStorage, owner: Owner, directory: Path) -> None:
+    """R9: the error names the directory. The writes stay pending, because nothing becomes durable after a failure."""
     storage._connection.execute("PRAGMA max_page_count=1")
     for number in range(200):
         storage.append(record(f"l/{number}" + "x" * 500, 1), lambda: pytest.fail("announced"))
@@ -179,14 +180,14 @@ def test_write_that_fails_tells_the_owner_once(storage: SqliteStorage, owner: Ow
     assert storage.oldest_pending_ms() > 0
 
 
-def test_body_that_cannot_be_encoded_is_a_failure_too(storage: SqliteStorage, owner: Owner) -> None:
-    """A record that is lost without a word would be amnesia."""
+def test_unencodable_record_is_reported_as_storage_failure(storage: SqliteStorage, owner: Owner) -> None:
+    """If the record were dropped silently, the acceptor would lose state without noticing."""
     storage.append(record("l/a", 2**70), lambda: pytest.fail("announced"))
     owner.until(lambda: owner.failures)
 
 
-def test_owner_that_is_gone_ends_the_writer(directory: Path) -> None:
-    """A closed event loop refuses closures; close still works, and what was written stays."""
+def test_close_works_and_keeps_records_after_event_loop_has_closed(directory: Path) -> None:
+    """A closed event loop raises an error when the writer thread schedules a callback."""
 
     def _refuse(_: object) -> None:
         raise RuntimeError("Event loop is closed")
@@ -197,8 +198,7 @@ def test_owner_that_is_gone_ends_the_writer(directory: Path) -> None:
     assert inspect(directory).registers == (record("l/a", 1),)
 
 
-def test_inspection_shows_everything_and_writes_nothing(filled: Path) -> None:
-    """What the command line prints; also of a directory that was copied without its lock."""
+def test_inspection_reports_all_contents_without_modifying_files(filled: Path) -> None:
     before = {path.name: path.read_bytes() for path in filled.iterdir()}
     found = inspect(filled)
     assert found.identity is not None
@@ -218,8 +218,8 @@ def test_inspection_shows_everything_and_writes_nothing(filled: Path) -> None:
 
 
 @pytest.mark.parametrize("is_there", [True, False], ids=["empty", "missing"])
-def test_inspection_of_nothing(directory: Path, is_there: bool) -> None:
-    """A typing error in the path must not look like a blank node, and must not make one."""
+def test_inspection_rejects_empty_or_missing_directory(directory: Path, is_there: bool) -> None:
+    """A mistyped path must not look like a new node, and must not create one."""
     if is_there:
         directory.mkdir()
     with pytest.raises(WrongDirectory, match=f"{directory} {said.NO_DATA}"):
@@ -228,8 +228,8 @@ def test_inspection_of_nothing(directory: Path, is_there: bool) -> None:
     assert not is_there or list(directory.iterdir()) == []
 
 
-def test_kill_at_any_time_loses_nothing_that_was_acknowledged(owner: Owner, directory: Path) -> None:
-    """Rule 1, with SIGKILL: three lives, each killed while it writes; every boot finds all of the ones before."""
+def test_sigkill_during_writes_loses_no_acknowledged_record(owner: Owner, directory: Path) -> None:
+    """Rule 1: the writer is killed three times, and each time all records acknowledged so far must be on disk."""
     acknowledged: dict[str, int] = {}
     randomness = random.Random(3)
     first = 0
@@ -259,8 +259,8 @@ def test_kill_at_any_time_loses_nothing_that_was_acknowledged(owner: Owner, dire
     storage.close()
 
 
-def test_full_disk_is_final(directory: Path) -> None:
-    """R9, with a real write error: one failure, then silence although there is room again; what was said holds."""
+def test_storage_stays_failed_after_full_disk_has_space_again(directory: Path) -> None:
+    """R9: a real write error is reported once. Earlier records survive, and no later write is acknowledged."""
     process = subprocess.run(
         [sys.executable, str(WRITER), str(directory), "0", "400000"], capture_output=True, text=True, check=True
     )
@@ -283,7 +283,7 @@ def _note(acknowledged: dict[str, int], line: str) -> None:
 
 
 def _live_as_an_earlier_version(directory: Path) -> None:
-    """Let a version have the disk that does not know notes of releases: it writes who it is, and nothing else."""
+    """Simulate a boot of an older version that ignores release markers and writes only its identity."""
     contents = read_image(directory)
     boot = contents.identity.boot.next("earlier")
     mine = Self(contents.identity.member, boot.incarnation, boot.boot_nonce, boot.earlier)
@@ -292,8 +292,8 @@ def _live_as_an_earlier_version(directory: Path) -> None:
         connection.executemany("INSERT OR REPLACE INTO entry VALUES (?,?,?,?)", rows)
 
 
-def test_s7_notes_of_releases_count_where_every_life_since_has_kept_to_them(owner: Owner, filled: Path) -> None:
-    """A version that does not know them may have renewed a lease, and nothing on the disk says so."""
+def test_s7_release_markers_are_discarded_after_older_version_used_disk(owner: Owner, filled: Path) -> None:
+    """A version that ignores the markers may have renewed a lease without recording that on disk."""
     storage = owner.open(filled)
     owner.store(storage, replace(record("l/a", 100), released=True), replace(record("l/b", 101), released=True))
     storage.close()

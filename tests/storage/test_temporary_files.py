@@ -28,8 +28,8 @@ sys.exit(error)
 """
 
 
-def test_a_large_transaction_needs_no_temporary_file(tmp_path: Path) -> None:
-    """SQLite unlinks such a file at once, so only the time of its folder shows it."""
+def test_large_transaction_creates_no_temporary_file(tmp_path: Path) -> None:
+    """SQLite unlinks temporary files immediately, so the test checks the modification time of their directory."""
     temporary = tmp_path / "tmp"
     temporary.mkdir()
     os.utime(temporary, (0, 0))

@@ -41,7 +41,7 @@ class Volume:
         return Path(shutil.copytree(self.path, next(self._paths)))
 
     def detach(self) -> None:
-        """Take the files away from the process that has them open."""
+        """Switch to a copy of the files, as if the volume had been detached from the running process."""
         self.path = self.copy()
 
     def stored(self) -> tuple[int, float | None]:
@@ -71,7 +71,7 @@ def volume(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Volume]:
 
 @pytest.mark.parametrize("idle_s", [0.0, HEARTBEAT_S])
 @pytest.mark.parametrize("written_s", [0.0, 0.5, 2.0])
-def test_default_survives_a_stall_of_20_s_that_begins_anywhere_in_a_write(idle_s: float, written_s: float) -> None:
+def test_default_timeout_tolerates_20_s_stall_at_any_point_in_write(idle_s: float, written_s: float) -> None:
     at = [0.0]
     proof = Proof(lambda: (int(at[0] * 1e9),), timeout_s=PROOF_S)
     at[0] += idle_s
@@ -81,7 +81,7 @@ def test_default_survives_a_stall_of_20_s_that_begins_anywhere_in_a_write(idle_s
     proof.take(began)
 
 
-def test_wait_for_the_longest_timeout_covers_the_error_of_both_clocks() -> None:
+def test_wait_for_longest_timeout_covers_drift_of_both_clocks() -> None:
     error = RHO_PPM_DEFAULT / 1e6
     assert heir_wait_s(PROOF_MAX_S) / (1 + error) > 2 * PROOF_MAX_S / (1 - error)
 
@@ -90,7 +90,9 @@ def test_wait_for_the_longest_timeout_covers_the_error_of_both_clocks() -> None:
 
 
 @pytest.mark.parametrize(("old_s", "new_s"), [(60, 20), (20, 60)])
-def test_heir_waits_for_the_stored_timeout_and_then_stores_its_own(volume: Volume, old_s: int, new_s: int) -> None:
+def test_new_disk_owner_waits_based_on_stored_timeout_then_stores_its_own(
+    volume: Volume, old_s: int, new_s: int
+) -> None:
     volume.open("a", old_s)
     volume.detach()
     heir = volume.open("b", new_s)
@@ -102,7 +104,7 @@ def test_heir_waits_for_the_stored_timeout_and_then_stores_its_own(volume: Volum
 
 
 @pytest.mark.parametrize("is_clean", [True, False])
-def test_heir_that_ends_while_it_waits_leaves_the_old_timeout(volume: Volume, is_clean: bool) -> None:
+def test_stored_timeout_is_kept_if_new_disk_owner_exits_while_waiting(volume: Volume, is_clean: bool) -> None:
     volume.open("a", 60)
     volume.detach()
     heir = volume.open("b", 20)
@@ -112,7 +114,7 @@ def test_heir_that_ends_while_it_waits_leaves_the_old_timeout(volume: Volume, is
 
 
 @pytest.mark.parametrize("new_s", [20, 90])
-def test_restart_under_the_same_kernel_replaces_the_timeout_without_a_wait(volume: Volume, new_s: int) -> None:
+def test_restart_on_same_kernel_replaces_stored_timeout_without_waiting(volume: Volume, new_s: int) -> None:
     volume.open("a", 60)
     volume.detach()
     assert volume.open("a", new_s).wait_s == 0
@@ -120,7 +122,7 @@ def test_restart_under_the_same_kernel_replaces_the_timeout_without_a_wait(volum
     assert volume.stored() == (3, new_s)
 
 
-def test_heir_waits_10_5_s_if_no_timeout_is_stored(volume: Volume) -> None:
+def test_new_disk_owner_uses_fallback_wait_if_no_timeout_is_stored(volume: Volume) -> None:
     storage = volume.open("a", 60)
     mark = (volume.path / opening.NAME).read_bytes()
     storage.close()
@@ -133,7 +135,7 @@ def test_heir_waits_10_5_s_if_no_timeout_is_stored(volume: Volume) -> None:
 
 
 @pytest.mark.parametrize("is_missing", [True, False])
-def test_timeout_counts_although_the_mark_is_missing_or_damaged(volume: Volume, is_missing: bool) -> None:
+def test_stored_timeout_applies_even_if_marker_file_is_missing_or_corrupt(volume: Volume, is_missing: bool) -> None:
     volume.open("a", 60)
     volume.detach()
     mark = volume.path / opening.NAME
@@ -145,7 +147,7 @@ def test_timeout_counts_although_the_mark_is_missing_or_damaged(volume: Volume, 
 
 
 @pytest.mark.parametrize(("floor", "version"), [(0, 1), (7, 2)])
-def test_disk_has_format_3_until_a_clean_stop(volume: Volume, floor: int, version: int) -> None:
+def test_disk_uses_format_3_until_clean_shutdown(volume: Volume, floor: int, version: int) -> None:
     volume.fill(floor)
     assert (inspect(volume.copy()).format, volume.opened[0].wait_s) == (3, 0)
     volume.detach()
@@ -155,7 +157,7 @@ def test_disk_has_format_3_until_a_clean_stop(volume: Volume, floor: int, versio
 
 
 @pytest.mark.parametrize(("floor", "version"), [(0, 1), (7, 2)])
-def test_crash_at_any_step_of_a_start_or_stop_leaves_a_whole_disk_in_either_format(
+def test_crash_at_any_step_of_open_or_close_leaves_disk_consistent(
     volume: Volume, monkeypatch: pytest.MonkeyPatch, floor: int, version: int
 ) -> None:
     volume.fill(floor)
@@ -188,7 +190,7 @@ def _let_pass(storage: SqliteStorage, seconds: int) -> None:
     storage.proof.clock = lambda: tuple(at + seconds * 10**9 for at in now())
 
 
-def test_stop_after_the_timeout_leaves_timeout_and_mark_to_the_next_owner(volume: Volume) -> None:
+def test_close_after_disk_timeout_keeps_stored_timeout_and_marker_file(volume: Volume) -> None:
     storage = volume.open("a", 60)
     _let_pass(storage, 61)
     storage.close()
@@ -196,9 +198,7 @@ def test_stop_after_the_timeout_leaves_timeout_and_mark_to_the_next_owner(volume
     assert (volume.path / opening.NAME).exists()
 
 
-def test_stop_does_not_wait_for_a_hanging_disk_beyond_the_timeout(
-    volume: Volume, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_close_does_not_wait_for_hung_disk_beyond_timeout(volume: Volume, monkeypatch: pytest.MonkeyPatch) -> None:
     storage = volume.open("a", 1)
     monkeypatch.setattr(writer, "HEARTBEAT_S", 0.01)
     with storage._writer.mutex:
@@ -211,7 +211,7 @@ def test_stop_does_not_wait_for_a_hanging_disk_beyond_the_timeout(
 # --- stalls --------------------------------------------------------------------------------------------------
 
 
-def test_only_steps_longer_than_2_s_count_as_stalls_also_before_they_end() -> None:
+def test_disk_operation_counts_as_stall_as_soon_as_it_exceeds_2_s() -> None:
     at = [0.0]
     stalls = Stalls(lambda: at[0])
     with stalls.step():

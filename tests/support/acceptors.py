@@ -10,7 +10,7 @@ from support.core import ALICE, KEY
 
 VALUE = Value(1, ALICE, 1_000)
 EXPIRY_MS = 1_001
-"""When a timer for ``VALUE`` ends if it starts at 0: the duration, rounded up."""
+"""The expiry of a timer for ``VALUE`` that starts at 0: the duration, rounded up."""
 BALLOT, HIGHER = Ballot(1, "3", 1), Ballot(2, "3", 1)
 FIRST = first_configuration("cluster", {uuid: (f"node-{uuid}", "") for uuid in "123"})
 SECOND = FIRST.next(FIRST.members[:2])

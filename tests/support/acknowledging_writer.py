@@ -1,7 +1,7 @@
-"""A process that writes for ever and prints what was acknowledged, to be killed: `... DIRECTORY FIRST [BYTES_MAX]`.
+"""A process for crash tests that writes records until it is killed. Usage: `... DIRECTORY FIRST [BYTES_MAX]`.
 
-One line per acknowledged record, `<register> <counter>`; one line `failed: <error>` when the disk fails. With
-BYTES_MAX no file may grow beyond it: every disk is full sooner or later.
+It prints `<register> <counter>` for each acknowledged record, and `failed: <error>` when the disk fails. BYTES_MAX
+limits the file size, which simulates a full disk.
 """
 
 import asyncio
@@ -21,7 +21,7 @@ IN_FLIGHT = 20
 
 
 async def main(directory: Path, counter: int, bytes_max: int) -> None:
-    """Keep some records in flight until the disk fails or somebody kills this process."""
+    """Keep several records in flight until the disk fails or the process is killed."""
     failed = asyncio.Event()
 
     def _say(line: str) -> None:
@@ -49,7 +49,7 @@ async def main(directory: Path, counter: int, bytes_max: int) -> None:
     for _ in range(IN_FLIGHT):
         _next()
     await failed.wait()
-    # The disk has room again; what failed once must stay silent all the same.
+    # Even when the disk has space again, a failed storage must not acknowledge anything.
     resource.setrlimit(resource.RLIMIT_FSIZE, (resource.RLIM_INFINITY, resource.RLIM_INFINITY))
     _next()
     storage.close()

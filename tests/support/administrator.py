@@ -16,10 +16,10 @@ from support.waiting import PATIENCE_S, until
 
 
 class Site(Quorum):
-    """Machines that run a node each, with the settings of its last ``boot``. Leases must be declared."""
+    """A set of machines that each run one node, with the settings of its last ``boot``. Leases must be declared."""
 
     def boot(self, nodes: Sequence[Node], peers: Sequence[Node], *flags: str) -> None:
-        """Start nodes, and do not wait."""
+        """Start nodes without waiting for them."""
         listed = ",".join(f"{peer.name}={peer.peer_address}" for peer in peers)
         for node in nodes:
             command = [
@@ -30,7 +30,7 @@ class Site(Quorum):
             node.launch(command)
 
     def serve(self, nodes: Sequence[Node], *flags: str) -> None:
-        """Start these nodes as each other's peers, and wait until all work together."""
+        """Start these nodes as each other's peers, and wait until all are healthy."""
         self.boot(nodes, nodes, *flags)
         self.wait_for(f"{len(nodes)} of {len(nodes)} nodes work" if len(nodes) > 1 else "1 node;", nodes)
 
@@ -48,7 +48,7 @@ class Site(Quorum):
         return ran
 
     def wait_for(self, text: str, nodes: Sequence[Node], line: str = "leaderlease status") -> Ran:
-        """Repeat a command until it prints a text."""
+        """Repeat a command until its output contains ``text``."""
         last = Ran(0, "", "")
 
         def is_printed() -> bool:
@@ -75,7 +75,7 @@ class Site(Quorum):
         until(f"the nodes are {state}", lambda: states() == [state] * len(nodes))
 
     def check_holders(self) -> None:
-        """Fail if two holders have believed at once, or if a term has not risen."""
+        """Fail if two clients considered themselves the holder at the same time, or if terms did not increase."""
         history = self.history()
         check_belief(history)
         check_tokens(history)
@@ -102,7 +102,7 @@ def take_snapshots(nodes: Sequence[Node]) -> None:
 
 
 def restore_snapshots(nodes: Sequence[Node]) -> None:
-    """Kill nodes, and put the copies in the place of their data directories."""
+    """Kill nodes, and restore their data directories from the snapshots."""
     lose_disks(nodes)
     for node in nodes:
         shutil.copytree(node.data.with_suffix(".snapshot"), node.data)

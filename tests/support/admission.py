@@ -1,4 +1,4 @@
-"""An admission webhook that a real API server calls: it refuses, changes or holds the operator's writes."""
+"""An admission webhook for a real API server that rejects, mutates or stalls the operator's writes."""
 
 import base64
 import json
@@ -24,12 +24,12 @@ Policy = Callable[[Request], dict[str, Any]]
 
 
 def resource_of(request: Request) -> str:
-    """Return the resource of a request as a role names it, such as ``pods/eviction``."""
+    """Return the resource of a request in RBAC notation, such as ``pods/eviction``."""
     return "/".join(filter(None, (request["resource"]["resource"], request.get("subResource"))))
 
 
 def refuse(request: Request) -> dict[str, Any]:
-    """Refuse, as Kyverno or Gatekeeper do."""
+    """Deny the request, as Kyverno or Gatekeeper would."""
     return {"allowed": False, "status": {"code": 403, "message": REFUSAL}}
 
 
@@ -99,7 +99,7 @@ class Admission:
 
     @contextmanager
     def applying(self, policy: Policy, matches: Callable[[Request], bool]) -> Iterator[list[Request]]:
-        """Apply a policy to the requests that match; yield those."""
+        """Apply a policy to matching requests, and yield the list that collects them."""
         rule = (matches, policy, [])
         self._rules = [*self._rules, rule]
         try:
@@ -109,7 +109,7 @@ class Admission:
 
     @contextmanager
     def holding(self, matches: Callable[[Request], bool]) -> Iterator[list[Request]]:
-        """Leave the requests that match without an answer, as a webhook on a dead host does."""
+        """Leave matching requests unanswered, like a webhook on a dead host."""
         released = threading.Event()
 
         def hold(request: Request) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""Lets time pass for the Secrets of an installation: certificates of the real CAs that expire soon."""
+"""Simulates aging of an installation's Secrets, with certificates from the real CAs that expire soon."""
 
 import base64
 import datetime
@@ -28,7 +28,7 @@ def certificate(secret: Mapping[str, Any]) -> x509.Certificate:
 
 
 def aged(kind: str, secret: Mapping[str, Any], ca: Mapping[str, Any], *, left_s: float) -> dict[str, Any]:
-    """Return the merge patch after which a Secret holds a certificate for a year, of which ``left_s`` are left."""
+    """Return a merge patch that gives a Secret a one-year certificate expiring in ``left_s`` seconds."""
     found = certificate(secret).extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     names = tuple(str(one.value) for one in found)
     end = datetime.datetime.now(datetime.UTC) + datetime.timedelta(seconds=left_s)
@@ -46,5 +46,5 @@ def replaced(secret: Mapping[str, Any], pair: Pair, *, ends_s: float) -> dict[st
 
 
 def overlap_over() -> dict[str, Any]:
-    """Return the merge patch after which the present overlap of a CA is over."""
+    """Return a merge patch that makes a CA's current overlap period expire."""
     return {"metadata": {"annotations": {"leaderlease.dev/since": str(int(time.time()) - OVERLAP_S - 1)}}}

@@ -1,6 +1,6 @@
-"""For every alert: series with which it fires, and series with which it must not; promtool evaluates both.
+"""Test cases for promtool: for each alert, series that must trigger it and series that must not.
 
-Samples are 15 s apart, as in the chart; ``1x8`` is nine samples of 1, ``0+1x8`` rises by one with each.
+Samples are 15 s apart, as in the chart. ``1x8`` is nine samples of 1, and ``0+1x8`` increases by one per sample.
 """
 
 from collections.abc import Mapping
@@ -16,16 +16,16 @@ LEASE = {"namespace": "shop", "lease": "billing"}
 
 @dataclass(frozen=True)
 class Case:
-    """One alert.
+    """A test case for one alert.
 
     Attributes:
-        alert: Its name without the prefix.
-        at: When it is looked at.
-        labels: With which it fires, severity apart.
-        summary: What people read.
-        series: With which it fires.
-        quiet: With each of which it does not: why not -> series.
-        severities: All that fire with these series at that time.
+        alert: The alert name without its prefix.
+        at: The evaluation time.
+        labels: The expected labels, except for the severity.
+        summary: The expected summary annotation.
+        series: The input that triggers the alert.
+        quiet: Inputs that must not trigger it, keyed by the reason.
+        severities: All severities that fire for ``series`` at that time.
     """
 
     alert: str
@@ -38,7 +38,7 @@ class Case:
 
 
 def named(name: str, labels: Mapping[str, str], **more: str) -> str:
-    """Return the series of a metric of ours."""
+    """Return the series name, with labels, of a LeaderLease metric."""
     pairs = ",".join(f'{key}="{value}"' for key, value in {**labels, **more}.items())
     return f"leaderlease_{name}{{{pairs}}}"
 
@@ -53,12 +53,12 @@ def buckets(name: str, labels: Mapping[str, str], above: str, up_to: str) -> Ser
 
 
 def nodes(name: str, *values: str, labels: Mapping[str, str] = QUORUM) -> Series:
-    """Return what node-0, node-1, ... say of the same thing."""
+    """Return one series of a metric for each node: node-0, node-1, and so on."""
     return {named(name, labels, pod=f"node-{i}"): value for i, value in enumerate(values)}
 
 
 def leaderless(has_leader: str, waiting: str, available: str = "1x300", elsewhere: str = "0x300") -> Series:
-    """Return a lease as two nodes see it; ``elsewhere`` is what the other one says of its holder."""
+    """Return the series of a lease on two nodes. ``elsewhere`` is the second node's ``has_leader``."""
     return {
         **nodes("has_leader", has_leader, elsewhere, labels={**QUORUM, **LEASE}),
         **nodes("candidates_waiting", waiting, "0x300", labels={**QUORUM, **LEASE}),
@@ -67,7 +67,7 @@ def leaderless(has_leader: str, waiting: str, available: str = "1x300", elsewher
 
 
 def clock(error: int, doubt: int) -> Series:
-    """Return what pings say of one peer's clock."""
+    """Return the series for a peer's clock rate error and its uncertainty, as measured by pings."""
     return {
         named("clock_rate_error_ppm", PEER): f"{error}x100",
         named("clock_rate_doubt_ppm", PEER): f"{doubt}x100",
@@ -75,12 +75,12 @@ def clock(error: int, doubt: int) -> Series:
 
 
 def proposals(failed: str, committed: str) -> Series:
-    """Return both counters of one node."""
+    """Return one node's counters of failed and committed proposals."""
     return {named("proposals_failed_total", NODE): failed, named("proposals_committed_total", NODE): committed}
 
 
 def reconciles(leases: int, looks: str, result: str = "ok") -> Series:
-    """Return the operator's view of some leases."""
+    """Return the operator's series for the number of leases and of reconciliations."""
     return {
         named("reconcile_leases", NODE): f"{leases}x200",
         named("reconcile_total", NODE, kind="lease", result=result): looks,
@@ -88,7 +88,7 @@ def reconciles(leases: int, looks: str, result: str = "ok") -> Series:
 
 
 def certificate(days: int, kind: str = "leaf") -> Series:
-    """Return a certificate that ends that long after the epoch, at which the clock of promtool begins."""
+    """Return the series of a certificate that expires ``days`` after the Unix epoch, where promtool's clock starts."""
     return {named("certificate_expiry_timestamp_seconds", NODE, kind=kind): f"{days * 86400}x100"}
 
 

@@ -1,4 +1,4 @@
-"""A proxy before a real API server: it cuts watches, refuses requests for a while, and counts what passes."""
+"""A proxy in front of a real API server that interrupts watches, rejects requests and records the traffic."""
 
 import asyncio
 import contextlib
@@ -19,13 +19,13 @@ from support.apiserver import ApiServer
 
 START_S = 10.0
 CLOSE_S = 0.25
-"""What TLS connections take to close, as the documentation of aiohttp says."""
+"""The time that TLS connections need to close, according to the aiohttp documentation."""
 _HEADERS = ("Content-Type", "Accept", "User-Agent")
 
 
 @dataclass(frozen=True)
 class Seen:
-    """One request that was answered; a watch when it began."""
+    """A request that was answered. A watch is recorded when it starts."""
 
     method: str
     path: str
@@ -34,21 +34,21 @@ class Seen:
 
     @property
     def is_watch(self) -> bool:
-        """It asked for a watch."""
+        """Whether the request is a watch."""
         return "watch=true" in self.query
 
     @property
     def is_write(self) -> bool:
-        """It is no read."""
+        """Whether the request is a write."""
         return self.method != "GET"
 
 
 @dataclass
 class Refusal:
-    """What is answered instead of passing a request on.
+    """An error response that the proxy returns instead of forwarding a request.
 
     Attributes:
-        left: How many requests it is for.
+        left: The number of requests still to reject.
     """
 
     wants: Callable[[str, str], bool]
@@ -59,19 +59,19 @@ class Refusal:
 
 @dataclass
 class Hook:
-    """Called in the proxy's thread, once, before the first request that it wants passes on."""
+    """A callback that the proxy runs once, before it forwards the first matching request."""
 
     wants: Callable[[str, str], bool]
     call: Callable[[], None]
 
 
 class ApiProxy:
-    """Serves plain HTTP on loopback, and asks the API server as ``user``.
+    """Serves plain HTTP on loopback, and forwards requests to the API server as ``user``.
 
     Attributes:
-        kubeconfig: Names this proxy.
-        seen: All answers so far, refusals included.
-        gone: Watches that the API server ended because their version is too old.
+        kubeconfig: A kubeconfig file that points to this proxy.
+        seen: All requests answered so far, including rejected ones.
+        gone: The number of watches that the API server closed because their resource version was too old.
     """
 
     def __init__(self, api: ApiServer, home: Path, user: str) -> None:
@@ -106,33 +106,33 @@ class ApiProxy:
     def refuse(
         self, count: int, status: int, wants: Callable[[str, str], bool], headers: dict[str, str] | None = None
     ) -> Refusal:
-        """Answer the next ``count`` requests with a status; ``wants`` is asked with method and path."""
+        """Respond with ``status`` to the next ``count`` requests for which ``wants(method, path)`` is true."""
         refusal = Refusal(wants, status, count, headers or {})
         self._refusals.append(refusal)
         return refusal
 
     def before(self, wants: Callable[[str, str], bool], call: Callable[[], None]) -> None:
-        """Do something before the next request of a kind passes on, and after the operator decided on it."""
+        """Run ``call`` after the operator sends the next matching request, but before the proxy forwards it."""
         self._hooks.append(Hook(wants, call))
 
     def cut_watches(self) -> None:
-        """End all watches, and refuse new ones until ``mend_watches``."""
+        """Close all watches, and reject new ones until ``mend_watches`` is called."""
         self.are_watches_cut = True
         self._call(self._end_watches())
 
     def mend_watches(self) -> None:
-        """Let watches pass again."""
+        """Allow watches again."""
         self.are_watches_cut = False
 
     def send_error(self, code: int) -> None:
-        """Let each watch deliver an error of the API server, and end."""
+        """Send an API server error on each watch, then close the watch."""
         status = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure", "code": code}
         line = json.dumps({"type": "ERROR", "object": {**status, "reason": "InternalError", "message": "a test"}})
         self._errors.append(line.encode() + b"\n")
         self._call(self._end_watches())
 
     def stop(self) -> None:
-        """Close."""
+        """Stop the proxy."""
         if self._stop is not None and self._loop is not None:
             self._loop.call_soon_threadsafe(self._stop.set)
         self._thread.join(START_S)
@@ -198,7 +198,7 @@ class ApiProxy:
                 }
                 return web.Response(status=answer.status, body=await answer.read(), headers=kept)
         except aiohttp.ClientError:
-            # As a server that is away: the connection ends without an answer.
+            # Behave like an unreachable server: drop the connection without a response.
             if request.transport is not None:
                 request.transport.abort()
             raise

@@ -32,11 +32,11 @@ def binary(name: str) -> str | None:
 
 
 class ApiError(Exception):
-    """An answer that is not 2xx.
+    """A request that did not get a 2xx response.
 
     Attributes:
-        status: HTTP code; 0 when there was no answer.
-        message: What the API server says.
+        status: The HTTP status code, or 0 if there was no response.
+        message: The API server's error message.
     """
 
     def __init__(self, status: int, message: str) -> None:
@@ -62,12 +62,12 @@ class ApiServer:
 
     @property
     def url(self) -> str:
-        """Where it serves."""
+        """The base URL of the API server."""
         return f"https://127.0.0.1:{self._port}"
 
     @property
     def is_running(self) -> bool:
-        """The API server lives."""
+        """Whether the API server process is running."""
         process = self.processes.get("kube-apiserver")
         return process is not None and process.is_running
 
@@ -78,7 +78,7 @@ class ApiServer:
         return int(found["major"]), int(found["minor"])
 
     def start(self) -> None:
-        """Start both and wait until the API server is ready."""
+        """Start etcd and the API server, and wait until the API server is ready."""
         self._run(
             "etcd",
             *("--data-dir", str(self.home / "etcd"), "--unsafe-no-fsync", "--log-level", "error"),
@@ -106,23 +106,23 @@ class ApiServer:
             f"--service-account-signing-key-file={home}/sa.key",
             "--service-account-issuer=https://kubernetes.default.svc.cluster.local",
             "--enable-aggregator-routing",  # a webhook without endpoints fails at once; nothing dials a ClusterIP
-            "--disable-admission-plugins=ServiceAccount",  # nobody makes the accounts here
+            "--disable-admission-plugins=ServiceAccount",  # no controller creates service accounts here
             *(audit if is_audited else ()),
             *("--audit-log-mode=blocking", "--endpoint-reconciler-type=none"),
         )
         until("the API server is ready", self._is_ready, READY_TIMEOUT_S)
 
     def kill_api(self) -> None:
-        """End the API server at once; etcd keeps what it had."""
+        """Kill the API server. etcd keeps its data."""
         self._end("kube-apiserver")
 
     def compact(self) -> None:
-        """Forget all older versions in etcd; the API server keeps what it has in memory until it starts anew."""
+        """Compact all old revisions in etcd. The API server keeps its cache until it restarts."""
         revision = self._ask_etcd("kv/range", {"key": base64.b64encode(b"none").decode()})["header"]["revision"]
         self._ask_etcd("kv/compaction", {"revision": revision, "physical": True})
 
     def stop(self) -> None:
-        """End everything."""
+        """Stop the API server and etcd."""
         for name in list(self.processes):
             self._end(name)
 
@@ -135,10 +135,10 @@ class ApiServer:
     def request(
         self, method: str, path: str, body: Any = None, *, content: str = "application/json", accept: str = ""
     ) -> Any:
-        """Send one request as an administrator and return the decoded answer.
+        """Send one request as an administrator and return the decoded response.
 
         Raises:
-            ApiError: Not 2xx.
+            ApiError: There was no 2xx response.
         """
         headers = {"Content-Type": content, "Accept": accept or "application/json"}
         data = None if body is None else json.dumps(body).encode()
@@ -165,12 +165,12 @@ class ApiServer:
             raise
 
     def apply(self, body: Mapping[str, Any], path: str, manager: str = "test") -> Any:
-        """Apply an object on the server's side; ``path`` is that of the collection."""
+        """Apply an object with server-side apply. ``path`` is the path of its collection."""
         name = body["metadata"]["name"]
         return self.request("PATCH", f"{path}/{name}?fieldManager={manager}&force=true", dict(body), content=APPLY)
 
     def audit(self) -> list[dict[str, Any]]:
-        """Return all requests so far that were answered."""
+        """Return the audit log entries of all completed requests."""
         with self.audit_log.open() as lines:
             entries = [json.loads(line) for line in lines if line.endswith("\n")]
         return [entry for entry in entries if entry["stage"] == "ResponseComplete"]
@@ -219,7 +219,7 @@ class ApiServer:
             "apiVersion": "audit.k8s.io/v1",
             "kind": "Policy",
             "omitStages": ["RequestReceived"],
-            # The polling of the tests would be most of the log, which some tests read again and again.
+            # Omit the tests' own polling. It would dominate the log, which some tests read repeatedly.
             "rules": [{"level": "None", "users": ["admin"], "verbs": ["get"]}, {"level": "Metadata"}],
         }
         (home / "audit-policy.json").write_text(json.dumps(policy))

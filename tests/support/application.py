@@ -15,7 +15,7 @@ for _ in sys.stdin:
 
 
 class Application:
-    """One process after the other, with the same port."""
+    """An application process that can be restarted on the same port."""
 
     def __init__(self, host: str = "127.0.0.1") -> None:
         self._host = host
@@ -27,7 +27,7 @@ class Application:
         self.port = self._reserved.getsockname()[1]
 
     def start(self, lock_file: Path | None = None) -> "Application":
-        """Start it as the manual says, and wait until it listens."""
+        """Start the process as the manual describes, and wait until it listens."""
         command = [sys.executable, "-S", "-c", SCRIPT, self._host, str(self.port)]
         if lock_file is not None:
             command = ["flock", "-s", "-F", str(lock_file), *command]

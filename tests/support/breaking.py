@@ -1,4 +1,4 @@
-"""Disks and clocks that are broken under processes that run: full ones, slow ones, failing ones, and wrong ones."""
+"""Fault injection for running processes: full, slow or failing disks, and wrong clocks."""
 
 import contextlib
 import os
@@ -48,7 +48,7 @@ def ext4(point: Path, size: str) -> Iterator[None]:
 
 @contextlib.contextmanager
 def frozen(point: Path) -> Iterator[None]:
-    """Let every write to a file system from ``ext4`` hang. It thaws even if the test is killed."""
+    """Freeze a file system from ``ext4``, so that all writes block. It is unfrozen even if the test is killed."""
     assert point.is_mount(), "that would freeze the machine's own file system"
     command = ["sh", "-c", 'fsfreeze --freeze "$0" && { echo frozen; read -r _; fsfreeze --unfreeze "$0"; }', point]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True) as shell:
@@ -58,7 +58,7 @@ def frozen(point: Path) -> Iterator[None]:
 
 
 def fill(folder: Path) -> Path:
-    """Leave no byte free; return the file to delete."""
+    """Fill the file system completely, and return the file to delete afterwards."""
     chunk = CHUNK
     path = folder / "filler"
     with path.open("wb", buffering=0) as filler:
@@ -71,13 +71,13 @@ def fill(folder: Path) -> Path:
 
 
 class Tracer:
-    """strace on the threads of a running process that touch its disk, until ``detach``.
+    """Injects faults with strace into the disk threads of a running process, until ``detach`` is called.
 
     Args:
-        node: Whose; its event loop is not slowed down.
-        calls: System calls, with commas.
-        injection: What is done to each of them, as ``strace -e inject`` has it: ``error=EIO``, ``delay_enter=20000``.
-        log: A file that strace writes.
+        node: The node to trace. Its event loop is not slowed down.
+        calls: A comma-separated list of system calls.
+        injection: The fault, in ``strace -e inject`` syntax, such as ``error=EIO`` or ``delay_enter=20000``.
+        log: The output file of strace.
     """
 
     def __init__(self, node: Node, calls: str, injection: str, log: Path) -> None:
@@ -95,23 +95,23 @@ class Tracer:
     def _is_attached(self) -> bool:
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):
             return all("TracerPid:\t0\n" not in (task / "status").read_text() for task in self._tasks)
-        return True  # a thread has ended
+        return True  # a thread has exited
 
     @property
     def count(self) -> int:
-        """How many calls were tampered with until now."""
+        """The number of system calls that were failed or delayed so far."""
         text = self._log.read_text(errors="replace") if self._log.exists() else ""
         return text.count("(INJECTED)") + text.count("(DELAYED)")
 
     def detach(self) -> int:
-        """Let the process run as it is, and return ``count``."""
+        """Detach strace from the process, and return ``count``."""
         if self._tracer.is_running:
             self._tracer.stop()
         return self.count
 
 
 def _disk_threads(node: Node) -> list[Path]:
-    """Wait until the process has a thread of Python besides its event loop and its log, and return those."""
+    """Wait until the process has Python threads other than the event loop and the logger, and return them."""
     assert node.process is not None
     pid = node.process.pid
 
@@ -124,14 +124,14 @@ def _disk_threads(node: Node) -> list[Path]:
 
 
 class WallClock:
-    """The wall clock of processes, and no other clock of them.
+    """Fakes the wall clock of processes without affecting their other clocks.
 
     Args:
-        file: Where the difference to true time is kept.
-        delay_s: Within how many seconds a step reaches the processes; with 0 they read the file at each look.
+        file: Stores the offset from the real time.
+        delay_s: The maximum delay before processes notice a change. With 0, they read the file on every clock read.
 
     Attributes:
-        environment: Variables of processes that shall have this clock.
+        environment: The environment variables that make a process use this clock.
     """
 
     def __init__(self, file: Path, delay_s: int = 0) -> None:
@@ -142,20 +142,20 @@ class WallClock:
             "FAKETIME_TIMESTAMP_FILE": str(file),
             **({"FAKETIME_CACHE_DURATION": str(delay_s)} if delay_s else {"FAKETIME_NO_CACHE": "1"}),
             "FAKETIME_DONT_FAKE_MONOTONIC": "1",
-            # Otherwise timed waits end at once, and a thread that waits for the interpreter's lock spins.
+            # Otherwise timed waits return immediately, and a thread that waits for the GIL spins.
             "FAKETIME_FORCE_MONOTONIC_FIX": "0",
             "NO_FAKE_STAT": "1",
         }
 
     def set(self, step: str) -> None:
-        """Set it, for processes that run already, too: ``+400d``, ``-3s``, or ``+0`` for the true time."""
+        """Set the offset, including for running processes: ``+400d``, ``-3s``, or ``+0`` for the real time."""
         new = self._file.with_suffix(".new")
         new.write_text(f"{step}\n")
         new.rename(self._file)
 
 
 def clock_rate(ppm: int) -> dict[str, str]:
-    """Return variables of a process all of whose clocks run too fast by so much, from its start on."""
+    """Return environment variables that make all clocks of a process run ``ppm`` too fast from its start."""
     rate = f"+0 x{1 + ppm / 1e6:.6f}"
     return {"LD_PRELOAD": _libfaketime(), "FAKETIME": rate, "FAKETIME_DONT_FAKE_MONOTONIC": "0", "NO_FAKE_STAT": "1"}
 

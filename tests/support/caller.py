@@ -1,4 +1,4 @@
-"""One end of a real connection, held by a test: what it hears it keeps, in order, and nothing answers by itself."""
+"""The test's end of a real connection. It queues received messages in order and never replies automatically."""
 
 import asyncio
 from typing import Any
@@ -8,14 +8,14 @@ from leaderlease.wire.codec import Codec
 from leaderlease.wire.session import Hello, Refused
 
 WAIT_S = 20.0
-"""For what comes by itself; a test that waits so long has failed."""
+"""The timeout for an expected message. A test that reaches it has failed."""
 
 
 class Caller:
     """The owner of a connection (``node/connection.py``).
 
     Attributes:
-        connection: Its own end.
+        connection: The test's end of the connection.
     """
 
     def __init__(self, codec: Codec[Any, Any]) -> None:
@@ -24,25 +24,25 @@ class Caller:
         self._heard: asyncio.Queue[Any] = asyncio.Queue()
 
     async def next(self) -> Any:
-        """Return what is heard next: a message, or as a string why the connection has ended."""
+        """Return the next message, or a string with the reason if the connection has closed."""
         async with asyncio.timeout(WAIT_S):
             return await self._heard.get()
 
     def on_hello(self, connection: Connection, hello: Hello | Refused) -> None:
-        """Keep it."""
+        """Queue the handshake message."""
         self._heard.put_nowait(hello)
 
     def on_message(self, connection: Connection, message: Any) -> None:
-        """Keep it."""
+        """Queue the message."""
         self._heard.put_nowait(message)
 
     def on_closed(self, connection: Connection, reason: str) -> None:
-        """Keep the reason."""
+        """Queue the reason for closing."""
         self._heard.put_nowait(reason)
 
 
 async def call(server: asyncio.Server, codec: Codec[Any, Any]) -> Caller:
-    """Connect to whoever listens there."""
+    """Connect to a listening server."""
     caller = Caller(codec)
     host, port = server.sockets[0].getsockname()[:2]
     await asyncio.get_running_loop().create_connection(lambda: caller.connection, host, port)

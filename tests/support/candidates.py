@@ -25,7 +25,7 @@ NAME, ME = "shop/billing", "pod-a"
 
 
 def records(directory: Path) -> list[Record]:
-    """Return what is written down for the next process."""
+    """Return the records that were saved for the next process."""
     return [msgspec.json.decode(path.read_bytes(), type=Record) for path in directory.glob("*.nonce")]
 
 
@@ -38,7 +38,7 @@ def save(state: StateDir, lease: str, identity: str, nonce: str, number: int, le
 
 
 class Boot:
-    """One candidate, and what it said: kind of the event, whether it led then, whether its nonce could go on."""
+    """One candidate and the events it published: the kind, whether it was leader, and whether it could resume."""
 
     def __init__(self, client: leaderlease.Client, directory: Path, config: SidecarConfig) -> None:
         self.directory = directory
@@ -48,7 +48,7 @@ class Boot:
         self.changed = asyncio.Event()
         self.state = StateDir(directory, clock)
         self.refreshed: list[str] = []
-        """The state at each update of ``leader.json`` that was no event."""
+        """The state at each update of ``leader.json`` that was not caused by an event."""
         self.candidate = Candidate(
             self.view, client=client, config=config, directory=self.state, clock=clock, outlet=self
         )
@@ -58,25 +58,25 @@ class Boot:
         self.refreshed.append(self.view.state)
 
     def wait_briefly(self) -> None:
-        """The directory has no thread here."""
+        """Do nothing, because the state directory has no writer thread in these tests."""
 
     async def leave_file(self, view: View) -> None:
-        """No write is ever under way."""
+        """Do nothing, because no write is ever in progress in these tests."""
 
     def is_in_file(self, view: View) -> bool:
         return self.is_file_stuck or view.is_leader()
 
     def check_health(self, problem: str) -> None:
-        """Give a verdict of the health check; an empty problem means healthy."""
+        """Report a health check result. An empty ``problem`` means healthy."""
         self.candidate.handle(HealthChanged(not problem, problem))
 
     def publish(self, view: View, kind: str) -> None:
-        """Take an event."""
+        """Record an event."""
         self.said.append((kind, view.is_leader(), any(not record.is_released for record in records(self.directory))))
         self.changed.set()
 
     async def has_said(self, kind: str, count: int = 1) -> tuple[str, bool, bool]:
-        """Wait until it said that."""
+        """Wait until the candidate has published ``count`` events of this kind, and return the last of them."""
         while len(found := [one for one in self.said if one[0] == kind]) < count:
             self.changed.clear()
             async with asyncio.timeout(60):
@@ -94,7 +94,7 @@ async def living(
     grace_s: float = 0.05,
     **settings: Any,
 ) -> AsyncIterator[Boot]:
-    """Run a candidate; at the end its process is gone, without an orderly end."""
+    """Run a candidate, and simulate a crash of its process on exit."""
     async with leaderlease.connect([quorum.nodes[0].endpoint]) as client:
         gate = GateConfig("tcp", "127.0.0.1", 1) if is_checked else None
         config = SidecarConfig((NAME,), ME, duration=duration, step_down_grace_s=grace_s, gate=gate, **settings)
@@ -107,6 +107,6 @@ async def living(
             with contextlib.suppress(asyncio.CancelledError):
                 await life.task
             if life.view.lease is not None:
-                # A process that is killed takes note of nothing any more.
+                # A killed process does not react to further changes.
                 life.view.lease.on_change = None
             life.state.close()

@@ -1,7 +1,7 @@
-"""What cert-manager's v1 API takes of the fields that the chart uses; every other field is refused.
+"""Schemas for the cert-manager v1 fields that the chart uses. All other fields are rejected.
 
-Written by hand after cert-manager's own definitions and the checks of its webhook; with the definitions themselves, and
-the controllers, run the tests in tests/certmanager, which need Go.
+They are modelled on cert-manager's CRDs and webhook checks. The tests in tests/certmanager use the real CRDs and
+controllers, and need Go.
 """
 
 from typing import Any

@@ -1,4 +1,4 @@
-"""What the tests of the command line share: the result of a command, and a program that holds leases."""
+"""Helpers for the CLI tests: the result of a command, and a program that holds leases."""
 
 import contextlib
 import threading
@@ -11,7 +11,7 @@ from support.waiting import PATIENCE_S
 
 
 class Ran(NamedTuple):
-    """What a command came to."""
+    """The exit code and output of a command."""
 
     code: int
     out: str
@@ -22,13 +22,13 @@ Cli = Callable[..., Ran]
 
 
 def is_one_sentence(err: str) -> bool:
-    """Tell whether an error is what it should be: one line for people, after warnings at most, and no traceback."""
+    """Return whether stderr is a single error line, apart from warnings, and has no traceback."""
     lines = [line for line in err.splitlines() if not line.startswith("leaderlease: warning: ")]
     return len(lines) == 1 and lines[0].startswith("leaderlease: ") and "Traceback" not in err
 
 
 class Candidate:
-    """A program in a thread: waits for a lease, holds it until it is asked to release it or the block ends."""
+    """A client in a thread that acquires a lease and holds it until it is asked to step down or the block exits."""
 
     def __init__(self, endpoints: str, name: str, identity: str, duration: str = "2s") -> None:
         self._client = blocking.connect(endpoints)
@@ -49,7 +49,7 @@ class Candidate:
         assert not self._thread.is_alive()
 
     def wait(self) -> None:
-        """Wait until it holds."""
+        """Wait until the candidate holds the lease."""
         assert self.has_lease.wait(PATIENCE_S)
 
     def _work(self) -> None:

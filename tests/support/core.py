@@ -1,8 +1,8 @@
-"""A tiny deterministic world around the pure core: every message and every fsync is a step that a test takes.
+"""A deterministic harness for the pure Paxos core, in which the test controls every message and every fsync.
 
-Members are called "1" to "5", so that ballots read like the story: ``Ballot(1, "3", 1)`` is 13, the counter
-times ten plus the member (``number_of``). Nothing here is random and no clock is read: a test delivers, drops
-and repeats messages, crashes nodes and lets time pass, one line each. A ``Referee`` watches every step of every test.
+Members are named "1" to "5", so that a ballot can be written as one number, the counter times ten plus the member:
+``Ballot(1, "3", 1)`` is 13 (``number_of``). The harness uses no randomness and reads no clock. A test delivers, drops
+and duplicates messages, crashes nodes and advances time, each with one call. A ``Referee`` checks every step.
 """
 
 import hashlib
@@ -40,7 +40,7 @@ DURATION_MS = 1_000
 
 
 def holder(name: str, life: int = 1) -> Holder:
-    """Return a holder; every life of a name has a nonce of its own."""
+    """Return a holder whose nonce is unique for each combination of ``name`` and ``life``."""
     return Holder(name, "", hashlib.blake2b(f"{name} {life}".encode(), digest_size=16).hexdigest())
 
 
@@ -48,18 +48,18 @@ ALICE, BOB, CHARLIE, DAVE = map(holder, ("alice", "bob", "charlie", "dave"))
 
 
 def number_of(ballot: Ballot) -> int:
-    """Return how the story calls a ballot: 13 is counter 1 of member 3."""
+    """Return a ballot in short notation: 13 is counter 1 of member 3."""
     return ballot.counter * 10 + int(ballot.member or 0)
 
 
 def ballot_of(number: int, incarnation: int = 1) -> Ballot:
-    """Return the ballot that the story calls ``number``."""
+    """Return the ballot whose short notation is ``number``."""
     return Ballot(number // 10, str(number % 10), incarnation) if number else ZERO
 
 
 @dataclass(eq=False)
 class Envelope:
-    """One message under way; ``hops`` counts the messages that led to it, itself included."""
+    """A message in flight. ``hops`` is the length of the causal chain of messages, including this one."""
 
     source: str
     target: str
@@ -69,7 +69,7 @@ class Envelope:
 
 @dataclass
 class Disk:
-    """What survives a crash, and the queue of what does not yet."""
+    """The state that survives a crash, and the queue of writes that are not yet durable."""
 
     records: dict[str, Record] = field(default_factory=dict)
     ceiling: int = 0
@@ -103,7 +103,7 @@ class Round:
 
 
 class Node:
-    """One member: a disk, and one life of acceptor and proposer on it."""
+    """One member: its disk, and the acceptor and proposer of its current incarnation."""
 
     def __init__(self, world: "World", member: str) -> None:
         self.world = world
@@ -114,7 +114,7 @@ class Node:
         self.boot()
 
     def boot(self) -> None:
-        """Begin a life: the incarnation is durable first, and this machine's clock starts again near zero."""
+        """Start a new incarnation. Its number is made durable first, and the machine's clock restarts near zero."""
         self.disk.incarnation += 1
         self.disk.queue.clear()
         self.booted_ms = self.world.now_ms
@@ -136,7 +136,7 @@ class Node:
         return self.acceptor.registers[key]
 
     def promised(self, key: str = KEY) -> int:
-        """Return what is promised, as the story's number."""
+        """Return the promised ballot in short notation."""
         return number_of(self.acceptor.registers[key].promised) if key in self.acceptor.registers else 0
 
     def accepted(self, key: str = KEY) -> tuple[int, str]:
@@ -149,12 +149,12 @@ class Node:
 
 
 class World:
-    """Members, the messages between them, and true time.
+    """The members, the messages in flight between them, and the true time.
 
     Args:
-        size: Members "1" to str(size).
-        duration_ms: Of leases that ``ask`` wants; None is never.
-        quorum: Another quorum system than one majority of all, for joint configurations.
+        size: The number of members, named "1" to str(size).
+        duration_ms: The lease duration that ``ask`` requests. None means a permanent lock.
+        quorum: A quorum system to use instead of a simple majority, for joint configurations.
     """
 
     def __init__(self, size: int = 5, duration_ms: int | None = DURATION_MS, quorum: Quorum | None = None) -> None:
@@ -186,12 +186,12 @@ class World:
         key: str = KEY,
         duration_ms: int | None = -1,
     ) -> Attempt:
-        """Start an attempt at a member: by default ``who`` acquires. Its Prepares are on the wire then."""
+        """Start an attempt at a member and send its Prepares. By default, it acquires the lease for ``who``."""
         wanted = self.duration_ms if duration_ms == -1 else duration_ms
         return self.begin(member, who.nonce, intent or Acquire(who, wanted), key)
 
     def prepare_ahead(self, member: int | str, key: str = KEY) -> Attempt:
-        """Do phase 1 while nobody asks."""
+        """Start phase 1 before any client requests the lease."""
         return self.begin(member, "", None, key)
 
     def begin(self, member: int | str, nonce: str, intent: Intent | None, key: str = KEY) -> Attempt:
@@ -203,12 +203,12 @@ class World:
         return attempt
 
     def propose(self, member: int | str, attempt: Attempt, intent: Intent) -> None:
-        """Phase 2 of an attempt that was prepared ahead; the holder's clock is read now."""
+        """Start phase 2 of an attempt that was prepared in advance. The holder's validity counts from now."""
         self.started_ms[attempt.ballot] = self.now_ms
         self._run(self[member], attempt, attempt.propose(intent), 0)
 
     def repeat(self, member: int | str, attempt: Attempt) -> None:
-        """Send again what was not answered."""
+        """Resend the unanswered requests of an attempt."""
         self._run(self[member], attempt, attempt.repeat(), 0)
 
     def _run(self, node: Node, attempt: Attempt, sends: Iterable[tuple[str, Any]], hops: int) -> None:
@@ -217,13 +217,13 @@ class World:
             self.send(node.member, target, message, hops)
 
     def acquire(self, member: int | str, who: Holder, **options: Any) -> Attempt:
-        """Ask and let every message arrive."""
+        """Request the lease and deliver all resulting messages."""
         attempt = self.ask(member, who, **options)
         self.settle()
         return attempt
 
     def announce(self, member: int | str, attempt: Attempt) -> None:
-        """Tell everybody what was chosen: a hint to learners."""
+        """Send the chosen value to all members as a hint."""
         assert attempt.decision is not None
         chosen = Chosen(self.epoch, attempt.key, attempt.ballot, attempt.decision.value, "acquired")
         for target in self.nodes:
@@ -241,14 +241,14 @@ class World:
         return node.rounds[renew.attempt]
 
     def release(self, member: int | str, attempt: Attempt) -> None:
-        """Tell everybody that the holder has released it."""
+        """Notify all members that the holder has released the lease."""
         assert attempt.decision is not None
         message = Release(self.epoch, attempt.key, attempt.ballot, digest(attempt.decision.value))
         for target in self.nodes:
             self.send(self[member].member, target, message)
 
     def believe(self, who: Holder, attempt: Attempt, sent_ms: int | None = None, rate: float = 1.0) -> bool:
-        """Let a holder take its grant or renewal; return False if it came too late. The referee compares."""
+        """Report to the referee that a holder received a grant or renewal. Return False if it arrived too late."""
         assert attempt.decision is not None
         sent = self.started_ms[attempt.ballot] if sent_ms is None else sent_ms
         return self.referee.believe(who.nonce, attempt.key, attempt.decision.value, sent, self.now_ms, rate)
@@ -266,7 +266,7 @@ class World:
         to: Collection[int | str] | None = None,
         source: int | str | None = None,
     ) -> int:
-        """Deliver, in order, what is on the wire now and matches; return how many messages that were."""
+        """Deliver the matching messages that are in flight now, in order, and return their number."""
         chosen = self._matching(kind, to, source)
         for envelope in chosen:
             if envelope in self.wire:  # A restart on the way may have emptied the wire.
@@ -288,13 +288,13 @@ class World:
         to: Collection[int | str] | None = None,
         source: int | str | None = None,
     ) -> int:
-        """Lose what is on the wire now and matches; return how many messages that were."""
+        """Drop the matching messages that are in flight now, and return their number."""
         chosen = self._matching(kind, to, source)
         self.wire = [envelope for envelope in self.wire if not any(envelope is lost for lost in chosen)]
         return len(chosen)
 
     def settle(self, among: Collection[int | str] | None = None) -> None:
-        """Deliver until nothing is under way; with ``among``, messages to or from other members are lost."""
+        """Deliver messages until none is in flight. With ``among``, drop those to or from other members."""
         names = {str(member) for member in among} if among is not None else set(self.nodes)
         while self.wire:
             envelope = self.wire[0]
@@ -304,7 +304,7 @@ class World:
                 self.wire.pop(0)
 
     def fsync(self, member: int | str, count: int = 1) -> None:
-        """Complete the oldest records of a disk; their replies go out."""
+        """Make a member's oldest queued records durable, and send the replies that waited for them."""
         node = self[member]
         for _ in range(count):
             record, hops = node.disk.queue.popleft()
@@ -330,18 +330,18 @@ class World:
     # --- faults and time ----------------------------------------------------------------------------------
 
     def advance(self, elapsed_ms: int) -> None:
-        """Let true time pass."""
+        """Advance the true time."""
         self.now_ms += elapsed_ms
 
     def crash(self, *members: int | str) -> None:
-        """Stop members: what is not on their disks is gone."""
+        """Crash members, discarding all state that is not on their disks."""
         for member in members:
             node = self[member]
             node.is_up = False
             node.disk.queue.clear()
 
     def restart(self, *members: int | str) -> None:
-        """Begin new lives from the disks alone."""
+        """Restart members with only the state on their disks."""
         for member in members:
             self.crash(member)
             self[member].boot()

@@ -1,4 +1,4 @@
-"""The cost of some work as a number of steps, which no load on the machine changes."""
+"""Measures the cost of code in executed steps, which do not depend on machine load."""
 
 import gc
 import sys

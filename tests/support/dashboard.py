@@ -1,4 +1,4 @@
-"""The questions that the chart's dashboard and rules ask a Prometheus."""
+"""The Prometheus queries in the chart's dashboard and rules."""
 
 import json
 import re
@@ -19,7 +19,7 @@ def dashboard() -> dict[str, Any]:
 
 
 def panels(kind: str = "") -> list[dict[str, Any]]:
-    """Return its panels, or its rows."""
+    """Return the dashboard's panels, or its rows if ``kind`` is "row"."""
     return [panel for panel in dashboard()["panels"] if (panel["type"] == "row") == (kind == "row")]
 
 
@@ -27,7 +27,7 @@ def queries(window_s: int) -> Iterator[tuple[str, str]]:
     """Yield the title and the expression of every query of every panel.
 
     Args:
-        window_s: What rates are made of, in seconds.
+        window_s: The rate interval, in seconds.
     """
     for panel in panels():
         for target in panel["targets"]:
@@ -35,17 +35,17 @@ def queries(window_s: int) -> Iterator[tuple[str, str]]:
 
 
 def rules() -> list[dict[str, Any]]:
-    """Return alerts and records."""
+    """Return all alerting and recording rules."""
     groups = yaml.safe_load((CHART_FILES / "rules.yaml").read_text())["groups"]
     return [rule for group in groups for rule in group["rules"]]
 
 
 def filled(expression: str, window_s: int) -> str:
-    """Put in what Grafana puts in for "All"."""
+    """Substitute the dashboard variables as Grafana does when "All" is selected."""
     made = expression.replace("$__rate_interval", f"{window_s}s")
     return re.sub(r"\$(quorum|namespace|lease)\b", ".*", made)
 
 
 def metrics_of(expression: str) -> set[str]:
-    """Return the metrics that an expression asks for."""
+    """Return the metrics that an expression uses."""
     return set(METRIC.findall(expression))

@@ -1,4 +1,4 @@
-"""What the storage tests share: sample records, and a queue in the place of the event loop."""
+"""Helpers for the storage tests: sample records, and a queue that replaces the event loop."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -16,30 +16,30 @@ CLUSTER = "c0c0c0c0-0000-4000-8000-000000000001"
 OTHER_CLUSTER = "c0c0c0c0-0000-4000-8000-000000000002"
 MEMBERS = [f"aaaaaaaa-0000-4000-8000-00000000000{digit}" for digit in range(3)]
 PATIENCE_SECONDS = 60.0
-"""Only so that a lost callback ends a test; nothing is measured by it."""
+"""A timeout that keeps a lost callback from hanging a test. It is not a performance limit."""
 
 
 def record(key: str, counter: int) -> Record:
-    """Return a register that a holder has, as an acceptor stores it."""
+    """Return an acceptor's record of a held lease."""
     ballot = Ballot(counter, MEMBERS[0], 1)
     holder = Holder(f"pod-{counter}", "", f"{counter:032x}")
     return Record(key, ballot, ballot, Value(counter, holder, 3000, 0, 1_700_000_000_000 + counter))
 
 
 def configuration(cluster: str = CLUSTER) -> Configuration:
-    """Return epoch 1 of three members."""
+    """Return a configuration of three members in epoch 1."""
     return first_configuration(cluster, {uuid: (f"node-{uuid[-1]}", "127.0.0.1:1") for uuid in MEMBERS})
 
 
 class Owner:
-    """Stands for the thread and the loop that own a storage: runs closures when told to."""
+    """Replaces the thread and event loop that own a storage. It runs callbacks only on request."""
 
     def __init__(self) -> None:
         self.closures: SimpleQueue[Callable[[], None]] = SimpleQueue()
         self.failures: list[StorageError] = []
 
     def open(self, directory: Path, expected_cluster: str | None = None, timeout_s: float = PROOF_S) -> SqliteStorage:
-        """Open the directory; its callbacks wait for ``until``."""
+        """Open the storage in a directory. Its callbacks are queued for ``until`` to run."""
         return open_storage(
             directory, self.closures.put, self.failures.append, expected_cluster=expected_cluster, timeout_s=timeout_s
         )
@@ -50,12 +50,12 @@ class Owner:
             self.closures.get(timeout=PATIENCE_SECONDS)()
 
     def run_rest(self) -> None:
-        """Run what is waiting now."""
+        """Run all queued callbacks."""
         while not self.closures.empty():
             self.closures.get()()
 
     def settle(self, storage: SqliteStorage) -> None:
-        """End the wait for the last process at once."""
+        """Skip the wait for the disk's previous owner."""
         done: list[bool] = []
         storage.settle(lambda: done.append(True))
         self.until(lambda: done)

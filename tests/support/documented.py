@@ -1,4 +1,4 @@
-"""What the manual says to type, run as it is typed there."""
+"""Extracts commands from the manual and runs them as written."""
 
 import os
 import re
@@ -14,13 +14,13 @@ TIMEOUT_S = 280.0
 _BLOCK = re.compile(r"^ *```(sh|console)\n(.*?)^ *```", re.MULTILINE | re.DOTALL)
 _TYPED = re.compile(r"^\$ (.*(?:\\\n.*)*)$", re.MULTILINE)
 _NOT_HERE = re.compile(r"^docker |--watch\b| -w\b")
-"""Images are built without Docker here, and a watch does not end."""
+"""Commands to skip: the tests build images without Docker, and a watch never exits."""
 _END = "trap 'kill $(jobs -p) 2> /dev/null || true' EXIT\n"
-"""What runs in the background ends with the shell."""
+"""Kills background jobs when the shell exits."""
 
 
 def shown(page: str, having: str) -> str:
-    """Return as a script what the section of a page, one of whose commands has this text, says to type."""
+    """Return, as a script, the commands of the first section of ``page`` with a command that contains ``having``."""
     for section in re.split(r"^##+ ", (DOCS / page).read_text(), flags=re.MULTILINE):
         lines = [line for line in _lines(section) if not _NOT_HERE.search(line)]
         if any(having in line for line in lines):
@@ -29,9 +29,9 @@ def shown(page: str, having: str) -> str:
 
 
 def commands(pages: Iterable[Path]) -> list[str]:
-    """Return each command of some pages once, without its comment, and a watch as a question that is asked once.
+    """Return the distinct commands of some pages, without comments and watch flags.
 
-    What runs in the background does so for the line after it, so both are one command.
+    A background command is joined with the next line, which depends on it.
     """
     lines = (re.sub(r"\s*#.*", "", line) for page in pages for line in _lines(page.read_text()))
     text = re.sub(r" (-w|--watch)\b", "", "\n".join(lines)).replace("&\n", "& ")
@@ -39,7 +39,7 @@ def commands(pages: Iterable[Path]) -> list[str]:
 
 
 def printed(page: str, words: str, *, for_kubernetes: bool = False) -> str:
-    """Return the one command of a page that contains some words, among those of kubectl and helm or the others."""
+    """Return the only command of a page that contains ``words``. ``for_kubernetes`` selects kubectl and helm."""
     found = [line for line in commands([DOCS / page]) if words in line]
     (command,) = [line for line in found if line.startswith(("kubectl", "helm")) == for_kubernetes]
     return command
@@ -55,12 +55,12 @@ def _lines(text: str) -> Iterator[str]:
 
 
 def type_in(script: str, folder: Path = ROOT, code: int = 0) -> str:
-    """Run a script as a shell does that ends at the first failure; return what it printed.
+    """Run a script in a shell that exits at the first failure, and return its output.
 
     Args:
-        script: Some lines.
-        folder: Where.
-        code: The exit code that it shall have.
+        script: The shell commands.
+        folder: The working directory.
+        code: The expected exit code.
     """
     path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
     done = subprocess.run(

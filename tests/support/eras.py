@@ -1,4 +1,4 @@
-"""Recovers a cluster of ``support.nodes``: its next era begins with what the surviving disks carry."""
+"""Recovers a ``support.nodes`` cluster by starting a new era from the data on the surviving disks."""
 
 from typing import Any
 
@@ -11,7 +11,7 @@ from support.nodes import CLUSTER, Client, Cluster, Node
 
 
 def recover(cluster: Cluster, survivors: str = "1", *, without_records: str = "") -> None:
-    """Stop all nodes, and found the next era on new disks.
+    """Stop all nodes, and bootstrap the next era on new disks.
 
     Args:
         survivors: The members whose disks are left.

@@ -1,7 +1,7 @@
-"""Nodes that speak the real codec over real sockets and decide by a dictionary: for tests of the client's side.
+"""Fake nodes for client tests. They use the real codec and real sockets, but keep their state in a dictionary.
 
-Nothing expires and nothing happens by itself: a test says what is refused, dropped or left unanswered, and waits for
-messages with ``received``. All nodes of a ``FakeQuorum`` share what is held.
+Nothing expires or happens on its own. A test specifies which messages are rejected, dropped or left unanswered, and
+waits for messages with ``received``. All nodes of a ``FakeQuorum`` share the lease state.
 """
 
 import asyncio
@@ -23,21 +23,21 @@ HELLO = wire.Hello(
 
 
 class Tenures:
-    """What a node renews for one session, counted and marked as the protocol says; a test may change ``nonces``."""
+    """The leases that a node renews for one session, with their ordinal and mark. A test may change ``nonces``."""
 
     def __init__(self) -> None:
         self.ordinal = 0
         self.nonces: list[str] = []
 
     def add(self, nonce: str) -> int:
-        """Renew a lease from now on; return the number of the last change."""
+        """Start renewing a lease, and return the ordinal of the latest change."""
         if nonce not in self.nonces:
             self.nonces.append(nonce)
             self.ordinal += 1
         return self.ordinal
 
     def remove(self, nonce: str) -> int:
-        """Renew it no more; return the number of that change, 0 if it was not renewed."""
+        """Stop renewing a lease. Return the ordinal of that change, or 0 if the lease was not being renewed."""
         if nonce not in self.nonces:
             return 0
         self.nonces.remove(nonce)
@@ -52,7 +52,7 @@ class Tenures:
 
 
 class FakeLease:
-    """What is held, and who waits."""
+    """The holder and the waiting candidates of one lease."""
 
     def __init__(self) -> None:
         self.term = 0
@@ -63,7 +63,7 @@ class FakeLease:
 
 
 class FakeQuorum:
-    """The agreed state, and the log of all that clients sent to any node."""
+    """The state that all fake nodes share, and a log of every message that clients sent to them."""
 
     def __init__(self) -> None:
         self.leases: dict[str, FakeLease] = {}
@@ -85,11 +85,11 @@ class FakeQuorum:
             await node.stop()
 
     def lease(self, name: str) -> FakeLease:
-        """Return the state of a lease; made on first use."""
+        """Return the state of a lease, creating it on first use."""
         return self.leases.setdefault(name, FakeLease())
 
     def note(self, node: "FakeNode", message: Any) -> None:
-        """Log a message and wake those that wait for it."""
+        """Log a message and wake the tasks that wait for it."""
         self.log.append((node, message))
         self._changed.set()
 
@@ -103,7 +103,7 @@ class FakeQuorum:
             await self._changed.wait()
 
     def grant_next(self, name: str) -> None:
-        """Grant a vacant lease to the first that waits, ready candidates first."""
+        """Grant a vacant lease to the first waiting candidate, preferring ready candidates."""
         lease = self.lease(name)
         while lease.holder is None and lease.waiters:
             lease.waiters.sort(key=lambda waiter: waiter[1].is_unready)
@@ -112,25 +112,25 @@ class FakeQuorum:
                 connection.grant(request)
 
     def take(self, name: str, holder: Holder) -> None:
-        """Let somebody else hold a lease, under the next term."""
+        """Give a lease to ``holder`` under the next term."""
         lease = self.lease(name)
         lease.term += 1
         lease.holder = holder
 
     def publish(self, name: str, kind: str) -> None:
-        """Tell all watchers of a transition."""
+        """Notify all watchers of a transition."""
         for node in self.nodes:
             for connection in list(node.connections):
                 connection.transition(name, kind)
 
 
 class FakeNode:
-    """One listening port.
+    """A fake node that listens on one port.
 
     Attributes:
-        silent: Kinds of messages that are logged and not answered.
-        tls: Of the port, from the next start on.
-        answers: By kind, what to answer instead; gets the connection and the message.
+        silent: Message types that are logged but not answered.
+        tls: The TLS context, which takes effect at the next start.
+        answers: Handlers that replace the default reply, by message type. Each gets the connection and the message.
     """
 
     def __init__(self, quorum: FakeQuorum) -> None:
@@ -145,7 +145,7 @@ class FakeNode:
 
     @property
     def endpoint(self) -> str:
-        """Where it listens."""
+        """The address that the node listens on."""
         return f"127.0.0.1:{self.port}"
 
     async def start(self) -> None:
@@ -155,7 +155,7 @@ class FakeNode:
         self.port = self._server.sockets[0].getsockname()[1]
 
     async def stop(self) -> None:
-        """Stop listening and cut every connection."""
+        """Stop listening and abort every connection."""
         if self._server is not None:
             self._server.close()
             self._server = None
@@ -165,12 +165,12 @@ class FakeNode:
             await asyncio.wait(ended)
 
     def cut(self) -> None:
-        """End every connection, as a crash would."""
+        """Abort every connection, as a crash would."""
         for connection in list(self.connections):
             connection.transport.abort()
 
     def push(self, message: Any) -> None:
-        """Send a message to every client that said hello."""
+        """Send a message to every connected client."""
         for connection in list(self.connections):
             connection.push(message)
 
@@ -216,7 +216,7 @@ class FakeConnection(asyncio.Protocol):
             self.transport.write(NODE.encode([message]))
 
     def grant(self, request: wire.AcquireRequest, renew_deadline_ms: int = 0) -> None:
-        """Grant, or go on granting, a lease."""
+        """Grant a lease, or repeat the grant to its current holder."""
         lease = self.quorum.lease(request.name)
         if lease.holder is None or lease.holder.nonce != request.holder.nonce:
             lease.term += 1
@@ -242,19 +242,19 @@ class FakeConnection(asyncio.Protocol):
         )
 
     def end(self, nonce: str, reason: str, name: str = "") -> None:
-        """Renew a lease no more, and say so."""
+        """Stop renewing a lease, and notify the client."""
         if ordinal := self.tenures.remove(nonce):
             self.push(wire.Lost(name, nonce, reason, ordinal))
 
     def transition(self, name: str, kind: str) -> None:
-        """Tell of a transition, if this client watches."""
+        """Send a transition to this client if it watches the lease."""
         lease = self.quorum.lease(name)
         for watch in self.watches:
             if name == watch.prefix if watch.is_exact else name.startswith(watch.prefix):
                 self.push(wire.Transition(watch.request, name, kind, lease.term, lease.holder, 0))
 
     def answer(self, message: Any) -> None:
-        """Do what a node does."""
+        """Handle a message as a real node would."""
         quorum = self.quorum
         match message:
             case wire.Hello():
@@ -335,5 +335,5 @@ class FakeConnection(asyncio.Protocol):
 
 
 def versions(low: int, high: int) -> wire.Hello:
-    """Return the hello of a node that speaks other versions."""
+    """Return the Hello of a node that supports protocol versions ``low`` to ``high``."""
     return msgspec.structs.replace(HELLO, version_min=low, version_max=high)

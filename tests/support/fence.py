@@ -1,4 +1,4 @@
-"""A resource that checks the fencing token: it keeps the highest one and refuses smaller ones, under a lock."""
+"""A resource that checks fencing tokens under a lock: it stores the highest token and rejects lower ones."""
 
 import fcntl
 import json
@@ -12,11 +12,11 @@ if TYPE_CHECKING:
 
 
 class FencedResource:
-    """One file of accepted writes, shared by processes; the last line's token is the highest.
+    """A file of accepted writes, shared by processes. The last line has the highest token.
 
     Args:
-        path: Of the file; its writes are ``Event`` lines of kind ``write``.
-        lease: Whose terms are the tokens.
+        path: The file. Each write is an ``Event`` line of kind ``write``.
+        lease: The lease whose terms are the tokens.
     """
 
     def __init__(self, path: str | Path, lease: str) -> None:
@@ -24,13 +24,13 @@ class FencedResource:
         self._lease = lease
 
     def write(self, lease: "leaderlease.Lease") -> bool:
-        """Check the lease, and write under its term; return whether the resource took it."""
+        """Write under the lease's term if the lease is still valid, and return whether the write was accepted."""
         if lease.remaining() <= 0:
             return False
         return self.put(lease.nonce, lease.term)
 
     def put(self, nonce: str, term: int) -> bool:
-        """Take a write unless a higher token was seen."""
+        """Accept a write unless a higher token was already seen."""
         fcntl.flock(self._fd, fcntl.LOCK_EX)
         try:
             if term < self.highest():

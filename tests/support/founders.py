@@ -1,4 +1,4 @@
-"""The decision of a blank founder that has heard these hellos."""
+"""Computes the bootstrap decision of a node with an empty disk, given the Hello messages that it received."""
 
 from msgspec.structs import replace
 
@@ -11,7 +11,7 @@ from leaderlease.wire.session import Hello
 
 
 def decision_after(config: NodeConfig, member: str, hellos: dict[str, Hello]) -> Decision:
-    """Return what a blank node decides when it has waited long enough, and the nodes of these names have answered."""
+    """Return what a node with an empty disk decides after all waits, if only the nodes in ``hellos`` responded."""
     answers = tuple(Answer(dict(config.peers)[name], standing_in(hello)) for name, hello in hellos.items())
     silent = tuple(Answer(at, None, "silent") for name, at in config.peers if name not in (config.name, *hellos))
     facts = Facts(settings=config, disk=Disk(member=member), answers=answers + silent)

@@ -9,12 +9,12 @@ from support.waiting import until
 
 
 class HangingFile:
-    """Creates a file with a kernel lease on it. The kernel ends such a lease 45 s after a writer began to wait."""
+    """Creates a file with a kernel file lease on it. The kernel breaks that lease after a writer has waited 45 s."""
 
     def __init__(self, path: Path, *, also_readers: bool = False) -> None:
         draft = path.with_name("draft")
         self._handle = os.open(draft, os.O_RDONLY | os.O_CREAT | os.O_CLOEXEC, 0o644)
-        # The usual notice about a writer is SIGIO, which would end this process.
+        # By default, the kernel announces a writer with SIGIO, which would terminate this process.
         fcntl.fcntl(self._handle, fcntl.F_SETSIG, signal.SIGURG)
         fcntl.fcntl(self._handle, fcntl.F_SETLEASE, fcntl.F_WRLCK if also_readers else fcntl.F_RDLCK)
 

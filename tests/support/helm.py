@@ -103,14 +103,14 @@ VALUES: Mapping[str, dict[str, Any]] = {
     "definitions go": {"crds": {"keep": False}},
     "a long name": {"fullnameOverride": "a-name-that-somebody-chose-who-does-not-like-short-names"},
 }
-"""Title -> values. All of them must render, and be taken by a real API server."""
+"""Sets of chart values by title. Each must render, and a real API server must accept the result."""
 
 
 class _Strict(yaml.SafeLoader):
-    """Refuses a key that comes twice, as the API server does with strict clients."""
+    """A YAML loader that rejects duplicate keys, like the API server's strict validation."""
 
     def construct_mapping(self, node: Any, deep: bool = False) -> dict[Any, Any]:
-        """Make a dict, if every key is there once."""
+        """Build a dict, and fail on duplicate keys."""
         keys = [self.construct_object(key, deep=True) for key, _ in node.value]  # type: ignore[no-untyped-call]
         twice = {key for key in keys if keys.count(key) > 1}
         assert not twice, f"{twice} twice{node.start_mark}"
@@ -118,7 +118,7 @@ class _Strict(yaml.SafeLoader):
 
 
 def read(text: str) -> list[dict[str, Any]]:
-    """Return the objects of a rendering."""
+    """Parse rendered YAML into objects."""
     return [one for one in yaml.load_all(text, _Strict) if one]
 
 
@@ -130,10 +130,10 @@ class Helm:
         self._rendered: dict[str, list[dict[str, Any]]] = {}
 
     def run(self, *arguments: str, values: Mapping[str, Any] | None = None) -> subprocess.CompletedProcess[str]:
-        """Run Helm to its end."""
+        """Run Helm and wait for it to exit."""
         path = self._home / "values.json"
         path.write_text(json.dumps(values or {}))
-        # Helm's own directories, so that nothing of the person who runs the tests is read or written.
+        # Give Helm separate directories, so that it does not read or write the user's files.
         environ = {
             "PATH": "",
             "HOME": str(self._home),
@@ -144,7 +144,7 @@ class Helm:
         return subprocess.run(command, capture_output=True, text=True, timeout=120, env=environ)
 
     def upgrade(self, api: ApiServer, name: str, namespace: str, values: Mapping[str, Any]) -> str:
-        """Install a release at an API server, or upgrade it, and return what Helm says; nobody starts the pods."""
+        """Install or upgrade a release on an API server, and return Helm's output. No pods are started."""
         where = ("--namespace", namespace, "--kubeconfig", str(api.kubeconfig))
         found = self.run("upgrade", "--install", name, str(CHART), *where, values=values)
         assert found.returncode == 0, found.stderr
@@ -157,7 +157,7 @@ class Helm:
         return self.run("template", release, str(CHART), *where, values=values)
 
     def text(self, values: Mapping[str, Any], *options: str) -> str:
-        """Return what the chart renders to."""
+        """Return the rendered chart."""
         found = self._template(values, *options)
         assert found.returncode == 0, found.stderr
         return found.stdout
@@ -169,7 +169,7 @@ class Helm:
         return self._rendered[title]
 
     def error(self, values: Mapping[str, Any], release: str = "leaderlease") -> str:
-        """Return what Helm says about values, or the name of a release, that it must refuse."""
+        """Return Helm's error message for values or a release name that it must reject."""
         found = self._template(values, release=release)
         assert found.returncode != 0, "these values were accepted"
         return found.stderr
@@ -177,13 +177,13 @@ class Helm:
 
 @pytest.fixture(scope="session")
 def helm(tmp_path_factory: pytest.TempPathFactory) -> Helm:
-    """Helm, where there is one."""
+    """A Helm runner. The test is skipped if Helm is not installed."""
     require("apiserver", shutil.which("helm"), "no helm")
     return Helm(tmp_path_factory.mktemp("helm"))
 
 
 def pick(objects: list[dict[str, Any]], kind: str, name: str = "") -> dict[str, Any]:
-    """Return the only object of a kind, or the one whose name ends so; of several Deployments, the operator."""
+    """Return the only object of a kind whose name ends in ``name``. The default Deployment is the operator's."""
     if kind == "Deployment" and not name and sum(one["kind"] == kind for one in objects) > 1:
         name = "-operator"
     found = [one for one in objects if one["kind"] == kind and one["metadata"]["name"].endswith(name)]
@@ -192,7 +192,7 @@ def pick(objects: list[dict[str, Any]], kind: str, name: str = "") -> dict[str, 
 
 
 def kubectl(server: ApiServer, *arguments: str, stdin: str = "") -> str:
-    """Run kubectl as an administrator; return what it says."""
+    """Run kubectl as an administrator, and return its output."""
     command = [str(binary("kubectl")), "--kubeconfig", str(server.kubeconfig), *arguments]
     found = subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=120)
     assert found.returncode == 0, found.stderr

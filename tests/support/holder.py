@@ -1,10 +1,10 @@
-"""A candidate in a process of its own, which can be stopped and killed; it appends what it believes to a file.
+"""A candidate in its own process, which tests can pause and kill. It logs its view of the lease to a file.
 
     python holder.py --endpoints HOST:PORT,... --lease NS/NAME --log FILE [...]
 
-Each line is an ``Event`` of ``support.checkers.history``, written with one ``write``. A renewal is recorded when
-the SDK takes it, so no validity is missed; a stop is recorded before its release is sent. A stop with an end
-(``until_ms``) is a loss.
+Each line is an ``Event`` of ``support.checkers.history``, written with one ``write``. A renewal is recorded when the
+SDK applies it, so no validity is missed. A stop is recorded before the release is sent. A stop with ``until_ms`` set
+means that the lease was lost.
 """
 
 import argparse
@@ -30,7 +30,7 @@ def boot_ms() -> float:
 
 
 class Log:
-    """Appends events."""
+    """Appends events to the log file."""
 
     def __init__(self, path: str, lease: str) -> None:
         self._fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644)
@@ -44,9 +44,9 @@ class Log:
 
 
 class Waking:
-    """Says what remains when the process goes on after SIGSTOP.
+    """Logs the remaining validity when the process resumes after SIGSTOP.
 
-    The handler runs before the event loop takes what arrived meanwhile, so no message can have changed the answer.
+    The handler runs before the event loop processes pending messages, so they cannot affect the result.
     """
 
     def __init__(self, log: Log) -> None:
@@ -61,7 +61,7 @@ class Waking:
 
 
 async def work(lease: leaderlease.Lease, resource: FencedResource | None, hold_s: float) -> None:
-    """Hold until the lease is lost or wanted back, or for so long; write to the resource meanwhile."""
+    """Write to the resource until the lease is lost, a step-down is requested, or ``hold_s`` has passed."""
     ends = [asyncio.ensure_future(event.wait()) for event in (lease.lost, lease.step_down_requested)]
     deadline = time.monotonic() + hold_s
     try:
@@ -79,7 +79,7 @@ async def work(lease: leaderlease.Lease, resource: FencedResource | None, hold_s
 
 
 async def campaign(args: argparse.Namespace, client: leaderlease.Client, log: Log, waking: Waking) -> None:
-    """Run for the lease, hold it, let it go; again, unless told ``--once``."""
+    """Acquire, hold and release the lease in a loop, or only once with ``--once``."""
     resource = FencedResource(args.resource, args.lease) if args.resource else None
     shortest_s, longest_s = args.hold
     chance = random.Random(args.seed)
@@ -97,7 +97,7 @@ async def campaign(args: argparse.Namespace, client: leaderlease.Client, log: Lo
             hold_s = shortest_s if shortest_s == float("inf") else chance.uniform(shortest_s, longest_s)
             await work(lease, resource, hold_s)
         finally:
-            # Before the SDK lets go, so that the next holder is never recorded before this end.
+            # Log the stop before releasing, so that it is always recorded before the next holder's grant.
             log.note("unbelieve", lease.nonce, lease.term, boot_ms() if lease.lost.is_set() else 0.0)
             why = lease.reason or (lease.step_down_requested.is_set() and "asked to step down") or "it has held enough"
             print(f"{log.last_ms:.3f} {lease.name} term {lease.term} ends: {why}", flush=True)
@@ -108,7 +108,7 @@ async def campaign(args: argparse.Namespace, client: leaderlease.Client, log: Lo
 
 
 async def ask(args: argparse.Namespace, client: leaderlease.Client, log: Log) -> leaderlease.Lease:
-    """Ask again and again instead of waiting in the queue. The SDK gives up the nonce of an unknown outcome."""
+    """Poll for the lease instead of waiting in the queue. After an unknown outcome, the SDK abandons the nonce."""
     while True:
         nonce = secrets.token_hex(16)
         log.note("asked", nonce)

@@ -15,14 +15,14 @@ from support.wrappers import Runs
 
 @pytest.fixture(scope="session")
 def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
-    """Three nodes that nobody harms."""
+    """Three shared nodes, which tests must not stop or pause."""
     with LocalQuorum(tmp_path_factory.mktemp("sidecar-quorum"), 3) as made:
         yield made
 
 
 @pytest.fixture
 def sidecars(nodes: LocalQuorum, tmp_path: Path) -> Iterator[Sidecars]:
-    """Sidecars of one test."""
+    """A factory for sidecars that are stopped after the test."""
     made = Sidecars(tmp_path, nodes.endpoints)
     yield made
     made.close()
@@ -37,7 +37,7 @@ def own_nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]
 
 @pytest.fixture
 def runs(own_nodes: LocalQuorum, request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Runs]:
-    """Wrappers of one test, with a lease of its name."""
+    """A factory for ``leaderlease run`` processes, with a lease named after the test."""
     name = f"run-{zlib.crc32(request.node.nodeid.encode())}"
     made = Runs(own_nodes, f"test/{name}", tmp_path)
     try:

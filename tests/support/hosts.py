@@ -56,11 +56,11 @@ class Hosts:
         return made
 
     def endpoints(self, *hosts: Host) -> list[str]:
-        """Return where clients reach these hosts."""
+        """Return the client endpoints of these hosts."""
         return [f"{self._host}:{one.client_port}" for one in hosts]
 
     def start(self, host: Host, peers: Sequence[Host], *options: str) -> None:
-        """Start a node, and do not wait."""
+        """Start a node without waiting for it."""
         command = [
             *(*COMMAND, "node", "--name", host.name, "--data", str(host.data), "--cluster", self._cluster),
             *("--peers", ",".join(f"{one.name}={self._host}:{one.peer_port}" for one in peers)),
@@ -70,7 +70,7 @@ class Hosts:
         host.launch(command, ENVIRONMENT)
 
     def found(self, names: str, *options: str) -> list[Host]:
-        """Start a quorum with one member for each letter, and wait until all work together."""
+        """Bootstrap a quorum with one member for each letter of ``names``, and wait until it is healthy."""
         members = [self.host(name) for name in names]
         for one in members:
             self.start(one, members, "--bootstrap", *options)
@@ -85,7 +85,7 @@ class Hosts:
         return new
 
     def until_healthy(self, members: Sequence[Host]) -> None:
-        """Wait until each of these nodes works with all the others."""
+        """Wait until each of these nodes reports all members as healthy."""
         for one in members:
             until(
                 f"{one.name} reaches all members",
@@ -94,7 +94,7 @@ class Hosts:
             )
 
     def cli(self, host: Host, *words: str) -> subprocess.CompletedProcess[str]:
-        """Run a command that knows only this host."""
+        """Run a CLI command with this host as its only endpoint."""
         command = [*COMMAND, *words, "--endpoints", *self.endpoints(host), "--timeout", "30s", *self.tls_options]
         return subprocess.run(command, env=ENVIRONMENT, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
 

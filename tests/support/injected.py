@@ -1,4 +1,4 @@
-"""Pods with a sidecar, as our webhook makes them: the sidecar is a process on this machine."""
+"""Pods with a sidecar injected by our webhook. The sidecar runs as a local process."""
 
 import base64
 import json
@@ -8,13 +8,13 @@ from support.installation import Installation, Process, Volume
 
 
 class InjectedPod:
-    """A pod that our webhook admitted: its sidecar runs, with the files that a kubelet makes of the pod's volumes.
+    """A pod that our webhook admitted. Its sidecar runs with the volume files that a kubelet would provide.
 
     Args:
-        installation: Of the webhook, the operator and the nodes, all running.
-        bundle: The authority by which the API server knows the webhook.
-        namespace: Of the pod; has a service account.
-        name: Of the pod; the label names the lease ``billing``.
+        installation: The running webhook, operator and nodes.
+        bundle: The CA bundle with which the API server verifies the webhook.
+        namespace: The pod's namespace, which must have a service account.
+        name: The pod's name. Its label selects the lease ``billing``.
     """
 
     def __init__(self, installation: Installation, bundle: bytes, namespace: str, name: str) -> None:
@@ -59,7 +59,7 @@ class InjectedPod:
         return self._installation.run(self.name, arguments, environ)
 
     def sync(self) -> None:
-        """Bring what the pod's annotation and the API server say to the sidecar."""
+        """Update the sidecar's volume with the CA from the pod's annotation and a new token."""
         annotations = self._api.get(f"{self._pods}/{self.name}")["metadata"]["annotations"]
         bound = {"kind": "Pod", "apiVersion": "v1", "name": self.name, "uid": self.uid}
         spec = {"audiences": ["leaderlease"], "expirationSeconds": 3600, "boundObjectRef": bound}
@@ -69,11 +69,11 @@ class InjectedPod:
         self._identity.write({"ca.crt": annotations["leaderlease.dev/ca"].encode(), "token": token.encode()})
 
     def trusts(self) -> str:
-        """Return what its annotation says."""
+        """Return the CA bundle in the pod's annotation."""
         return str(self._api.get(f"{self._pods}/{self.name}")["metadata"]["annotations"]["leaderlease.dev/ca"])
 
     def leader(self) -> dict[str, Any]:
-        """Return what the file that the application reads says."""
+        """Return the contents of the leader file that the application reads."""
         try:
             return dict(json.loads((self._home / f"{self.name}-leader.json").read_text()))
         except OSError:

@@ -1,4 +1,4 @@
-"""What the chart renders, as processes on this machine: names, environment and mounted Secrets are those of the chart.
+"""Runs the rendered chart as local processes, with the chart's names, environment and mounted Secrets.
 
 A hosts file in a mount namespace is the cluster's DNS, and ``Kubelet`` keeps the files of mounted Secrets up to date.
 """
@@ -34,12 +34,12 @@ def _namespaces() -> list[str]:
 
 
 def can_have_hosts() -> bool:
-    """Tell whether processes can have a hosts file of their own here."""
+    """Return whether this machine lets a process have its own hosts file."""
     return subprocess.run([*_namespaces(), "true"], capture_output=True, check=False).returncode == 0
 
 
 class Volume:
-    """A directory that is renewed as a kubelet does it: all files at once, by the rename of a link."""
+    """A directory that is updated as a kubelet would update it: atomically, by renaming a symlink."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -64,10 +64,10 @@ class Volume:
 
 
 class Process(Program):
-    """One container.
+    """The process of one container.
 
     Attributes:
-        address: Of its pod.
+        address: The IP address of its pod.
     """
 
     def __init__(self, name: str, home: Path, address: str, command: list[str], environ: Mapping[str, str]) -> None:
@@ -76,12 +76,12 @@ class Process(Program):
         self._command, self._environ = command, dict(environ)
 
     def start(self) -> None:
-        """Start it."""
+        """Start the process."""
         inherited = {key: value for key, value in os.environ.items() if not key.startswith(("LEADERLEASE_", "KUBE"))}
         self.launch(self._command, {**inherited, **self._environ})
 
     def get(self, port: int, path: str) -> str:
-        """Ask an HTTP port; empty while there is no answer."""
+        """Return the body of an HTTP GET, or an empty string if the request fails."""
         assert self.is_running, f"{self.name} ended:\n{self.tail()}"
         try:
             with urllib.request.urlopen(f"http://{self.address}:{port}{path}", timeout=5) as answer:
@@ -95,19 +95,19 @@ class Process(Program):
 
 
 class Installation:
-    """Nodes and one replica of the operator.
+    """The nodes and one operator replica.
 
     Args:
-        api: The API server that has the Secrets.
-        objects: What the chart renders.
-        home: For everything.
-        namespace: Of the release.
+        api: The API server that stores the Secrets.
+        objects: The rendered chart.
+        home: The directory for all files.
+        namespace: The namespace of the release.
     """
 
     def __init__(self, api: ApiServer, objects: list[dict[str, Any]], home: Path, namespace: str) -> None:
         self.api, self.home, self.namespace = api, home, namespace
         self._objects = objects
-        # A network of loopback of this run alone, so that ports of the chart are free in it.
+        # Use a separate loopback subnet, so that the chart's ports are free.
         number = next(_networks) % 60_000
         self._prefix = f"127.{2 + number // 250}.{1 + number % 250}"
         self._mounts: dict[str, Volume] = {}
@@ -124,7 +124,7 @@ class Installation:
         self.operator = self._operator(pick(self._objects, "Deployment", "-operator"))
 
     def start(self) -> None:
-        """Start everything, and wait until all is ready."""
+        """Start all processes, and wait until they are ready."""
         self.sync()
         for process in (*self.nodes, self.operator):
             process.start()
@@ -133,7 +133,7 @@ class Installation:
         until(f"the operator is ready: {self.operator.tail()}", lambda: self.operator.get(7403, "/readyz"), READY_S)
 
     def stop(self) -> None:
-        """End everything."""
+        """Stop all processes."""
         for process in (self.operator, *self.nodes):
             process.stop()
 
@@ -142,13 +142,13 @@ class Installation:
         until(f"{node.name} is ready: {node.tail()}", lambda: node.get(7402, "/readyz"), READY_S)
 
     def sync(self) -> None:
-        """Bring the Secrets to the processes, as kubelets do within a minute or two."""
+        """Copy the Secrets into the mounted volumes, as a kubelet does within a minute or two."""
         for name, volume in self._mounts.items():
             body = self.api.request("GET", f"/api/v1/namespaces/{self.namespace}/secrets/{name}")
             volume.write({key: base64.b64decode(value) for key, value in body["data"].items()})
 
     def renew(self) -> None:
-        """Bring the Secrets to the processes, and wait until all use them."""
+        """Update the mounted Secrets, and wait until all nodes have reloaded them."""
         processes = [(node, 7402) for node in self.nodes]
         before = [node.metric(port, "leaderlease_certificate_reloads_total") for node, port in processes]
         self.sync()
@@ -161,18 +161,18 @@ class Installation:
             )
 
     def restart_nodes(self) -> None:
-        """Restart one node after another, each when the last one is ready."""
+        """Restart the nodes one at a time, waiting for each to become ready."""
         for node in self.nodes:
             node.stop()
             node.start()
             self.until_ready(node)
 
     def run(self, name: str, arguments: list[str], environ: Mapping[str, str]) -> Process:
-        """Return a process of the agent's image, which knows the names of the cluster; not started."""
+        """Return an agent process that can resolve the cluster's DNS names, without starting it."""
         return Process(name, self.home, "127.0.0.1", self._command(arguments), environ)
 
     def review(self, pod: Mapping[str, Any], bundle: bytes) -> dict[str, Any]:
-        """Ask the webhook about a pod, as the API server does, which knows it by this bundle; return the answer."""
+        """Send a pod to the webhook as the API server would, trusting ``bundle``, and return the response."""
         webhook = pick(self._objects, "MutatingWebhookConfiguration")["webhooks"][0]
         name = webhook["clientConfig"]["service"]["name"]
         kind = {"group": "", "version": "v1", "kind": "Pod"}
@@ -209,7 +209,7 @@ class Installation:
         environ = dict(pick(self._objects, "ConfigMap", "-node")["data"]) if "envFrom" in container else {}
         for one in container["env"]:
             if "configMapKeyRef" in one.get("valueFrom", {}):
-                continue  # optional, and absent until a cluster is given up
+                continue  # optional, and absent until a cluster is abandoned
             value = one.get("value", "")
             if "valueFrom" in one:
                 field = one["valueFrom"]["fieldRef"]["fieldPath"]
@@ -218,7 +218,7 @@ class Installation:
                 if value.startswith(f"{path}/"):
                     value = real + value.removeprefix(path)
             environ[one["name"]] = value.replace("0.0.0.0", address)
-        environ.pop("LEADERLEASE_AWAIT_PERMIT", None)  # no pods exist, so the operator finds nobody to permit
+        environ.pop("LEADERLEASE_AWAIT_PERMIT", None)  # without pods, the operator cannot issue permits
         return Process(pod, self.home, address, self._command(container["args"]), environ)
 
     def _node(self, workload: Mapping[str, Any], ordinal: int) -> Process:

@@ -1,4 +1,4 @@
-"""An issuer of the tests: makes what a Certificate of cert-manager asks for, with nothing of ours."""
+"""A test issuer for cert-manager Certificates that uses no LeaderLease code."""
 
 import base64
 import datetime
@@ -17,7 +17,7 @@ PEM = serialization.Encoding.PEM
 
 
 class Authority:
-    """One authority."""
+    """A self-signed CA."""
 
     def __init__(self, name: str) -> None:
         self._key = ec.generate_private_key(ec.SECP256R1())
@@ -28,7 +28,7 @@ class Authority:
 
     @property
     def pem(self) -> bytes:
-        """Its certificate."""
+        """The CA certificate in PEM format."""
         return self._certificate.public_bytes(PEM)
 
     def issue(self, spec: Mapping[str, Any], *, age_days: int = 0) -> tuple[bytes, bytes]:
@@ -54,7 +54,7 @@ class Authority:
 
 
 def secret(name: str, pair: tuple[bytes, bytes], *authorities: Authority) -> dict[str, Any]:
-    """Return the Secret with a certificate, its key, and the authorities that its owner is to trust."""
+    """Return a TLS Secret with a certificate, its key, and the CAs to trust."""
     bundle = b"".join(one.pem for one in authorities)
     data = {"tls.crt": pair[0], "tls.key": pair[1], "ca.crt": bundle}
     encoded = {key: base64.b64encode(value).decode() for key, value in data.items()}

@@ -1,4 +1,4 @@
-"""Sessions that keep leases for as long as they can, and acquire again what they lose. Runs as a process.
+"""A process whose sessions hold leases as long as possible, and reacquire any that they lose.
 
     python -m support.keeper PLAN
 
@@ -21,14 +21,14 @@ from support.renewals import tell_renewals
 
 DURATION_MS = 3_000
 ACQUIRES_MAX = 50
-"""At the same time."""
+"""The maximum number of concurrent acquire requests."""
 STAGGER_S = 1.0
-"""Sessions begin evenly within this time, so that a fault meets them in every phase of their renewals."""
+"""Session starts are spread evenly over this time, so that a fault hits every phase of the renewal cycle."""
 RETRY_S = 0.2
 
 
 class Plan(msgspec.Struct):
-    """What to hold.
+    """The sessions to open and the leases to hold.
 
     Attributes:
         sessions: The endpoints of each session.
@@ -52,10 +52,10 @@ class Term(msgspec.Struct):
 
 
 class Report(msgspec.Struct):
-    """All terms until now.
+    """All terms so far.
 
     Attributes:
-        least_ms: The least validity that remained when a renewal arrived, since the report before; None without one.
+        least_ms: The lowest remaining validity at any renewal since the previous report. None if there was no renewal.
     """
 
     at_ms: float

@@ -1,6 +1,6 @@
-"""The fields that a release of Kubernetes knows, for checks without that release.
+"""The API fields of a Kubernetes release, for validating objects without running that release.
 
-The official client of a release has the types of its API. To write them anew, for example for 1.29:
+The types come from the release's official client. To regenerate them, for example for 1.29:
 
     pip install --target client kubernetes==29.0.0
     PYTHONPATH=client:tests python -m support.kubernetes_fields > tests/chart/kubernetes-1.29.json
@@ -39,13 +39,13 @@ Types = dict[str, dict[str, str]]
 
 
 def load(path: Path) -> Types:
-    """Return the types of a release: the fields of each, with their own types."""
+    """Load the API types of a release, each as a mapping from field name to field type."""
     types: Types = json.loads(path.read_text())
     return types
 
 
 def problems(types: Types, body: Any, kind: str, where: str = "") -> Iterator[str]:
-    """Say what an object has that this release does not know, or knows as something else."""
+    """Yield a message for each field of an object that is unknown to this release or has the wrong type."""
     part = re.fullmatch(r"(?:list\[|dict\(str, )(.*)[\])]", kind)
     if body is None or kind == "object":
         return

@@ -1,9 +1,11 @@
-"""The test levels that need more than Python or more than minutes, and what happens when a machine lacks it.
+"""Test levels that need extra tools or time, and how they are skipped when a prerequisite is missing.
 
-A test without the marker of a level is ``fast``: ``make test`` runs it everywhere. A module of another level begins
-with ``pytestmark = pytest.mark.process`` and calls ``require`` for what it needs; where that is missing, the test is
-skipped, with one line at the end of the run. ``LEADERLEASE_REQUIRE=process,e2e`` makes a skip in the named levels a
-failure, and a run of all tests that ran none of such a level, too: CI cannot pass by not testing.
+A test without a level marker is ``fast``, and ``make test`` runs it everywhere. A module of another level starts with a
+marker such as ``pytestmark = pytest.mark.process`` and calls ``require`` for each prerequisite. If one is missing, the
+test is skipped, and the summary has a line about it.
+
+``LEADERLEASE_REQUIRE=process,e2e`` turns skips in those levels into failures. It also fails a full run that executed no
+test of such a level, so CI cannot pass without testing.
 """
 
 import os
@@ -14,10 +16,10 @@ import pytest
 REQUIRE_VARIABLE = "LEADERLEASE_REQUIRE"
 
 FAST = "fast"
-"""Marks every test that is of no level."""
+"""The marker for every test that belongs to no other level."""
 
 NOT_PROVED = "NOT PROVED"
-"""In the reason of an expected failure: the machine was too busy for this test. The end of the run lists it."""
+"""Text in an xfail reason that means the machine was too busy for the test. The summary lists these tests."""
 
 HOW_TO_ENABLE: Mapping[str, str] = {
     "process": "run as root, with iproute2, iptables, util-linux, strace, faketime, systemd, prometheus, postgresql",
@@ -32,7 +34,7 @@ HOW_TO_ENABLE: Mapping[str, str] = {
     "mutants": "needs only Python; takes several minutes",
     "nightly": "takes several hours",
 }
-"""Every level that a machine may lack, with the sentence that says how to enable it."""
+"""Instructions for enabling each level that may be unavailable on a machine."""
 
 
 def required_levels(environ: Mapping[str, str] = os.environ) -> frozenset[str]:
@@ -48,7 +50,7 @@ def required_levels(environ: Mapping[str, str] = os.environ) -> frozenset[str]:
 
 
 def level_of(item: pytest.Item) -> str:
-    """Return the first level that a marker names, or ``FAST``: what is long in another level is of that one."""
+    """Return the first level that the test is marked with, or ``FAST``. Tool levels precede duration levels."""
     return next((level for level in HOW_TO_ENABLE if item.get_closest_marker(level)), FAST)
 
 

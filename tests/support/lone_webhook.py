@@ -1,4 +1,4 @@
-"""A program: the operator's webhook without the operator. It takes a PEM file, and prints its port."""
+"""A program that runs the operator's webhook on its own. It takes a PEM file and prints its port."""
 
 import asyncio
 import sys

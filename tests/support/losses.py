@@ -11,22 +11,22 @@ from support.promise import Holding, Pause, Stall, Surroundings, Timing, Trouble
 from support.witness import MACHINE
 
 SAMPLES = 100
-"""Instants of the held time, from which the covered share is estimated."""
+"""The number of instants sampled from the held time to estimate the covered share."""
 ROUND_TRIP_MS = 1.0
-"""Between namespaces of one machine. Waits for a processor are measured separately."""
+"""The round trip between network namespaces on one machine. CPU waits are measured separately."""
 WRITE_MS = 25.0
-"""Shorter writes may fall between two samples of the witness."""
+"""The assumed time of a disk write. Shorter writes may fall between two samples of the witness."""
 
 
 @dataclass(frozen=True)
 class Losses:
-    """What the promise says about a run.
+    """The result of checking a run against the availability promise.
 
     Attributes:
-        broken: The losses that it rules out.
+        broken: The losses that violate the promise.
         excused: The other losses.
-        covered: The share of the held time in which it would have ruled out a loss.
-        longest_pause_ms: Of any holder or node.
+        covered: The share of the held time in which a loss would have violated the promise.
+        longest_pause_ms: The longest pause of any holder or node.
     """
 
     broken: Sequence[Holding]
@@ -48,7 +48,7 @@ class Losses:
 
 
 def weigh(holdings: Sequence[Holding], around: Surroundings) -> Losses:
-    """Judge every loss, and estimate how much of the held time the promise covered."""
+    """Classify every loss, and estimate how much of the held time the promise covered."""
     cover = Cover(around)
     verdicts = [(one, cover.includes(one, one.until_ms)) for one in holdings if one.is_lost]
     lasting = [one for one in holdings if one.until_ms > one.since_ms]
@@ -63,7 +63,7 @@ def weigh(holdings: Sequence[Holding], around: Surroundings) -> Losses:
 
 
 class Cover:
-    """Tells whether the promise rules out a loss. It passes on only the delays that can matter to the answer."""
+    """Decides whether the availability promise rules out a loss, considering only the relevant delays."""
 
     def __init__(self, around: Surroundings) -> None:
         self._around = around
@@ -74,7 +74,7 @@ class Cover:
                 self._delays.setdefault(one.who, []).append(one)
 
     def includes(self, holding: Holding, at_ms: float) -> bool:
-        """Tell whether the holder must still have its lease at an instant."""
+        """Return whether the holder is guaranteed to still have its lease at ``at_ms``."""
         names = {holding.holder, *(name for members in self._around.members for name in members.names)}
         since_ms = min(holding.since_ms, at_ms - holding.timing.margin_ms)
         troubles = [
@@ -97,6 +97,6 @@ def longest_pause_ms(troubles: Iterable[Trouble]) -> float:
 
 
 def lost_at_ms(timing: Timing, valid_until_ms: float, noticed_ms: float) -> float:
-    """Return when a lease was lost: at its soft deadline, unless the holder has learned of the loss before."""
+    """Return when a lease was lost: at its soft deadline, or when the holder noticed the loss if that was earlier."""
     sent_ms = valid_until_ms - validity_ms(round(timing.duration_ms))
     return min(noticed_ms, sent_ms + timing.interval_ms + timing.margin_ms)

@@ -1,9 +1,10 @@
-"""The deterministic twin of the disk, for tests and the simulator.
+"""A deterministic in-memory storage, for tests and the simulator.
 
-Rule 1: ``MemoryDisk`` is what survives; ``MemoryStorage`` is one life on it. Nothing happens by itself: no thread, no
-        clock, no randomness.
-Rule 2: a batch is as atomic as in ``sqlite``: after a crash all of it is there or nothing.
-Rule 3: ``commit`` and ``deliver`` are apart, because a process may die between them: durable, and nobody told.
+Rule 1: ``MemoryDisk`` is the state that survives a crash, and ``MemoryStorage`` is one incarnation that uses it.
+        Nothing happens on its own: there is no thread, clock or randomness.
+Rule 2: a batch is atomic, as in ``sqlite``. After a crash, either all of it is present or none of it.
+Rule 3: ``commit`` and ``deliver`` are separate steps, because a process can crash after a write is durable but before
+        its callback runs.
 """
 
 from collections import deque
@@ -17,22 +18,22 @@ from leaderlease.paxos.membership import Configuration
 from leaderlease.storage.base import Boot, Durable, Identity, Loaded
 
 BATCH_MAX: Final = 1023
-"""Entries in one batch, as in ``writer``."""
+"""The maximum number of entries in one batch, as in ``writer``."""
 
 Schedule = Callable[[Callable[[], None]], None]
 Body = Record | Ceiling | Configuration | Boot
 
 
 def removal(key: str) -> Record:
-    """Return what stands for the removal of a record in a batch."""
+    """Return the tombstone that represents the removal of a record in a batch."""
     return Record(key, ZERO, ZERO, None)
 
 
 class MemoryDisk:
-    """What is durable. Copy it to clone a disk or to roll one back (H24).
+    """The durable state of a member. Copy it to clone a disk or to roll one back (H24).
 
     Args:
-        member: uuid; minted by whoever formats a real disk.
+        member: The member UUID, which a real disk gets when it is formatted.
     """
 
     def __init__(self, member: str) -> None:
@@ -45,7 +46,7 @@ class MemoryDisk:
         self.is_locked = False
 
     def copy(self) -> "MemoryDisk":
-        """Return this disk as it is now, unlocked."""
+        """Return an unlocked copy of this disk."""
         twin = type(self)(self.member)
         twin.boot = self.boot
         twin.records, twin.peers = dict(self.records), dict(self.peers)
@@ -53,16 +54,16 @@ class MemoryDisk:
         return twin
 
     def read(self) -> Loaded:
-        """Return everything that is durable, by key."""
+        """Return the durable state, with the records sorted by key."""
         records = tuple(self.records[key] for key in sorted(self.records))
         return Loaded(records, self.ceiling, self.configuration)
 
     def begin(self, boot_nonce: str) -> None:
-        """Begin the next life, durably; an empty nonce is made from member and incarnation."""
+        """Store the next incarnation. If the nonce is empty, derive one from the member and the incarnation."""
         self.boot = self.boot.next(boot_nonce or f"{self.member}/{self.boot.incarnation + 1}")
 
     def write(self, batch: Sequence[tuple[str, Body]]) -> None:
-        """Take one transaction of keys and bodies, whole."""
+        """Apply a batch of (key, body) pairs atomically."""
         for key, body in batch:
             match body:
                 case Record() if body == removal(key):
@@ -78,18 +79,18 @@ class MemoryDisk:
 
 
 class MemoryStorage:
-    """One life of a member on its disk; see ``base.Storage``.
+    """The storage of one incarnation of a member. See ``base.Storage``.
 
     Args:
-        disk: Opening it raises its incarnation.
-        schedule: Called with ``flush`` when something is queued and no flush is on its way; may run it at any later
-            time, never at once. Without it the owner calls ``flush``.
-        on_failure: Runs once, after a write failed.
-        boot_nonce: Of this life; made from member and incarnation if empty.
-        now_ms: Monotonic; for ``oldest_pending_ms`` alone.
+        disk: The disk to open. Opening increments its incarnation.
+        schedule: Called with ``flush`` when an entry is queued and no flush is scheduled. It may run the flush at any
+            later time, but not immediately. If None, the owner calls ``flush``.
+        on_failure: Called once, after a write fails.
+        boot_nonce: The nonce of this incarnation. If empty, it is derived from the member and the incarnation.
+        now_ms: A monotonic clock, used only by ``oldest_pending_ms``.
 
     Raises:
-        WrongDirectory: Another life is open on this disk.
+        WrongDirectory: Another instance has this disk open.
     """
 
     def __init__(
@@ -154,7 +155,7 @@ class MemoryStorage:
         self._enqueue("", configuration, _durable)
 
     def remember_peer(self, member: str, life: Boot, on_durable: Durable) -> None:
-        """Remember a peer's latest life."""
+        """Store a peer's latest boot."""
 
         def _durable() -> None:
             self._peers[member] = life
@@ -163,11 +164,11 @@ class MemoryStorage:
         self._enqueue(member, life, _durable)
 
     def peers(self) -> dict[str, Boot]:
-        """Return member uuid -> its latest life, as remembered."""
+        """Return the latest stored boot of each peer, by member UUID."""
         return dict(self._peers)
 
     def fsync_seconds(self) -> list[float]:
-        """Return nothing: this disk takes no time of its own."""
+        """Return an empty list, because in-memory writes take no time."""
         return []
 
     def oldest_pending_ms(self) -> float:
@@ -183,7 +184,7 @@ class MemoryStorage:
             self._ask()
 
     def commit(self, entries: int = BATCH_MAX) -> None:
-        """Make the next batch, of this many entries at most, durable; its callbacks wait for ``deliver`` (rule 3)."""
+        """Make the next batch of up to ``entries`` entries durable. Its callbacks wait for ``deliver`` (rule 3)."""
         if self._is_over or not self._queue:
             return
         batch = [self._queue.popleft() for _ in range(min(len(self._queue), entries, BATCH_MAX))]
@@ -202,31 +203,31 @@ class MemoryStorage:
             self._on_failure(DiskFailed(f"disk of {self._disk.member}: a write failed. The node shuts down"))
 
     def deliver(self) -> None:
-        """Run the callbacks of what was committed, in order; also after a later batch has failed."""
+        """Run the callbacks of committed entries in order, even if a later batch has failed."""
         while self._committed:
             self._committed.popleft()()
 
     def fail(self, *, sticks: bool = False) -> None:
-        """Let the next commit fail, and with it all that follow.
+        """Make the next commit and all later ones fail.
 
         Args:
-            sticks: What it writes is on the disk all the same: after a failed fsync it may be.
+            sticks: The failed batch still reaches the disk, as it may after a failed fsync.
         """
         self._will_fail, self._will_stick = True, sticks
 
     def crash(self, *, batches: int = 0, entries: int = BATCH_MAX) -> None:
-        """End this life at once: no callback runs any more, what is queued is lost.
+        """Simulate a crash: queued entries are lost, and no more callbacks run.
 
         Args:
-            batches: How many of the queued batches reach the disk all the same, unannounced.
-            entries: Size of such a batch at most.
+            batches: The number of queued batches that still reach the disk, without their callbacks.
+            entries: The maximum size of each such batch.
         """
         for _ in range(batches):
             self.commit(entries)
         self._end()
 
     def close(self) -> None:
-        """Finish what is queued, then close; no callback runs later."""
+        """Commit all queued entries and close the storage, without running any more callbacks."""
         while self._queue and not self._is_over:
             self.commit()
         self._end()
@@ -234,7 +235,7 @@ class MemoryStorage:
     def _end(self) -> None:
         self._queue.clear()
         self._committed.clear()
-        # Only by the life that has the lock, and once: the next life may be open already.
+        # Unlock only once, because the next incarnation may already hold the lock.
         if not self._has_ended:
             self._disk.is_locked = False
         self._has_ended = self._is_over = True

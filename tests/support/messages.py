@@ -1,13 +1,13 @@
-"""Every text of the product that tests quote; no other file of the tests does.
+"""All product messages that tests quote. No other test file quotes them directly.
 
-A test checks codes, fields and values (``support.refusals``). Where only words tell one case from another, or a test
-waits for a program to say something, it takes them from here. ``cli/test_messages.py`` looks whether the product still
-says them: whoever rewords a message changes it here as well, and no other test.
+Tests check codes, fields and values (``support.refusals``). They use these texts when only the wording distinguishes
+two cases, or when they wait for a program's output. ``cli/test_messages.py`` checks that the product still contains
+them. If you reword a message, update it here. No other test needs to change.
 """
 
 from typing import Final
 
-# What programs say on their way.
+# Progress messages.
 NODE_SERVES: Final = "serves clients"
 CLIENTS_STAY: Final = "clients did not disconnect"
 DEV_IS_READY: Final = "In another terminal"
@@ -35,7 +35,7 @@ MAY_WANT_TLS: Final = "may require TLS"
 MAY_WANT_CERTIFICATE: Final = "may require a client certificate"
 UNTRUSTED: Final = "its certificate is not trusted"
 
-# What became of a lease.
+# The state of a lease, and reasons for losing it.
 NEVER_HELD: Final = "the lease has never been held"
 ENDED: Final = "this term has ended, and the lease has no holder"
 NOT_DECLARED: Final = "is not declared"
@@ -46,14 +46,14 @@ SUSPENDED: Final = "the machine was suspended"
 BLOCKED: Final = "the event loop was blocked"
 OTHER_TASK: Final = "enter the block in the task that does the work"
 
-# What a sidecar and a wrapped command say.
+# Messages of the sidecar and of `leaderlease run`.
 STATE_IN_USE: Final = "in use by another sidecar"
 CAMPAIGNS_END: Final = "no more campaigns"
 LEFT_TO_EXPIRE: Final = "not released but expires"
 STILL_GUARDED: Final = "a majority still guards it"
 NO_HTTP: Final = "the answer is not valid HTTP"
 
-# Whom a node does not serve.
+# Why a node rejects a client or a peer.
 NO_KEYS: Final = "has not received the keys"
 WANTS_TOKEN: Final = "requires a ServiceAccount token"
 NO_POD: Final = "not bound to a pod"
@@ -75,14 +75,14 @@ OTHER_RECOVERY: Final = "recovered data that differs"
 LOG_DAMAGED: Final = "damaged before its end"
 LOG_HEADER: Final = "the header of the write-ahead log is damaged"
 
-# What the operator and its command say.
+# Messages of the operator and its command.
 NOTHING_TO_DO: Final = "nothing to do"
 WRITTEN: Final = ": written"
 RENEWED: Final = "use the renewed certificates"
 WRITES: Final = "active, term"
 API_SILENT: Final = "does not answer"
 
-# Whole sentences: what people meet first when something is wrong, and what a command says before it asks any node.
+# Complete messages: the errors that users see first, and those that a command reports before it contacts a node.
 OF_COMMANDS: Final = {
     "get": "could not connect to {endpoint}: connection refused; is a node running there?",
     "get billing": "lease name 'billing': must be namespace/name, where each part has at most 63 lower-case letters, "
@@ -105,4 +105,4 @@ OF_COMMANDS: Final = {
     "sidecar --lease a --drain health": "--drain: 'health' waits until the health check fails, so --health must be set",
     "run --lease shop/billing -- no-such-command": "'no-such-command': command not found in PATH",
 }
-"""What is typed behind ``leaderlease``, and the answer; nobody answers at ``{endpoint}``."""
+"""The expected error message for each ``leaderlease`` command line. Nothing listens at ``{endpoint}``."""

@@ -1,4 +1,4 @@
-"""One namespace of a real API server, as an operator mirrors a quorum into it: short ways to act and to look."""
+"""Helpers to modify and inspect a namespace of a real API server, into which an operator mirrors a quorum."""
 
 import urllib.request
 from collections.abc import Iterator
@@ -20,7 +20,7 @@ SERVICE = {"name": "billing-leader", "ports": [{"name": "http", "port": 80, "tar
 
 
 class World:
-    """One namespace, and short ways to look at it."""
+    """One namespace, with shortcuts to modify and inspect its objects."""
 
     def __init__(self, api: ApiServer, namespace: str, quorum: str = QUORUM) -> None:
         self.api = api
@@ -42,7 +42,7 @@ class World:
         return dict(self.api.get(f"{GROUP}/namespaces/{self.namespace}/leaderleases/{name}") or {})
 
     def status(self, name: str = "billing") -> dict[str, Any]:
-        """Return its status."""
+        """Return the status of a LeaderLease."""
         return dict(self.lease(name).get("status") or {})
 
     def delete(self, name: str = "billing") -> None:
@@ -50,7 +50,7 @@ class World:
         self.api.request("DELETE", f"{GROUP}/namespaces/{self.namespace}/leaderleases/{name}")
 
     def pod(self, name: str, ip: str, **labels: str) -> str:
-        """Create a pod that runs and is ready, as a kubelet would say; return its uid."""
+        """Create a pod, mark it as running and ready as a kubelet would, and return its UID."""
         path = f"/api/v1/namespaces/{self.namespace}/pods"
         labels = {"leaderlease.dev/inject": "billing", "app": "billing", **labels}
         body = self.api.request(
@@ -74,7 +74,7 @@ class World:
         return str(((body or {}).get("metadata", {}).get("labels") or {}).get("leaderlease.dev/role", ""))
 
     def addresses(self, service: str = "billing-leader") -> list[str]:
-        """Return where the leader Service leads to."""
+        """Return the endpoint addresses of the leader Service."""
         found = self.api.get(f"{SLICES.format(self.namespace)}/{service}-leader")
         return [address for one in (found or {}).get("endpoints") or () for address in one["addresses"]]
 
@@ -90,18 +90,18 @@ class World:
 
 
 def holder(world: World, name: str = "billing") -> str:
-    """Return who holds, as the status says."""
+    """Return the holder's identity from the LeaderLease status."""
     return str((world.status(name).get("holder") or {}).get("identity", ""))
 
 
 def declared(world: World, name: str = "billing") -> bool:
-    """The status says that the present spec is at the quorum."""
+    """Return whether the status reports that the current spec is declared at the quorum."""
     body = world.lease(name)
     return bool(body) and (body.get("status") or {}).get("observedGeneration") == body["metadata"]["generation"]
 
 
 def announce(nodes: LocalQuorum, api: ApiServer, name: str) -> None:
-    """Apply a LeaderQuorum that tells of these nodes."""
+    """Apply a LeaderQuorum with the endpoints of these nodes."""
     body = {
         "apiVersion": "leaderlease.dev/v1alpha1",
         "kind": "LeaderQuorum",
@@ -113,7 +113,7 @@ def announce(nodes: LocalQuorum, api: ApiServer, name: str) -> None:
 
 @contextmanager
 def serving(nodes: LocalQuorum, api: ApiServer, name: str) -> Iterator[LocalQuorum]:
-    """Start the nodes, and apply a LeaderQuorum that tells of them."""
+    """Start the nodes, and apply a LeaderQuorum with their endpoints."""
     try:
         with nodes:
             announce(nodes, api, name)
@@ -143,7 +143,7 @@ def start(
 
 
 def series(text: str, name: str) -> float:
-    """Return the value of one series of a scrape; 0 without it."""
+    """Return the value of a series in scraped metrics, or 0 if it is missing."""
     return float(next((line.split()[-1] for line in text.splitlines() if line.startswith(f"{name} ")), 0))
 
 

@@ -17,7 +17,7 @@ LATENCY_MS = 1
 
 
 class Cable:
-    """One connection. Both directions wait while the node hangs."""
+    """One simulated connection. Messages in both directions are delayed while the node hangs."""
 
     def __init__(self, client: "Mover", link: Link, node: str) -> None:
         self.client, self.link, self.node = client, link, node
@@ -26,11 +26,11 @@ class Cable:
         self.sent: list[Any] = []
 
     def push(self, message: Any) -> None:
-        """Carry a message of the node."""
+        """Deliver a message from the node to the client."""
         self.client.through(self.node, lambda: self.is_open and self.client.links.receive(self.link, message, self.now))
 
     def send(self, message: Any) -> None:
-        """Carry a message of the client."""
+        """Deliver a message from the client to the node."""
         self.sent.append(message)
         self.client.through(self.node, lambda: self.is_open and self._arrive(message))
 
@@ -64,14 +64,14 @@ class Cable:
 
 
 class Mover:
-    """One client. With ``turns``, it keeps a connection in reserve, as with TLS.
+    """One client. With ``turns``, it keeps a spare connection, as it does with TLS.
 
     Attributes:
-        hung: Nodes that accept connections, and then read and say nothing.
+        hung: Nodes that accept connections but neither read nor respond.
         refusing: Nodes that refuse connections.
-        dark: Endpoints that answer no attempt to connect.
-        balanced: The nodes that the endpoint "lb" leads to, one for each attempt.
-        level: What the nodes claim in their hellos.
+        dark: Endpoints where connection attempts time out.
+        balanced: The nodes that the endpoint "lb" routes to, one for each attempt.
+        level: The protocol level that the nodes announce in their Hello.
     """
 
     def __init__(self, cluster: Cluster, endpoints: str | list[str] = "123", turns: DialSchedule | None = None) -> None:
@@ -94,7 +94,7 @@ class Mover:
 
     @property
     def now(self) -> Instant:
-        """Its clock."""
+        """The client's clock."""
         return Instant(self.cluster.now_ms, self.cluster.now_ms)
 
     @property
@@ -104,7 +104,7 @@ class Mover:
 
     @property
     def lost(self) -> int:
-        """How many leases it has lost."""
+        """The number of leases that the client has lost."""
         return sum(campaign.phase is not Phase.HELD for campaign in self.held)
 
     def connected(self) -> list[str]:
@@ -126,7 +126,7 @@ class Mover:
         return self
 
     def kill(self, node: str) -> None:
-        """Crash a node, which ends its connections."""
+        """Crash a node and reset its connections."""
         self.refusing.add(node)
         for cable in self.cables:
             if cable.node == node and cable.is_open:
@@ -135,11 +135,11 @@ class Mover:
         self.cluster.crash(node)
 
     def through(self, node: str, call: Any) -> None:
-        """Call after the latency, or when the node no longer hangs."""
+        """Run ``call`` after the network latency, or later if the node hangs."""
         self.cluster.at(LATENCY_MS, lambda: self._waiting.append((node, call)))
 
     def run(self, elapsed_ms: int) -> None:
-        """Let time pass. The client ticks only when it has asked to."""
+        """Advance the time. The client ticks only at the times that it requests."""
         for _ in range(elapsed_ms):
             self.cluster.run(1)
             due = [call for node, call in self._waiting if node not in self.hung]

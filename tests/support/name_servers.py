@@ -1,4 +1,4 @@
-"""Name servers in the network namespaces of a test, and places whose C library asks only them."""
+"""DNS servers in a test's network namespaces, and the resolver configuration that points processes to them."""
 
 import socket
 import socketserver
@@ -18,7 +18,7 @@ FOUND, NO_SUCH_NAME = 0x8580, 0x8583
 
 
 class NameServer(socketserver.UDPServer):
-    """Knows the IPv4 addresses of some names. While ``is_dead``, it drops every question."""
+    """A DNS server with fixed IPv4 addresses. It drops all queries while ``is_dead`` is set."""
 
     def __init__(self, host: str, addresses: Mapping[str, str]) -> None:
         super().__init__((host, 53), socketserver.BaseRequestHandler)
@@ -26,7 +26,7 @@ class NameServer(socketserver.UDPServer):
         self._addresses = addresses
 
     def finish_request(self, request: Any, client_address: Any) -> None:
-        """Answer one question."""
+        """Answer one query."""
         if not self.is_dead:
             self.socket.sendto(self._answer(request[0]), client_address)
 
@@ -55,9 +55,9 @@ def name_server(place: Place, addresses: Mapping[str, str]) -> Iterator[NameServ
 
 
 def resolve_at(places: Sequence[Place], servers: Sequence[Place], file: Path) -> None:
-    """Let new processes of some places ask these name servers in order, with the default timeout of 5 s for each."""
+    """Make new processes in ``places`` query these servers in order, each with the default timeout of 5 s."""
     file.write_text("".join(f"nameserver {server.host}\n" for server in servers))
     for place in places:
-        # ``ip netns exec`` gives each command its own mounts, so the machine keeps its file.
+        # ``ip netns exec`` gives each command its own mount namespace, so the host's resolv.conf is unaffected.
         assert place.prefix[:3] == ("ip", "netns", "exec")
         place.prefix += ("sh", "-c", 'mount --bind "$0" /etc/resolv.conf && exec "$@"', str(file))

@@ -1,4 +1,4 @@
-"""Machines as network namespaces on one bridge: cables are pulled, links are slow, packets are dropped."""
+"""Simulated machines in network namespaces on one bridge, with link failures, slow links and packet loss."""
 
 import os
 import re
@@ -14,20 +14,21 @@ from support.levels import require
 from support.processes import Place, enter_network
 
 STEM = "leaderlease.test"
-"""Namespaces are called by it, the test's process id, and a number."""
+"""The prefix of namespace names. It is followed by the PID of the test process and a number."""
 SLOW_LINK = ("rate", "64kbit", "burst", "4kb", "latency", "400ms")
-"""A link that delays by up to 400 ms, and drops what would have to wait longer."""
+"""Settings for a link that delays packets by up to 400 ms, and drops those that would wait longer."""
 _networks = count()
 
 
 class Network:
-    """Machines as network namespaces on one bridge, in a namespace of its own too; cuts are iptables rules.
+    """Machines as network namespaces on one bridge, which has its own namespace. Partitions are iptables rules.
 
     Args:
-        size: How many machines.
+        size: The number of machines.
 
     Attributes:
-        dropped: Packets that cuts dropped until now: (source, target) -> count; of ended cuts, and after ``count``.
+        dropped: The number of dropped packets by (source, target). Updated when a partition is removed, and by
+            ``count``.
     """
 
     def __init__(self, size: int) -> None:
@@ -78,7 +79,7 @@ class Network:
     # --- packets that are dropped ----------------------------------------------------------------------------
 
     def cut(self, some: Sequence[int], others: Sequence[int]) -> None:
-        """Let no packet pass between two groups of machines, in either direction."""
+        """Drop all packets between two groups of machines, in both directions."""
         self.cut_one_way(some, others)
         self.cut_one_way(others, some)
 
@@ -87,11 +88,11 @@ class Network:
         self._change(dict.fromkeys(_pairs(sources, targets), share))
 
     def mend(self, some: Sequence[int], others: Sequence[int]) -> None:
-        """Let everything pass again between two groups of machines."""
+        """Restore the traffic between two groups of machines."""
         self._change({pair: 0.0 for pair in (*_pairs(some, others), *_pairs(others, some)) if pair in self._cuts})
 
     def heal(self) -> None:
-        """Let everything pass again."""
+        """Remove all partitions."""
         self._change(dict.fromkeys(self._cuts, 0.0))
 
     def count(self) -> None:
@@ -99,7 +100,7 @@ class Network:
         self._change(self._cuts)
 
     def _change(self, shares: dict[tuple[int, int], float]) -> None:
-        """Replace the rules of the targets that are named; what their old ones dropped is counted first."""
+        """Replace the rules of the given targets, after counting the packets that their old rules dropped."""
         for target in {target for _, target in shares}:
             listed = _run("ip", "netns", "exec", self._names[target], "iptables-save", "-c", "-t", "filter")
             for packets, source in re.findall(r"^\[(\d+):\d+\] -A INPUT -s (\S+?)(?:/32)? .*-j DROP", listed, re.M):
@@ -114,11 +115,11 @@ class Network:
     # --- cables ----------------------------------------------------------------------------------------------
 
     def unplug(self, machine: int) -> None:
-        """Pull a machine's cable: it sees that its link is down."""
+        """Take a machine's link down, as if its cable were unplugged."""
         _ip("-n", self._hub, "link", "set", f"v{machine}", "down")
 
     def plug(self, machine: int) -> None:
-        """Put the cable back."""
+        """Bring a machine's link back up."""
         _ip("-n", self._hub, "link", "set", f"v{machine}", "up")
 
     def unplugged(self, machine: int) -> int:
@@ -144,7 +145,7 @@ class Network:
         return (self._hub, f"v{machine}"), (self._names[machine], "eth0")
 
     def close(self) -> None:
-        """Remove it; its processes must have ended."""
+        """Remove the network. All processes in it must have exited."""
         for place in (*self.places, *([self.own] if hasattr(self, "own") else [])):
             if place.thread is not None:
                 place.thread.shutdown()
@@ -153,7 +154,7 @@ class Network:
 
 
 def require_network() -> None:
-    """Skip the test where namespaces cannot be made."""
+    """Skip the test if network namespaces cannot be created."""
     require("process", os.geteuid() == 0, "not root")
     for tool in ("ip", "tc", "iptables-restore", "iptables-save"):
         require("process", shutil.which(tool), f"no {tool}")
@@ -195,7 +196,7 @@ def _ip(*arguments: str, text: str | None = None) -> None:
 
 
 def _sweep_namespaces() -> None:
-    """Remove what runs left behind that were killed."""
+    """Remove the namespaces that killed test runs left behind."""
     listed = subprocess.run(["ip", "netns", "list"], capture_output=True, text=True, check=True).stdout
     for line in listed.splitlines():
         name = line.split()[0]

@@ -1,4 +1,4 @@
-"""What the operator observes of one LeaderLease, and what the plan for it wants. Pure: no API server, no quorum."""
+"""Builds the operator's observations of a LeaderLease and runs the planner on them, without API server or quorum."""
 
 import copy
 from typing import Any
@@ -21,14 +21,14 @@ SERVICE_SPEC = {"name": "billing-leader", "ports": [{"name": "http", "port": 80,
 
 
 def plan(seen: Observed) -> list[Action]:
-    """Return the writes and then the status, as the reconciler asks for them; a declaration or new Service is alone."""
+    """Return the planned writes, then the status, as the reconciler does. A declaration or new Service comes alone."""
     writes = plan_writes(seen)
     is_new = seen.service is None and [getattr(one, "kind", None) for one in writes] == [SERVICE] and not seen.failures
     return writes if seen.must_declare or is_new else [*writes, *plan_status(seen)]
 
 
 def holder(name: str = "billing-0") -> Holder:
-    """Return a holder in the pod of its name."""
+    """Return a holder that runs in the pod of the same name."""
     return Holder(name, f"uid-{name}", name.encode().hex().ljust(32, "0")[:32])
 
 
@@ -40,12 +40,12 @@ def pod(name: str = "billing-0", role: str = "", **changes: Any) -> Pod:
 
 
 def held(name: str = "billing-0", term: int = 1, *older: Term) -> LeaseHistory:
-    """Return what the quorum says while somebody holds."""
+    """Return the history of a lease that is currently held."""
     return LeaseHistory((Term(term, holder(name), AT_MS), *older))
 
 
 def ended(reason: str = "Released", name: str = "billing-0", term: int = 1) -> LeaseHistory:
-    """Return what the quorum says after a term."""
+    """Return the history of a lease whose last term is over."""
     return LeaseHistory((Term(term, holder(name), AT_MS, AT_MS + 5000, reason),))
 
 
@@ -74,7 +74,7 @@ def served(seen: Observed, *families: str) -> Observed:
 
 
 def done(seen: Observed) -> Observed:
-    """Carry out what the plan wants, in memory; return what is observed then."""
+    """Apply the planned actions in memory, and return the resulting observation."""
     if [action.kind for action in plan(seen) if isinstance(action, Apply)] == [SERVICE] and seen.service is None:
         seen = served(seen)
     pods = {one.uid: one for one in seen.pods}
@@ -103,18 +103,18 @@ def of(kind: type[Action] | Kind, actions: list[Action]) -> list[Any]:
 
 
 def status(seen: Observed) -> dict[str, Any]:
-    """Return the status that the plan wants."""
+    """Return the planned status."""
     (patch,) = of(PatchStatus, plan(seen))
     return dict(patch.status)
 
 
 def reasons(seen: Observed) -> list[str]:
-    """Return the reasons of the Events that the plan wants."""
+    """Return the reasons of the planned Events."""
     return [post.body["reason"] for post in of(Post, plan(seen))]
 
 
 def condition(seen: Observed, kind: str) -> tuple[str, str]:
-    """Return (status, reason) of a condition that the plan wants; empty without it."""
+    """Return (status, reason) of a planned condition, or empty strings if it is absent."""
     return next(((c["status"], c["reason"]) for c in status(seen)["conditions"] if c["type"] == kind), ("", ""))
 
 
@@ -133,4 +133,4 @@ WORLDS = {
     "declaration failed": observed(declared=None, declare_error="too few nodes answer"),
     "undated": observed(LeaseHistory((Term(2, holder(), 0), Term(1, None, 0, 0, "Unknown")))),
 }
-"""What may be observed, by name: the plan settles from each of them."""
+"""Sample observations by name. The plan must converge from each of them."""

@@ -1,4 +1,4 @@
-"""Operator replicas as real processes, and what their writes look like in the audit log."""
+"""Operator replicas as real processes, and their writes in the audit log."""
 
 import os
 import sys
@@ -16,7 +16,7 @@ READS = ("get", "list", "watch")
 
 
 class Replica(Program):
-    """One operator process; ``user`` is who it is for the API server, unless a kubeconfig says another."""
+    """One operator process. It authenticates to the API server as ``user``, unless a kubeconfig is given."""
 
     def __init__(
         self, api: ApiServer, home: Path, name: str, options: Sequence[str], kubeconfig: Path | None = None
@@ -32,7 +32,7 @@ class Replica(Program):
         self.launch(command, {**os.environ, "KUBECONFIG": ""})
 
     def http(self, path: str) -> str:
-        """Return what its HTTP port answers, errors included; empty while it does not listen."""
+        """Return the body of an HTTP GET, even for an error status, or an empty string if the request fails."""
         try:
             with urllib.request.urlopen(f"http://127.0.0.1:{self._port}{path}", timeout=5) as answer:
                 return str(answer.read().decode())
@@ -43,7 +43,7 @@ class Replica(Program):
 
     @property
     def is_active(self) -> bool:
-        """It says that it writes."""
+        """Whether the replica reports that it is the active one."""
         return f"role: {said.WRITES}" in self.http("/readyz?verbose")
 
     def count(self, metric: str, label: str = "") -> float:
@@ -52,7 +52,7 @@ class Replica(Program):
         return sum(float(line.split()[-1]) for line in lines if label in line)
 
     def writes(self, api: ApiServer, since: int = 0) -> list[tuple[str, str, int]]:
-        """Return its requests that are no reads, from the ``since``th request of the audit log on."""
+        """Return the replica's write requests, starting at entry ``since`` of the audit log."""
         return [
             (entry["verb"], entry["requestURI"], entry["responseStatus"]["code"])
             for entry in api.audit()[since:]

@@ -1,4 +1,4 @@
-"""A pipe whose reader has stopped, as a log collector can."""
+"""A pipe whose reader has stalled, like a blocked log collector."""
 
 import contextlib
 import os
@@ -7,7 +7,7 @@ from support.waiting import until
 
 
 class Pipe:
-    """Give ``inlet`` to a process as its output."""
+    """A pipe that is read only on request. Pass ``inlet`` to a process as its output."""
 
     def __init__(self) -> None:
         self._outlet, self.inlet = os.pipe()
@@ -15,7 +15,7 @@ class Pipe:
         self._text = ""
 
     def fill(self) -> None:
-        """Leave no room for another byte. The flags of ``inlet`` stay as they are."""
+        """Fill the pipe buffer completely, without changing the flags of ``inlet``."""
         other = os.open(f"/proc/self/fd/{self.inlet}", os.O_WRONLY | os.O_NONBLOCK)
         with contextlib.suppress(BlockingIOError):
             while True:
@@ -23,7 +23,7 @@ class Pipe:
         os.close(other)
 
     def lines(self) -> list[str]:
-        """Read what is there, and return all lines so far, without the filling."""
+        """Read the available data, and return all lines so far, except the blank ones from ``fill``."""
         with contextlib.suppress(BlockingIOError):
             while True:
                 self._text += os.read(self._outlet, 1 << 16).decode()

@@ -1,7 +1,8 @@
-"""A picture of a run as plain SVG: who believed what when, under which faults.
+"""Draws a run as an SVG timeline of lease holders and faults.
 
-Above are the faults, a row for each thing that broke; below a row for each candidate, in it a bar while it believed,
-coloured by term. Two bars of one lease at the same instant are what must never be; the picture marks them by itself.
+The top rows show the faults, one row per affected component. Below, each candidate has a row with a bar, coloured by
+term, for each period in which it considered itself the holder. Overlapping bars of one lease are a safety violation,
+and are highlighted.
 """
 
 from bisect import bisect
@@ -13,11 +14,11 @@ from support.checkers.belief import Interval
 from support.checkers.history import Event, Kind, by_lease
 
 LABELS = 148
-"""Widths and heights are in pixels, as is a second; the picture is at least ``WIDTH_MIN`` wide."""
+"""All sizes are in pixels, including the width of one second. The picture is at least ``WIDTH_MIN`` wide."""
 SECOND, WIDTH_MIN, WIDTH_MAX = 42.0, 1040.0, 8000.0
 ROW, BAND_ROW, GAP, MARGIN, HEAD, AXIS = 19.0, 17.0, 10.0, 16.0, 66.0, 34.0
 LETTER = 5.7
-"""About the width of a letter of a bar's text."""
+"""The approximate width of one character in a bar's label."""
 TERMS = 6
 TONES = {
     "down": ("killed", "restart", "fails", "full", "lost", "replaced", "resized"),
@@ -25,7 +26,7 @@ TONES = {
     "cut": ("isolated", "mute", "cut", "link"),
     "clock": ("clock",),
 }
-"""Class of a fault's bar, by a word of its name."""
+"""The CSS classes of fault bars, each with the words in a fault's name that select it."""
 STYLE = """
 svg{--paper:#fff;--ink:#1f2328;--dim:#59636e;--line:#d8dee4;--zebra:#f6f8fa;--text:#fff;
 font:11px system-ui,-apple-system,"Segoe UI","DejaVu Sans",sans-serif}
@@ -41,7 +42,7 @@ text{fill:var(--ink)}.dim{fill:var(--dim)}.title{font-size:15px;font-weight:600}
 
 @dataclass
 class Span:
-    """A fault: what it touched, ``node 0``, ``machine 1``, ``clock 2`` or ``holder ...``, and how long it lasted."""
+    """A fault, its time span, and what it affected: ``node 0``, ``machine 1``, ``clock 2`` or ``holder ...``."""
 
     name: str
     touches: Sequence[str]
@@ -50,13 +51,13 @@ class Span:
 
     @property
     def tone(self) -> str:
-        """Class of its bar."""
+        """The CSS class of the fault's bar."""
         return next((tone for tone, words in TONES.items() if any(word in self.name for word in words)), "cut")
 
 
 @dataclass
 class Track:
-    """A candidate: which lease it wants, how its row is called, its nonces, and what a fault of it touches."""
+    """A candidate's row: its lease, label and nonces, and the name by which faults refer to it."""
 
     lease: str
     label: str
@@ -66,10 +67,10 @@ class Track:
 
 @dataclass
 class Picture:
-    """What is to be drawn, from ``begin_ms`` to ``end_ms``.
+    """The timeline of a run from ``begin_ms`` to ``end_ms``.
 
     Attributes:
-        notes: Of a lease, beside its name.
+        notes: Text to show next to each lease's name.
     """
 
     title: str
@@ -103,7 +104,7 @@ class Picture:
         return "\n".join([*head, *self._parts, "</svg>", ""])
 
     def excerpt(self, seconds: float) -> "Picture":
-        """Return the part of so many seconds in which most began."""
+        """Return the window of the given length in which the most grants and faults began."""
         grants = [event.at_ms for event in self.history if event.kind is Kind.BELIEVE]
         began = sorted([*grants, *(2 * [span.begin_ms for span in self.spans])])
         last_ms = max(self.begin_ms, self.end_ms - 1000 * seconds)
@@ -166,7 +167,7 @@ class Picture:
             x = self._left + second * self._scale
             lines.append(f'<path class="line" d="M{x:.1f} {HEAD}V{self._y:.0f}"/>')
             self._text(x, self._y + 15, f"{second} s", "dim mid")
-        # Behind the bars, before the rows' shades would hide them.
+        # Draw the grid lines behind the bars but in front of the row shading.
         shades = sum(part.startswith('<rect class="zebra"') for part in self._parts)
         self._parts.sort(key=lambda part: not part.startswith('<rect class="zebra"'))
         self._parts[shades:shades] = lines
@@ -216,7 +217,7 @@ class Picture:
 
 
 def beliefs(history: Iterable[Event]) -> list[Interval]:
-    """Return who believed when, as ``belief_intervals``, but of a history that must not be, too."""
+    """Return the same intervals as ``belief_intervals``, but accept histories that violate the protocol."""
     intervals: list[Interval] = []
     for events in by_lease(history, Kind.BELIEVE, Kind.RENEWED, Kind.UNBELIEVE).values():
         latest: dict[str, Interval] = {}

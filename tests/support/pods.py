@@ -1,4 +1,4 @@
-"""Pods as a Deployment makes them, and the sidecar that was put into them."""
+"""Builds pods as a Deployment would, and inspects the injected sidecar."""
 
 from typing import Any
 
@@ -10,7 +10,7 @@ Pod = dict[str, Any]
 
 
 def make(label: str | None = "billing", spec: Any = None, /, **annotations: str) -> Pod:
-    """Return a pod as a Deployment makes it; in names of annotations, _ is -."""
+    """Return a pod as a Deployment would create it. Underscores in annotation names become hyphens."""
     container = {"name": "app", "image": "app:1", "ports": [{"name": "http", "containerPort": 8080}]}
     return {
         "metadata": {

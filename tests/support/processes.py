@@ -1,7 +1,7 @@
-"""Real nodes and real holders, on loopback or each machine in a network namespace of its own (``support.network``).
+"""Real node and holder processes, on loopback or in one network namespace per machine (``support.network``).
 
-Rule 1: no process and no namespace outlives the test, however it ends.
-Rule 2: a wait is for a condition, with a bound; the bound only ends a test that has failed already.
+Rule 1: no process or namespace outlives the test, whatever its outcome.
+Rule 2: every wait is for a condition and has a timeout. The timeout only stops a test that has already failed.
 """
 
 import asyncio
@@ -37,7 +37,7 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def boot_ms() -> float:
-    """Read the clock of all histories."""
+    """Read CLOCK_BOOTTIME, the clock that all histories use."""
     return time.clock_gettime_ns(time.CLOCK_BOOTTIME) / 1e6
 
 
@@ -46,11 +46,11 @@ class Place:
     """Where processes run: this machine's loopback, or a network namespace.
 
     Attributes:
-        host: Address of the place.
-        prefix: What runs a command there.
-        enter: Moves the calling thread there, for good.
-        thread: One that is there.
-        environment: Variables of every process there.
+        host: The IP address of the place.
+        prefix: The command prefix that runs a program there.
+        enter: Moves the calling thread there permanently.
+        thread: A worker thread that runs there.
+        environment: Environment variables for every process there.
     """
 
     host: str = "127.0.0.1"
@@ -60,15 +60,15 @@ class Place:
     environment: dict[str, str] = field(default_factory=dict)
 
     def call(self, function: Callable[[], T]) -> T:
-        """Run a function whose sockets are of this place."""
+        """Run a function in this place's network namespace."""
         return function() if self.thread is None else self.thread.submit(function).result()
 
 
 class Process(Program):
-    """A program at a place, which can be stopped and continued.
+    """A program that runs in a ``Place`` and can be paused and resumed.
 
     Attributes:
-        stops: From when until when the test has kept it stopped.
+        stops: The start and end time of each pause that the test caused.
     """
 
     def __init__(self, place: Place, log: Path) -> None:
@@ -80,30 +80,30 @@ class Process(Program):
     def launch(
         self, command: Sequence[str], environment: Mapping[str, str] | None = None, cwd: Path | None = TESTS
     ) -> None:
-        """Start it there, and do not wait; the variables come on top of those of the test and of the place."""
+        """Start the process without waiting. ``environment`` overrides the variables of the test and the place."""
         variables = {**os.environ, **self.place.environment, **(environment or {})}
         super().launch([*self.place.prefix, *command], variables, cwd)
 
     def pause(self, *, is_awaited: bool = True) -> None:
-        """Stop it, and return when it no longer runs, or at once."""
+        """Send SIGSTOP. If ``is_awaited``, wait until the process has stopped."""
         self._stopped_ms = boot_ms()
         self.signal(signal.SIGSTOP)
         if is_awaited:
             until("a stopped process", self.is_paused)
 
     def is_paused(self) -> bool:
-        """Tell whether it is stopped, and may go on."""
+        """Return whether all threads of the process are stopped."""
         assert self.process is not None
         assert self.is_running, f"the process exited unexpectedly:\n{self.tail()}"
         return all(_state(task) in "Tt" for task in Path(f"/proc/{self.process.pid}/task").iterdir())
 
     def go_on(self) -> None:
-        """Let it go on."""
+        """Resume the process with SIGCONT."""
         self.signal(signal.SIGCONT)
         self._end_stop()
 
     def kill(self) -> None:
-        """End it as a power loss would."""
+        """Kill the process with SIGKILL."""
         super().kill()
         self._end_stop()
 
@@ -113,7 +113,7 @@ class Process(Program):
         self._stopped_ms = None
 
     def starved_ms(self) -> float:
-        """Return for how long its main thread had to wait for a processor in this life; 0 where nobody counts."""
+        """Return how long the main thread has waited for a CPU since it started, or 0 if that is unavailable."""
         assert self.process is not None
         try:
             return int(Path(f"/proc/{self.process.pid}/schedstat").read_text().split()[1]) / 1e6
@@ -122,12 +122,12 @@ class Process(Program):
 
 
 class Node(Process):
-    """One member.
+    """The process of one member.
 
     Attributes:
-        wrapper: What its command is run by, from the next start on.
-        environment: Its own variables, likewise.
-        host_name: What clients and other members call its machine.
+        wrapper: A command prefix, applied from the next start.
+        environment: Extra environment variables, applied from the next start.
+        host_name: The name by which clients and other members reach its machine.
     """
 
     def __init__(self, name: str, data: Path, place: Place, ports: tuple[int, int, int]) -> None:
@@ -141,20 +141,20 @@ class Node(Process):
 
     @property
     def endpoint(self) -> str:
-        """Where it serves clients."""
+        """The node's address for clients."""
         return f"{self.host_name}:{self.client_port}"
 
     @property
     def peer_address(self) -> str:
-        """Where it serves the other members."""
+        """The node's address for other members."""
         return f"{self.host_name}:{self.peer_port}"
 
     def get(self, path: str) -> tuple[int, Any]:
-        """Ask its HTTP port, from its own place; (0, None) if nobody answers in time."""
+        """Send an HTTP GET from the node's own namespace. Return (0, None) if there is no timely response."""
         return self.place.call(lambda: self._get(path))
 
     def get_from_this_thread(self, path: str) -> tuple[int, Any]:
-        """Ask without keeping other callers waiting. The calling thread moves to the node's place, and stays there."""
+        """Like ``get``, but without blocking other callers. Moves this thread to the node's namespace permanently."""
         self.place.enter()
         return self._get(path)
 
@@ -171,17 +171,17 @@ class Node(Process):
             connection.close()
 
     def is_ready(self) -> bool:
-        """Ask ``/readyz``."""
+        """Return whether ``/readyz`` responds with 200."""
         if not self.is_running:
             raise AssertionError(f"{self.name} ended:\n{self.tail()}")
         return self.get("/readyz")[0] == 200
 
     def knows(self, text: str) -> bool:
-        """Tell whether its output has this text."""
+        """Return whether the node's output contains ``text``."""
         return text in self.output
 
     def terms(self) -> dict[str, int]:
-        """Return what its disk holds while it is stopped: lease -> term."""
+        """Return the term of each lease on the node's disk. The node must be stopped."""
         found = inspect(self.data)
         assert found.problems == ()
         registers = {one.key: one.value for one in found.registers if one.value is not None}
@@ -196,7 +196,7 @@ class Holder(Process):
         self.events = folder / f"holder-{number}.jsonl"
 
     def history(self) -> list[Event]:
-        """Return what it recorded until now."""
+        """Return the events that the holder has recorded so far."""
         return read_history([self.events]) if self.events.exists() else []
 
     def wait(self, kind: Kind, since_ms: float = 0.0, what: str = "") -> Event:
@@ -217,20 +217,20 @@ class Holder(Process):
         return event
 
     def kinds(self, since_ms: float = 0.0) -> set[Kind]:
-        """Return what happened from ``since_ms`` on."""
+        """Return the kinds of events recorded since ``since_ms``."""
         return {event.kind for event in self.history() if event.at_ms >= since_ms}
 
 
 @dataclass
 class Quorum:
-    """Some nodes, their holders, and a place from which the test asks them.
+    """A set of nodes, their holders, and the place from which the test queries them.
 
     Attributes:
-        places: Of the nodes; one each.
+        places: One place for each node.
         own: Where the test's own client runs.
-        environment: Variables of every process.
-        options: Flags of every node.
-        folder: For data and logs.
+        environment: Environment variables for every process.
+        options: Command-line flags for every node.
+        folder: The directory for data and logs.
     """
 
     folder: Path
@@ -251,7 +251,7 @@ class Quorum:
             self.nodes.append(Node(f"node-{i}", self.folder / f"node-{i}", place, ports))
 
     def endpoints(self, *first: int) -> str:
-        """Return where clients connect; the nodes that are named come first."""
+        """Return the client endpoints of all nodes, starting with those in ``first``."""
         order = [*first, *(i for i in range(len(self.nodes)) if i not in first)]
         return ",".join(self.nodes[i].endpoint for i in order)
 
@@ -268,22 +268,22 @@ class Quorum:
         ]
 
     def start(self, *nodes: Node) -> None:
-        """Start nodes, all unless told, and wait until every running one is ready."""
+        """Start the given nodes, or all by default, and wait until every running node is ready."""
         for node in nodes or self.nodes:
             self.launch(node)
         self.wait_ready()
 
     def launch(self, node: Node) -> None:
-        """Start one node, and do not wait."""
+        """Start one node without waiting for it."""
         node.launch(self.command(node), {**self.environment, **node.environment})
 
     def wait_ready(self) -> None:
-        """Wait until every running node can be asked."""
+        """Wait until every running node is ready."""
         for node in [node for node in self.nodes if node.is_running]:
             until(f"{node.name} is ready", node.is_ready)
 
     def hold(self, lease: str, *options: str, at: int = 0, others: bool = True) -> Holder:
-        """Start a holder at a node's place that connects to it first, to the others only if told."""
+        """Start a holder next to node ``at``. It tries that node first, and the rest only if ``others`` is set."""
         holder = Holder(self.places[at], self.folder, next(self._numbers))
         endpoints = self.endpoints(at) if others else self.nodes[at].endpoint
         command = [
@@ -295,7 +295,7 @@ class Quorum:
         return holder
 
     def ask(self, question: Callable[[leaderlease.Client], Awaitable[T]], *first: int) -> T:
-        """Ask something with a client of its own."""
+        """Run ``question`` with a new client, and return its result."""
 
         async def ask() -> T:
             async with leaderlease.connect(self.endpoints(*first), wait=PATIENCE_S) as client:
@@ -319,12 +319,12 @@ class Quorum:
         return [node for peer in peers for node in self.nodes if node.endpoint in peer]
 
     def history(self) -> list[Event]:
-        """Return what all holders recorded until now, and the resources that they wrote to."""
+        """Return the events that all holders and their fenced resources have recorded so far."""
         files = [holder.events for holder in self.holders if holder.events.exists()]
         return read_history([*files, *self.folder.glob("*.writes.jsonl")])
 
     def close(self) -> None:
-        """End everything."""
+        """Kill all holders and nodes."""
         for process in (*self.holders, *self.nodes):
             process.kill()
 
@@ -337,7 +337,7 @@ def _state(task: Path) -> str:
 
 
 def enter_network(namespace: Path) -> None:
-    """Move the calling thread to a network namespace, for good."""
+    """Move the calling thread to a network namespace permanently."""
     with namespace.open("rb") as file:
         if _libc.setns(file.fileno(), _CLONE_NEWNET) != 0:
             raise OSError(ctypes.get_errno(), f"cannot enter network namespace {namespace.name}")

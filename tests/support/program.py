@@ -1,4 +1,4 @@
-"""A program that a test starts: its log, its lives one after the other, and the end of each."""
+"""Starts, restarts and stops a program for a test, and collects its output."""
 
 import signal
 import subprocess
@@ -9,21 +9,21 @@ from leaderlease.local import ports
 from leaderlease.local.quorum import die_with_parent
 
 STOP_S = 20.0
-"""For an orderly end; nothing is measured by it."""
+"""The timeout for a clean shutdown. It is not a performance limit."""
 
 
 def free_ports(count: int) -> list[int]:
-    """Return different ports of 127.0.0.1 on which nobody listens, and which no other test run will choose."""
+    """Return distinct free ports on 127.0.0.1 that no other test run will choose."""
     return [ports.free_ports() for _ in range(count)]
 
 
 class Program:
-    """One program. The kernel ends it with the thread that started it, however that ends.
+    """A restartable child process. The kernel kills it when the thread that started it exits for any reason.
 
     Attributes:
-        name: For messages.
-        log: Where the output of all lives goes.
-        process: The latest life; None before the first.
+        name: The name to use in messages.
+        log: The file that collects the output of all runs.
+        process: The most recent process, or None before the first start.
     """
 
     def __init__(self, name: str, log: Path) -> None:
@@ -34,7 +34,7 @@ class Program:
     def launch(
         self, command: Sequence[str], environment: Mapping[str, str] | None = None, cwd: Path | None = None
     ) -> None:
-        """Start it, and do not wait; without ``environment`` it has that of the test."""
+        """Start the program without waiting. By default, it inherits the test's environment."""
         with self.log.open("ab") as output:
             self.process = subprocess.Popen(
                 list(command),
@@ -49,12 +49,12 @@ class Program:
 
     @property
     def is_running(self) -> bool:
-        """Tell whether it lives, also while it is stopped by a signal."""
+        """Whether the process is alive, even if a signal has paused it."""
         return self.process is not None and self.process.poll() is None
 
     @property
     def output(self) -> str:
-        """All that it has printed in all lives."""
+        """The output of all runs of the program."""
         return self.log.read_text(errors="replace") if self.log.exists() else ""
 
     def tail(self, lines: int = 15) -> str:
@@ -67,13 +67,13 @@ class Program:
         self.process.send_signal(number)
 
     def kill(self) -> None:
-        """End it as a power loss would."""
+        """Kill the process with SIGKILL, and wait for it to exit."""
         if self.process is not None:
             self.process.kill()
             self.process.wait()
 
     def exit_code(self) -> int:
-        """Wait for its end; one that does not come is forced, and fails the test."""
+        """Wait for the process to exit, and return its exit code. On timeout, kill it and fail the test."""
         assert self.process is not None
         try:
             return self.process.wait(STOP_S)
@@ -82,7 +82,7 @@ class Program:
             raise AssertionError(f"{self.name} did not exit:\n{self.tail(30)}") from None
 
     def stop(self) -> int:
-        """Ask it to end, as Kubernetes does, and return its exit code; 0 where it was never started."""
+        """Send SIGTERM, as Kubernetes does, and return the exit code, or 0 if the program was never started."""
         if self.process is None:
             return 0
         if self.is_running:

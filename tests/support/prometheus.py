@@ -1,4 +1,4 @@
-"""A real Prometheus on loopback, which scrapes what a test names and evaluates the rules of the chart."""
+"""A real Prometheus on loopback that scrapes a test's targets and evaluates the chart's rules."""
 
 import contextlib
 import json
@@ -22,13 +22,13 @@ T = TypeVar("T")
 
 
 class Prometheus(Program):
-    """One server.
+    """One Prometheus server.
 
     Args:
-        folder: Where it keeps everything.
-        targets: port on 127.0.0.1, or host:port, -> labels that scraping adds.
-        rules: File of rules to evaluate.
-        jobs: Further scrape configurations.
+        folder: The directory for its configuration, data and log.
+        targets: The labels to add for each target. A target is host:port, or a port on 127.0.0.1.
+        rules: The rule file to evaluate.
+        jobs: Additional scrape configurations.
     """
 
     def __init__(
@@ -62,10 +62,10 @@ class Prometheus(Program):
         self.launch(command)
 
     def ask(self, path: str, **parameters: str) -> Any:
-        """Ask its API; return ``data``.
+        """Call the Prometheus API, and return the ``data`` field.
 
         Raises:
-            AssertionError: It says that the question is wrong; the text is its own.
+            AssertionError: Prometheus rejected the request. The message contains its error.
         """
         url = f"http://127.0.0.1:{self.port}/api/v1/{path}?{urllib.parse.urlencode(parameters)}"
         try:
@@ -73,16 +73,16 @@ class Prometheus(Program):
                 return json.load(answer)["data"]
         except urllib.error.HTTPError as error:
             if error.code == 503:
-                raise  # it starts
+                raise  # Prometheus is still starting
             raise AssertionError(f"{parameters}: {error.read().decode()}") from None
 
     def query(self, expression: str) -> list[dict[str, Any]]:
-        """Evaluate now; return the series."""
+        """Run an instant query, and return the series."""
         found: list[dict[str, Any]] = self.ask("query", query=expression)["result"]
         return found
 
     def query_range(self, expression: str, seconds: int) -> list[dict[str, Any]]:
-        """Evaluate as a panel does, over the latest seconds."""
+        """Run a range query over the last ``seconds``, as a dashboard panel does."""
         now = time.time()
         found: list[dict[str, Any]] = self.ask(
             "query_range", query=expression, start=f"{now - seconds:.3f}", end=f"{now:.3f}", step="1"
@@ -90,11 +90,11 @@ class Prometheus(Program):
         return found
 
     def until(self, what: str, look: Callable[[], T], patience_s: float = PATIENCE_S) -> T:
-        """Look until there is something true."""
+        """Poll ``look``, and return its first truthy result."""
 
         def seen() -> T | None:
             assert self.is_running, self.output
-            # Nothing is refused for ever: it does not listen yet.
+            # Connection errors are temporary: Prometheus is not listening yet.
             with contextlib.suppress(urllib.error.URLError, ConnectionError):
                 return look()
             return None

@@ -1,4 +1,4 @@
-"""The promise that a healthy holder keeps its lease (docs/failures.md), as a pure checker.
+"""A pure checker for the availability promise: a healthy holder keeps its lease (docs/failures.md).
 
 A test records who held what, and what happened around the holders. All times are milliseconds on one clock::
 
@@ -21,28 +21,34 @@ from dataclasses import dataclass
 from itertools import combinations
 
 USABLE_SHARE = 0.9
-"""Of the margin. The rest is for timers, clock rates, and work that is too short to be measured as a pause."""
+"""The usable share of the margin. The rest covers timers, clock drift, and work too short to measure as a pause."""
 MOVE_SHARE, MOVE_MIN_MS = 1 / 6, 100.0
-"""Of the duration: a holder notices that its node is silent. It dials the others within the rest of the margin."""
+"""The share of the lease duration, and the minimum time, until a holder detects that its node is unresponsive.
+
+The holder connects to the other nodes within the rest of the margin.
+"""
 DIVIDED_SHARE = 1 / 10
-"""Of the duration: nodes wait for the last members before they begin new ballots."""
+"""The share of the lease duration for which nodes wait for the remaining members before starting new ballots."""
 ROUND_TRIPS = 8
-"""Of a move: connection, TLS, hello and renewal. New ballots, and a change of members, each take as many again."""
+"""The round trips needed to switch nodes: connection, TLS, Hello and renewal.
+
+New ballots and a membership change each need the same number again.
+"""
 WRITES = 4
-"""One after the other, for new ballots, and again for a change of members."""
+"""The number of sequential disk writes for new ballots. A membership change needs the same number again."""
 BALLOT_MS = 1.0
-"""The work for the new ballot of one lease."""
+"""The processing time for a new ballot of one lease."""
 RECONNECT_MS = 3_000.0
 """A link counts as cut for this long after its repair."""
 CATCH_UP_RENEWALS, LEASES_PER_RENEWAL = 3, 64
-"""A member has every lease after this many renewals, and one more for each so many leases."""
+"""A member catches up on all leases after ``CATCH_UP_RENEWALS`` renewals, plus one per ``LEASES_PER_RENEWAL``."""
 SAMPLE_MS = 250.0
 """The covered time is counted in steps of this length."""
 
 
 @dataclass(frozen=True)
 class Timing:
-    """The times of a lease. ``renew_deadline_ms`` and ``retry_period_ms`` are as declared, and 0 if they are not."""
+    """The timing of a lease. ``renew_deadline_ms`` and ``retry_period_ms`` are 0 unless declared."""
 
     duration_ms: float
     renew_deadline_ms: float = 0.0
@@ -51,13 +57,13 @@ class Timing:
 
     @property
     def interval_ms(self) -> float:
-        """From one renewal to the next."""
+        """The time between two renewals."""
         declared = (self.renew_deadline_ms / 3, self.retry_period_ms)
         return min(self.duration_ms / 3, 10_000.0, *(each for each in declared if each))
 
     @property
     def margin_ms(self) -> float:
-        """From when a renewal is due to the soft deadline."""
+        """The time from when a renewal is due until the soft deadline."""
         rho = self.rho_ppm / 1e6
         validity_ms = self.duration_ms * (1 - rho) / (1 + rho) - max(self.duration_ms * 0.02, 20.0)
         soft_ms = validity_ms - min(max(self.duration_ms * 0.2, 50.0), validity_ms / 4)
@@ -66,10 +72,10 @@ class Timing:
 
 @dataclass(frozen=True)
 class Holding:
-    """One term of one holder. It ends with a loss, or else with a release, the holder's death or the end of the test.
+    """One term of one holder. It lasts until a loss, a release, the holder's death or the end of the test.
 
     Attributes:
-        holder: The process, as troubles name it.
+        holder: The name of the process, as used in ``Trouble`` records.
     """
 
     holder: str
@@ -82,7 +88,7 @@ class Holding:
 
 @dataclass(frozen=True)
 class Members:
-    """Nodes that are the members. During a change, from its request until it is done, both sets are."""
+    """The members during a period. From the request of a change until its completion, both sets apply."""
 
     names: tuple[str, ...]
     since_ms: float = -math.inf
@@ -97,15 +103,15 @@ class _Of:
 
 
 class Down(_Of):
-    """A node does not serve: from its kill, or the signal to stop, until it is ready again."""
+    """A period in which a node is down: from when it is killed or signalled to stop until it is ready again."""
 
 
 class Pause(_Of):
-    """A node or a holder got no CPU time, as measured."""
+    """A measured period in which a node or a holder got no CPU time."""
 
 
 class Stall(_Of):
-    """The disk of a node completes no write."""
+    """A period in which a node's disk completes no writes."""
 
 
 @dataclass(frozen=True)
@@ -117,16 +123,16 @@ class _Between:
 
 
 class Cut(_Between):
-    """Nothing gets from one node or holder to another. A connection that is reset is a cut without length."""
+    """A period in which no traffic gets from one node or holder to another. A connection reset has zero length."""
 
 
 class Late(_Between):
-    """A message was on its way for longer than ``round_trip_ms`` allows."""
+    """A message that was in flight for longer than ``round_trip_ms`` allows."""
 
 
 @dataclass(frozen=True)
 class Revoked:
-    """Somebody other than the holder ended a lease, or asked for that."""
+    """A period in which a client other than the holder terminated a lease, or requested that."""
 
     lease: str
     since_ms: float
@@ -138,12 +144,12 @@ Trouble = Down | Pause | Stall | Cut | Late | Revoked
 
 @dataclass(frozen=True)
 class Surroundings:
-    """What happened around the holders.
+    """The conditions under which the holders ran.
 
     Attributes:
-        round_trip_ms: The longest between any two machines.
-        write_ms: The longest write of a disk that does not stall.
-        leases: How many are held at once, by all holders.
+        round_trip_ms: The longest round trip between any two machines.
+        write_ms: The longest write on a disk that is not stalled.
+        leases: The total number of leases held at the same time.
     """
 
     members: Sequence[Members]
@@ -155,12 +161,12 @@ class Surroundings:
 
 @dataclass(frozen=True)
 class Verdict:
-    """What the promise says about a run.
+    """The result of checking a run against the availability promise.
 
     Attributes:
-        broken: The losses that it rules out.
+        broken: The losses that violate the promise.
         excused: The other losses.
-        covered_ms: The part of ``held_ms`` in which it would have ruled out a loss.
+        covered_ms: The part of ``held_ms`` in which a loss would have violated the promise.
     """
 
     broken: tuple[Holding, ...]
@@ -198,7 +204,7 @@ def judge(holdings: Iterable[Holding], around: Surroundings) -> Verdict:
 
 
 def is_promised(holder: str, timing: Timing, granted_ms: float, at_ms: float, around: Surroundings) -> bool:
-    """Tell whether a holder must still have its lease at an instant, unless somebody has revoked it."""
+    """Return whether a holder is guaranteed to still have its lease at ``at_ms``, unless it was revoked."""
     since_ms = at_ms - timing.margin_ms
     usable_ms = timing.margin_ms * USABLE_SHARE - ROUND_TRIPS * around.round_trip_ms
     if usable_ms < 0:
@@ -227,7 +233,7 @@ def is_promised(holder: str, timing: Timing, granted_ms: float, at_ms: float, ar
 
 
 def _move_ms(timing: Timing, useless: int, nodes: int) -> float:
-    """Return how long a holder takes to find a node, if it tries all useless ones first."""
+    """Return how long a holder needs to find a working node if it tries all unusable ones first."""
     noticed_ms = max(timing.duration_ms * MOVE_SHARE, MOVE_MIN_MS)
     return noticed_ms + max(0.0, timing.margin_ms - noticed_ms) * max(0, useless - 1) / nodes
 
@@ -243,10 +249,10 @@ def _majorities(running: list[str], sets: list[tuple[str, ...]]) -> Iterator[tup
 def _has_caught_up(
     group: tuple[str, ...], timing: Timing, granted_ms: float, at_ms: float, around: Surroundings
 ) -> bool:
-    """Tell whether every node of a group must have the present ballot of a lease on its disk.
+    """Return whether every node of a group is guaranteed to have the lease's current ballot on disk.
 
-    A grant, a change of members, and any node that returns may each bring a new ballot. After the last of them, the
-    group needs some renewals during which its disks, and its links to the other members, work.
+    A grant, a membership change or a returning node can each cause a new ballot. After the last of these, the group
+    needs several renewals during which its disks and its links to the other members work.
     """
     needed_ms = timing.interval_ms * (CATCH_UP_RENEWALS + around.leases // LEASES_PER_RENEWAL)
     ends = [each.until_ms + _lingers_ms(each) for each in around.troubles if isinstance(each, Down | Cut)]
@@ -258,7 +264,7 @@ def _has_caught_up(
         for each in around.troubles
         if _delays(each, set(group), needs_disks=True) and _meets(each, since_ms, at_ms)
     ]
-    # Short delays only postpone the catching up, so they need not leave a gap of the whole length.
+    # Short delays only postpone the catch-up, so the time without delays need not be contiguous.
     return at_ms - since_ms - _length_ms(hindrances, since_ms, at_ms) >= needed_ms
 
 
@@ -277,7 +283,7 @@ def _meets(span: Trouble | Members, since_ms: float, until_ms: float) -> bool:
 
 
 def _length_ms(spans: Iterable[Trouble], since_ms: float, until_ms: float) -> float:
-    """Return for how long at least one of the spans lasts between two instants."""
+    """Return the total time between ``since_ms`` and ``until_ms`` that at least one span covers."""
     total_ms = 0.0
     for span in sorted(spans, key=lambda span: span.since_ms):
         end_ms = min(span.until_ms, until_ms)

@@ -1,4 +1,4 @@
-"""The recipes of docs/run.md, run with scripts of the test in place of their commands."""
+"""Runs the recipes of docs/run.md, with test scripts in place of their commands."""
 
 import os
 import shlex
@@ -11,7 +11,7 @@ from support.wrappers import Runs
 
 
 class Recipes:
-    """Runs lines of the docs, under the lease of a test."""
+    """Runs command lines from the docs, using the test's lease."""
 
     def __init__(self, runs: Runs, folder: Path) -> None:
         self._folder = folder
@@ -29,7 +29,7 @@ class Recipes:
         return path
 
     def start(self, line: list[str], command: str, *before: str, identity: str = "alice") -> Program:
-        """Start a line; a script is what stands behind its ``--``, and ``before`` comes first."""
+        """Start a command line, prefixed with ``before``, with a script in place of everything after ``--``."""
         job = self._script(f"job-{len(self._started)}", command)
         words = [*line[: line.index("--")], "--", str(job)]
         words[words.index("--lease") + 1] = self._lease
@@ -39,7 +39,7 @@ class Recipes:
         return program
 
     def close(self) -> None:
-        """End what is left."""
+        """Stop all programs that are still running."""
         for program in self._started:
             if program.is_running:
                 program.signal(signal.SIGTERM)

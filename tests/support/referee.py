@@ -1,7 +1,7 @@
-"""The referee: watches the core from outside and refuses what must never happen (testing, "what is checked").
+"""The referee, which checks the safety properties of the Paxos core from outside (testing, "what is checked").
 
-It knows true time and every disk. It is told of each durable record, each answer and each grant; it never
-looks into an acceptor, so no mistake of the core can hide in what the core says about itself.
+It has access to the true time and every disk, and is notified of each durable record, reply and grant. It never reads
+an acceptor's state, so the core cannot hide a bug by misreporting that state.
 """
 
 from typing import Any, NamedTuple
@@ -14,7 +14,7 @@ from leaderlease.paxos.quorum import Quorum
 
 
 class Violation(AssertionError):
-    """Something happened that the protocol excludes."""
+    """An event that the protocol forbids."""
 
 
 class Belief(NamedTuple):
@@ -26,10 +26,10 @@ class Belief(NamedTuple):
 
 
 class Referee:
-    """Agreement, promise, durability, belief and tokens, for all registers.
+    """Checks agreement, promises, durability, belief and tokens for all registers.
 
     Args:
-        quorum: Whose majorities choose. Counted here by sets and sizes alone, not by ``Quorum`` itself.
+        quorum: The voting members. The referee counts majorities itself instead of relying on ``Quorum``.
     """
 
     def __init__(self, quorum: Quorum) -> None:
@@ -43,11 +43,11 @@ class Referee:
         self.terms: dict[str, int] = {}
 
     def is_majority(self, members: set[str]) -> bool:
-        """Tell whether these members are more than half of all."""
+        """Return whether these members form a majority."""
         return 2 * len(self.members & members) > len(self.members)
 
     def durable(self, member: str, record: Record | Ceiling) -> None:
-        """A record reached a disk. Agreement: one value for a ballot; one holder for a (register, term)."""
+        """Check agreement when a record becomes durable: one value per ballot, one holder per (register, term)."""
         if isinstance(record, Ceiling) or record.value is None:
             return
         key = (record.key, record.accepted)
@@ -65,7 +65,7 @@ class Referee:
                 raise Violation(f"agreement: two holders chosen for term {record.value.term}")
 
     def answered(self, member: str, reply: Any, disk: Any) -> None:
-        """An acceptor answered. Durability: what the answer rests on is on its disk already."""
+        """Check durability when an acceptor replies: the state behind the reply must already be on its disk."""
         if isinstance(reply, Promise):
             record = disk.records.get(reply.key)
             if disk.ceiling < reply.ballot.counter and (record is None or record.promised < reply.ballot):
@@ -78,20 +78,20 @@ class Referee:
                 raise Violation(f"durability: {member} accepted {reply.ballot} without a record")
 
     def is_really_chosen(self, key: str, ballot: Ballot, value: Value) -> None:
-        """A proposer says that this was chosen. Honesty: a majority did accept exactly this."""
+        """Check honesty when a proposer reports a value as chosen: a majority must have accepted that exact value."""
         members = self.accepted_by.get((key, ballot), set())
         if not self.is_majority(members) or self.values[key, ballot] != digest(value):
             raise Violation(f"honesty: {ballot} was reported as chosen, but {sorted(members)} accepted it")
 
     def believe(self, nonce: str, key: str, value: Value, sent_ms: float, now_ms: float, rate: float) -> bool:
-        """A holder takes a grant. Belief: nobody else believes now. Tokens: another holder's term is higher.
+        """Check a grant that a holder receives: there is no other holder now, and a new holder has a higher term.
 
         Args:
-            sent_ms: True time before the holder sent this attempt.
-            now_ms: True time at which the answer reached it.
-            rate: Of the holder's clock, against true time.
+            sent_ms: The true time just before the holder sent this attempt.
+            now_ms: The true time at which the reply arrived.
+            rate: The rate of the holder's clock relative to true time.
 
-        Returns: False if the answer came too late to be believed (R6).
+        Returns: False if the reply arrived after its validity had expired (R6).
         """
         until_ms = sent_ms + validity_ms(value.duration_ms, self.rho_ppm) / rate
         if until_ms <= now_ms:
@@ -111,7 +111,7 @@ class Referee:
         return True
 
     def released(self, nonce: str, key: str) -> None:
-        """A holder stopped believing by itself."""
+        """Record that a holder gave up its lease voluntarily."""
         before = self.beliefs.get(key)
         if before is not None and before.nonce == nonce:
             self.beliefs[key] = before._replace(until_ms=float("-inf"))

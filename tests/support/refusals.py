@@ -1,7 +1,6 @@
-"""What a test checks of an error: its code, and the field and the value that it names. The wording is free.
+"""Assertions on errors. They check the code, and the fields and values mentioned, but not the wording.
 
-Whole sentences stand in ``support/messages.py`` alone, so that a text can be made better in two places: there, and
-where the product says it.
+Complete messages appear only in ``support/messages.py``, so rewording one takes two edits: there and in the product.
 """
 
 from collections.abc import Iterator, Sequence
@@ -30,18 +29,18 @@ Refusal = Ran | Failed | LeaderLeaseError | ApiError | Reply
 
 
 def names(text: str, *what: str) -> None:
-    """Check that a text for people names each of these: a field, a value, an address, a limit."""
+    """Assert that a message mentions each of the given strings, such as a field, value, address or limit."""
     missing = [one for one in what if one not in text]
     assert not missing, f"{missing} not found in: {text}"
 
 
 def refused(error: Refusal, code: int | str, what: str | Sequence[str] = ()) -> None:
-    """Check how something was refused.
+    """Assert that a request was rejected with the expected code and details.
 
     Args:
-        error: What a command came to, the answer of a node, of a sidecar or of the API server, or a caught error.
-        code: The exit code, the code of the error, or the status.
-        what: What the text has to name; a single string is one name.
+        error: A command's result, a response from a node, a sidecar or the API server, or a caught exception.
+        code: The exit code, error code or HTTP status.
+        what: The string or strings that the message must contain.
     """
     if isinstance(error, Ran):
         assert is_one_sentence(error.err), error.err
@@ -60,7 +59,7 @@ def refused(error: Refusal, code: int | str, what: str | Sequence[str] = ()) -> 
 
 @contextmanager
 def raises(error: type[Exception], *what: str) -> Iterator[pytest.ExceptionInfo[Exception]]:
-    """Expect an error of a class whose text names each of these."""
+    """Expect an exception of this class whose message contains each of the given strings."""
     with pytest.raises(error) as caught:
         yield caught
     names(str(caught.value), *what)

@@ -14,7 +14,7 @@ CHUNK_BYTES = 64 << 10
 
 
 class Relay:
-    """Forwards plain connections to the nodes. It hides their endpoints, so that its clients have no other way.
+    """Forwards plaintext connections to the nodes. It hides their endpoints, so that clients cannot bypass it.
 
     Attributes:
         endpoints: Where the client connects.
@@ -39,7 +39,7 @@ class Relay:
         self._thread.join()
 
     def cut(self) -> None:
-        """Close all connections, and each new one until :meth:`mend`."""
+        """Close all connections, and keep closing new ones until :meth:`mend` is called."""
         self._is_cut = True
         self._loop.call_soon_threadsafe(self._close_all)
 

@@ -15,7 +15,7 @@ from support.levels import require
 ROOT = Path(__file__).parents[2]
 CACHE = ROOT / "build" / "releases"
 SETTINGS = ("LEADERLEASE_", "LEASE_", "POD_", "KUBE", "PYTHONPATH")
-"""Variables that begin like this would change what a program does, or which code it runs."""
+"""Prefixes of environment variables that would change a program's behaviour or the code that it imports."""
 
 
 @dataclass(frozen=True)
@@ -23,9 +23,9 @@ class Release:
     """One earlier release.
 
     Attributes:
-        name: What the changelog calls it.
-        commit: The full id of its commit.
-        reported_version: What its ``leaderlease version`` prints.
+        name: Its name in the changelog.
+        commit: The full ID of its commit.
+        reported_version: The version that its ``leaderlease version`` prints.
     """
 
     name: str
@@ -64,7 +64,7 @@ class Code:
 
     @property
     def command(self) -> list[str]:
-        """The program ``leaderlease``. It is this version only with :meth:`environment`."""
+        """The ``leaderlease`` command. It runs this version only if used with :meth:`environment`."""
         return [*self.python, "-m", "leaderlease"]
 
     def environment(self, **variables: str) -> dict[str, str]:

@@ -9,13 +9,13 @@ from leaderlease.client.core.campaign import Campaign, Do
 from leaderlease.client.core.clock import Instant
 
 Renewed = Callable[[Campaign, float, float], None]
-"""Gets the campaign, until when it may be believed, and when that was decided, by CLOCK_BOOTTIME in ms."""
+"""A callback that gets the campaign, the end of its validity and the renewal time (CLOCK_BOOTTIME, in ms)."""
 
 
 def tell_renewals(on_renewed: Renewed) -> None:
-    """Have every change of a belief told, with the reading of the clock that decided that it is in time.
+    """Call ``on_renewed`` whenever a validity changes, with the clock reading at which the renewal was accepted.
 
-    A busy machine may let this process wait between that reading and the call.
+    On a busy machine, the call may come noticeably later than that reading.
     """
     renewed = Campaign.renewed
 

@@ -10,7 +10,7 @@ from leaderlease.wire.names import Names
 
 
 class Resolver:
-    """Knows every name as 127.0.0.1, unless ``answers`` has another address or an error number for it.
+    """Resolves every name to 127.0.0.1, unless ``answers`` has another address or an error number for it.
 
     Attributes:
         answering: Lookups hang while this is clear.

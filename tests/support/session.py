@@ -1,4 +1,4 @@
-"""The harness of the client core: one core, two clocks that a test moves, and what came out."""
+"""A harness for the client core, with two clocks that the test advances and a record of the core's output."""
 
 from typing import Any
 
@@ -15,10 +15,10 @@ BOB = Holder("bob", "", "b" * 32)
 
 
 class World:
-    """A core that is connected; the test speaks for the node.
+    """A connected client core. The test plays the role of the node.
 
     Attributes:
-        events: All that the core has told its owner.
+        events: All events that the core has emitted.
     """
 
     def __init__(self, rho_ppm: int = 500) -> None:
@@ -28,7 +28,7 @@ class World:
         self.connect()
 
     def connect(self) -> list[Any]:
-        """Begin a connection to a node that renews nothing yet; return what is sent after the hello."""
+        """Connect to a node that is not renewing any lease yet, and return the messages sent after the Hello."""
         self.core.open(self.now)
         hello, *first = self.sent()
         assert isinstance(hello, wire.Hello)
@@ -38,32 +38,32 @@ class World:
         return messages
 
     def kept(self, keepalive: wire.KeepAlive) -> wire.KeptAlive:
-        """Answer the first keepalive of a connection, as nodes did that could not say what they renew."""
+        """Return a reply to a connection's first keepalive, like an older node that does not report its leases."""
         return wire.KeptAlive(keepalive.seq, 0)
 
     def cut(self) -> None:
-        """Lose the connection."""
+        """Simulate the loss of the connection."""
         self.core.close("cut", self.now)
         self.sent()
 
     def sent(self, kind: type[Any] = object) -> list[Any]:
-        """Return what was to be sent since the last look, of one kind."""
+        """Drain the outgoing messages, and return those of the given type."""
         messages, self.core.outgoing = self.core.outgoing, []
         self.events += self.core.events
         self.core.events = []
         return of(messages, kind)
 
     def hear(self, message: Any) -> list[Any]:
-        """Take a message of the node; return what is sent then."""
+        """Deliver a message from the node, and return the messages that the core sends in response."""
         self.core.receive(message, self.now)
         return self.sent()
 
     def pause(self, milliseconds: float) -> None:
-        """Let time pass unnoticed."""
+        """Advance the clocks without ticking the core."""
         self.now = Instant(self.now.boot_ms + milliseconds, self.now.raw_ms + milliseconds)
 
     def after(self, milliseconds: float) -> list[Any]:
-        """Let time pass, and return what is sent then."""
+        """Advance the clocks, tick the core, and return the messages that it sends."""
         self.pause(milliseconds)
         self.core.tick(self.now)
         return self.sent()
@@ -71,12 +71,12 @@ class World:
     def ask(
         self, duration_ms: int | None = 3_000, is_waiting: bool = True, holder: Holder = ALICE
     ) -> tuple[Campaign, Any]:
-        """Want the lease; return the campaign and its request."""
+        """Start a campaign for the lease, and return the campaign and its request."""
         campaign = self.core.campaign(NAME, holder, duration_ms, is_waiting, self.now)
         return campaign, self.sent(wire.AcquireRequest)[0]
 
     def hold(self, duration_ms: int | None = 3_000, term: int = 1) -> Campaign:
-        """Be granted the lease."""
+        """Request the lease, grant it, and return the campaign."""
         campaign, asked = self.ask(duration_ms, is_waiting=False)
         self.hear(granted(asked, term=term))
         assert campaign.phase is Phase.HELD
@@ -88,11 +88,11 @@ class World:
 
 
 def of(messages: list[Any], kind: type[Any]) -> list[Any]:
-    """Return those of one kind."""
+    """Return the messages of one type."""
     return [message for message in messages if isinstance(message, kind)]
 
 
 def granted(asked: Any, seq: int = 0, *, term: int = 1, ordinal: int = 1, duration_ms: int | None = -1) -> wire.Granted:
-    """Return the grant of a request, counted from that request unless ``seq`` names another message."""
+    """Return the grant for a request. Its validity counts from that request, or from the message ``seq``."""
     duration = asked.duration_ms if duration_ms == -1 else duration_ms
     return wire.Granted(asked.request, asked.name, asked.holder.nonce, term, duration, seq or asked.seq, ordinal)

@@ -1,4 +1,4 @@
-"""Real sidecar processes, and what is asked of their local API."""
+"""Real sidecar processes, and a client for their local API."""
 
 import http.client
 import json
@@ -15,7 +15,7 @@ from support.waiting import until
 
 @dataclass
 class Reply:
-    """One answer of the API."""
+    """A response from the sidecar's API."""
 
     status: int
     headers: dict[str, str]
@@ -39,7 +39,7 @@ def ask(port: int, method: str, path: str, body: str | bytes | None = None, **he
 
 
 class Sidecar(Program):
-    """One sidecar: a process after the other, with the same directories."""
+    """A sidecar process that can be restarted with the same directories."""
 
     def __init__(self, directory: Path, identity: str, options: Sequence[str]) -> None:
         super().__init__(identity, directory / f"{identity}.log")
@@ -53,7 +53,7 @@ class Sidecar(Program):
         self.pod_port = 0
 
     def start(self) -> "Sidecar":
-        """Start it and wait until its API answers."""
+        """Start the sidecar and wait until its API is listening."""
         command = [sys.executable, "-m", "leaderlease", "sidecar", "--identity", self.identity]
         command += ["--listen", "127.0.0.1:0", "--state-dir", str(self.state), "--file", str(self.file), *self.options]
         began_at = len(self.output)
@@ -81,20 +81,20 @@ class Sidecar(Program):
         return ask(self.port, method, path, body, **headers)
 
     def document(self, lease: str = "") -> dict[str, Any]:
-        """Ask what it knows."""
+        """Return the sidecar's status document."""
         found: dict[str, Any] = self.ask("GET", f"/?lease={lease}" if lease else "/").json
         return found
 
     def is_leader(self) -> bool:
-        """Ask whether it leads."""
+        """Return whether the sidecar reports that it is the leader."""
         return bool(self.document()["is_leader"])
 
     def until_leader(self) -> dict[str, Any]:
-        """Wait until it leads; return what it says then."""
+        """Wait until the sidecar is the leader, and return its status document."""
         return until(f"{self.identity} leads: {self.tail()}", lambda: (d := self.document())["is_leader"] and d)
 
     def until_state(self, state: str) -> dict[str, Any]:
-        """Wait until it is in a state; return what it says then."""
+        """Wait until the sidecar is in ``state``, and return its status document."""
         return until(f"{self.identity} is {state}", lambda: (d := self.document())["state"] == state and d)
 
 
@@ -107,17 +107,17 @@ class Sidecars:
         self._all: list[Sidecar] = []
 
     def make(self, identity: str, lease: str, *options: str) -> Sidecar:
-        """Make one for ``test/<lease>``, not started."""
+        """Create a sidecar for ``test/<lease>`` without starting it."""
         fixed = ("--namespace", "test", "--lease", lease, "--endpoints", self.endpoints)
         made = Sidecar(self.directory, identity, [*fixed, *options])
         self._all.append(made)
         return made
 
     def start(self, identity: str, lease: str, *options: str) -> Sidecar:
-        """Make one, start it, and wait until its API answers."""
+        """Create a sidecar, start it, and wait until its API is listening."""
         return self.make(identity, lease, *options).start()
 
     def close(self) -> None:
-        """End them all."""
+        """Kill all sidecars."""
         for sidecar in self._all:
             sidecar.kill()

@@ -1,7 +1,7 @@
-"""What a process that a test starts does when it is sent a signal.
+"""Restores default signal handling for the processes that a test starts.
 
-A shell lets a job in the background ignore SIGINT and SIGQUIT, and ``nohup`` lets it ignore SIGHUP. Every process below
-inherits that, and a test that sends one of them would wait for ever.
+A shell makes background jobs ignore SIGINT and SIGQUIT, and ``nohup`` makes them ignore SIGHUP. Child processes inherit
+this, so a test that sends one of these signals would hang.
 """
 
 import contextlib
@@ -13,10 +13,10 @@ BACKGROUND = (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT)
 
 @contextlib.contextmanager
 def heard() -> Iterator[None]:
-    """Let a process that is started in here hear all signals, while this one goes on ignoring what it ignored."""
+    """Give processes started in this block default signal handling. This process still ignores the same signals."""
     ignored = [number for number in BACKGROUND if signal.getsignal(number) is signal.SIG_IGN]
     for number in ignored:
-        # A handler, unlike SIG_IGN, is not inherited: what is started begins with the default.
+        # Unlike SIG_IGN, a handler is not inherited, so the child starts with the default action.
         signal.signal(number, lambda *_: None)
     try:
         yield

@@ -1,4 +1,4 @@
-"""Stands for the StatefulSet controller and the kubelets at an API server that has neither."""
+"""Simulates the StatefulSet controller and the kubelets for an API server that has neither."""
 
 import threading
 import time
@@ -11,9 +11,9 @@ MERGE = "application/merge-patch+json"
 
 
 class Controller:
-    """Makes the pods of a StatefulSet, as OnDelete wants it, and says what a kubelet would say.
+    """Creates the pods of an OnDelete StatefulSet, and reports their status as a kubelet would.
 
-    A pod that is gone is made anew with the present revision. The processes of the quorum are not touched.
+    A deleted pod is recreated with the current revision. The quorum's processes are not affected.
     """
 
     def __init__(self, api: ApiServer, namespace: str) -> None:
@@ -24,12 +24,12 @@ class Controller:
         self.hosts: dict[str, str] = {}
         """Pod -> the host on which it is created. By default, each pod has its own."""
         self.order: list[str] = []
-        """Names of the pods in the order in which they were made."""
+        """The names of the pods in creation order."""
         self._pods = f"/api/v1/namespaces/{namespace}/pods"
         self._sets = f"/apis/apps/v1/namespaces/{namespace}/statefulsets"
         self._uid = ""
         self._making = threading.Lock()
-        """Held while a pod is made, so that a pod is seen only once ``order`` has it."""
+        """Held while a pod is created, so that ``revisions`` returns a pod only after it is in ``order``."""
         self._end = threading.Event()
         self._thread = threading.Thread(target=self._run, daemon=True)
 
@@ -51,18 +51,18 @@ class Controller:
         until("three pods", lambda: len(self.order) == 3)
 
     def stop(self) -> None:
-        """End it."""
+        """Stop the controller thread."""
         self._end.set()
         self._thread.join()
 
     def roll_out(self, revision: str) -> None:
-        """Say that all pods should have another revision."""
+        """Set the revision that all pods should have."""
         self.revision = revision
         status = {"replicas": 3, "observedGeneration": 1, "updateRevision": revision}
         self.api.request("PATCH", f"{self._sets}/node/status", {"status": status}, content=MERGE)
 
     def revisions(self) -> list[str]:
-        """Return those of the pods, by ordinal."""
+        """Return the revision of each pod, by ordinal."""
         with self._making:
             pods = [self.api.get(f"{self._pods}/node-{i}") for i in range(3)]
         return [pod["metadata"]["labels"]["controller-revision-hash"] if pod else "" for pod in pods]

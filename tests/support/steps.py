@@ -30,7 +30,7 @@ class _AnyText:
 
 
 TEXT: Any = _AnyText()
-"""Equal to every message for people."""
+"""A placeholder that compares equal to any human-readable message."""
 
 
 def _candidate(name: str, session: int) -> Candidate:

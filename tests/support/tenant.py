@@ -1,4 +1,4 @@
-"""One LeaderLease with two pods in a namespace of a real API server, and whether each copy follows its leader."""
+"""A LeaderLease with two pods on a real API server, with checks that each derived object tracks the leader."""
 
 import json
 import re
@@ -14,7 +14,7 @@ from support.waiting import PATIENCE_S, until
 MERGE = "application/merge-patch+json"
 ADDRESSES = {"billing-0": "10.0.0.10", "billing-1": "10.0.0.11"}
 FOLLOW_S = 5.0
-"""How soon everything that is not obstructed must follow a new leader."""
+"""The time within which every object whose writes are not blocked must reflect a new leader."""
 POLL_S = 0.05
 
 
@@ -45,7 +45,7 @@ class Tenant(World):
         self.apply(**{"leaseDuration": "60s", "leaderService": SERVICE, **spec})
 
     def elect(self) -> None:
-        """Let the other pod lead."""
+        """Make the other pod the leader."""
         name = "billing-1" if self.leader == "billing-0" else "billing-0"
         if self.leader:
             self.release()
@@ -55,12 +55,12 @@ class Tenant(World):
         self.leader, self.term = name, self.held.term
 
     def release(self) -> None:
-        """Let nobody lead."""
+        """Release the lease, leaving no leader."""
         self.held.release()
         self.leader = ""
 
     def path(self, copy: str) -> str:
-        """Return the path of the object that holds a copy."""
+        """Return the API path of one of the objects that mirror the leader."""
         return {
             "service": f"/api/v1/namespaces/{self.namespace}/services/billing-leader",
             "slice": f"{SLICES.format(self.namespace)}/billing-leader-leader",
@@ -89,11 +89,11 @@ class Tenant(World):
         return list(self.api.get(f"/apis/events.k8s.io/v1/namespaces/{self.namespace}/events")["items"])
 
     def problem(self) -> str:
-        """Return reason and message of the condition about failed writes; empty without it."""
+        """Return the reason and message of the WriteFailed condition, or an empty string."""
         return write_failure(self.lease())
 
     def behind(self, without: Collection[str] = ()) -> list[str]:
-        """Return the copies that do not follow the leader."""
+        """Return the names of the mirrored objects that do not reflect the current leader."""
         checks: dict[str, Callable[[], bool]] = {
             "service": self._has_service,
             "slice": lambda: self.addresses() == ([ADDRESSES[self.leader]] if self.leader else []),
@@ -108,19 +108,19 @@ class Tenant(World):
         return [copy for copy, check in checks.items() if copy not in without and not check()]
 
     def until_followed(self, without: Collection[str] = (), timeout_s: float = FOLLOW_S) -> None:
-        """Wait until all other copies follow the leader."""
+        """Wait until all mirrored objects, except those in ``without``, reflect the current leader."""
         try:
             until("everything follows", lambda: not self.behind(without), timeout_s, POLL_S)
         except AssertionError as error:
             raise AssertionError(f"{error}; behind: {self.behind(without)}; {json.dumps(self.status())}") from None
 
     def until_converged(self, operator: Replica) -> None:
-        """Wait until all is right and no problem is reported. Then check that another reconciliation writes nothing."""
+        """Wait until all objects are correct and no failure is reported, then check that reconciling writes nothing."""
         self.until_followed(timeout_s=PATIENCE_S)
         until("the slice is owned", lambda: self._is_owned("slice"))
         until("no problem is reported", lambda: not self.problem(), poll_s=POLL_S)
         assert condition(self.lease(), "Ready")[0] == str(bool(self.leader))
-        self._reconcile(operator)  # the last answers are counted after this
+        self._reconcile(operator)  # after this, the metrics include the last writes
         before = self._versions(), _writes(operator)
         self._reconcile(operator)
         assert (self._versions(), _writes(operator)) == before
@@ -143,7 +143,7 @@ class Tenant(World):
         return [one["uid"] for one in owners if one.get("controller")] == [self.lease()["metadata"]["uid"]]
 
     def delete_copy(self, copy: str) -> None:
-        """Delete the object of a copy, if it exists."""
+        """Delete one of the mirrored objects, if it exists."""
         if self.api.get(self.path(copy)) is not None:
             self.api.request("DELETE", self.path(copy))
 
@@ -158,6 +158,6 @@ def _writes(operator: Replica) -> list[str]:
 
 
 def write_failure(body: dict[str, Any]) -> str:
-    """Return reason and message of an object's condition about failed writes; empty without it."""
+    """Return the reason and message of an object's WriteFailed condition, or an empty string."""
     conditions = (body.get("status") or {}).get("conditions") or ()
     return next((f"{one['reason']}: {one['message']}" for one in conditions if one["type"] == "WriteFailed"), "")

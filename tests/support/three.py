@@ -1,4 +1,4 @@
-"""Three real nodes, with their sockets and disks, in this process, so that mutants reach them."""
+"""Three real nodes with sockets and disks. They run in the test process, so that mutation testing covers them."""
 
 import asyncio
 import functools
@@ -18,7 +18,7 @@ WAIT_S = 20.0
 
 
 class Three:
-    """Three nodes that may join."""
+    """Three in-process nodes that are allowed to bootstrap and to join."""
 
     def __init__(self, folder: Path) -> None:
         places = LocalQuorum(folder).nodes
@@ -29,7 +29,7 @@ class Three:
         self.tasks: dict[int, asyncio.Task[None]] = {}
 
     def launch(self, *numbers: int, **settings: Any) -> None:
-        """Start nodes, and do not wait."""
+        """Start nodes without waiting for them."""
         for number in numbers:
             name, address = self.peers[number]
             places = {"peers": self.peers, "listen_peer": address, "listen_client": self.endpoints[number]}
@@ -39,12 +39,12 @@ class Three:
             self.tasks[number] = asyncio.create_task(self.nodes[number].serve())
 
     async def start(self, *numbers: int, **settings: Any) -> None:
-        """Start nodes, and wait until each has found its cluster; raise what ends one before."""
+        """Start nodes, and wait until each has found its cluster. If one fails first, raise its error."""
         self.launch(*numbers, **settings)
         await self.started(*numbers)
 
     async def started(self, *numbers: int) -> None:
-        """Wait until each node votes or learns; raise what ends one before."""
+        """Wait until each node is a member or a learner. If one fails first, raise its error."""
         for number in numbers:
             await until_async(lambda number=number: self.nodes[number].peers or self.tasks[number].done())
             if self.tasks[number].done():
@@ -55,11 +55,11 @@ class Three:
         await until_async(lambda: words in self.nodes[number].standing().reason)
 
     async def joined(self) -> None:
-        """Wait until every node has met the present start of the others."""
+        """Wait until every node has connected to the current incarnations of the others."""
         await until_async(lambda: all(node.peers and node.peers.is_joined() for node in self.nodes.values()))
 
     async def ended(self, number: int) -> None:
-        """Wait for the end of a node, and raise its error."""
+        """Wait for a node to exit, and raise its error, if any."""
         await asyncio.wait_for(self.tasks.pop(number), WAIT_S)
 
     async def stop(self, *numbers: int) -> None:
@@ -69,7 +69,7 @@ class Three:
             await self.ended(number)
 
     async def is_learner(self, number: int) -> bool:
-        """Return whether a node has no vote, and wait until a member lists it under its new uuid."""
+        """Return whether a node is a learner. If it is, first wait until a member lists it under its new UUID."""
         hello, changes = self.nodes[number].hello(), self.nodes[0].changes
         assert changes is not None
         await until_async(lambda: hello.role != "learner" or hello.member in changes.learners)

@@ -14,15 +14,15 @@ from pathlib import Path
 ROOT = Path(__file__).parents[2]
 SPEC = ROOT / "spec"
 SHORT = ("-Xmx2g", "-Xss64m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1")
-"""For seconds to half a minute: what a JVM does to run faster later would cost more than it saves."""
+"""JVM options for runs of up to half a minute, where full JIT optimization costs more time than it saves."""
 LONG = ("-Xmx5g", "-Xss64m", "-XX:+UseParallelGC")
-"""The stack: TLC evaluates some steps of long traces deeper than the usual megabyte holds."""
+"""JVM options for long runs. On long traces, TLC needs more than the default stack size of 1 MB."""
 REPORT_CHARS = 3_000
-"""Of each end of a long report."""
+"""The number of characters to keep at each end of a long report."""
 
 
 def jar() -> Path | None:
-    """Return tla2tools.jar: what TLA2TOOLS_JAR names, or build/tla2tools.jar, or the newest in ~/.m2."""
+    """Return the path of tla2tools.jar: TLA2TOOLS_JAR, else build/tla2tools.jar, else the newest in ~/.m2."""
     if named := os.environ.get("TLA2TOOLS_JAR"):
         return Path(named) if Path(named).is_file() else None
     if (fetched := ROOT / "build" / "tla2tools.jar").is_file():
@@ -32,7 +32,7 @@ def jar() -> Path | None:
 
 
 def missing() -> str:
-    """Say what this machine lacks for TLC; empty if nothing."""
+    """Return the prerequisite that this machine lacks for TLC, or an empty string."""
     if shutil.which("java") is None:
         return "no java"
     return "" if jar() is not None else "no tla2tools.jar (make model fetches it, or set TLA2TOOLS_JAR)"
@@ -40,15 +40,16 @@ def missing() -> str:
 
 @dataclass(frozen=True)
 class Configuration:
-    """Constants of ``Lease.tla``, and what is checked. Time is in the units of one Tick.
+    """The constants of ``Lease.tla``, and the properties to check. Time is measured in Ticks.
 
     Attributes:
-        owner: Name of a definition in MC.tla: the client of each ballot.
-        duration: With ``Skew = 1`` and ``Margin = 2`` acceptors wait, and holders believe, for ``duration - 1``.
-        steps: What may happen beside Paxos.
-        old, mid, new: The members of each epoch. With ``new`` they change once, with ``mid`` twice.
+        owner: The name of a definition in MC.tla that assigns each ballot to a client.
+        duration: With ``Skew = 1`` and ``Margin = 2``, the acceptors' wait and the holder's validity are both
+            ``duration - 1``.
+        steps: The actions that are enabled in addition to Paxos.
+        old, mid, new: The members of each epoch. Setting ``new`` gives one change, and adding ``mid`` gives two.
         floor: The term floor of a compaction in the first change.
-        holders: Clients that renew and release.
+        holders: The clients that renew and release.
     """
 
     owner: str
@@ -65,7 +66,7 @@ class Configuration:
     is_liveness: bool = False
 
     def text(self, mutant: str = "") -> str:
-        """Return the file that TLC reads; ``mutant`` names a rule that is left out."""
+        """Return the TLC configuration file. ``mutant`` names a rule to disable."""
         new = self.new or self.old
         members = sorted({*self.old.split(), *self.mid.split(), *new.split()})
         constants = [f"{member} = {member}" for member in members]
@@ -81,7 +82,7 @@ class Configuration:
         else:
             lines += ["SPECIFICATION Spec", "INVARIANT Belief", "INVARIANT Agreement"]
             lines += ["PROPERTY Tokens", "PROPERTY Continuity", "PROPERTY OnTime"]
-            if len(members) > 1:  # TLC fails on a symmetry of one
+            if len(members) > 1:  # TLC fails on a symmetry set with one element
                 lines += ["SYMMETRY Symmetry"]
         return "\n".join(lines) + "\n"
 
@@ -101,11 +102,11 @@ def _strings(words: str) -> str:
 
 @dataclass(frozen=True)
 class Result:
-    """What TLC found.
+    """The result of a TLC run.
 
     Attributes:
-        violated: Name of the invariant or property, "temporal" for a liveness property, or empty.
-        is_complete: Every reachable state was seen and nothing was found.
+        violated: The name of the violated invariant or property, "temporal" for a liveness property, or empty.
+        is_complete: TLC explored every reachable state and found no error.
     """
 
     violated: str
@@ -117,7 +118,7 @@ class Result:
 
     @property
     def report(self) -> str:
-        """What went wrong, and how it ended: TLC names the cause first, and a stack or a long schedule follows it."""
+        """The start and end of TLC's error output. The cause comes first, followed by a stack or a long trace."""
         lines = [line for line in self.output.splitlines() if not line.startswith("<<")]
         first = next((number for number, line in enumerate(lines) if line.startswith("Error:")), 0)
         text = "\n".join(lines[first:])
@@ -127,18 +128,18 @@ class Result:
 
 
 def prepare(module: str, configuration: str, work: Path, *, workers: int, options: Sequence[str] = LONG) -> list[str]:
-    """Put what TLC reads into ``work`` and return the command that is to run there."""
+    """Write TLC's input files to ``work``, and return the command to run there."""
     work.mkdir(parents=True, exist_ok=True)
     for file in SPEC.glob("*.tla"):
         shutil.copy(file, work)
     (work / "run.cfg").write_text(configuration)
-    # A folder of its own: TLC unpacks the standard modules there, and runs at once would take them from each other.
+    # Use a separate temporary directory. TLC unpacks its standard modules there, so concurrent runs would conflict.
     command = ["java", *options, f"-Djava.io.tmpdir={work}", "-cp", str(jar()), "tlc2.TLC", "-deadlock", "-fp", "0"]
     return [*command, "-workers", str(workers), "-metadir", str(work / "states"), "-config", "run.cfg", module]
 
 
 def run(module: str, configuration: str, work: Path, *, timeout_s: float, workers: int = 2) -> Result:
-    """Check ``module`` (in ``spec/``, or written into ``work``) and return what TLC says.
+    """Check ``module`` (in ``spec/``, or written into ``work``) and return the result.
 
     Raises:
         subprocess.TimeoutExpired: It took longer than ``timeout_s`` seconds.
@@ -149,7 +150,7 @@ def run(module: str, configuration: str, work: Path, *, timeout_s: float, worker
 
 
 def read(output: str) -> Result:
-    """Take TLC's report apart."""
+    """Parse TLC's output."""
     violated = ""
     if match := re.search(r"(?:Invariant|Action property) (\w+) is violated", output):
         violated = match[1]

@@ -1,4 +1,4 @@
-"""Records the messages between the nodes of a ``Cluster``, and delivers those that it has held back."""
+"""Helpers that record the messages between the nodes of a ``Cluster`` and deliver delayed ones."""
 
 from typing import Any
 
@@ -6,7 +6,7 @@ from support.nodes import Cluster, Filter, nowhere
 
 
 class Traffic:
-    """The messages that ``wanted`` selects, and their times from now on. The network drops what ``lost`` selects."""
+    """Records the messages that match ``wanted`` with relative timestamps, and drops those that match ``lost``."""
 
     def __init__(self, cluster: Cluster, wanted: Filter, lost: Filter = nowhere) -> None:
         self.messages: list[Any] = []
@@ -25,7 +25,7 @@ class Traffic:
 
 
 def deliver_held(cluster: Cluster, after_ms: int = 0) -> None:
-    """Wait, then deliver the held messages. Later ones are held again."""
+    """Advance the clock, then deliver the held messages. New messages continue to be held."""
     cluster.run(after_ms)
     held, cluster.held = cluster.held, []
     for source, target, message in held:

@@ -21,11 +21,11 @@ from support.waiting import PATIENCE_S
 START_S = 1_000.0
 TEST_MAX_S = 600.0
 TURN_S = 1e-7
-"""Each turn of the loop takes this long, so that rounding cannot keep a deadline from passing."""
+"""The time that each loop iteration takes, so that rounding cannot keep a deadline from passing."""
 
 
 def clock() -> Instant:
-    """Read the loop's time as a holder's clocks."""
+    """Return the event loop's time as a reading of both holder clocks."""
     now_ms = asyncio.get_running_loop().time() * 1000
     return Instant(now_ms, now_ms)
 
@@ -36,7 +36,7 @@ def elapsed_ms() -> int:
 
 
 async def settle() -> None:
-    """Let everything happen that does not wait for a timer."""
+    """Run all tasks and callbacks that are not waiting for a timer."""
     await asyncio.sleep(500 * TURN_S)
 
 

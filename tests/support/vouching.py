@@ -1,6 +1,6 @@
-"""The harness of the client core with a node that says by its marks which leases it renews.
+"""The client core harness, with a fake node whose keepalive replies use marks to report the renewed leases.
 
-The node is a script: it counts and marks as the protocol says, and a test lets it forget or invent leases.
+The node computes ordinals and marks as the protocol specifies. A test can make it drop leases or add unknown ones.
 """
 
 from typing import Any
@@ -14,21 +14,21 @@ from support.session import of
 
 
 def granted(node: Tenures, asked: wire.AcquireRequest) -> wire.Granted:
-    """Grant a lease, or go on granting it."""
+    """Grant a lease, or repeat the grant to its current holder."""
     return session.granted(asked, term=asked.term or 1, ordinal=node.add(asked.holder.nonce))
 
 
 def lost(node: Tenures, campaign: Campaign) -> wire.Lost:
-    """Renew a lease no more, and say so."""
+    """Stop renewing a lease, and return the ``Lost`` message for the client."""
     nonce = campaign.holder.nonce
     return wire.Lost(campaign.name, nonce, "it was released", node.remove(nonce))
 
 
 class World(session.World):
-    """A core, and a node that says what it renews; leases have letters."""
+    """A client core, and a fake node that reports which leases it renews. Leases are named by letters."""
 
     def connect(self) -> list[Any]:
-        """Begin a connection, to a node that renews nothing yet."""
+        """Connect to a node that is not renewing any lease yet."""
         self.node = Tenures()
         return super().connect()
 
@@ -37,7 +37,7 @@ class World(session.World):
         return self.node.kept(keepalive)
 
     def keepalive(self, milliseconds: float) -> Any:
-        """Let time pass, and return the keepalive that is due then."""
+        """Advance the clocks, and return the keepalive that becomes due."""
         (keepalive,) = of(self.after(milliseconds), wire.KeepAlive)
         return keepalive
 
@@ -48,12 +48,12 @@ class World(session.World):
         return campaign, asked
 
     def win(self, letter: str) -> Campaign:
-        """Be granted a lease."""
+        """Request a lease, grant it, and return the campaign."""
         campaign, asked = self.want(letter)
         self.hear(granted(self.node, asked))
         assert campaign.phase is Phase.HELD
         return campaign
 
     def left(self, *campaigns: Campaign) -> list[float]:
-        """Return for how long each may be believed."""
+        """Return the remaining validity of each campaign's lease."""
         return [campaign.remaining_ms(self.now) for campaign in campaigns]

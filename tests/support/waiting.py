@@ -1,4 +1,4 @@
-"""The one way to wait: for a condition, with a bound that only ends a test which has failed already."""
+"""Helpers for all waiting in tests. They poll for a condition, and time out only if the test has already failed."""
 
 import asyncio
 import time
@@ -10,15 +10,15 @@ from leaderlease.wire.session import LeaseInfo
 
 T = TypeVar("T")
 PATIENCE_S = 60.0
-"""For what takes a second or two on a quiet machine; nothing is measured by it."""
+"""The timeout for steps that take a second or two on an idle machine. It is not a performance limit."""
 POLL_S = 0.02
 
 
 def until(what: str, look: Callable[[], T], timeout_s: float = PATIENCE_S, poll_s: float = POLL_S) -> T:
-    """Look until there is something true, and return it.
+    """Poll ``look``, and return its first truthy result.
 
     Raises:
-        AssertionError: Nothing was in time; the text has ``what``, and what was seen last.
+        AssertionError: The timeout expired. The message contains ``what`` and the last result.
     """
     deadline = time.monotonic() + timeout_s
     while not (found := look()):
@@ -28,7 +28,7 @@ def until(what: str, look: Callable[[], T], timeout_s: float = PATIENCE_S, poll_
 
 
 async def until_async(look: Callable[[], T], timeout_s: float = PATIENCE_S) -> T:
-    """Look likewise while the event loop runs; the failing line tells what for."""
+    """Like ``until``, but without blocking the event loop. The traceback shows which condition timed out."""
     deadline = time.monotonic() + timeout_s
     while not (found := look()):
         assert time.monotonic() < deadline, f"timed out after {timeout_s:g} s; last seen: {found!r}"
@@ -39,7 +39,7 @@ async def until_async(look: Callable[[], T], timeout_s: float = PATIENCE_S) -> T
 async def until_answer(
     ask: Callable[[], Awaitable[T]], is_wanted: Callable[[T], bool], timeout_s: float = PATIENCE_S
 ) -> T:
-    """Repeat a request until its answer is the wanted one, and return that. The timeout also ends one that hangs."""
+    """Repeat a request until ``is_wanted`` accepts the reply, and return it. The timeout also covers a hung request."""
     answer = None
     try:
         async with asyncio.timeout(timeout_s):

@@ -1,4 +1,4 @@
-"""Takes away what Python on Windows lacks; to be imported after the standard library and before the product."""
+"""Removes the features that Python lacks on Windows. Import it after the standard library and before the product."""
 
 import asyncio
 import os

@@ -1,7 +1,7 @@
-"""Measures, from outside, what the promise depends on: which process got no CPU time, and when nodes were ready.
+"""Measures the inputs of the availability promise from outside: CPU starvation of processes, and node readiness.
 
-A pause is time in which the kernel kept a thread waiting for a processor, or the hypervisor took one away. A process
-that blocks its own event loop, by work or by a system call, has no pause, so that excuses no loss.
+A pause is time in which a thread waited for a CPU, or in which the hypervisor took a CPU away. If a process blocks its
+own event loop, by computation or a system call, that is not a pause and does not excuse a loss.
 """
 
 import contextlib
@@ -17,13 +17,13 @@ from support.processes import boot_ms
 from support.promise import Down, Pause, Stall
 
 MACHINE = "the machine"
-"""Its pauses are pauses of every process."""
+"""The name for pauses of the whole machine, which affect every process."""
 PERIOD_S = 0.1
 PAUSE_MIN_MS = 10.0
-"""Shorter waits are added up until they reach this."""
+"""The shortest pause that is recorded. Shorter waits accumulate until they reach this length."""
 READY_PERIOD_S = 0.2
 NICE = -15
-"""Of the measuring thread, where that is allowed."""
+"""The nice value of the measuring thread, if it has permission to set it."""
 TICK_MS = 1000 / os.sysconf("SC_CLK_TCK")
 
 
@@ -58,10 +58,11 @@ class Repeating:
 
 @dataclass(frozen=True)
 class Watched:
-    """A process, as troubles name it.
+    """A monitored process, with the name that ``Trouble`` records use for it.
 
     Attributes:
-        writes_journal: It is a program of the tests that writes files from its event loop; those waits are pauses.
+        writes_journal: The process is a test program that writes files from its event loop. Its disk waits count as
+            pauses.
     """
 
     name: str
@@ -70,13 +71,13 @@ class Watched:
 
 @dataclass
 class _Counters:
-    """Counters of waiting time that run side by side, such as those of a process's threads."""
+    """Wait-time counters that run in parallel, such as those of a process's threads."""
 
     last_ms: dict[str, float] = field(default_factory=dict)
     pending_ms: float = 0.0
 
     def take(self, now_ms: dict[str, float]) -> float:
-        """Return the length of the pause that ends now, or 0. A counter's first reading is only its start."""
+        """Return the length of the pause that just finished, or 0. A counter's first reading is only a baseline."""
         self.pending_ms += max((now - self.last_ms.get(key, now) for key, now in now_ms.items()), default=0.0)
         self.last_ms = now_ms
         length_ms = self.pending_ms if self.pending_ms >= PAUSE_MIN_MS else 0.0
@@ -85,13 +86,13 @@ class _Counters:
 
 
 class Witness(Repeating):
-    """Records pauses and disk stalls of processes, also of those that are killed later.
+    """Records pauses and disk stalls of processes, including those that are killed later.
 
     Args:
-        processes: Returns those to watch at present, by process id.
+        processes: Returns the processes to monitor now, by PID.
 
     Attributes:
-        foreign: From when until when all other processes of the machine have used how many milliseconds of CPU time.
+        foreign: The CPU time of all other processes, as (start, end, milliseconds used) for each sample.
     """
 
     def __init__(self, processes: Callable[[], Mapping[int, Watched]]) -> None:
@@ -113,7 +114,7 @@ class Witness(Repeating):
         self._note(MACHINE, self._stolen.take(stolen_ms))
         for pid, watched in self._processes().items():
             threads = list(_threads(pid))
-            # Any thread counts, because it may hold the interpreter's lock while it waits.
+            # Every thread counts, because it may hold the GIL while it waits.
             waits_ms = {thread.id: thread.waited_ms for thread in threads}
             self._note(watched.name, self._waits.setdefault(pid, _Counters()).take(waits_ms))
             blocked = {thread.id for thread in threads if thread.is_blocked}
@@ -127,7 +128,7 @@ class Witness(Repeating):
         self.foreign.append((before_ms, self._looked_ms, foreign_ms))
 
     def caused_by_others(self) -> list[Pause | Stall]:
-        """Return the troubles without the time for which the watched processes only kept each other waiting."""
+        """Return the pauses and stalls, excluding time in which the monitored processes only delayed each other."""
 
         def shortened(pause: Pause) -> Pause:
             used_ms = sum(ms for since, until, ms in self.foreign if since < pause.until_ms and until > pause.since_ms)
@@ -142,7 +143,7 @@ class Witness(Repeating):
 
 
 class _Thread(NamedTuple):
-    """Its total times on a processor and waiting for one, and whether a disk, or strace in place of one, holds it."""
+    """A thread's total CPU time and CPU wait time, and whether it is blocked on a disk or by strace."""
 
     id: str
     ran_ms: float
@@ -168,19 +169,19 @@ def _read(path: str) -> bytes:
 
 
 def _machine_ms() -> tuple[float, dict[str, float]]:
-    """Return the CPU time of all processes together, and the time for which the hypervisor took each processor."""
+    """Return the total CPU time of all processes, and the steal time of each CPU."""
     total, *rows = (line.split() for line in Path("/proc/stat").read_text().splitlines() if line.startswith("cpu"))
     return sum(map(int, total[1:4])) * TICK_MS, {row[0]: int(row[8]) * TICK_MS for row in rows}
 
 
 class Readiness(Repeating):
-    """Records when each process of a node was ready for the first and for the last time.
+    """Records the first and last time at which each process of a node was ready.
 
-    In between, the node counts as running, whatever it says about itself.
+    In between, the node counts as running, even if it reports that it is not ready.
 
     Args:
-        name: Of the node.
-        ask: Returns the id of the node's process if that is ready now, else 0.
+        name: The name of the node.
+        ask: Returns the node's PID if it is ready now, or 0.
     """
 
     def __init__(self, name: str, ask: Callable[[], int], period_s: float = READY_PERIOD_S) -> None:
@@ -190,13 +191,13 @@ class Readiness(Repeating):
         self._lives: dict[int, tuple[float, float]] = {}
 
     def look(self) -> None:
-        """Ask once."""
+        """Check the node's readiness once."""
         asked_ms = boot_ms()
         if pid := self._ask():
             first_ms = self._lives[pid][0] if pid in self._lives else boot_ms()
             self._lives[pid] = (first_ms, max(first_ms, asked_ms))
 
     def downs(self) -> list[Down]:
-        """Return the times before, between and after the node's lives."""
+        """Return the periods before, between and after those in which the node was running."""
         edges = [-math.inf, *(edge for life in sorted(self._lives.values()) for edge in life), math.inf]
         return [Down(self._name, since, until) for since, until in zip(edges[::2], edges[1::2], strict=True)]

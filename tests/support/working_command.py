@@ -1,7 +1,7 @@
-"""A CMD for `leaderlease run` that says when it works: `... FILE [ignore-term] [daemon]`.
+"""A CMD for `leaderlease run` that logs when it is running. Usage: `... FILE [ignore-term] [daemon]`.
 
-It appends a line `<term> <CLOCK_BOOTTIME in ms>` every millisecond until it is ended. With `ignore-term` SIGTERM does
-not end it; with `daemon` a child in a session of its own does the same.
+It appends a line `<term> <CLOCK_BOOTTIME in ms>` every millisecond until it is terminated. With `ignore-term`, it
+ignores SIGTERM. With `daemon`, a child process in a new session also writes lines.
 """
 
 import os

@@ -1,4 +1,4 @@
-"""`leaderlease run` as a process, with a real child; and what is seen of both from outside."""
+"""Starts `leaderlease run` with a real child process, and observes both from outside."""
 
 import asyncio
 import contextlib
@@ -17,7 +17,7 @@ from support.waiting import PATIENCE_S
 
 WORKER = Path(__file__).with_name("working_command.py")
 SHELL = ("bash", "-c")
-"""For scripts with traps. dash loses a signal that comes while it starts a program, which shares its memory then."""
+"""The shell for scripts with traps. dash loses signals while a program that it is starting shares its memory."""
 
 
 def worked(path: Path, term: int | None = None) -> list[tuple[int, float]]:
@@ -28,7 +28,7 @@ def worked(path: Path, term: int | None = None) -> list[tuple[int, float]]:
 
 
 def children(pid: int) -> list[int]:
-    """Return the pids of what a process started and has not waited for."""
+    """Return the PIDs of a process's children that have not been reaped."""
     found = []
     for thread in Path(f"/proc/{pid}/task").iterdir():
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):
@@ -37,12 +37,12 @@ def children(pid: int) -> list[int]:
 
 
 def descendants(pid: int) -> list[int]:
-    """Return the pids of everything below a process."""
+    """Return the PIDs of all descendants of a process."""
     return [found for child in children(pid) for found in (child, *descendants(child))]
 
 
 def is_alive(pid: int) -> bool:
-    """Tell whether a process runs or may run again: a zombie does not."""
+    """Return whether a process exists and is not a zombie."""
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
     except FileNotFoundError:
@@ -50,7 +50,7 @@ def is_alive(pid: int) -> bool:
 
 
 class Runs:
-    """Wrappers of one test; their names, files and ends."""
+    """Starts the `leaderlease run` processes of one test, and cleans them up."""
 
     def __init__(self, quorum: LocalQuorum, lease: str, directory: Path) -> None:
         self.quorum = quorum
@@ -71,7 +71,7 @@ class Runs:
         return process
 
     def worker(self, path: Path, *words: str, options: tuple[str, ...] = ()) -> subprocess.Popen[str]:
-        """Start a wrapper whose CMD writes down when it works."""
+        """Start a wrapper whose CMD logs the times at which it runs."""
         return self.start(sys.executable, "-S", WORKER, path, *words, options=options)
 
     def ask(self, work: Callable[[leaderlease.Client], Any]) -> Any:
@@ -84,12 +84,12 @@ class Runs:
         return asyncio.run(asked())
 
     def holder(self) -> str:
-        """Return who holds the lease of the test; empty when nobody does."""
+        """Return the name of the holder of the test's lease, or an empty string."""
         info = self.ask(lambda client: client.get(self.lease))
         return info.holder.name if info is not None and info.holder is not None and info.state == "held" else ""
 
     def close(self) -> None:
-        """End what is left, also what is stopped."""
+        """Kill all remaining wrappers, including paused ones."""
         for process in self.processes:
             if process.poll() is None:
                 process.send_signal(signal.SIGCONT)
@@ -98,13 +98,13 @@ class Runs:
 
 
 def end(process: subprocess.Popen[str]) -> tuple[int, str, str]:
-    """Wait until a wrapper has ended; return its code, standard output and standard error."""
+    """Wait for a wrapper to exit, and return its exit code, stdout and stderr."""
     out, err = process.communicate(timeout=PATIENCE_S)
     return process.returncode, out, err
 
 
 def next_line(process: subprocess.Popen[str]) -> str:
-    """Return CMD's next line; a wrapper that takes too long is killed, and the text says what it said."""
+    """Return CMD's next output line. On timeout, kill the wrapper and fail with its stderr."""
     assert process.stdout is not None
     timer = threading.Timer(PATIENCE_S, process.kill)
     timer.start()

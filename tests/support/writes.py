@@ -1,4 +1,4 @@
-"""The matrix of the operator's writes, and of the obstacles that each can meet.
+"""The matrix of the operator's writes and the obstacles that can affect each.
 
 ``apiserver/test_obstacles.py`` runs the rows of a tenant, and ``test_obstacles_nodes.py`` those of the installation.
 """
@@ -14,10 +14,10 @@ class Row(NamedTuple):
     """One kind of write.
 
     Attributes:
-        resource: As a role names it.
-        verbs: The verbs of a role that it needs.
-        actions: The classes of the operator's actions.
-        obstacles: Those that exist for it: a quota limits only creations, and nobody can change a deletion.
+        resource: The resource, in RBAC notation.
+        verbs: The RBAC verbs that the write needs.
+        actions: The names of the operator's action classes.
+        obstacles: The obstacles that apply. For example, quotas limit only creation, and a deletion cannot be mutated.
     """
 
     resource: str
@@ -56,10 +56,10 @@ INSTALLATION = {
 
 
 def cells(rows: dict[str, Row], *obstacles: str) -> list[tuple[str, str]]:
-    """Return the pairs of a row and one of these obstacles."""
+    """Return the (row name, obstacle) pairs for the given obstacles."""
     return [(name, one) for name, row in rows.items() for one in row.obstacles if one in obstacles]
 
 
 def meeting(rows: dict[str, Row], obstacle: str) -> list[str]:
-    """Return the rows that can meet an obstacle."""
+    """Return the names of the rows to which an obstacle applies."""
     return [name for name, _ in cells(rows, obstacle)]

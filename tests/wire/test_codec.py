@@ -1,4 +1,4 @@
-"""Frames carry every message of every vocabulary unchanged, however the bytes are cut, and within their bounds."""
+"""The frame codec: round trips of all message types, arbitrary chunking of the stream, and size limits."""
 
 import struct
 import types
@@ -34,7 +34,7 @@ DIRECTIONS: dict[str, tuple[Codec[Any, Any], Codec[Any, Any], types.UnionType]] 
     "node": (NODE, CLIENT, session.NodeMessage),
 }
 EXAMPLES = 25
-"""Of each message; ``make fuzz`` sends as many as time allows."""
+"""The number of examples per message type. ``make fuzz`` tries as many as time allows."""
 KINDS = [
     pytest.param(sender, receiver, kind, id=f"{side}-{kind.__name__}")
     for side, (sender, receiver, union) in DIRECTIONS.items()
@@ -50,8 +50,8 @@ SCALARS: dict[Any, st.SearchStrategy[Any]] = {
 }
 
 
-def test_every_message_is_in_a_vocabulary() -> None:
-    """A class that is in none could be sent, and nobody would understand it."""
+def test_every_message_class_is_registered_with_a_codec() -> None:
+    """No receiver could decode a message whose class is missing from the unions."""
     known = {kind for _, _, union in DIRECTIONS.values() for kind in get_args(union)}
     written = {
         kind
@@ -95,10 +95,9 @@ def frame_sizes(data: bytes) -> list[int]:
 @pytest.mark.parametrize(("sender", "receiver", "kind"), KINDS)
 @settings(max_examples=EXAMPLES)
 @given(st.data())
-def test_every_message_arrives_as_it_was_sent(
+def test_every_message_type_survives_encode_decode_round_trip(
     sender: Codec[Any, Any], receiver: Codec[Any, Any], kind: type[msgspec.Struct], data: st.DataObject
 ) -> None:
-    """Every message type of every direction survives the round trip with any content."""
     messages = data.draw(st.lists(anything(kind), min_size=1, max_size=3))
     received = receiver.decoder().feed(sender.encode(messages))
     assert received == messages
@@ -108,8 +107,7 @@ def test_every_message_arrives_as_it_was_sent(
 @pytest.mark.parametrize("side", DIRECTIONS)
 @settings(max_examples=EXAMPLES)
 @given(st.data())
-def test_cuts_change_nothing(side: str, data: st.DataObject) -> None:
-    """Many frames cut at any places give the messages of all frames, in order."""
+def test_decoding_is_independent_of_chunk_boundaries(side: str, data: st.DataObject) -> None:
     sender, receiver, union = DIRECTIONS[side]
     lists = data.draw(st.lists(st.lists(anything(union), max_size=2), max_size=4))
     stream = b"".join(map(sender.encode, lists))
@@ -123,8 +121,8 @@ def test_cuts_change_nothing(side: str, data: st.DataObject) -> None:
 
 
 @pytest.mark.parametrize("container", [bytes, bytearray, memoryview])
-def test_a_reused_read_buffer_is_not_kept(container: type) -> None:
-    """What was fed may be overwritten at once, as a transport does with its read buffer."""
+def test_decoder_is_unaffected_by_reuse_of_read_buffer(container: type) -> None:
+    """A transport may overwrite its read buffer as soon as ``feed`` returns."""
     messages = [peer.Renew(1, 2, "m", 3, (peer.RenewItem("k", 1, b"digest"),))]
     frame = PEER.encode(messages)
     decoder = PEER.decoder()
@@ -136,28 +134,27 @@ def test_a_reused_read_buffer_is_not_kept(container: type) -> None:
     assert received == messages * 2
 
 
-def test_frame_layout() -> None:
-    """The bytes of a frame are part of the protocol: version 1 looks like this for ever."""
+def test_frame_bytes_match_version_1_layout() -> None:
+    """The frame layout is part of the protocol, so it must never change for version 1."""
     body = b"\x91\x93\xa1g\x05\x07"
     assert PEER.encode([peer.DigestRequest(5, 7)]) == struct.pack(">IBI", 6, 1, google_crc32c.value(body)) + body
 
 
-def test_fields_that_a_newer_version_appends_are_ignored() -> None:
-    """Array encoding lets a newer speaker put fields at the end."""
+def test_fields_appended_by_newer_version_are_ignored() -> None:
+    """Messages are encoded as arrays, so a newer sender can add fields at the end."""
     body = msgspec.msgpack.encode([["g", 5, 7, {"new": [1, None]}]])
     frame = struct.pack(">IBI", len(body), 1, google_crc32c.value(body)) + body
     assert PEER.decoder().feed(frame) == [peer.DigestRequest(5, 7)]
 
 
-def test_no_messages_take_no_bytes() -> None:
-    """Nothing to say is no frame; an empty frame is allowed and says nothing."""
+def test_empty_message_list_encodes_to_no_bytes() -> None:
+    """A frame without messages is also valid, and decodes to an empty list."""
     assert PEER.encode_many([]) == b""
     assert PEER.decoder().feed(PEER.encode([])) == []
     assert PEER.decoder().feed(b"") == []
 
 
-def test_the_largest_frame_passes() -> None:
-    """A body of exactly BODY_BYTES_MAX goes through; one byte more is refused before it is sent."""
+def test_maximum_size_frame_is_accepted_and_larger_frame_is_rejected() -> None:
     overhead = len(PEER.encode([peer.Vacant("k" * 70_000, 1)])) - 70_000
     largest = peer.Vacant("k" * (FRAME_BYTES_MAX - overhead), 1)
     frame = PEER.encode([largest])
@@ -167,8 +164,7 @@ def test_the_largest_frame_passes() -> None:
         PEER.encode([peer.Vacant(largest.key + "k", 1)])
 
 
-def test_the_fullest_frame_passes() -> None:
-    """MESSAGES_PER_FRAME_MAX messages go through; one more is refused before it is sent."""
+def test_maximum_message_count_per_frame_is_accepted_and_one_more_is_rejected() -> None:
     fullest = pings(MESSAGES_PER_FRAME_MAX)
     assert PEER.decoder().feed(PEER.encode(fullest)) == fullest
     with pytest.raises(LocalProtocolError, match="encode_many"):
@@ -185,20 +181,18 @@ def test_the_fullest_frame_passes() -> None:
     ],
     ids=["few", "many", "large", "tuple"],
 )
-def test_encode_many_splits_in_order(messages: Sequence[PeerMessage]) -> None:
-    """A list of any length and size becomes frames within the bounds, with nothing lost or reordered."""
+def test_encode_many_splits_messages_into_valid_frames_in_order(messages: Sequence[PeerMessage]) -> None:
     stream = PEER.encode_many(messages)
     assert max(frame_sizes(stream)) <= FRAME_BYTES_MAX
     assert PEER.decoder().feed(stream) == list(messages)
 
 
-def test_encode_many_uses_one_frame_where_one_is_enough() -> None:
-    """Splitting is for lists that need it."""
+def test_encode_many_uses_single_frame_when_messages_fit() -> None:
     assert PEER.encode_many(pings(5)) == PEER.encode(pings(5))
 
 
-def test_one_message_beyond_the_bound_is_refused() -> None:
-    """No splitting helps a message that is too big by itself."""
+def test_encode_many_rejects_single_oversized_message() -> None:
+    """A single message cannot be split across frames."""
     with pytest.raises(LocalProtocolError, match="one Vacant takes 1048584 bytes"):
         PEER.encode_many([peer.Ping(1, 1), peer.Vacant("k" * (FRAME_BYTES_MAX - 2), 1)])
 
@@ -213,8 +207,8 @@ def test_one_message_beyond_the_bound_is_refused() -> None:
         (PEER, {"tag": "i"}),
     ],
 )
-def test_only_this_sides_messages_are_sent(codec: Codec[Any, Any], message: object) -> None:
-    """A message that the other side would refuse is a bug here, found here."""
+def test_encoder_rejects_message_type_for_wrong_direction(codec: Codec[Any, Any], message: object) -> None:
+    """Sending such a message is a local bug, so the error is raised at the sender instead of the receiver."""
     with pytest.raises(LocalProtocolError, match=type(message).__name__):
         codec.encode([message])
 
@@ -222,7 +216,7 @@ def test_only_this_sides_messages_are_sent(codec: Codec[Any, Any], message: obje
 @pytest.mark.parametrize(
     "message", [peer.Ping(2**64, 0), peer.Ping(-(2**63) - 1, 0), peer.Vacant("\ud800", 1), peer.Vacant(object(), 1)]
 )
-def test_fields_that_msgpack_cannot_hold_are_refused(message: PeerMessage) -> None:
-    """An integer beyond 64 bits, a lone surrogate, a foreign object: a bug here, with our error."""
+def test_encoder_rejects_values_that_msgpack_cannot_represent(message: PeerMessage) -> None:
+    """The cases are integers beyond 64 bits, a lone surrogate and an arbitrary object."""
     with pytest.raises(LocalProtocolError):
         PEER.encode([message])

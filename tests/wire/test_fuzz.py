@@ -1,4 +1,4 @@
-"""Bytes from anybody: messages that were sent, or waiting, or ``RemoteProtocolError``; never anything else."""
+"""Decoding of untrusted bytes: the decoder returns the sent messages, waits, or raises ``RemoteProtocolError``."""
 
 import struct
 import tracemalloc
@@ -35,7 +35,7 @@ SENT = [message for frame in FRAMES for message in frame]
 
 
 def framed(body: bytes, version: int = 1) -> bytes:
-    """Put any body into a frame whose header is right."""
+    """Wrap any body in a frame with a valid header."""
     return struct.pack(">IBI", len(body), version, google_crc32c.value(body)) + body
 
 
@@ -45,17 +45,17 @@ def with_extra_field(rest: bytes) -> bytes:
 
 
 def renew_with(items: bytes) -> bytes:
-    """Begin a body of one Renew whose items are given raw."""
+    """Return the body of one Renew, with the raw bytes ``items`` as its items."""
     return b"\x91\x96\xa1r\x01\x02\xa1m\x03" + items
 
 
 def feed_all(decoder: Decoder[PeerMessage], chunks: Iterable[bytes]) -> list[PeerMessage]:
-    """Feed all and return what came out."""
+    """Feed all chunks to the decoder, and return the decoded messages."""
     return [message for chunk in chunks for message in decoder.feed(chunk)]
 
 
 def fed(chunks: Iterable[bytes]) -> tuple[list[PeerMessage], str]:
-    """Feed all; return what came out before an error, and the sentence of the error or nothing."""
+    """Decode the chunks. Return the messages before the first error, and the error message or an empty string."""
     decoder = PEER.decoder()
     received: list[PeerMessage] = []
     for chunk in chunks:
@@ -67,12 +67,12 @@ def fed(chunks: Iterable[bytes]) -> tuple[list[PeerMessage], str]:
 
 
 def single_bytes(data: bytes) -> list[bytes]:
-    """Cut after every byte."""
+    """Split the data into one-byte chunks."""
     return [data[i : i + 1] for i in range(len(data))]
 
 
 def assert_refused(data: bytes, what: str) -> None:
-    """Check that the data is refused with this sentence, at once and byte by byte."""
+    """Assert that decoding fails with this message, whether the data is fed all at once or byte by byte."""
     for chunks in ([data], single_bytes(data)):
         decoder = PEER.decoder()
         with pytest.raises(RemoteProtocolError, match=what):
@@ -82,8 +82,8 @@ def assert_refused(data: bytes, what: str) -> None:
         assert decoder.pending_bytes == 0
 
 
-def test_a_cut_stream_waits() -> None:
-    """Any prefix yields the messages of its whole frames and waits for the rest, which then completes it."""
+def test_decoder_waits_for_rest_of_truncated_stream() -> None:
+    """Every prefix yields the messages of its complete frames. Feeding the rest yields the remaining messages."""
     ends = [sum(len(PEER.encode(frame)) for frame in FRAMES[:count]) for count in range(len(FRAMES) + 1)]
     for size in range(len(STREAM) + 1):
         decoder = PEER.decoder()
@@ -95,14 +95,13 @@ def test_a_cut_stream_waits() -> None:
         assert decoder.pending_bytes == 0
 
 
-def test_byte_by_byte_equals_at_once() -> None:
-    """The cuts of the network mean nothing."""
+def test_decoding_byte_by_byte_matches_decoding_all_at_once() -> None:
     assert fed(single_bytes(STREAM)) == fed([STREAM]) == (SENT, "")
 
 
 @pytest.mark.parametrize("bit", range(8))
-def test_a_flipped_bit_never_makes_a_message(bit: int) -> None:
-    """Wherever a bit flips, only messages that were sent come out; the damaged frame and those behind give none."""
+def test_bit_flip_never_produces_corrupt_message(bit: int) -> None:
+    """The decoder returns no messages from the corrupt frame or from any later frame."""
     for position in range(len(STREAM)):
         damaged = bytearray(STREAM)
         damaged[position] ^= 1 << bit
@@ -143,8 +142,8 @@ def test_a_flipped_bit_never_makes_a_message(bit: int) -> None:
         pytest.param(framed(with_extra_field(b"\x81\x01" * 500_000 + b"\x01")), "msgpack", id="deep maps"),
     ],
 )
-def test_bad_frames_are_refused_for_good(data: bytes, what: str) -> None:
-    """Each kind of damage has its sentence, and the decoder stays failed, also for good frames."""
+def test_malformed_frame_fails_decoder_permanently(data: bytes, what: str) -> None:
+    """Each kind of corruption has its own error message. Afterwards, the decoder rejects even valid frames."""
     assert_refused(data, what)
 
 
@@ -158,22 +157,20 @@ def test_bad_frames_are_refused_for_good(data: bytes, what: str) -> None:
     ],
     ids=["HTTP", "TLS client", "TLS alert", "noise"],
 )
-def test_other_protocols_are_named(data: bytes, what: str) -> None:
-    """Who connects to the wrong port, or forgets TLS, is told so; a TLS alert is shorter than a header."""
+def test_http_tls_and_garbage_input_get_descriptive_errors(data: bytes, what: str) -> None:
+    """The error helps to diagnose a wrong port or TLS setting. The TLS alert is shorter than a frame header."""
     assert_refused(data, what)
 
 
 @pytest.mark.parametrize("length", [BODY_BYTES_MAX + 1, 2**24 - 1, 2**24, 2**32 - 1])
-def test_oversized_frames_are_refused_before_their_body(length: int) -> None:
-    """The header alone is enough: nothing of the body is awaited or kept."""
+def test_oversized_frame_is_rejected_from_header_alone(length: int) -> None:
     decoder = PEER.decoder()
     with pytest.raises(RemoteProtocolError, match=f"{length} bytes"):
         decoder.feed(struct.pack(">IBI", length, 1, 0))
     assert decoder.pending_bytes == 0
 
 
-def test_the_largest_length_is_awaited() -> None:
-    """A length of exactly the bound is no error."""
+def test_header_with_maximum_body_length_is_accepted() -> None:
     decoder = PEER.decoder()
     assert decoder.feed(struct.pack(">IBI", BODY_BYTES_MAX, 1, 0)) == []
     assert decoder.pending_bytes == HEADER_BYTES
@@ -190,8 +187,7 @@ def test_the_largest_length_is_awaited() -> None:
         b"\x91\x93\xa1v\xdb\x7f\xff\xff\xff",
     ],
 )
-def test_announced_sizes_inside_a_body_allocate_nothing(body: bytes) -> None:
-    """A few bytes that announce gigabytes cost a few bytes."""
+def test_huge_length_prefix_in_body_does_not_cause_large_allocation(body: bytes) -> None:
     decoder = PEER.decoder()
     data = framed(body)
     tracemalloc.start()

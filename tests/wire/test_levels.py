@@ -1,4 +1,4 @@
-"""The level of the protocol: every change raises it, and each side learns the other's from its hello.
+"""The protocol level: every protocol change increments it, and each side announces its level in its Hello.
 
 ``levels/N.txt`` lists the messages of level N. Never change the file of a released level: raise ``LEVEL``, and add the
 output of ``python -P tests/support/wire_schema.py`` as the next file.
@@ -29,7 +29,7 @@ def recorded(level: int) -> list[str]:
     return (Path(__file__).parent / "levels" / f"{level}.txt").read_text().splitlines()
 
 
-def test_messages_do_not_change_without_a_new_level() -> None:
+def test_message_schema_matches_snapshot_of_current_protocol_level() -> None:
     assert describe() == recorded(LEVEL)
 
 
@@ -62,13 +62,13 @@ def answer_to(hello: Hello, port: int, codec: Codec[Any, Any]) -> Hello:
 
 
 @pytest.mark.parametrize("level", [0, LEVEL, LEVEL + 1])
-def test_node_states_its_level_to_clients_and_peers_of_any_level(quorum: LocalQuorum, level: int) -> None:
+def test_node_announces_protocol_level_to_clients_and_peers_of_any_level(quorum: LocalQuorum, level: int) -> None:
     (node,) = quorum.nodes
     assert answer_to(Hello("client", 1, 1, level=level), node.client_port, CLIENT).level == LEVEL
     assert answer_to(Hello("peer", 1, 1, level=level), node.peer_port, PEER).level == LEVEL
 
 
-async def test_node_and_client_know_each_others_level() -> None:
+async def test_node_and_client_learn_each_others_protocol_level() -> None:
     node = Cluster()[1]
     server = Server(node.sessions, lambda: Hello("node", 1, 1, level=LEVEL + 1), node.authenticator)
     async with await asyncio.get_running_loop().create_server(server.accept, "127.0.0.1", 0) as listening:
@@ -84,7 +84,7 @@ async def test_node_and_client_know_each_others_level() -> None:
         server.close()
 
 
-def test_level_of_a_peer_follows_its_upgrade_and_its_rollback(caplog: pytest.LogCaptureFixture) -> None:
+def test_recorded_peer_level_is_updated_on_upgrade_and_rollback(caplog: pytest.LogCaptureFixture) -> None:
     cluster = Cluster()
     directory = Directory(cluster.configuration, cluster[1].storage, lambda: own_hello("peer"))
     assert directory.level("2") == 0

@@ -45,7 +45,7 @@ async def answered(known: Names, port: int) -> None:
     await until_async(lambda: known._names[NAME, port].lookup is None)
 
 
-def test_addresses_outlast_silent_name_servers_but_not_their_name() -> None:
+def test_cached_address_survives_dns_outage_but_expires_after_name_is_removed() -> None:
     assert after(after(Known(FOUND), SILENT, 0), SILENT, 10 * GONE_MAX_S).found == FOUND
     gone = after(Known(FOUND), GONE, 5)
     assert after(gone, GONE, GONE_MAX_S).found == FOUND
@@ -53,11 +53,11 @@ def test_addresses_outlast_silent_name_servers_but_not_their_name() -> None:
     assert after(gone, FOUND, 6) == Known(FOUND)
 
 
-def test_a_failed_lookup_is_repeated_soon_and_then_less_often() -> None:
+def test_failed_lookup_is_retried_with_exponential_backoff() -> None:
     assert [refresh_in_s(failures, 1) for failures in (0, 1, 2, 3, 99)] == [REFRESH_S, 1, 2, 4, REFRESH_S]
 
 
-async def test_a_name_is_resolved_ahead_and_used_while_lookups_hang(resolver: Resolver, port: int) -> None:
+async def test_prefetched_address_is_used_while_lookups_hang(resolver: Resolver, port: int) -> None:
     known = Names()
     known.keep([(NAME, port), ("127.0.0.1", port), ("x" * 70, port)])
     await answered(known, port)
@@ -70,7 +70,7 @@ async def test_a_name_is_resolved_ahead_and_used_while_lookups_hang(resolver: Re
 
 
 @pytest.mark.parametrize("error", [socket.EAI_AGAIN, socket.EAI_NONAME])
-async def test_a_failed_lookup_keeps_the_address(resolver: Resolver, port: int, error: int) -> None:
+async def test_failed_lookup_keeps_cached_address(resolver: Resolver, port: int, error: int) -> None:
     known = Names()
     await reached(known, port)
     resolver.answers[NAME] = error
@@ -80,7 +80,7 @@ async def test_a_failed_lookup_keeps_the_address(resolver: Resolver, port: int, 
 
 
 @pytest.mark.parametrize("old", ["refuses", "is silent"])
-async def test_one_attempt_finds_a_new_address(
+async def test_single_connect_attempt_uses_new_address_when_cached_address_fails(
     resolver: Resolver, port: int, old: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     known, real = Names(), names.start_connection
@@ -98,7 +98,9 @@ async def test_one_attempt_finds_a_new_address(
     await until_async(lambda: asyncio.all_tasks() == {asyncio.current_task()})
 
 
-async def test_a_known_address_that_refuses_does_not_wait_for_a_hung_lookup(resolver: Resolver, port: int) -> None:
+async def test_refused_connection_to_cached_address_does_not_wait_for_hung_lookup(
+    resolver: Resolver, port: int
+) -> None:
     known = Names()
     resolver.answers[NAME] = "127.0.0.2"
     await known.addresses(NAME, port)
@@ -107,7 +109,7 @@ async def test_a_known_address_that_refuses_does_not_wait_for_a_hung_lookup(reso
         await reached(known, port, 0.5)
 
 
-async def test_a_late_answer_serves_the_next_attempt(resolver: Resolver, port: int) -> None:
+async def test_late_dns_response_is_cached_for_next_attempt(resolver: Resolver, port: int) -> None:
     known = Names()
     resolver.answering.clear()
     attempt = asyncio.create_task(reached(known, port))
@@ -119,7 +121,7 @@ async def test_a_late_answer_serves_the_next_attempt(resolver: Resolver, port: i
     assert await reached(known, port) == "127.0.0.1"
 
 
-async def test_the_first_lookup_has_a_bound_of_its_own(
+async def test_first_lookup_has_timeout_separate_from_connect_timeout(
     resolver: Resolver, port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     resolver.delay_s = 0.6
@@ -130,7 +132,7 @@ async def test_the_first_lookup_has_a_bound_of_its_own(
         await Names().connect("other.test", port, LIMIT_S)
 
 
-async def test_kept_names_are_refreshed_until_close(
+async def test_registered_names_are_refreshed_periodically_until_close(
     resolver: Resolver, port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(names, "REFRESH_S", 0.01)
@@ -142,7 +144,7 @@ async def test_kept_names_are_refreshed_until_close(
     assert known._names[NAME, port].refresh is None
 
 
-async def test_a_new_client_borrows_only_a_recent_answer_and_prefers_a_fresh_one(
+async def test_new_client_prefers_fresh_lookup_and_falls_back_only_to_recent_result(
     resolver: Resolver, port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await resolve_any([(NAME, port)])
@@ -160,7 +162,7 @@ async def test_a_new_client_borrows_only_a_recent_answer_and_prefers_a_fresh_one
         await reached(Names(), port)
 
 
-async def test_the_number_of_remembered_names_is_bounded(resolver: Resolver) -> None:
+async def test_dns_cache_size_is_bounded(resolver: Resolver) -> None:
     known = Names()
     for port in range(1, names.OTHERS_MAX + 10):
         await known.addresses(NAME, port)
@@ -168,7 +170,7 @@ async def test_the_number_of_remembered_names_is_bounded(resolver: Resolver) -> 
     assert len(Names._recent) <= names.OTHERS_MAX + 1
 
 
-async def test_a_holder_moves_to_a_name_while_lookups_hang(resolver: Resolver) -> None:
+async def test_holder_switches_nodes_by_hostname_while_lookups_hang(resolver: Resolver) -> None:
     quorum = FakeQuorum()
     first, second = await quorum.node(), await quorum.node()
     async with leaderlease.connect([f"first.test:{first.port}", f"{NAME}:{second.port}"]) as client:
@@ -182,7 +184,7 @@ async def test_a_holder_moves_to_a_name_while_lookups_hang(resolver: Resolver) -
     await quorum.close()
 
 
-async def test_a_health_check_passes_while_lookups_hang(resolver: Resolver, port: int) -> None:
+async def test_health_check_passes_while_lookups_hang(resolver: Resolver, port: int) -> None:
     config = GateConfig("tcp", NAME, port, timeout_s=5)
     assert await health.check(config) == ""
     resolver.answering.clear()

@@ -17,7 +17,7 @@ from support.refusals import names, raises
 
 
 async def dial(authority: trustme.CA, home: Path, context: ssl.SSLContext, *, require_client: bool = False) -> bool:
-    """Tell whether a node with a certificate of this authority and the sidecar trust each other."""
+    """Return whether a client with ``context`` can connect to a server whose certificate is from this CA."""
     cert, key, ca = issue_files(authority, home / "node")
 
     async def greet(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -37,8 +37,8 @@ async def dial(authority: trustme.CA, home: Path, context: ssl.SSLContext, *, re
         return said == b"hello\n"
 
 
-async def test_renewed_authority_is_trusted_without_a_restart(tmp_path: Path) -> None:
-    """And that of before, too: nodes change one after another."""
+async def test_new_ca_is_trusted_without_restart(tmp_path: Path) -> None:
+    """The old CA stays trusted too, because the nodes switch certificates one at a time."""
     old, new = trustme.CA(), trustme.CA()
     authority = ClientTls(None, None, write(tmp_path / "ca.crt", old.cert_pem.bytes()))
     assert await dial(old, tmp_path, authority.context)
@@ -50,8 +50,7 @@ async def test_renewed_authority_is_trusted_without_a_restart(tmp_path: Path) ->
     assert await dial(old, tmp_path, authority.context)
 
 
-async def test_renewed_client_certificate_is_shown(tmp_path: Path) -> None:
-    """A sidecar that shows a certificate shows the new one to nodes of the new authority."""
+async def test_client_presents_renewed_certificate_after_reload(tmp_path: Path) -> None:
     old, new = trustme.CA(), trustme.CA()
     authority = ClientTls(*issue_files(old, tmp_path, "sidecar.example"))
     issue_files(new, tmp_path, "sidecar.example")
@@ -59,8 +58,8 @@ async def test_renewed_client_certificate_is_shown(tmp_path: Path) -> None:
     assert await dial(new, tmp_path, authority.context, require_client=True)
 
 
-async def test_damaged_file_leaves_the_old_authority(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    """It is said once; at the start it is refused."""
+async def test_corrupt_ca_file_is_not_reloaded(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    """The error is logged only once. At startup, the same file raises ``ConfigError``."""
     old = trustme.CA()
     path = write(tmp_path / "ca.crt", old.cert_pem.bytes())
     authority = ClientTls(None, None, path)
@@ -81,8 +80,8 @@ async def _serial(port: int, context: ssl.SSLContext) -> str:
     return str(shown)
 
 
-async def test_new_connections_see_the_renewed_certificate_and_old_ones_go_on(tmp_path: Path) -> None:
-    """Renewed files cost nobody a connection, so it costs nobody a lease."""
+async def test_renewed_certificate_applies_to_new_connections_and_keeps_existing_ones_open(tmp_path: Path) -> None:
+    """A certificate renewal must not close connections, because holders could lose their leases."""
     authority = trustme.CA()
     files = issue_files(authority, tmp_path)
     server = tls.server_context(*files, require_client=False)
@@ -108,10 +107,10 @@ async def test_new_connections_see_the_renewed_certificate_and_old_ones_go_on(tm
         await writer.wait_closed()
 
 
-def test_files_that_do_not_fit_together_leave_the_old_ones_in_use(
+def test_reload_is_skipped_until_certificate_files_are_valid_again(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """It is said once, and the next whole state is taken."""
+    """Polling the same invalid files again does not log the error a second time."""
     authority = trustme.CA()
     files = issue_files(authority, tmp_path)
     files_in_use = Reloader(files, (tls.server_context(*files, require_client=True),))

@@ -1,4 +1,4 @@
-"""Which renewed certificates are refused (``wire/tls_trial.py``), and files that hang."""
+"""Validation of renewed certificates (``wire/tls_trial.py``), and certificate files whose reads hang."""
 
 import asyncio
 import contextlib
@@ -30,7 +30,7 @@ OWN, SERVICE = "node-0.test", "nodes.test"
 
 
 class Secret:
-    """The files of one process."""
+    """The TLS files of one process."""
 
     def __init__(self, folder: Path) -> None:
         folder.mkdir(exist_ok=True)
@@ -49,7 +49,7 @@ class Secret:
         chain: int = 9,
         **options: Any,
     ) -> bytes:
-        """Write a certificate and its key, and return the certificate as a handshake shows it."""
+        """Write a certificate and its key, and return the certificate in DER form, as a handshake presents it."""
         issued = authority.issue_cert(*names, **options)
         model = x509.load_pem_x509_certificate(issued.cert_chain_pems[0].bytes())
         begins, ends = (datetime.now(UTC) + timedelta(seconds=one) for one in valid_s)
@@ -67,7 +67,7 @@ class Secret:
 
 
 class Member(Secret):
-    """The contexts of a node."""
+    """The TLS files and SSL contexts of a node."""
 
     def __init__(self, folder: Path, authority: trustme.CA, **options: Any) -> None:
         super().__init__(folder)
@@ -77,7 +77,7 @@ class Member(Secret):
         self.reloader = Reloader(self.files, (self.server, self.client), names=[OWN])
 
     def shown_to(self, other: "Member", name: str = OWN) -> bytes | None:
-        """Return the certificate that another member sees when it dials this one. Raise if either refuses."""
+        """Return the certificate that ``other`` receives when it connects to this member. Raise if TLS fails."""
         up, down = ssl.MemoryBIO(), ssl.MemoryBIO()
         options = dial_options(other.client, name)
         client = options["ssl"].wrap_bio(down, up, server_hostname=options["server_hostname"] or None)
@@ -110,7 +110,7 @@ def node(tmp_path: Path, authority: trustme.CA) -> Member:
     ],
     ids=["no client usage", "no server usage", "expired", "too early", "other name", "other CA", "incomplete chain"],
 )
-def test_a_certificate_that_peers_would_refuse_leaves_the_old_one(
+def test_old_certificate_is_kept_if_peers_would_reject_new_one(
     node: Member, authority: trustme.CA, fault: dict[str, Any], words: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     issuers = {"other": trustme.CA(), "intermediate": authority.create_child_ca()}
@@ -124,7 +124,7 @@ def test_a_certificate_that_peers_would_refuse_leaves_the_old_one(
     assert node.shown_to(node) == node.shown_to(node, "127.0.0.1") == good
 
 
-def test_a_name_may_be_dropped_only_if_no_client_has_used_it(node: Member, authority: trustme.CA) -> None:
+def test_renewed_certificate_may_omit_dns_name_only_if_no_client_used_it(node: Member, authority: trustme.CA) -> None:
     node.issue(authority, names=(OWN, SERVICE, "unused.test"))
     assert node.reloader.poll()
     node.shown_to(node, SERVICE)
@@ -136,7 +136,9 @@ def test_a_name_may_be_dropped_only_if_no_client_has_used_it(node: Member, autho
     assert node.reloader.poll()
 
 
-async def test_a_node_checks_both_roles_and_its_own_name(node: Member, authority: trustme.CA, tmp_path: Path) -> None:
+async def test_node_requires_server_usage_client_usage_and_own_name_in_renewed_certificate(
+    node: Member, authority: trustme.CA, tmp_path: Path
+) -> None:
     files = dict(zip(("tls_cert", "tls_key", "tls_ca"), node.files, strict=True))
     listeners = Listeners(NodeConfig(name="a", data=tmp_path, peers=(("a", f"{OWN}:1"),), cluster=CLUSTER, **files))
     for fault in ({"usages": (SERVER,)}, {"usages": (CLIENT,)}, {"names": (SERVICE,)}, {}):
@@ -145,24 +147,24 @@ async def test_a_node_checks_both_roles_and_its_own_name(node: Member, authority
     listeners.close()
 
 
-def test_only_dns_names_count_as_own_names() -> None:
+def test_own_names_excludes_ip_addresses_and_empty_hosts() -> None:
     assert own_names("a.test:1", ":2", "[::]:3", "10.0.0.1:4") == ["a.test"]
 
 
-async def test_a_certificate_is_taken_once_it_has_become_valid(node: Member, authority: trustme.CA) -> None:
+async def test_not_yet_valid_certificate_is_loaded_once_it_becomes_valid(node: Member, authority: trustme.CA) -> None:
     renewed = node.issue(authority, valid_s=(2, 1000))
     await until_async(node.reloader.poll, 20)
     assert node.shown_to(node) == renewed
 
 
-def test_a_fault_that_the_old_certificate_has_too_refuses_nothing(tmp_path: Path, authority: trustme.CA) -> None:
-    """A quorum of one node dials nobody."""
+def test_renewed_certificate_is_accepted_if_old_one_had_same_defect(tmp_path: Path, authority: trustme.CA) -> None:
+    """For example, a single-node quorum never connects to peers, so it does not need the client usage."""
     node = Member(tmp_path, authority, usages=(SERVER,), names=(SERVICE,))
     node.issue(authority, usages=(SERVER,), names=(SERVICE,))
     assert node.reloader.poll()
 
 
-def test_a_certificate_with_another_type_of_key_replaces_the_old_one(node: Member, authority: trustme.CA) -> None:
+def test_renewed_certificate_may_use_different_key_type(node: Member, authority: trustme.CA) -> None:
     renewed = node.issue(authority, key_type=trustme.KeyType.RSA)
     assert node.reloader.poll()
     assert node.shown_to(node) == renewed
@@ -182,7 +184,9 @@ def test_members_accept_each_other_at_every_step_of_a_ca_replacement(tmp_path: P
     assert not members[0].reloader.poll(), "a member that has restarted no longer trusts the old CA"
 
 
-def test_a_new_ca_is_trusted_beside_a_refused_certificate(node: Member, authority: trustme.CA, tmp_path: Path) -> None:
+def test_new_ca_is_trusted_even_if_renewed_certificate_is_rejected(
+    node: Member, authority: trustme.CA, tmp_path: Path
+) -> None:
     new = trustme.CA()
     other = Member(tmp_path / "other", new)
     other.trust(new, authority)
@@ -193,14 +197,14 @@ def test_a_new_ca_is_trusted_beside_a_refused_certificate(node: Member, authorit
     assert node.shown_to(other) == node.first
 
 
-def test_a_ca_file_without_the_ca_of_the_node_is_reported(node: Member) -> None:
+def test_ca_file_missing_nodes_own_ca_is_reported_as_rejected(node: Member) -> None:
     node.trust(trustme.CA())
     assert (node.reloader.poll(), node.reloader.is_refused) == (False, True)
     assert node.shown_to(node) == node.first
 
 
-def test_a_client_checks_its_certificate_as_a_client_only(tmp_path: Path, authority: trustme.CA) -> None:
-    """The CA of the nodes need not be its own."""
+def test_client_validates_renewed_certificate_only_for_client_usage(tmp_path: Path, authority: trustme.CA) -> None:
+    """The client's certificate may come from a different CA than the nodes' certificates."""
     secret = Secret(tmp_path)
     secret.trust(authority)
     secret.issue(authority)
@@ -214,7 +218,7 @@ def test_a_client_checks_its_certificate_as_a_client_only(tmp_path: Path, author
 
 
 @pytest.mark.parametrize("index", [0, 1, 2], ids=["certificate", "key", "CA"])
-def test_a_fifo_or_half_a_file_leaves_the_old_ones(node: Member, index: int) -> None:
+def test_old_certificate_is_kept_if_tls_file_is_truncated_or_a_fifo(node: Member, index: int) -> None:
     path = node.files[index]
     whole = path.read_bytes()
     path.write_bytes(whole[:-40])
@@ -228,7 +232,7 @@ def test_a_fifo_or_half_a_file_leaves_the_old_ones(node: Member, index: int) -> 
     assert (node.reloader.poll(), node.reloader.is_refused) == (False, False)
 
 
-async def test_a_hung_mount_is_reported_and_blocks_no_loop(
+async def test_hung_mount_is_reported_without_blocking_event_loop(
     node: Member, authority: trustme.CA, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     mounted, stamp = threading.Event(), tls.stamp
@@ -245,7 +249,7 @@ async def test_a_hung_mount_is_reported_and_blocks_no_loop(
 
 
 @pytest.mark.parametrize("is_linux", [True, False])
-def test_keys_load_without_memfd_create_and_on_linux_without_a_temporary_folder(
+def test_keys_load_without_memfd_create_and_need_no_temp_dir_on_linux(
     tmp_path: Path, authority: trustme.CA, monkeypatch: pytest.MonkeyPatch, is_linux: bool
 ) -> None:
     monkeypatch.delattr(os, "memfd_create", raising=False)

@@ -1,4 +1,4 @@
-"""TLS: mutual trust by the CA over real loopback connections, and one clear sentence for every wrong file."""
+"""Mutual TLS over real loopback connections, and error messages for invalid TLS files."""
 
 import asyncio
 import datetime
@@ -36,7 +36,7 @@ class Pair(NamedTuple):
 
 
 class Authority:
-    """A CA that writes what it issues into a directory."""
+    """A CA that writes the certificates it issues to a directory."""
 
     def __init__(self, folder: Path, name: str) -> None:
         self._folder = folder
@@ -76,13 +76,13 @@ class Authority:
 
 
 def pem(key: ec.EllipticCurvePrivateKey, encryption: serialization.KeySerializationEncryption) -> bytes:
-    """Return the key as a file would hold it."""
+    """Return the key in PEM format."""
     return key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, encryption)
 
 
 @pytest.fixture
 def authority(tmp_path: Path) -> Authority:
-    """The CA that everybody trusts."""
+    """The CA that both client and server trust."""
     return Authority(tmp_path, "authority")
 
 
@@ -94,13 +94,13 @@ def server(authority: Authority) -> Pair:
 
 @pytest.fixture
 def client(authority: Authority) -> Pair:
-    """A client's certificate, which is good for nothing else."""
+    """A certificate that is valid only for client authentication."""
     return authority.issue("client", usages=(CLIENT,))
 
 
 @asynccontextmanager
 async def listening(context: ssl.SSLContext) -> AsyncIterator[tuple[int, asyncio.Queue[dict[str, object] | None]]]:
-    """Serve one frame to everybody who connects; yield the port, and what certificates clients showed."""
+    """Send one frame to each client. Yield the port, and a queue of the certificates that clients presented."""
     shown: asyncio.Queue[dict[str, object] | None] = asyncio.Queue()
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -130,15 +130,17 @@ async def received(port: int, context: ssl.SSLContext | None, host: str = LOOPBA
 
 
 async def is_refused(port: int, context: ssl.SSLContext) -> bool:
-    """Tell whether the server cut the connection; in TLS 1.3 the client may see no more than the end of it."""
+    """Return whether the server rejected the connection. In TLS 1.3, the client may see only an EOF."""
     try:
         return not await received(port, context, DNS_NAME)
     except (ssl.SSLError, ConnectionError):
         return True
 
 
-async def test_both_sides_prove_themselves(authority: Authority, server: Pair, client: Pair) -> None:
-    """With certificates of one CA, TLS 1.3 carries frames, and the node sees who the client is."""
+async def test_mutual_tls_succeeds_with_certificates_from_same_ca(
+    authority: Authority, server: Pair, client: Pair
+) -> None:
+    """The client receives a frame, and the server can read the subject of the client's certificate."""
     accepting = tls.server_context(*server, authority.ca, require_client=True)
     async with listening(accepting) as (port, shown):
         assert await received(port, tls.client_context(*client, authority.ca), DNS_NAME) == [Ping(1, 2)]
@@ -151,14 +153,14 @@ async def test_both_sides_prove_themselves(authority: Authority, server: Pair, c
 @pytest.mark.parametrize(
     ("host", "is_accepted"), [(DNS_NAME, True), ("other.example", False), (LOOPBACK, True)], ids=str
 )
-def test_dns_names_are_compared_and_addresses_are_not(
+def test_hostname_is_verified_for_dns_names_but_not_for_ip_addresses(
     authority: Authority,
     server: Pair,
     host: str,
     is_accepted: bool,
     loop_factory: Callable[[], asyncio.AbstractEventLoop],
 ) -> None:
-    """The SAN must hold the dialled DNS name; by address, any server certificate of the CA will do."""
+    """A DNS name must be listed in the SAN. For an IP address, any server certificate from the CA is accepted."""
 
     async def connect() -> list[object]:
         async with listening(tls.server_context(*server, None, require_client=False)) as (port, _):
@@ -170,7 +172,7 @@ def test_dns_names_are_compared_and_addresses_are_not(
 def run(
     loop_factory: Callable[[], asyncio.AbstractEventLoop], conversation: Coroutine[None, None, list[object]]
 ) -> bool:
-    """Run the conversation on a loop of this kind; tell whether it worked or the certificate was refused."""
+    """Run the coroutine on a new event loop. Return True on success, or False if certificate verification fails."""
     with asyncio.Runner(loop_factory=loop_factory) as runner:
         try:
             return runner.run(conversation) == [Ping(1, 2)]
@@ -178,15 +180,16 @@ def run(
             return False
 
 
-async def test_client_certificates_cannot_serve(authority: Authority, client: Pair) -> None:
-    """A certificate for clientAuth only is refused as a server's, also where no name is compared."""
+async def test_client_only_certificate_is_rejected_as_server_certificate(authority: Authority, client: Pair) -> None:
+    """The key usage is checked even when the client connects by IP address and skips hostname verification."""
     async with listening(tls.server_context(*client, None, require_client=False)) as (port, _):
         with pytest.raises(ssl.SSLCertVerificationError, match="certificate purpose"):
             await received(port, tls.client_context(None, None, authority.ca))
 
 
-async def test_a_server_of_another_ca_is_refused(tmp_path: Path, authority: Authority, server: Pair) -> None:
-    """The client believes its own CA only."""
+async def test_server_certificate_from_another_ca_is_rejected(
+    tmp_path: Path, authority: Authority, server: Pair
+) -> None:
     stranger = Authority(tmp_path, "stranger")
     async with listening(tls.server_context(*server, authority.ca, require_client=False)) as (port, shown):
         with pytest.raises(ssl.SSLCertVerificationError):
@@ -195,18 +198,20 @@ async def test_a_server_of_another_ca_is_refused(tmp_path: Path, authority: Auth
 
 
 @pytest.mark.parametrize("is_required", [True, False])
-async def test_a_client_of_another_ca_is_refused(
+async def test_client_certificate_from_another_ca_is_rejected(
     tmp_path: Path, authority: Authority, server: Pair, is_required: bool
 ) -> None:
-    """A certificate that is shown must be good, whether or not one is required."""
+    """The server verifies any certificate that a client presents, even if client certificates are optional."""
     stranger = Authority(tmp_path, "stranger").issue("intruder")
     async with listening(tls.server_context(*server, authority.ca, require_client=is_required)) as (port, shown):
         assert await is_refused(port, tls.client_context(*stranger, authority.ca))
         assert shown.empty()
 
 
-async def test_a_client_without_a_certificate_needs_a_tolerant_server(authority: Authority, server: Pair) -> None:
-    """``require_client`` decides; a tolerant server knows that nobody was verified."""
+async def test_client_without_certificate_is_accepted_only_if_client_auth_is_optional(
+    authority: Authority, server: Pair
+) -> None:
+    """When the server accepts such a client, it can see that no certificate was verified."""
     anonymous = tls.client_context(None, None, authority.ca)
     async with listening(tls.server_context(*server, authority.ca, require_client=True)) as (port, shown):
         assert await is_refused(port, anonymous)
@@ -216,15 +221,15 @@ async def test_a_client_without_a_certificate_needs_a_tolerant_server(authority:
         assert not shown.get_nowait()
 
 
-async def test_a_plain_client_gets_nothing_from_a_tls_server(authority: Authority, server: Pair) -> None:
-    """A client that forgot TLS sees the end of the stream before any frame; the node never sees the client."""
+async def test_tls_server_disconnects_plaintext_client(authority: Authority, server: Pair) -> None:
+    """The client receives no frames, and the server's connection handler is never called."""
     async with listening(tls.server_context(*server, authority.ca, require_client=True)) as (port, shown):
         assert await received(port, None) == []
         assert shown.empty()
 
 
-def test_a_tls_client_is_recognised_by_a_plain_node(authority: Authority) -> None:
-    """A node without TLS can say why it drops such a connection."""
+def test_plaintext_node_detects_tls_handshake(authority: Authority) -> None:
+    """This lets a node without TLS report why it drops the connection."""
     incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
     context = tls.client_context(None, None, authority.ca)
     side = context.wrap_bio(incoming, outgoing, server_hostname=DNS_NAME)
@@ -234,8 +239,7 @@ def test_a_tls_client_is_recognised_by_a_plain_node(authority: Authority) -> Non
         PEER.decoder().feed(outgoing.read())
 
 
-async def test_older_tls_is_refused(authority: Authority, server: Pair) -> None:
-    """Nothing below TLS 1.3 is spoken, whatever else the client could do."""
+async def test_server_rejects_tls_older_than_1_3(authority: Authority, server: Pair) -> None:
     client = tls.client_context(None, None, authority.ca)
     async with listening(tls.server_context(*server, None, require_client=False)) as (port, shown):
         assert not await is_refused(port, client)
@@ -245,8 +249,7 @@ async def test_older_tls_is_refused(authority: Authority, server: Pair) -> None:
         assert shown.empty()
 
 
-async def test_reload_serves_the_new_certificate(authority: Authority, server: Pair, client: Pair) -> None:
-    """After a rotation new connections get the new certificate, without a restart."""
+async def test_server_presents_new_certificate_after_reload(authority: Authority, server: Pair, client: Pair) -> None:
     context = tls.server_context(*server, authority.ca, require_client=True)
     connecting = tls.client_context(*client, authority.ca)
     async with listening(context) as (port, _):
@@ -256,8 +259,9 @@ async def test_reload_serves_the_new_certificate(authority: Authority, server: P
         assert await received(port, connecting, "renamed.example") == [Ping(1, 2)]
 
 
-async def test_reload_adds_a_new_ca(tmp_path: Path, authority: Authority, server: Pair) -> None:
-    """During a rotation of the CA, certificates of the old and of the new one are trusted."""
+async def test_client_trusts_both_old_and_new_ca_after_reload(
+    tmp_path: Path, authority: Authority, server: Pair
+) -> None:
     successor = Authority(tmp_path, "successor")
     files = ClientTls(None, None, authority.ca)
     context = files.context
@@ -268,8 +272,8 @@ async def test_reload_adds_a_new_ca(tmp_path: Path, authority: Authority, server
             assert await received(port, context, DNS_NAME) == [Ping(1, 2)]
 
 
-async def test_a_failed_reload_keeps_the_old_pair(authority: Authority, server: Pair, client: Pair) -> None:
-    """A half-written rotation is an error, and the old certificate goes on serving."""
+async def test_failed_reload_keeps_old_certificate_and_key(authority: Authority, server: Pair, client: Pair) -> None:
+    """The mismatched certificate and key simulate a rotation that has written only one of the files."""
     context = tls.server_context(*server, None, require_client=False)
     with pytest.raises(ConfigError):
         tls.renew([context], tls.read((client.cert, server.key, None)))
@@ -278,15 +282,16 @@ async def test_a_failed_reload_keeps_the_old_pair(authority: Authority, server: 
 
 
 def damaged(pair_file: Path) -> Path:
-    """Return a copy that has its PEM lines and nothing of sense between them."""
+    """Return a copy of a PEM file with garbage between its BEGIN and END lines."""
     lines = pair_file.read_text(encoding="ascii").splitlines()
     copy = pair_file.with_name(f"damaged-{pair_file.name}")
     copy.write_text("\n".join([lines[0], "AAAA", lines[-1], ""]), encoding="ascii")
     return copy
 
 
-def test_wrong_files_are_named(tmp_path: Path, authority: Authority, server: Pair, client: Pair) -> None:
-    """Each wrong file gives one sentence with the flag, the path and what is wrong."""
+def test_error_for_unusable_tls_file_includes_flag_and_path(
+    tmp_path: Path, authority: Authority, server: Pair, client: Pair
+) -> None:
     missing, ca = tmp_path / "missing", authority.ca
     encrypted, huge = tmp_path / "encrypted.key", tmp_path / "huge.pem"
     password = serialization.BestAvailableEncryption(b"secret")
@@ -316,8 +321,8 @@ def test_wrong_files_are_named(tmp_path: Path, authority: Authority, server: Pai
             tls.client_context(cert, key, trusted)
 
 
-def test_damaged_files_are_named(authority: Authority, server: Pair) -> None:
-    """PEM lines with nonsense between them: the sentence names which file, whatever OpenSSL calls it."""
+def test_error_for_corrupt_pem_file_includes_flag_and_path(authority: Authority, server: Pair) -> None:
+    """The message must identify the file regardless of the error that OpenSSL reports."""
     cert, key, ca = damaged(server.cert), damaged(server.key), damaged(authority.ca)
     for files, what in [
         ((cert, server.key, authority.ca), (f"--tls-cert {cert}",)),
@@ -328,16 +333,16 @@ def test_damaged_files_are_named(authority: Authority, server: Pair) -> None:
             tls.server_context(*files, require_client=False)
 
 
-def test_half_a_pair_is_refused(authority: Authority, client: Pair) -> None:
-    """A certificate without its key, or a key without its certificate, is a mistake and no anonymous client."""
+def test_client_certificate_and_key_must_be_given_together(authority: Authority, client: Pair) -> None:
+    """Giving only one of them is a configuration error. The client must not fall back to connecting anonymously."""
     with pytest.raises(ConfigError, match="--tls-key"):
         tls.client_context(client.cert, None, authority.ca)
     with pytest.raises(ConfigError, match="--tls-cert"):
         tls.client_context(None, client.key, authority.ca)
 
 
-def test_required_clients_need_a_ca(server: Pair) -> None:
-    """Nothing could verify them otherwise."""
+def test_requiring_client_certificates_without_ca_is_rejected(server: Pair) -> None:
+    """The server cannot verify client certificates without a CA."""
     with pytest.raises(ConfigError, match="--tls-ca"):
         tls.server_context(*server, None, require_client=True)
 
@@ -352,6 +357,6 @@ def test_required_clients_need_a_ca(server: Pair) -> None:
         ("fe80::1%eth0", ""),
     ],
 )
-def test_server_name_is_empty_for_addresses(host: str, name: str) -> None:
-    """Only DNS names are compared with certificates."""
+def test_server_hostname_is_empty_for_ip_addresses(host: str, name: str) -> None:
+    """Hostname verification applies only to DNS names."""
     assert dial_options(ssl.create_default_context(), host)["server_hostname"] == name

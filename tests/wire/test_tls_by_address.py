@@ -1,6 +1,7 @@
-"""Real nodes and clients that reach each other by IP address, with certificates that name no address.
+"""Real nodes and clients that connect by IP address, with certificates that contain no IP addresses.
 
-Recent Python releases refuse a context that compares names when no name is given, so CI runs this under each of them.
+Recent Python releases reject a context with hostname checking if no hostname is given, so CI runs these tests on each
+release.
 """
 
 import asyncio
@@ -28,7 +29,7 @@ class Secured(NamedTuple):
     ca: Path
 
     def own_context(self) -> ssl.SSLContext:
-        """Return a context as an application makes it. It compares names."""
+        """Return a default SSL context with hostname checking, as an application would create it."""
         context = ssl.create_default_context(cafile=self.ca)
         context.load_cert_chain(self.cert, self.key)
         return context
@@ -45,7 +46,7 @@ def secured(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Secured]:
 
 @pytest.mark.parametrize("loop_factory", [asyncio.new_event_loop, uvloop.new_event_loop], ids=["asyncio", "uvloop"])
 @pytest.mark.parametrize("kind", ["files", "context"])
-def test_client_gets_a_lease_from_nodes_that_it_knows_by_address(
+def test_client_acquires_lease_over_tls_when_connecting_by_ip_address(
     secured: Secured, kind: str, loop_factory: Any
 ) -> None:
     tls = secured.own_context() if kind == "context" else (secured.cert, secured.key, secured.ca)
@@ -58,7 +59,7 @@ def test_client_gets_a_lease_from_nodes_that_it_knows_by_address(
         assert runner.run(lead())
 
 
-def test_context_of_an_application_still_compares_names_after_use_with_an_address(secured: Secured) -> None:
+def test_custom_ssl_context_still_checks_hostnames_after_connecting_by_ip_address(secured: Secured) -> None:
     context = secured.own_context()
     with blocking.connect(secured.endpoints, tls=context) as client:
         assert client.status().is_quorum_available
@@ -68,7 +69,7 @@ def test_context_of_an_application_still_compares_names_after_use_with_an_addres
         pass
 
 
-def test_node_with_a_certificate_of_another_ca_is_refused(secured: Secured) -> None:
+def test_client_rejects_node_certificate_from_another_ca(secured: Secured) -> None:
     context = ssl.create_default_context(cadata=trustme.CA().cert_pem.bytes().decode())
     context.load_cert_chain(secured.cert, secured.key)
     with (
@@ -78,14 +79,14 @@ def test_node_with_a_certificate_of_another_ca_is_refused(secured: Secured) -> N
         pass
 
 
-def test_stricter_checks_of_an_applications_context_apply(secured: Secured) -> None:
+def test_verify_flags_of_custom_ssl_context_are_honored(secured: Secured) -> None:
     context = secured.own_context()
     context.verify_flags |= ssl.VERIFY_CRL_CHECK_LEAF
     with pytest.raises(leaderlease.ConnectionFailed, match="CRL"), blocking.connect(secured.endpoints, tls=context):
         pass
 
 
-def test_version_limit_of_an_applications_context_applies(secured: Secured) -> None:
+def test_maximum_tls_version_of_custom_ssl_context_is_honored(secured: Secured) -> None:
     context = secured.own_context()
     context.maximum_version = ssl.TLSVersion.TLSv1_2
     with pytest.raises(leaderlease.ConnectionFailed), blocking.connect(secured.endpoints, tls=context):

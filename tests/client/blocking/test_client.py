@@ -1,4 +1,4 @@
-"""The blocking twin, called from a thread that has no event loop; the fake nodes run in the test's loop."""
+"""The blocking client, called from a thread without an event loop. The fake nodes run in the test's loop."""
 
 import asyncio
 import threading
@@ -19,9 +19,7 @@ NAME = "shop/billing"
 BOB = Holder("bob", "", "b" * 32)
 
 
-async def test_lead_and_release(quorum: FakeQuorum, node: FakeNode) -> None:
-    """The same names as the async SDK, as plain context managers."""
-
+async def test_lead_holds_lease_inside_block_and_releases_it_on_exit(quorum: FakeQuorum, node: FakeNode) -> None:
     def program() -> None:
         with leaderlease.blocking.connect(node.endpoint) as client:
             with client.lead(NAME, identity="alice", duration="3s") as lease:
@@ -38,8 +36,7 @@ async def test_lead_and_release(quorum: FakeQuorum, node: FakeNode) -> None:
     assert quorum.lease(NAME).holder is None
 
 
-async def test_denied_and_errors_are_the_same_types(quorum: FakeQuorum, node: FakeNode) -> None:
-    """Values and exceptions come through the thread as they are."""
+async def test_results_and_exceptions_have_same_types_as_in_async_client(quorum: FakeQuorum, node: FakeNode) -> None:
     quorum.take(NAME, BOB)
 
     def program() -> None:
@@ -62,8 +59,8 @@ async def test_denied_and_errors_are_the_same_types(quorum: FakeQuorum, node: Fa
     await asyncio.to_thread(program)
 
 
-async def test_loss_is_told_and_raised_when_the_block_ends(quorum: FakeQuorum, node: FakeNode) -> None:
-    """The body goes on until it looks; ``on_lost`` is called in a thread of its own."""
+async def test_lease_loss_calls_on_lost_and_raises_on_block_exit(quorum: FakeQuorum, node: FakeNode) -> None:
+    """The body of the block is not interrupted, and ``on_lost`` runs in a separate thread."""
     lost = threading.Event()
 
     def program() -> None:
@@ -78,8 +75,7 @@ async def test_loss_is_told_and_raised_when_the_block_ends(quorum: FakeQuorum, n
         await asyncio.to_thread(program)
 
 
-async def test_watch_is_an_iterator(quorum: FakeQuorum, node: FakeNode) -> None:
-    """Each step waits for the next transition; leaving the loop ends the subscription."""
+async def test_watch_yields_transitions_and_unsubscribes_when_closed(quorum: FakeQuorum, node: FakeNode) -> None:
     quorum.take(NAME, BOB)
 
     def program() -> list[str]:
@@ -98,10 +94,9 @@ async def test_watch_is_an_iterator(quorum: FakeQuorum, node: FakeNode) -> None:
 
 
 @pytest.mark.parametrize("call", [lambda c: c.acquire(NAME, "alice"), lambda c: c.try_acquire(NAME, "alice")])
-async def test_interrupt_takes_back_what_was_asked(
+async def test_keyboard_interrupt_cancels_pending_acquire(
     quorum: FakeQuorum, node: FakeNode, monkeypatch: pytest.MonkeyPatch, call: Callable[[Any], Any]
 ) -> None:
-    """Ctrl-C leaves the call at once, and the candidate leaves the queue."""
     quorum.take(NAME, BOB)
     node.silent.add(wire.AcquireRequest)
     test_loop = asyncio.get_running_loop()
@@ -125,8 +120,7 @@ async def test_interrupt_takes_back_what_was_asked(
     await quorum.received(wire.CancelRequest)
 
 
-def test_nobody_answers_and_the_thread_ends() -> None:
-    """A client that cannot connect leaves nothing behind."""
+def test_failed_connect_does_not_leak_a_thread() -> None:
     before = threading.active_count()
     with pytest.raises(leaderlease.ConnectionFailed, match=r"127\.0\.0\.1:1"):
         blocking.connect("127.0.0.1:1").__enter__()
@@ -144,8 +138,8 @@ def test_blocking_classes_have_every_public_name_of_the_async_ones(asynchronous:
     assert public - set(dir(twin)) == set()
 
 
-async def test_a_call_that_another_thread_overtakes_with_close_fails_like_any_other(node: FakeNode) -> None:
-    """Such a call begins after the client has failed its open requests, and before its loop stops."""
+async def test_call_racing_with_close_raises_connection_failed(node: FakeNode) -> None:
+    """This simulates a call that starts after close() has failed the pending requests, but before the loop stops."""
     client, began = blocking.connect(node.endpoint), threading.Event()
 
     async def late() -> None:

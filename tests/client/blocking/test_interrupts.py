@@ -1,4 +1,4 @@
-"""The blocking SDK where an exception comes out of nowhere, as from a signal handler: no lease is left behind."""
+"""The blocking SDK leaks no lease after an asynchronous exception, such as one from a signal handler."""
 
 import asyncio
 import itertools
@@ -21,7 +21,7 @@ from support.program import Program
 NAME = "jobs/nightly"
 CODE = "/leaderlease/client/"
 LOCKS = ("/threading.py", "/concurrent/futures/", "/asyncio/")
-"""What a blocking call may wait with. An exception there must leave no lock behind that the client's thread needs."""
+"""Modules in which a blocking call can wait. An exception there must not leak a lock that the client's thread needs."""
 QUESTIONS_MAX = 100
 STANDBY = f"""
 import signal, sys, threading
@@ -41,11 +41,11 @@ with blocking.connect(sys.argv[1]) as client:
 
 
 class SoftTimeLimit(Exception):
-    """What Celery, notebooks and others raise in whatever runs."""
+    """An asynchronous exception like those that Celery and notebooks raise in running code."""
 
 
 class Interrupts:
-    """Raises at the given line, or at the given end of a function, that a thread comes to, once.
+    """Raises one exception when the thread reaches the nth traced line or function return.
 
     Attributes:
         where: The line, once it was reached.
@@ -65,7 +65,7 @@ class Interrupts:
     def _trace(self, frame: FrameType, event: str, arg: object) -> Any:
         is_lock = any(part in frame.f_code.co_filename for part in LOCKS)
         if not (is_lock or CODE in frame.f_code.co_filename) or frame.f_code.co_name == "__del__":
-            return None  # Python itself reports what is raised in a finalizer, and goes on
+            return None  # Python reports exceptions in finalizers and continues
         if event == "line" or (is_lock and event == "return"):
             if not self._left:
                 self.where = f"{frame.f_code.co_qualname}, line {frame.f_lineno}"
@@ -81,14 +81,14 @@ def lead(client: blocking.Client, interrupts: Interrupts) -> None:
 
 
 def acquire(client: blocking.Client, interrupts: Interrupts) -> None:
-    """Ask for a lease."""
+    """Acquire a lease with interrupts enabled, then release it."""
     with interrupts:
         lease = client.acquire(NAME, "worker")
     client.release(lease)
 
 
 def try_acquire(client: blocking.Client, interrupts: Interrupts) -> None:
-    """Ask whether a lease is free."""
+    """Acquire a lease without waiting and with interrupts enabled, then release it."""
     with interrupts:
         lease = client.try_acquire(NAME, "worker")
     assert isinstance(lease, blocking.Lease)
@@ -97,10 +97,10 @@ def try_acquire(client: blocking.Client, interrupts: Interrupts) -> None:
 
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")  # it was interrupted before it could be
 @pytest.mark.parametrize("job", [lead, acquire, try_acquire])
-async def test_an_interrupt_at_any_line_leaves_no_lease(
+async def test_interrupt_at_any_line_does_not_leak_the_lease(
     node: FakeNode, job: Callable[[blocking.Client, Interrupts], None]
 ) -> None:
-    """The process lives on and takes the next job; nobody else could, while the last one's lease is renewed."""
+    """The process survives the interrupt, so it would keep renewing a leaked lease and block other candidates."""
 
     def program() -> int:
         with blocking.connect(node.endpoint) as client:
@@ -117,10 +117,10 @@ async def test_an_interrupt_at_any_line_leaves_no_lease(
     assert await asyncio.to_thread(program) > 10
 
 
-async def test_a_standby_handles_a_signal_that_another_thread_received(
+async def test_standby_handles_signal_delivered_to_another_thread(
     quorum: FakeQuorum, node: FakeNode, tmp_path: Path
 ) -> None:
-    """The kernel may choose any thread, but Python runs the handler only in the main one."""
+    """The kernel may deliver a signal to any thread, but Python runs handlers only in the main thread."""
     quorum.take(NAME, Holder("bob", "", "b" * 32))
     standby = Program("the standby", tmp_path / "log")
     standby.launch([sys.executable, "-c", STANDBY, node.endpoint])

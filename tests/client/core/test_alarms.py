@@ -1,4 +1,4 @@
-"""Alarms by two clocks (``client/core/alarms.py``): never late, and their cost is bounded by those that are set (H31)."""
+"""Alarms driven by two clocks (``client/core/alarms.py``) never fire late, and use bounded memory (H31)."""
 
 import random
 
@@ -8,8 +8,8 @@ from leaderlease.client.core.clock import Instant, elapsed_ms
 NEVER = float("inf")
 
 
-def test_r6_h31_an_alarm_comes_when_either_clock_says_so() -> None:
-    """A suspend stops one clock, a slew bends the other."""
+def test_r6_h31_alarm_fires_when_either_clock_reaches_the_deadline() -> None:
+    """One clock stops during suspend, and the other can be slewed."""
     for now in (Instant(1_100.0, 505.0), Instant(1_005.0, 600.0)):
         alarms: Alarms[str] = Alarms()
         alarms.set("a", Instant(1_000.0, 500.0), 100.0)
@@ -21,8 +21,7 @@ def test_r6_h31_an_alarm_comes_when_either_clock_says_so() -> None:
         assert alarms.due_ms(now) == NEVER
 
 
-def test_the_latest_word_counts() -> None:
-    """Sooner, later, or never."""
+def test_setting_an_alarm_again_replaces_its_deadline() -> None:
     alarms: Alarms[str] = Alarms()
     start = Instant(0.0, 0.0)
     for after_ms in (100.0, 50.0, 200.0):
@@ -34,8 +33,7 @@ def test_the_latest_word_counts() -> None:
     assert alarms.take(Instant(1e9, 1e9)) == []
 
 
-def test_r6_h31_nobody_of_many_is_woken_late() -> None:
-    """Whatever is set and replaced, and however the clocks run apart; nobody is woken twice."""
+def test_r6_h31_random_alarms_fire_once_and_on_time_while_clocks_diverge() -> None:
     chance = random.Random(7)
     alarms: Alarms[int] = Alarms()
     wanted: dict[int, tuple[Instant, float]] = {}
@@ -53,8 +51,8 @@ def test_r6_h31_nobody_of_many_is_woken_late() -> None:
             del wanted[who]
 
 
-def test_what_was_replaced_takes_no_room() -> None:
-    """A session takes and releases leases of an hour for years."""
+def test_cancelled_alarms_do_not_accumulate() -> None:
+    """A session may acquire and release one-hour leases for years, so its memory use must stay bounded."""
     alarms: Alarms[int] = Alarms()
     now = Instant(0.0, 0.0)
     for who in range(10_000):

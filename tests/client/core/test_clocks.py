@@ -1,4 +1,4 @@
-"""The clocks and the keepalives of a client, and what their readings are used for (H31, H32, R6)."""
+"""The client's clocks and keepalive timing (H31, H32, R6)."""
 
 import time
 from types import SimpleNamespace
@@ -14,23 +14,23 @@ from leaderlease.wire.spec import RETRY_PERIOD
 PACE = Pace(100.0, 300.0)
 
 
-def test_h31_h32_the_clocks_are_the_two_that_nobody_sets(monkeypatch: pytest.MonkeyPatch) -> None:
-    """R6: CLOCK_BOOTTIME goes on in a suspend, CLOCK_MONOTONIC_RAW is not slewed; the wall clock is never read."""
+def test_h31_h32_system_clock_reads_boottime_and_monotonic_raw(monkeypatch: pytest.MonkeyPatch) -> None:
+    """CLOCK_BOOTTIME advances during suspend and CLOCK_MONOTONIC_RAW is not slewed. The wall clock is unused (R6)."""
     readings = {time.CLOCK_BOOTTIME: 7_000_000, time.CLOCK_MONOTONIC_RAW: 3_000_000}
     monkeypatch.setattr(time, "clock_gettime_ns", lambda clock: readings[clock])
     clock, rho_ppm = system_clock()
     assert (clock(), rho_ppm) == (Instant(7.0, 3.0), RHO_PPM_DEFAULT)
 
 
-def test_h31_elapsed_is_what_the_faster_of_both_says() -> None:
-    """R6: either may stand still."""
+def test_h31_elapsed_time_is_the_maximum_of_both_clocks() -> None:
+    """Either clock may stop advancing (R6)."""
     since = Instant(1_000.0, 1_000.0)
     assert elapsed_ms(since, Instant(1_400.0, 1_000.0)) == 400.0
     assert elapsed_ms(since, Instant(1_000.0, 1_500.0)) == 500.0
 
 
-def test_a_new_connection_owes_and_awaits_nothing() -> None:
-    """R6: its first keepalive is due at once, and no answer to an earlier one is missed on it."""
+def test_keepalive_state_is_reset_for_new_connection() -> None:
+    """The first keepalive is due immediately, and replies from the old connection are no longer expected (R6)."""
     keepalives, now = KeepAlives(), Instant(0.0, 0.0)
     keepalives.message(now)
     assert keepalives.due_ms(PACE, now) == 100.0
@@ -40,8 +40,8 @@ def test_a_new_connection_owes_and_awaits_nothing() -> None:
     assert keepalives.waiting_since is None
 
 
-def test_an_answer_answers_what_was_sent_before_it_and_nothing_later() -> None:
-    """R6: a node that answers old keepalives only is left when the oldest of the others is too old."""
+def test_keepalive_reply_acknowledges_earlier_keepalives_but_not_later_ones() -> None:
+    """The timeout runs from the oldest unanswered keepalive, so the client leaves a node that falls behind (R6)."""
     keepalives = KeepAlives()
     for at_ms in (0.0, 10.0, 20.0):
         last = keepalives.message(Instant(at_ms, at_ms))
@@ -52,8 +52,8 @@ def test_an_answer_answers_what_was_sent_before_it_and_nothing_later() -> None:
     assert keepalives.waiting_since is None
 
 
-def test_no_declaration_makes_a_client_renew_without_a_pause() -> None:
-    """A retry period of 1 ms is the shortest that is allowed."""
+def test_renewal_period_is_clamped_to_minimum() -> None:
+    """The test uses 1 ms, the shortest retry period that can be declared."""
     assert pace_of(3_000, retry_period_ms=1).period_ms == RETRY_PERIOD.least_ms
 
 
@@ -65,7 +65,7 @@ def test_no_declaration_makes_a_client_renew_without_a_pause() -> None:
         (("clock_gettime_ns", "CLOCK_BOOTTIME"), Instant(3, 1)),
     ],
 )
-def test_h31_without_a_raw_clock_the_best_other_clocks_are_used_with_a_wider_margin(
+def test_h31_fallback_clocks_with_wider_drift_bound_are_used_without_raw_clock(
     monkeypatch: pytest.MonkeyPatch, has: tuple[str, ...], expected: Instant
 ) -> None:
     """The monotonic clock reads 1 ms, the wall clock 2 ms, and CLOCK_BOOTTIME 3 ms."""
@@ -76,7 +76,7 @@ def test_h31_without_a_raw_clock_the_best_other_clocks_are_used_with_a_wider_mar
     assert (clock(), rho_ppm) == (expected, RHO_PPM_WITHOUT_RAW_CLOCK)
 
 
-def test_a_declared_deadline_makes_a_holder_renew_sooner() -> None:
+def test_declared_renew_deadline_shortens_renewal_period() -> None:
     """Otherwise a healthy holder would give up its lease before the first renewal."""
     campaign = Campaign("shop/billing", Holder("alice", "", "a" * 32), 3_000, True, RHO_PPM_DEFAULT)
     assert campaign.pace == pace_of(3_000) == Pace(1_000, 1_000)

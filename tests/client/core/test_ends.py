@@ -1,4 +1,4 @@
-"""How leases end at a session core: released, dropped, or cancelled; and what is repeated until a majority answers."""
+"""How the session core releases, drops and cancels leases, and which requests it retries until a majority replies."""
 
 from typing import Any
 
@@ -25,10 +25,10 @@ def released(messages: list[Any]) -> list[str]:
     return [message.nonce for message in of(messages, wire.ReleaseRequest)]
 
 
-def test_r6_h23_a_lost_lease_is_dropped_and_never_released(world: World) -> None:
-    """The process was busy for too long: the timers run out, and the lock delay counts.
+def test_r6_h23_lost_lease_is_dropped_and_never_released(world: World) -> None:
+    """The process stalls and loses the lease. The lease must expire at the nodes, so that the lock delay applies.
 
-    Neither the end of the work nor the end of the validity releases it.
+    No release is sent when the work finishes or when the validity ends.
     """
     campaign = world.win("a")
     assert world.keepalive(2_500).dropped == (A,)
@@ -43,16 +43,16 @@ def test_r6_h23_a_lost_lease_is_dropped_and_never_released(world: World) -> None
     assert world.core.outgoing == []
 
 
-def test_r6_what_the_node_has_ended_is_not_named_to_it(world: World) -> None:
-    """It said "lost", and renews it no more."""
+def test_r6_keepalive_omits_lease_that_node_reported_lost(world: World) -> None:
+    """The node has already stopped renewing the lease."""
     campaign = world.win("a")
     world.hear(lost(world.node, campaign))
     assert campaign.phase is Phase.ENDING
     assert world.keepalive(10_000).dropped == ()
 
 
-def test_r6_h23_a_lost_lease_that_moves_leaves_the_queue_and_is_dropped_there(world: World) -> None:
-    """What the next node grants all the same is dropped as well: its work may still be ending."""
+def test_r6_h23_lease_lost_during_node_switch_is_cancelled_and_dropped(world: World) -> None:
+    """If the new node still grants the lease, the client drops it again, because the work may still be stopping."""
     campaign = world.win("a")
     world.core.close("cut", world.now)
     asked = of(world.connect(), wire.AcquireRequest)[0]
@@ -66,8 +66,8 @@ def test_r6_h23_a_lost_lease_that_moves_leaves_the_queue_and_is_dropped_there(wo
     assert world.keepalive(1_000).dropped == (A,)
 
 
-def test_r6_h18_a_cancel_ends_its_nonce(world: World) -> None:
-    """The node is told that it is final; whoever chose the nonce is told why it cannot ask again."""
+def test_r6_h18_cancelled_nonce_cannot_be_reused(world: World) -> None:
+    """The cancellation is marked as final, and a grant that arrives afterwards is released."""
     campaign, asked = world.want("a")
     world.core.abandon(campaign, world.now)
     (cancel,) = world.sent(wire.CancelRequest)
@@ -77,8 +77,8 @@ def test_r6_h18_a_cancel_ends_its_nonce(world: World) -> None:
     assert released(world.hear(granted(world.node, asked))) == [A]
 
 
-def test_r6_h35_a_cancel_after_a_lost_connection_ends_in_a_release(world: World) -> None:
-    """The first node may have granted it unheard, so the second is asked to release whatever there is."""
+def test_r6_h35_cancel_after_reconnect_also_sends_release(world: World) -> None:
+    """The first node may have granted the lease without the client receiving the reply."""
     campaign, _ = world.want("a")
     world.core.close("cut", world.now)
     world.connect()
@@ -86,11 +86,11 @@ def test_r6_h35_a_cancel_after_a_lost_connection_ends_in_a_release(world: World)
     messages, world.core.outgoing = world.core.outgoing, []
     assert [type(message) for message in messages] == [wire.CancelRequest, wire.ReleaseRequest]
     world.core.close("cut", world.now)
-    assert released(world.connect()) == [A], "nobody has answered yet"
+    assert released(world.connect()) == [A], "the release is retried until a node replies"
 
 
-def test_r6_h35_a_cancel_without_a_connection_ends_in_a_release(world: World) -> None:
-    """As soon as there is one; a request that no node has seen needs none."""
+def test_r6_h35_cancel_while_disconnected_sends_release_on_reconnect(world: World) -> None:
+    """A request that was never sent to a node needs no release."""
     campaign, _ = world.want("a")
     world.core.close("cut", world.now)
     unseen = world.core.campaign("shop/b", Holder("b", "", "b" * 32), 3_000, False, world.now)
@@ -99,8 +99,8 @@ def test_r6_h35_a_cancel_without_a_connection_ends_in_a_release(world: World) ->
     assert released(world.connect()) == [A]
 
 
-def test_r6_h35_a_refusal_after_a_lost_connection_ends_in_a_release(world: World) -> None:
-    """Denied by the second node, while the first may still grant it; the nonce is in use until that is settled."""
+def test_r6_h35_denial_after_reconnect_triggers_release(world: World) -> None:
+    """The first node may still grant the lease. The nonce stays in use until the release is answered."""
     campaign, _ = world.want("a")
     world.core.close("cut", world.now)
     asked = of(world.connect(), wire.AcquireRequest)[0]
@@ -112,8 +112,8 @@ def test_r6_h35_a_refusal_after_a_lost_connection_ends_in_a_release(world: World
     world.core.campaign("shop/a", campaign.holder, 3_000, False, world.now)
 
 
-def test_r6_h35_a_cancel_that_the_node_may_not_have_read_is_followed_by_a_release(world: World) -> None:
-    """The connection was lost right after it; an answer to a later message shows that it was read."""
+def test_r6_h35_unconfirmed_cancel_is_followed_by_release_on_reconnect(world: World) -> None:
+    """A reply to a later message confirms that the node has read the cancellation."""
     first, _ = world.want("a")
     world.core.abandon(first, world.now)
     world.core.outgoing.clear()
@@ -124,8 +124,8 @@ def test_r6_h35_a_cancel_that_the_node_may_not_have_read_is_followed_by_a_releas
     assert released(world.connect()) == ["b" * 32]
 
 
-def test_r6_h35_a_release_does_not_wait_for_the_hello_of_a_node(world: World) -> None:
-    """The node is slow to answer, and this process is about to end: what it has sent is read all the same."""
+def test_r6_h35_release_is_sent_without_waiting_for_node_hello(world: World) -> None:
+    """A slow node can then still read the release after the client process has exited."""
     campaign = world.win("a")
     world.core.close("cut", world.now)
     world.core.release(campaign, "", world.now)
@@ -137,8 +137,8 @@ def test_r6_h35_a_release_does_not_wait_for_the_hello_of_a_node(world: World) ->
     assert released(world.connect()) == [A]
 
 
-def test_a_release_by_nonce_is_the_holders_while_this_session_may_have_work_under_it(world: World) -> None:
-    """Held, or lost and its validity runs: whoever else names a nonce ends no timer."""
+def test_session_acts_as_holder_of_nonce_until_validity_ends(world: World) -> None:
+    """This includes a lost lease that is still valid. Only the holder's release stops the nodes' timers."""
     campaign = world.win("a")
     assert world.core.owns_nonce(A, world.now)
     assert not world.core.owns_nonce("b" * 32, world.now)
@@ -149,26 +149,25 @@ def test_a_release_by_nonce_is_the_holders_while_this_session_may_have_work_unde
     assert not world.core.owns_nonce(A, world.now)
 
 
-def test_r6_h35_a_cancel_after_an_unknown_outcome_ends_in_a_release(world: World) -> None:
-    """The node did not reach a majority in time, and the lease may be granted all the same."""
+def test_r6_h35_cancel_after_unknown_outcome_sends_release(world: World) -> None:
+    """The node did not reach a majority in time, but the lease may still be granted."""
     campaign, asked = world.want("a")
     world.hear(wire.Failed(asked.request, "unknown", "no majority answered in time"))
     world.core.abandon(campaign, world.now)
     (release,) = world.sent(wire.ReleaseRequest)
     assert (release.name, release.nonce) == (campaign.name, A)
     world.hear(wire.Done(release.request, 1))
-    assert world.told(Replied) == [], "nobody waits for it"
+    assert world.told(Replied) == [], "no caller is waiting for the reply"
 
 
-def test_who_was_never_granted_anything_releases_nothing(world: World) -> None:
-    """A plain no, to a first request on a good connection."""
+def test_denial_of_first_request_triggers_no_release(world: World) -> None:
     campaign, asked = world.want("a")
     assert world.hear(wire.Denied(asked.request, campaign.name, None, 1, None)) == []
     assert campaign.phase is Phase.ENDED
 
 
-def test_r6_h23_a_grant_that_comes_after_the_end_of_a_lost_lease_is_dropped(world: World) -> None:
-    """It goes on with the term that was lost, so that its timers run out, and the lock delay counts."""
+def test_r6_h23_late_grant_of_lost_lease_is_dropped(world: World) -> None:
+    """The grant continues the lost term. It must expire at the nodes, so that the lock delay applies."""
     campaign = world.win("a")
     world.cut()
     asked = of(world.connect(), wire.AcquireRequest)[0]
@@ -179,8 +178,7 @@ def test_r6_h23_a_grant_that_comes_after_the_end_of_a_lost_lease_is_dropped(worl
     assert world.keepalive(0).dropped == (A,)
 
 
-def test_a_client_that_ends_loses_what_time_ends(world: World) -> None:
-    """A lock without an end stays held."""
+def test_closing_client_loses_timed_leases_but_keeps_permanent_locks(world: World) -> None:
     timed, lock = world.win("b"), world.hold(None)
     world.core.give_up("the client was closed", world.now)
     world.sent()
@@ -188,8 +186,7 @@ def test_a_client_that_ends_loses_what_time_ends(world: World) -> None:
     assert lock.phase is Phase.HELD
 
 
-def test_the_same_release_is_kept_once(world: World) -> None:
-    """Whoever repeats it while no majority answers."""
+def test_duplicate_pending_releases_are_resent_only_once(world: World) -> None:
     for _ in range(5):
         request = world.core.ask(wire.ReleaseRequest(0, "shop/a", A), is_repeatable=True)
         world.core.drop(request)
@@ -197,15 +194,15 @@ def test_the_same_release_is_kept_once(world: World) -> None:
     assert released(world.connect()) == [A]
 
 
-def test_a_release_for_somebody_else_is_not_kept(world: World) -> None:
-    """Its caller has given up, and its holder goes on."""
+def test_abandoned_release_by_non_holder_is_not_resent(world: World) -> None:
+    """The caller has stopped waiting, and the holder is still using the lease."""
     request = world.core.ask(wire.ReleaseRequest(0, "shop/a", A, is_holder=False), is_repeatable=True)
     world.core.drop(request)
     world.cut()
     assert released(world.connect()) == []
 
 
-def test_only_the_unready_campaign_says_so_on_every_connection(world: World) -> None:
+def test_only_unready_campaign_is_marked_unready_before_and_after_reconnect(world: World) -> None:
     for nonce, is_ready in ((A, False), ("b" * 32, True)):
         world.core.campaign("shop/billing", Holder("alice", "", nonce), 3_000, True, world.now, is_ready=is_ready)
     first = world.sent(wire.AcquireRequest)

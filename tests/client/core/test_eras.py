@@ -18,7 +18,7 @@ def era(number: int, origin: str = ORIGIN) -> Hello:
 
 
 def without_cluster_flag(number: int, *, stated_era: int) -> Hello:
-    """Return the hello of a node that takes its cluster for the origin. Earlier releases also state era 0."""
+    """Return the hello of a node that reports its cluster ID as the origin. Earlier releases also report era 0."""
     return replace(era(number), origin=cluster_of(ORIGIN, number), era=stated_era)
 
 
@@ -43,7 +43,7 @@ FIRST_RELEASE = replace(era(0), origin="", level=0)
         ([era(0)], era(1, STRANGER)),
     ],
 )
-def test_a_client_follows_later_eras_of_its_own_cluster_only(accepted: list[Hello], refused: Hello) -> None:
+def test_client_rejects_nodes_of_earlier_eras_and_other_clusters(accepted: list[Hello], refused: Hello) -> None:
     core, now = SessionCore(rho_ppm=500), Instant(0, 0)
     outcomes = []
     for hello in (*accepted, refused):

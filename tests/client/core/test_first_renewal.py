@@ -28,12 +28,12 @@ def _next_request(world: World, after_ms: float = 0) -> wire.AcquireRequest:
     return request
 
 
-def test_a_grant_is_used_at_once_before_its_renewal_is_due() -> None:
+def test_grant_is_used_immediately_if_renewal_is_not_yet_due() -> None:
     assert _granted_after(World(), 160).phase is Phase.HELD
 
 
 @pytest.mark.parametrize("age_ms", [170, 660, 900])
-def test_an_older_grant_is_confirmed_under_its_term_before_the_work_starts(age_ms: float) -> None:
+def test_delayed_grant_is_confirmed_with_same_term_before_work_starts(age_ms: float) -> None:
     """A candidate that does not know the declared duration sends a keepalive only once a second."""
     world = World()
     campaign = _granted_after(world, age_ms)
@@ -44,7 +44,7 @@ def test_an_older_grant_is_confirmed_under_its_term_before_the_work_starts(age_m
     assert (campaign.term, campaign.remaining_ms(world.now)) == (TERM, validity_ms(1_000))
 
 
-def test_a_slow_network_does_not_keep_a_candidate_from_its_lease() -> None:
+def test_candidate_acquires_lease_on_slow_network() -> None:
     world = World()
     campaign = _granted_after(world, 200)
     again = _next_request(world)
@@ -53,7 +53,7 @@ def test_a_slow_network_does_not_keep_a_candidate_from_its_lease() -> None:
     assert campaign.phase is Phase.HELD
 
 
-def test_earlier_failures_do_not_delay_the_confirmation() -> None:
+def test_earlier_failures_do_not_delay_grant_confirmation() -> None:
     world = World()
     _, asked = world.ask(0)
     for _ in range(3):
@@ -65,7 +65,7 @@ def test_earlier_failures_do_not_delay_the_confirmation() -> None:
 
 
 @pytest.mark.parametrize("is_waiting", [True, False])
-def test_a_candidate_whose_unused_term_has_ended_asks_for_a_new_one(is_waiting: bool) -> None:
+def test_candidate_requests_new_term_when_grant_confirmation_is_denied(is_waiting: bool) -> None:
     world = World()
     _granted_after(world, 200, is_waiting=is_waiting)
     world.hear(wire.Denied(_next_request(world).request, NAME, None, TERM + 1, None))
@@ -75,8 +75,8 @@ def test_a_candidate_whose_unused_term_has_ended_asks_for_a_new_one(is_waiting: 
 
 @pytest.mark.parametrize("successor", ["bob", ""])
 @pytest.mark.parametrize("moves", [False, True])
-def test_a_request_to_step_down_waits_for_the_confirmation(successor: str, moves: bool) -> None:
-    """The node has told the caller that the holder was asked, so nobody asks again."""
+def test_step_down_request_is_deferred_until_grant_is_confirmed(successor: str, moves: bool) -> None:
+    """The node has already acknowledged the request to its caller, so the request will not be repeated."""
     world = World()
     campaign = _granted_after(world, 200)
     again = _next_request(world)
@@ -91,7 +91,7 @@ def test_a_request_to_step_down_waits_for_the_confirmation(successor: str, moves
     assert campaign.successor == successor
 
 
-def test_a_request_to_step_down_ends_with_its_unused_term() -> None:
+def test_step_down_request_for_unconfirmed_term_does_not_apply_to_next_term() -> None:
     world = World()
     campaign = _granted_after(world, 200)
     again = _next_request(world)
@@ -101,7 +101,7 @@ def test_a_request_to_step_down_ends_with_its_unused_term() -> None:
     assert (campaign.term, campaign.successor, world.told(StepDown)) == (TERM + 2, "", [])
 
 
-def test_a_keepalive_that_passed_during_the_ballot_does_not_postpone_the_first_renewal() -> None:
+def test_keepalive_during_ballot_does_not_postpone_first_renewal() -> None:
     world = World()
     world.ask(holder=BOB)
     world.after(400)
@@ -113,7 +113,7 @@ def test_a_keepalive_that_passed_during_the_ballot_does_not_postpone_the_first_r
     assert of(world.after(400), wire.KeepAlive)
 
 
-def test_nor_does_it_postpone_the_first_renewal_at_another_node() -> None:
+def test_keepalive_during_node_switch_does_not_postpone_first_renewal() -> None:
     world = World()
     world.hold()
     world.cut()

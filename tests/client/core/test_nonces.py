@@ -1,4 +1,4 @@
-"""What a session core does with messages that come late, twice or for a lease that it does not hold (R6, H18, H23)."""
+"""How the session core handles late messages, duplicates and messages for leases it does not hold (R6, H18, H23)."""
 
 import time
 
@@ -24,8 +24,8 @@ def world() -> World:
 # --- nonces ------------------------------------------------------------------------------------------------------
 
 
-def test_h18_a_nonce_is_used_once_at_a_time(world: World) -> None:
-    """R6: neither while it asks, nor while it holds, nor after a loss while its work may still be ending."""
+def test_h18_nonce_in_use_cannot_start_another_campaign(world: World) -> None:
+    """A nonce is in use while the lease is requested or held, and after a loss until the work has stopped (R6)."""
     campaign, asked = world.ask(is_waiting=False)
     for _ in ("asking", "held", "lost"):
         with pytest.raises(ConfigError, match=ALICE.nonce):
@@ -37,8 +37,8 @@ def test_h18_a_nonce_is_used_once_at_a_time(world: World) -> None:
     assert campaign.phase is Phase.ENDING
 
 
-def test_h23_a_grant_for_a_lease_whose_work_is_ending_is_not_released_at_once(world: World) -> None:
-    """R6: it was given up while node 2 was asked to go on; what that grants ends when the work has, and not before."""
+def test_h23_late_grant_for_lost_lease_is_not_released_until_work_stops(world: World) -> None:
+    """The client gives up the lease during a failover, before the new node's grant arrives (R6)."""
     campaign = world.hold()
     world.cut()
     asked = of(world.connect(), wire.AcquireRequest)[0]
@@ -49,8 +49,8 @@ def test_h23_a_grant_for_a_lease_whose_work_is_ending_is_not_released_at_once(wo
     assert [message.nonce for message in of(world.sent(), wire.ReleaseRequest)] == [ALICE.nonce]
 
 
-def test_h23_a_lost_lease_is_released_when_its_validity_has_run_out(world: World) -> None:
-    """R6: nobody told that the work has ended, so the time says it; the core wakes up for that by itself."""
+def test_h23_lost_lease_is_released_when_its_validity_expires(world: World) -> None:
+    """The application never reports that its work has stopped, so the core schedules the release itself (R6)."""
     campaign = world.hold()
     world.after(campaign.remaining_ms(world.now) - campaign.give_up_ms + 1)
     assert campaign.phase is Phase.ENDING
@@ -61,8 +61,8 @@ def test_h23_a_lost_lease_is_released_when_its_validity_has_run_out(world: World
     assert [message.nonce for message in released] == [ALICE.nonce]
 
 
-def test_what_the_node_has_taken_away_is_not_released_there(world: World) -> None:
-    """R6: the node said "lost"; there is nothing of this session any more that a keepalive could prolong."""
+def test_no_release_is_sent_for_lease_that_node_reported_lost(world: World) -> None:
+    """The node has already removed the lease from the session, so keepalives cannot extend it (R6)."""
     campaign = world.hold()
     world.hear(wire.Lost(NAME, ALICE.nonce, "another holder has it"))
     assert campaign.phase is Phase.ENDING
@@ -70,8 +70,8 @@ def test_what_the_node_has_taken_away_is_not_released_there(world: World) -> Non
 
 
 @pytest.mark.parametrize("duration_ms", [3_000, None])
-def test_h18_a_grant_of_another_term_or_duration_is_a_loss(world: World, duration_ms: int | None) -> None:
-    """R6, R7: and a lock without an end is given back, for no time does that."""
+def test_h18_lease_is_lost_if_regranted_with_different_term_or_duration(world: World, duration_ms: int | None) -> None:
+    """An unwanted permanent lock is released immediately, because it would never expire (R6, R7)."""
     for change in ({"term": 2}, {"duration_ms": 9_000 if duration_ms else 3_000}):
         again = World()
         campaign = again.hold(duration_ms)
@@ -87,8 +87,8 @@ def test_h18_a_grant_of_another_term_or_duration_is_a_loss(world: World, duratio
             assert [release.nonce for release in later] == [ALICE.nonce]
 
 
-def test_abandoning_what_is_held_and_releasing_what_is_not_do_nothing(world: World) -> None:
-    """R6: a caller that gives up a moment too late does not end a lease that somebody works under."""
+def test_abandon_after_grant_and_release_before_grant_have_no_effect(world: World) -> None:
+    """A cancellation that arrives just after the grant must not invalidate a lease that is in use (R6)."""
     campaign, asked = world.ask(is_waiting=False)
     assert world.core.release(campaign, "", world.now) is None
     assert (campaign.phase, world.sent()) == (Phase.WANTED, [])
@@ -97,11 +97,11 @@ def test_abandoning_what_is_held_and_releasing_what_is_not_do_nothing(world: Wor
     assert (campaign.phase, world.sent()) == (Phase.HELD, [])
 
 
-# --- messages that are for nothing here --------------------------------------------------------------------------
+# --- stale messages ---
 
 
-def test_who_only_asks_has_nothing_to_lose_and_nothing_to_step_down_from(world: World) -> None:
-    """R6: what a node says about an earlier life of this nonce ends no candidacy."""
+def test_waiting_candidate_ignores_lost_and_step_down_messages(world: World) -> None:
+    """Such messages refer to an earlier use of the nonce, and must not stop the campaign (R6)."""
     campaign, _ = world.ask(is_waiting=True)
     world.hear(wire.Lost(NAME, ALICE.nonce, "another holder has it"))
     world.hear(wire.StepDownRequested(NAME, ALICE.nonce, "bob"))
@@ -109,8 +109,8 @@ def test_who_only_asks_has_nothing_to_lose_and_nothing_to_step_down_from(world: 
     assert world.told(Lapsed) == world.told(StepDown) == []
 
 
-def test_a_grant_that_came_too_late_is_not_lost_before_it_was_won(world: World) -> None:
-    """H17: it is asked for again; the keepalives of this session cover it at the node, and say nothing here."""
+def test_stale_grant_is_reported_as_neither_won_nor_lost(world: World) -> None:
+    """Keepalives renew the grant at the node, but the client must request it again before using it (H17)."""
     campaign, asked = world.ask(is_waiting=False)
     world.now = Instant(2_900.0, 2_900.0)
     world.hear(granted(asked))
@@ -121,8 +121,8 @@ def test_a_grant_that_came_too_late_is_not_lost_before_it_was_won(world: World) 
     assert world.told(Lapsed) == world.told(Won) == []
 
 
-def test_what_comes_after_the_end_of_a_connection_is_not_heard(world: World) -> None:
-    """R6: the rest of the batch in which a node refused its client."""
+def test_messages_received_after_connection_closes_are_ignored(world: World) -> None:
+    """Further messages can follow a node's refusal in the same batch (R6)."""
     campaign = world.hold()
     world.hear(wire.Refused("refused", "leaving"))
     world.hear(wire.Lost(NAME, ALICE.nonce, "too late"))
@@ -130,8 +130,8 @@ def test_what_comes_after_the_end_of_a_connection_is_not_heard(world: World) -> 
     assert world.told(Lapsed) == []
 
 
-def test_h16_nothing_of_the_next_connection_counts_from_a_reading_of_the_last(world: World) -> None:
-    """R6: a grant that names a message of an earlier connection has no basis here."""
+def test_h16_grant_with_sequence_number_from_previous_connection_is_ignored(world: World) -> None:
+    """Validity can only be counted from a message sent on the current connection (R6)."""
     campaign, asked = world.ask(is_waiting=True)
     world.cut()
     again = of(world.connect(), wire.AcquireRequest)[0]
@@ -140,8 +140,8 @@ def test_h16_nothing_of_the_next_connection_counts_from_a_reading_of_the_last(wo
     assert campaign.phase is Phase.WANTED
 
 
-def test_after_a_reconnect_each_campaign_asks_once(world: World) -> None:
-    """H35: also the one that was to be asked for again after a pause, and nothing is remembered of earlier requests."""
+def test_each_campaign_sends_one_request_after_reconnect(world: World) -> None:
+    """A reconnect discards earlier requests and scheduled retries (H35)."""
     _, asked = world.ask(is_waiting=True)
     world.hear(wire.Failed(asked.request, "unknown", "no answer"))
     world.cut()
@@ -155,8 +155,8 @@ def test_after_a_reconnect_each_campaign_asks_once(world: World) -> None:
 
 
 @pytest.mark.parametrize("is_waiting", [True, False])
-def test_a_holder_that_is_denied_has_lost_and_hears_so(is_waiting: bool) -> None:
-    """R6: it asked another node to go on, and somebody else has it."""
+def test_holder_denied_after_failover_is_notified_of_loss(is_waiting: bool) -> None:
+    """The new node reports that another client holds the lease (R6)."""
     world = World()
     campaign, asked = world.ask(is_waiting=is_waiting)
     world.hear(granted(asked))
@@ -168,8 +168,8 @@ def test_a_holder_that_is_denied_has_lost_and_hears_so(is_waiting: bool) -> None
 
 
 @pytest.mark.parametrize("code", ["quorum", "unknown"])
-def test_a_holder_is_not_lost_because_a_node_reaches_no_majority(code: str) -> None:
-    """R6: it believes until its time has run out, and asks again meanwhile."""
+def test_holder_keeps_lease_and_retries_if_new_node_has_no_majority(code: str) -> None:
+    """The holder may rely on the lease until its local deadline (R6)."""
     world = World()
     campaign = world.hold()
     world.cut()
@@ -179,8 +179,7 @@ def test_a_holder_is_not_lost_because_a_node_reaches_no_majority(code: str) -> N
     assert of(world.after(100), wire.AcquireRequest)
 
 
-def test_pauses_between_two_questions_grow_and_stay_bounded(world: World) -> None:
-    """The first is at once; no later one comes early, and none is put off for longer than the bound."""
+def test_acquire_retry_delay_grows_from_zero_to_maximum(world: World) -> None:
     _, asked = world.ask(is_waiting=True)
     pauses = []
     for _ in range(14):
@@ -201,8 +200,7 @@ def test_pauses_between_two_questions_grow_and_stay_bounded(world: World) -> Non
     assert pauses[-1] == RETRY_MAX_MS
 
 
-def test_who_is_abandoned_between_two_questions_asks_no_more(world: World) -> None:
-    """H35: nobody waits for it any more."""
+def test_h35_campaign_abandoned_during_backoff_is_not_retried(world: World) -> None:
     campaign, asked = world.ask(is_waiting=True)
     for _ in range(3):
         world.hear(wire.Failed(asked.request, "unknown", "no answer"))
@@ -213,8 +211,8 @@ def test_who_is_abandoned_between_two_questions_asks_no_more(world: World) -> No
     assert of(world.after(2_000), wire.AcquireRequest) == []
 
 
-def test_what_is_declared_sets_the_pace_from_the_grant_on(world: World) -> None:
-    """R6: nobody asked for 300 ms, so the first keepalive after the grant must not come at the default's third."""
+def test_keepalive_period_follows_granted_duration(world: World) -> None:
+    """The client requests no duration and is granted 300 ms, so the default period would be too slow (R6)."""
     campaign, asked = world.ask(0, is_waiting=False)
     assert world.core.pace.period_ms > 900
     world.hear(granted(asked, duration_ms=300))
@@ -223,8 +221,7 @@ def test_what_is_declared_sets_the_pace_from_the_grant_on(world: World) -> None:
     assert campaign.remaining_ms(world.now) == validity_ms(300)
 
 
-def test_leases_and_requests_of_one_session_are_bounded(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    """One more is refused with a sentence."""
+def test_session_rejects_leases_and_requests_beyond_its_limits(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(client_core, "LEASES_MAX", 1)
     monkeypatch.setattr("leaderlease.client.core.exchange.REQUESTS_MAX", 1)
     world.ask(is_waiting=False)
@@ -238,8 +235,8 @@ def test_leases_and_requests_of_one_session_are_bounded(world: World, monkeypatc
 # --- time --------------------------------------------------------------------------------------------------------
 
 
-def test_h31_the_bound_on_the_rate_of_this_platforms_clock_counts() -> None:
-    """R6: with a clock that may run 10 % wrong the same lease is believed for less, and given up sooner."""
+def test_h31_validity_accounts_for_platform_clock_drift_bound() -> None:
+    """If the clock can drift by 10%, the lease has a shorter validity and is given up sooner (R6)."""
     exact, rough = World(), World(RHO_PPM_WITHOUT_RAW_CLOCK)
     for world, rho_ppm in ((exact, 500), (rough, RHO_PPM_WITHOUT_RAW_CLOCK)):
         campaign = world.hold(3_000)
@@ -248,8 +245,8 @@ def test_h31_the_bound_on_the_rate_of_this_platforms_clock_counts() -> None:
         assert short.give_up_ms == validity_ms(150, rho_ppm) / 4
 
 
-def test_h31_a_platform_without_a_raw_clock_gets_the_rough_bound(monkeypatch: pytest.MonkeyPatch) -> None:
-    """R6: its monotonic clock may be slewed."""
+def test_h31_platform_without_boottime_clock_uses_wider_drift_bound(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The fallback monotonic clock may be slewed (R6)."""
     monkeypatch.delattr(time, "CLOCK_BOOTTIME")
     clock, rho_ppm = system_clock()
     assert rho_ppm == RHO_PPM_WITHOUT_RAW_CLOCK
@@ -261,16 +258,16 @@ def test_h31_a_platform_without_a_raw_clock_gets_the_rough_bound(monkeypatch: py
     ("duration_ms", "give_up_ms"),
     [(None, 0.0), (10_000, 2_000.0), (1_000, 200.0), (240, 50.0), (100, validity_ms(100) / 4)],
 )
-def test_a_lease_is_given_up_in_time_to_stop_the_work(duration_ms: int | None, give_up_ms: float) -> None:
-    """H23: a fifth of the duration, at least 50 ms, and never so much that no renewal could come in time."""
+def test_soft_deadline_leaves_time_to_stop_work(duration_ms: int | None, give_up_ms: float) -> None:
+    """The margin is a fifth of the duration and at least 50 ms, but is capped to leave time for a renewal (H23)."""
     assert Campaign(NAME, ALICE, duration_ms, False, 500).give_up_ms == give_up_ms
 
 
-# --- the next node -----------------------------------------------------------------------------------------------
+# --- failover ---
 
 
-def test_h18_a_holder_tells_the_next_node_the_term_that_it_wants_to_keep(world: World) -> None:
-    """R6: it waits there, goes before those that only ask, and is given no other term."""
+def test_h18_holder_sends_its_current_term_to_new_node_after_failover(world: World) -> None:
+    """The holder's request is sent before those of candidates, and waits at the node for that term only (R6)."""
     other = world.core.campaign("shop/other", BOB, 3_000, False, world.now)
     world.sent()
     campaign, asked = world.ask(is_waiting=False)
@@ -282,8 +279,8 @@ def test_h18_a_holder_tells_the_next_node_the_term_that_it_wants_to_keep(world: 
     assert (campaign.phase, other.phase) == (Phase.HELD, Phase.WANTED)
 
 
-def test_h28_a_node_of_another_cluster_is_left_and_not_remembered(world: World) -> None:
-    """R8: its terms are of another history; the session goes on with the cluster that it began with."""
+def test_h28_session_rejects_node_of_another_cluster(world: World) -> None:
+    """Terms from different clusters are unrelated, so a session stays with its original cluster (R8)."""
     campaign = world.hold()
     mine = world.core._known
     assert mine is not None
@@ -296,13 +293,13 @@ def test_h28_a_node_of_another_cluster_is_left_and_not_remembered(world: World) 
     world.core.open(world.now)
     world.hear(msgspec.structs.replace(HELLO, cluster=""))
     world.hear(msgspec.structs.replace(HELLO, cluster="another"))
-    assert world.core.is_ready, "a second hello is nothing"
+    assert world.core.is_ready, "a second hello must be ignored"
     assert world.core._known == mine
     assert campaign.phase is Phase.HELD
 
 
-def test_h28_a_session_goes_with_its_cluster_into_the_next_era_and_never_back(world: World) -> None:
-    """It may have lived since before the disks were lost; what it held there it has lost."""
+def test_h28_session_accepts_later_era_and_then_rejects_earlier_one(world: World) -> None:
+    """A session can outlive the loss of the quorum's disks, although its leases from the old era are lost."""
     world.cut()
     eras = [
         msgspec.structs.replace(HELLO, cluster=name, origin="c", era=era)
@@ -315,8 +312,8 @@ def test_h28_a_session_goes_with_its_cluster_into_the_next_era_and_never_back(wo
         world.cut()
 
 
-def test_a_request_is_sent_once_a_connection_and_answered_once(world: World) -> None:
-    """H35: the answer that comes twice is for nobody."""
+def test_request_is_sent_once_per_connection_and_answered_once(world: World) -> None:
+    """A duplicate reply is ignored (H35)."""
     request = world.core.ask(wire.StatusRequest(0), is_repeatable=True)
     assert len(of(world.sent(), wire.StatusRequest)) == 1
     world.core._send(request)
@@ -329,8 +326,8 @@ def test_a_request_is_sent_once_a_connection_and_answered_once(world: World) -> 
 
 
 @pytest.mark.parametrize("grant", ["never", "before", "after"])
-def test_h23_an_inherited_nonce_is_dropped_instead_of_released(world: World, grant: str) -> None:
-    """S7: its work may still run. Nodes of earlier versions get a release, but only after the validity."""
+def test_h23_inherited_nonce_is_dropped_instead_of_released(world: World, grant: str) -> None:
+    """The previous process's work may still be running (S7). Older nodes get a release once the validity expires."""
     world.core.rho_ppm = rho_ppm = RHO_PPM_WITHOUT_RAW_CLOCK
     campaign, _ = world.ask()
     campaign.is_inherited = True
@@ -347,8 +344,8 @@ def test_h23_an_inherited_nonce_is_dropped_instead_of_released(world: World, gra
     assert len(of(world.after(1), wire.ReleaseRequest)) == (grant != "never")
 
 
-def test_h23_an_inherited_nonce_is_not_released_after_a_refusal(world: World) -> None:
-    """S7: a new nonce would be, because the first node may have granted it."""
+def test_h23_inherited_nonce_is_not_released_after_refusal(world: World) -> None:
+    """A newly generated nonce would be released here, because the first node may have granted it (S7)."""
     campaign, _ = world.ask()
     campaign.is_inherited = True
     world.cut()

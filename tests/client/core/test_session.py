@@ -1,4 +1,4 @@
-"""The session core under a virtual clock: one directed trace for each rule of the client (R6, H16 to H18, H23, H35)."""
+"""The session core on a virtual clock, with one scenario for each client rule (R6, H16 to H18, H23, H35)."""
 
 import msgspec
 import pytest
@@ -24,8 +24,8 @@ def world() -> World:
     return World()
 
 
-def test_lease_is_given_up_while_time_remains_to_stop(world: World) -> None:
-    """At 20 % of the duration the loss is announced, and it is final."""
+def test_unrenewed_lease_is_given_up_at_soft_deadline(world: World) -> None:
+    """The loss is reported while 20% of the duration remains, and a late renewal cannot undo it."""
     campaign = world.hold()
     keepalive = world.after(1_000)[0]
     world.core.close("cut", world.now)
@@ -39,8 +39,8 @@ def test_lease_is_given_up_while_time_remains_to_stop(world: World) -> None:
     assert campaign.remaining_ms(world.now) == 0
 
 
-def test_keepalive_renews_up_to_its_ordinal_only(world: World) -> None:
-    """A lease granted after the node counted is not in that keepalive; nor is one in ``failed``."""
+def test_keepalive_reply_renews_only_the_leases_it_covers(world: World) -> None:
+    """A reply does not cover leases that were granted after its ordinal, or that it lists in ``failed``."""
     first = world.hold()
     campaign, asked = world.ask(holder=BOB)
     world.hear(granted(asked, ordinal=2))
@@ -53,8 +53,7 @@ def test_keepalive_renews_up_to_its_ordinal_only(world: World) -> None:
     assert first.remaining_ms(world.now) == VALIDITY_MS - 1_000
 
 
-def test_numbers_that_were_never_sent_extend_nothing(world: World) -> None:
-    """What the node names must be a message of this connection."""
+def test_reply_with_unknown_sequence_number_does_not_extend_lease(world: World) -> None:
     campaign = world.hold()
     world.after(1_000)
     world.hear(wire.KeptAlive(99, 1))
@@ -63,8 +62,8 @@ def test_numbers_that_were_never_sent_extend_nothing(world: World) -> None:
     assert campaign.remaining_ms(world.now) == VALIDITY_MS - 1_000
 
 
-def test_grant_that_waited_too_long_is_proved_again(world: World) -> None:
-    """A grant whose basis is too old was never believed: the same nonce asks for a fresh round (H17)."""
+def test_stale_grant_is_ignored_and_requested_again(world: World) -> None:
+    """Validity counts from the request, so the client asks for a fresh round with the same nonce (H17)."""
     campaign, asked = world.ask(0)
     world.pause(VALIDITY_MS - 600)
     world.hear(granted(asked, duration_ms=3_000))
@@ -75,8 +74,8 @@ def test_grant_that_waited_too_long_is_proved_again(world: World) -> None:
     assert campaign.remaining_ms(world.now) == VALIDITY_MS
 
 
-def test_fail_over_asks_again_for_the_same_nonce(world: World) -> None:
-    """Held leases first, then candidates; the same term goes on, and from the new send (H35)."""
+def test_failover_requests_leases_again_with_same_nonce(world: World) -> None:
+    """Held leases are requested first. They keep their term, and validity counts from the new request (H35)."""
     held = world.hold()
     waiting, _ = world.ask(holder=BOB, is_waiting=True)
     world.core.close("cut", world.now)
@@ -85,7 +84,7 @@ def test_fail_over_asks_again_for_the_same_nonce(world: World) -> None:
     assert (again.holder, again.is_waiting, again.duration_ms) == (ALICE, True, 3_000)
     assert other.holder == BOB
     assert held.remaining_ms(world.now) == VALIDITY_MS - 500
-    # A keepalive of the new connection renews nothing that this node has not granted yet.
+    # A keepalive on the new connection cannot renew a lease until this node has granted it.
     world.pause(100)
     world.hear(wire.KeptAlive(other.seq + 1, 5))
     assert held.remaining_ms(world.now) == VALIDITY_MS - 600
@@ -94,8 +93,7 @@ def test_fail_over_asks_again_for_the_same_nonce(world: World) -> None:
     assert waiting.phase is Phase.WANTED
 
 
-def test_messages_of_the_old_connection_are_no_basis_on_the_new_one(world: World) -> None:
-    """A number from before the connection was lost extends nothing."""
+def test_sequence_number_from_previous_connection_does_not_extend_lease(world: World) -> None:
     held = world.hold()
     last = world.core._keepalives.last
     world.core.close("cut", world.now)
@@ -107,8 +105,8 @@ def test_messages_of_the_old_connection_are_no_basis_on_the_new_one(world: World
     assert isinstance(world.after(0)[0], wire.AcquireRequest)
 
 
-def test_lost_lease_is_released_when_its_work_has_ended(world: World) -> None:
-    """Keepalives of the session would else prolong at the node what nobody uses; belief is over meanwhile."""
+def test_releasing_a_lost_lease_sends_exactly_one_request(world: World) -> None:
+    """Without a release, the session's keepalives would keep renewing the unused lease at the node."""
     held = world.hold()
     world.after(VALIDITY_MS - 600)
     assert held.phase is Phase.ENDING
@@ -118,8 +116,8 @@ def test_lost_lease_is_released_when_its_work_has_ended(world: World) -> None:
     assert not world.sent(wire.ReleaseRequest)
 
 
-def test_release_ends_belief_before_anything_is_sent(world: World) -> None:
-    """An acknowledgement under way activates nothing again (H23)."""
+def test_release_invalidates_lease_locally_before_request_is_sent(world: World) -> None:
+    """A keepalive reply that is still in flight must not make the lease valid again (H23)."""
     held = world.hold()
     keepalive = world.after(1_000)[0]
     request = world.core.release(held, "bob", world.now)
@@ -132,8 +130,8 @@ def test_release_ends_belief_before_anything_is_sent(world: World) -> None:
     assert world.told(Replied)[-1].request is request
 
 
-def test_release_is_repeated_until_a_majority_has_answered(world: World) -> None:
-    """Its caller has long stopped waiting: over other connections, and after failures that may pass."""
+def test_release_is_retried_until_a_majority_confirms_it(world: World) -> None:
+    """Retries continue across reconnects and transient errors, even after the caller has stopped waiting."""
     held = world.hold()
     request = world.core.release(held, "", world.now)
     assert request is not None
@@ -150,8 +148,8 @@ def test_release_is_repeated_until_a_majority_has_answered(world: World) -> None
     assert not [m for m in world.connect() if isinstance(m, wire.ReleaseRequest)]
 
 
-def test_grant_that_came_too_late_is_released_when_its_campaign_is_given_up(world: World) -> None:
-    """The node serves it, and every keepalive of this session would renew it for nobody (simulator, seed 404)."""
+def test_stale_grant_is_released_when_campaign_is_abandoned(world: World) -> None:
+    """Otherwise, the session's keepalives would keep renewing the unused grant at the node (simulator seed 404)."""
     campaign, asked = world.ask(is_waiting=True)
     world.pause(3_000)
     world.hear(granted(asked))
@@ -160,8 +158,8 @@ def test_grant_that_came_too_late_is_released_when_its_campaign_is_given_up(worl
     assert [m.nonce for m in world.sent(wire.ReleaseRequest)] == [ALICE.nonce]
 
 
-def test_unknown_outcome_is_asked_for_again_under_the_same_nonce(world: World) -> None:
-    """Unknown is neither yes nor no (H35); other errors end the campaign."""
+def test_acquire_with_unknown_outcome_is_retried_with_same_nonce(world: World) -> None:
+    """The lease may have been granted, so the client must retry (H35). A refusal stops the campaign."""
     campaign, asked = world.ask(is_waiting=False)
     world.hear(wire.Failed(asked.request, "unknown", "no majority answered in time"))
     again = world.after(0)[0]
@@ -172,8 +170,8 @@ def test_unknown_outcome_is_asked_for_again_under_the_same_nonce(world: World) -
     assert str(world.told(Rejected)[-1].error) == "not declared"
 
 
-def test_lost_is_believed_at_once_and_only_for_its_nonce(world: World) -> None:
-    """The node knows of another holder, or of no majority."""
+def test_lost_message_invalidates_lease_only_if_nonce_matches(world: World) -> None:
+    """A node sends Lost when it detects another holder or cannot reach a majority."""
     held = world.hold()
     world.hear(wire.Lost(NAME, BOB.nonce, "not mine"))
     assert held.phase is Phase.HELD
@@ -185,7 +183,7 @@ def test_lost_is_believed_at_once_and_only_for_its_nonce(world: World) -> None:
 
 
 def test_keepalive_period_is_a_third_of_the_shortest_duration(world: World) -> None:
-    """Candidates count too, for their grant counts from the last message; leases without end need none."""
+    """Pending requests count, because a grant is timed from the last message sent. Permanent locks do not count."""
     assert world.core.due_ms(world.now) == IDLE_PERIOD_MS
     forever = world.hold(None)
     assert world.core.due_ms(world.now) == IDLE_PERIOD_MS
@@ -196,8 +194,7 @@ def test_keepalive_period_is_a_third_of_the_shortest_duration(world: World) -> N
     assert world.core.due_ms(world.now) == IDLE_PERIOD_MS
 
 
-def test_a_candidate_leaves_a_silent_node(world: World) -> None:
-    """A keepalive that is not answered within a period ends the connection."""
+def test_candidate_disconnects_if_keepalive_is_unanswered_for_one_period(world: World) -> None:
     world.ask(600)
     world.after(200)
     world.after(199)
@@ -207,8 +204,7 @@ def test_a_candidate_leaves_a_silent_node(world: World) -> None:
     assert "200 ms" in world.told(Ended)[-1].reason
 
 
-def test_node_without_a_hello_is_left() -> None:
-    """So is one that speaks before its hello, other versions, or for another cluster."""
+def test_client_disconnects_if_node_hello_is_missing_or_incompatible() -> None:
     world = World()
     world.core.open(world.now)
     assert world.core.due_ms(world.now) == HELLO_TIMEOUT_MS
@@ -230,8 +226,8 @@ def test_node_without_a_hello_is_left() -> None:
     assert "cluster c2" in world.told(Ended)[-1].reason
 
 
-def test_command_under_way_is_unknown_when_the_connection_is_lost(world: World) -> None:
-    """A question is asked again; a command that may have been carried out is not."""
+def test_connection_loss_retries_reads_and_fails_commands_with_outcome_unknown(world: World) -> None:
+    """The node may already have executed the command, so it is not safe to resend."""
     read = world.core.ask(wire.GetRequest(0, NAME), is_repeatable=True)
     command = world.core.ask(wire.RevokeRequest(0, NAME, 1), is_repeatable=False)
     world.sent()
@@ -245,8 +241,8 @@ def test_command_under_way_is_unknown_when_the_connection_is_lost(world: World) 
     assert command.message not in again
 
 
-def test_readings_are_bounded_and_never_later_than_the_send() -> None:
-    """Old readings are forgotten; a shared one is the earlier."""
+def test_recorded_send_times_are_bounded_and_never_later_than_actual() -> None:
+    """Old clock readings are discarded. Messages that share a reading use the earlier time."""
     readings = Readings()
     for seq in range(1, 3 * READINGS_MAX):
         readings.note(seq, Instant(seq * 0.7, seq * 0.7))
@@ -257,8 +253,7 @@ def test_readings_are_bounded_and_never_later_than_the_send() -> None:
         assert 0 <= seq * 0.7 - reading.raw_ms < 1.4
 
 
-def test_watch_drops_the_oldest_and_says_so(world: World) -> None:
-    """Nobody takes: the buffer stays within its bound, and a resync tells of the gap."""
+def test_watch_buffer_overflow_is_reported_as_resync(world: World) -> None:
     watch = world.core.watch("shop/", False, 0)
     for term in range(1, WATCH_BUFFER_MAX + 2):
         world.hear(wire.Transition(watch.id, NAME, "acquired", term, ALICE, 0))
@@ -272,7 +267,7 @@ def test_watch_drops_the_oldest_and_says_so(world: World) -> None:
         ((3_000, 0, 0), Pace(1_000, 1_000)),
         ((3_000, 2_000, 500), Pace(500, 1_000)),
         ((3_000, 0, 10), Pace(10, 1_000)),
-        # Slower than a third of duration or deadline would leave no time for another node.
+        # A period above a third of the duration or deadline would leave no time to fail over.
         ((3_000, 0, 1_600), Pace(1_000, 1_000)),
         ((3_000, 1_500, 1_600), Pace(500, 2_000 / 3)),
         ((3_000, 900, 0), Pace(300, 400)),
@@ -282,13 +277,13 @@ def test_watch_drops_the_oldest_and_says_so(world: World) -> None:
         ((3_000, 60, 20), Pace(20, 100)),
     ],
 )
-def test_pace_keeps_within_its_bounds(declared: tuple[int | None, int, int], pace: Pace) -> None:
-    """The declared period renews, within a third of the duration; a hung node is left before the deadline."""
+def test_renewal_period_and_reply_timeout_stay_within_bounds(declared: tuple[int | None, int, int], pace: Pace) -> None:
+    """The period is at most a third of the duration. The timeout lets the client leave a hung node in time."""
     assert tuple(pace_of(*declared)) == pytest.approx(tuple(pace))
 
 
 def held_as_declared(world: World, renew_deadline_ms: int, retry_period_ms: int) -> Campaign:
-    """Hold a lease of 3 s that was declared so."""
+    """Hold a 3 s lease with the given declared renew deadline and retry period."""
     campaign, asked = world.ask()
     answer = granted(asked)
     world.hear(msgspec.structs.replace(answer, renew_deadline_ms=renew_deadline_ms, retry_period_ms=retry_period_ms))
@@ -296,8 +291,7 @@ def held_as_declared(world: World, renew_deadline_ms: int, retry_period_ms: int)
     return campaign
 
 
-def test_holder_renews_as_often_as_declared(world: World) -> None:
-    """With retryPeriod 500ms the next keepalive is due after 500 ms, and not a third of the duration."""
+def test_holder_renews_at_declared_retry_period(world: World) -> None:
     held_as_declared(world, 2_000, 500)
     assert world.core.due_ms(world.now) == 500
     assert [type(message) for message in world.after(500)] == [wire.KeepAlive]
@@ -308,7 +302,7 @@ def test_holder_renews_as_often_as_declared(world: World) -> None:
     [(2_000, 2_000), (700, 700), (2_900, VALIDITY_MS - 600), (0, VALIDITY_MS - 600)],
 )
 def test_lease_is_given_up_at_the_declared_deadline(world: World, deadline_ms: int, gives_up_after_ms: float) -> None:
-    """So long after the last acknowledged renewal was sent, and never later than without a declaration."""
+    """The deadline counts from sending the last acknowledged renewal, and cannot exceed the default soft deadline."""
     campaign = held_as_declared(world, deadline_ms, 0)
     world.core.close("cut", world.now)
     world.after(gives_up_after_ms - 1)
@@ -318,8 +312,8 @@ def test_lease_is_given_up_at_the_declared_deadline(world: World, deadline_ms: i
     assert campaign.phase is Phase.ENDING
 
 
-def test_late_grant_is_not_believed_past_the_deadline(world: World) -> None:
-    """A grant that took longer than the deadline is proved by another round before anybody is told (H17)."""
+def test_grant_arriving_after_renew_deadline_is_requested_again(world: World) -> None:
+    """The application is not notified until a new round confirms the grant (H17)."""
     campaign, asked = world.ask()
     world.pause(800)
     late = msgspec.structs.replace(granted(asked), renew_deadline_ms=700)
@@ -327,8 +321,7 @@ def test_late_grant_is_not_believed_past_the_deadline(world: World) -> None:
     assert campaign.phase is Phase.WANTED
 
 
-def test_candidate_says_what_it_is_preferred_by() -> None:
-    """Priority and age go with each campaign."""
+def test_acquire_request_includes_candidate_priority_and_age() -> None:
     world = World()
     world.core = SessionCore(rho_ppm=500, priority=7, since_ms=1_234)
     world.connect()

@@ -1,4 +1,4 @@
-"""Exactly what the session core sends and reports, and when it wants to be called again."""
+"""The exact messages, events and timer deadlines of the session core."""
 
 import math
 from typing import Any
@@ -27,7 +27,7 @@ def _releases(messages: list[Any]) -> list[tuple[str, str]]:
     return [(one.name, one.nonce) for one in of(messages, wire.ReleaseRequest) if one.request > 0]
 
 
-def test_a_lease_is_won_asked_to_step_down_and_released() -> None:
+def test_grant_step_down_and_release_emit_events_in_order() -> None:
     world = World()
     campaign, asked = world.ask()
     assert (asked.is_waiting, campaign.term, campaign.reason, campaign.successor) == (True, 0, "", "")
@@ -41,7 +41,7 @@ def test_a_lease_is_won_asked_to_step_down_and_released() -> None:
     assert campaign.is_released
 
 
-def test_a_denial_ends_only_a_campaign_that_does_not_wait() -> None:
+def test_denial_stops_only_non_waiting_campaigns() -> None:
     world = World()
     campaign, asked = world.ask(is_waiting=False)
     world.hear(_denied(asked))
@@ -55,7 +55,7 @@ def test_a_denial_ends_only_a_campaign_that_does_not_wait() -> None:
     assert _releases(world.connect()) == [], "no request was open, so nothing can have been granted"
 
 
-def test_a_campaign_that_never_reached_a_node_releases_nothing() -> None:
+def test_no_release_is_sent_for_campaign_that_never_reached_a_node() -> None:
     world = World()
     world.cut()
     campaign = world.core.campaign(NAME, ALICE, DURATION_MS, True, world.now)
@@ -66,7 +66,7 @@ def test_a_campaign_that_never_reached_a_node_releases_nothing() -> None:
     assert _releases(world.connect()) == []
 
 
-def test_the_pause_after_an_unknown_outcome_doubles_and_a_grant_resets_it() -> None:
+def test_backoff_doubles_after_unknown_outcome_and_resets_on_grant() -> None:
     world = World()
     world.hold()
     for _ in range(2):
@@ -79,14 +79,14 @@ def test_the_pause_after_an_unknown_outcome_doubles_and_a_grant_resets_it() -> N
         world.hear(granted(asked))
 
 
-def test_a_pause_counts_from_the_failure() -> None:
+def test_retry_delay_is_measured_from_time_of_failure() -> None:
     campaign = Campaign(NAME, ALICE, DURATION_MS, True, 0)
     for _ in range(2):
         campaign.refused("no answer", "unknown", Instant(0, 0))
     assert campaign.due_ms(Instant(5, 5)) == 2 * RETRY_FIRST_MS - 5
 
 
-def test_a_holder_that_is_refused_learns_the_reason() -> None:
+def test_loss_event_includes_reason_when_new_node_refuses_holder() -> None:
     world = World()
     campaign = world.hold(None)
     world.cut()
@@ -96,7 +96,7 @@ def test_a_holder_that_is_refused_learns_the_reason() -> None:
 
 
 @pytest.mark.parametrize(("left_ms", "phase", "reason"), [(0.5, Phase.HELD, ""), (0, Phase.ENDING, LATE)])
-def test_r6_a_renewal_counts_until_the_validity_ends(left_ms: float, phase: Phase, reason: str) -> None:
+def test_r6_renewal_is_accepted_only_before_validity_expires(left_ms: float, phase: Phase, reason: str) -> None:
     world = World()
     campaign = world.hold()
     world.pause(campaign.remaining_ms(world.now) - left_ms)
@@ -104,7 +104,7 @@ def test_r6_a_renewal_counts_until_the_validity_ends(left_ms: float, phase: Phas
     assert (campaign.phase, campaign.reason) == (phase, reason)
 
 
-def test_h23_the_work_under_a_lost_lease_has_exactly_its_validity_to_stop() -> None:
+def test_h23_lost_lease_is_released_exactly_when_validity_expires() -> None:
     world = World()
     campaign = world.hold()
     world.after(campaign.remaining_ms(world.now) - 0.5)
@@ -118,7 +118,7 @@ def test_h23_the_work_under_a_lost_lease_has_exactly_its_validity_to_stop() -> N
 
 
 @pytest.mark.parametrize("is_denied_first", [False, True])
-def test_a_cancelled_request_is_not_answered_and_its_late_grant_is_released(is_denied_first: bool) -> None:
+def test_cancelled_request_ignores_denial_and_releases_late_grant(is_denied_first: bool) -> None:
     world = World()
     campaign, asked = world.ask()
     world.core.abandon(campaign, world.now)
@@ -130,7 +130,7 @@ def test_a_cancelled_request_is_not_answered_and_its_late_grant_is_released(is_d
     assert _releases([answer]) == [(NAME, ALICE.nonce)]
 
 
-def test_a_request_is_answered_once() -> None:
+def test_denial_after_grant_for_same_request_is_ignored() -> None:
     world = World()
     campaign, asked = world.ask()
     world.hear(granted(asked))
@@ -138,7 +138,7 @@ def test_a_request_is_answered_once() -> None:
     assert (campaign.phase, campaign.request) == (Phase.HELD, 0)
 
 
-def test_s5_the_answer_to_an_earlier_keepalive_does_not_confirm_a_cancel() -> None:
+def test_s5_reply_to_earlier_keepalive_does_not_confirm_cancellation() -> None:
     world = World()
     campaign, _ = world.ask()
     (keepalive,) = world.after(PERIOD_MS)
@@ -151,7 +151,7 @@ def test_s5_the_answer_to_an_earlier_keepalive_does_not_confirm_a_cancel() -> No
     assert world.told(Failure) == []
 
 
-def test_a_release_that_nobody_awaits_respects_the_bound_on_requests(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_background_release_is_skipped_when_request_limit_is_reached(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("leaderlease.client.core.exchange.REQUESTS_MAX", 1)
     world = World()
     world.core.ask(GET, is_repeatable=True)
@@ -170,7 +170,7 @@ def test_only_the_latest_cancelled_nonces_are_remembered(monkeypatch: pytest.Mon
         world.ask(holder=BOB)
 
 
-def test_s9_a_release_without_a_majority_fails_once_and_is_repeated_with_growing_pauses() -> None:
+def test_s9_release_without_majority_reports_one_failure_and_retries_with_backoff() -> None:
     world = World()
     request = world.core.release(world.hold(), "", world.now)
     for pause_ms in (2 * RETRY_FIRST_MS, 4 * RETRY_FIRST_MS):
@@ -180,7 +180,7 @@ def test_s9_a_release_without_a_majority_fails_once_and_is_repeated_with_growing
     assert [(failure.request, failure.error.code) for failure in world.told(Failure)] == [(request, "quorum")]
 
 
-def test_two_callers_that_release_one_nonce_are_both_answered() -> None:
+def test_concurrent_releases_of_same_nonce_both_get_a_reply() -> None:
     world = World()
     requests = [world.core.ask(wire.ReleaseRequest(0, NAME, ALICE.nonce), is_repeatable=True) for _ in range(2)]
     for request in requests:
@@ -189,7 +189,7 @@ def test_two_callers_that_release_one_nonce_are_both_answered() -> None:
     assert [replied.request for replied in world.told(Replied)] == requests
 
 
-def test_s9_a_refused_connection_fails_its_requests_but_keeps_its_releases() -> None:
+def test_s9_refused_connection_fails_pending_requests_but_retries_releases() -> None:
     world = World()
     world.core.release(world.hold(), "", world.now)
     request = world.core.ask(GET, is_repeatable=True)
@@ -200,7 +200,7 @@ def test_s9_a_refused_connection_fails_its_requests_but_keeps_its_releases() -> 
     assert _releases(world.connect()) == [(NAME, ALICE.nonce)]
 
 
-def test_s8_a_declaration_names_the_generation_that_it_has_read() -> None:
+def test_s8_declare_request_includes_previously_read_generation() -> None:
     world = World()
     request = world.core.ask(wire.DeclareRequest(0, NAME, None), is_repeatable=True)
     world.sent()
@@ -209,7 +209,7 @@ def test_s8_a_declaration_names_the_generation_that_it_has_read() -> None:
     assert world.told(Replied) == [Replied(request, done)]
 
 
-def test_a_watch_continues_on_the_next_connection_until_it_fails() -> None:
+def test_watch_resumes_after_reconnect_and_reports_later_failure() -> None:
     world = World()
     watch = world.core.watch(NAME, True, 0)
     world.hear(wire.Transition(watch.id, NAME, "acquired", 3, ALICE, 0))
@@ -221,7 +221,7 @@ def test_a_watch_continues_on_the_next_connection_until_it_fails() -> None:
     assert (first, last.watch, last.error.code) == (Observed(watch), watch, "refused")
 
 
-def test_the_core_is_due_at_the_next_keepalive_or_the_limit_for_an_answer() -> None:
+def test_next_wakeup_is_next_keepalive_or_reply_timeout() -> None:
     world = World()
     assert world.after(IDLE.period_ms - 0.5) == []
     assert world.core.due_ms(world.now) == 0.5
@@ -233,7 +233,7 @@ def test_the_core_is_due_at_the_next_keepalive_or_the_limit_for_an_answer() -> N
     assert world.core.due_ms(world.now) == HELLO_TIMEOUT_MS - 10
 
 
-def test_s1_a_released_lease_counts_in_the_mark_until_the_node_reports_its_end() -> None:
+def test_s1_pending_release_does_not_disrupt_renewal_of_other_leases() -> None:
     world = vouching.World()
     kept, released = world.win("a"), world.win("b")
     full = world.left(kept)
@@ -244,7 +244,7 @@ def test_s1_a_released_lease_counts_in_the_mark_until_the_node_reports_its_end()
     assert world.left(kept) == full
 
 
-def test_s1_a_released_lease_that_the_list_lacks_is_not_requested_again() -> None:
+def test_s1_released_lease_missing_from_node_lease_list_is_not_requested_again() -> None:
     world = vouching.World()
     released = world.win("a")
     keepalive = world.keepalive(PERIOD_MS)
@@ -254,7 +254,7 @@ def test_s1_a_released_lease_that_the_list_lacks_is_not_requested_again() -> Non
     assert world.hear(world.kept(asks_for_list)) == []
 
 
-def test_a_session_with_an_earlier_node_does_not_accumulate_released_leases() -> None:
+def test_session_with_older_node_does_not_accumulate_released_leases() -> None:
     world = World()
     campaign = world.hold()
     (keepalive,) = world.after(PERIOD_MS)

@@ -1,4 +1,4 @@
-"""What a session core does with an answer that says which leases it renewed: it extends those, and no other (R6)."""
+"""The session core extends only the leases that a keepalive reply confirms as renewed (R6)."""
 
 import pytest
 
@@ -19,17 +19,17 @@ def world() -> World:
     return World()
 
 
-def test_r6_an_answer_with_the_right_mark_extends_what_it_names(world: World) -> None:
-    """All but what no majority acknowledged."""
+def test_r6_keepalive_reply_extends_only_leases_acknowledged_by_majority(world: World) -> None:
     first, second = world.win("a"), world.win("b")
     world.hear(world.node.kept(world.keepalive(1_000), "shop/b"))
     assert world.left(first, second) == [VALIDITY_MS, VALIDITY_MS - 1_000]
 
 
-def test_r6_what_the_node_has_forgotten_is_not_extended(world: World) -> None:
-    """The node says nothing of it: the marks differ, so nothing is extended and the list is asked for at once.
+def test_r6_lease_unknown_to_node_is_requested_again_instead_of_extended(world: World) -> None:
+    """The reply's mark does not match the client's lease set, so the client requests the node's full list.
 
-    Then the others are extended, and the one that is missing is asked for again, with its term.
+    It extends nothing until the list arrives. It then extends the listed leases and requests the missing one again with
+    its term.
     """
     kept, forgotten = world.win("a"), world.win("b")
     world.node.nonces.remove("b" * 32)
@@ -39,15 +39,15 @@ def test_r6_what_the_node_has_forgotten_is_not_extended(world: World) -> None:
     (asked,) = world.hear(world.node.kept(again))
     assert world.left(kept, forgotten) == [VALIDITY_MS, VALIDITY_MS - 1_000]
     assert (asked.holder.nonce, asked.term) == ("b" * 32, 1)
-    assert world.hear(world.node.kept(world.keepalive(1_000))) == [], "the copy is that of the node again"
+    assert world.hear(world.node.kept(world.keepalive(1_000))) == [], "client and node agree again"
     assert world.left(kept, forgotten) == [VALIDITY_MS, VALIDITY_MS - 2_000]
     world.hear(granted(world.node, asked))
     world.hear(world.node.kept(world.keepalive(1_000)))
     assert world.left(kept, forgotten) == [VALIDITY_MS] * 2
 
 
-def test_r6_a_change_after_the_round_began_is_no_difference(world: World) -> None:
-    """Grants and ends cross the answer; it extends what was renewed, and not what was granted since."""
+def test_r6_grant_or_release_during_keepalive_causes_no_lease_set_mismatch(world: World) -> None:
+    """The reply extends the leases that it renewed, but not a lease granted in the meantime."""
     old, ending = world.win("a"), world.win("b")
     answer = world.node.kept(world.keepalive(1_000))
     new = world.win("c")
@@ -60,8 +60,8 @@ def test_r6_a_change_after_the_round_began_is_no_difference(world: World) -> Non
     assert world.left(old, new) == [VALIDITY_MS] * 2
 
 
-def test_r6_a_release_changes_the_copy_when_the_node_says_so(world: World) -> None:
-    """The keepalive before the release was sent still renews it at the node."""
+def test_r6_unconfirmed_release_causes_no_lease_set_mismatch(world: World) -> None:
+    """The node still renews the lease for a keepalive that was sent before the release."""
     staying, ending = world.win("a"), world.win("b")
     keepalive = world.keepalive(1_000)
     world.core.release(ending, "", world.now)
@@ -70,8 +70,8 @@ def test_r6_a_release_changes_the_copy_when_the_node_says_so(world: World) -> No
     assert world.left(staying) == [VALIDITY_MS]
 
 
-def test_r6_an_answer_that_was_overtaken_extends_nothing(world: World) -> None:
-    """Its changes are forgotten, so nothing tells any more whether it vouches for a lease; nor does it cost a list."""
+def test_r6_out_of_order_keepalive_reply_is_ignored(world: World) -> None:
+    """The client no longer knows which leases the older reply covers. It does not request the list either."""
     first = world.win("a")
     earlier = world.node.kept(world.keepalive(1_000))
     world.pause(100)
@@ -82,16 +82,15 @@ def test_r6_an_answer_that_was_overtaken_extends_nothing(world: World) -> None:
     assert world.left(first, campaign) == before
 
 
-def test_r6_a_round_that_renewed_nothing_extends_nothing(world: World) -> None:
-    """Ordinal 0: more failed than fits into an answer."""
+def test_r6_keepalive_reply_without_renewals_extends_no_lease(world: World) -> None:
+    """Ordinal 0 means that more renewals failed than one reply can list."""
     campaign = world.win("a")
     keepalive = world.keepalive(1_000)
     assert world.hear(wire.KeptAlive(keepalive.seq, 0, (), 0)) == []
     assert world.left(campaign) == [VALIDITY_MS - 1_000]
 
 
-def test_r6_a_list_of_all_extends_all(world: World) -> None:
-    """The marks differed, and nothing is missing."""
+def test_r6_complete_lease_list_extends_all_leases_after_mismatch(world: World) -> None:
     campaign = world.win("a")
     keepalive = world.keepalive(1_000)
     (again,) = world.hear(wire.KeptAlive(keepalive.seq, 1, (), 7))
@@ -100,8 +99,8 @@ def test_r6_a_list_of_all_extends_all(world: World) -> None:
     assert world.left(campaign) == [VALIDITY_MS]
 
 
-def test_r6_a_lease_that_only_the_node_knows_ends_the_connection(world: World) -> None:
-    """It would be renewed for nobody, for as long as this session lives."""
+def test_r6_client_disconnects_when_node_renews_an_unknown_lease(world: World) -> None:
+    """Otherwise the node would renew the orphaned lease for as long as the session lasts."""
     campaign = world.win("a")
     world.node.nonces.append("f" * 32)
     (again,) = world.hear(world.node.kept(world.keepalive(1_000)))
@@ -111,8 +110,8 @@ def test_r6_a_lease_that_only_the_node_knows_ends_the_connection(world: World) -
     assert [asked.term for asked in of(world.connect(), wire.AcquireRequest)] == [1]
 
 
-def test_r6_the_list_is_asked_for_once_at_a_time(world: World) -> None:
-    """Answers to the keepalives before it differ as well, and cost nothing."""
+def test_r6_only_one_lease_list_request_is_pending_at_a_time(world: World) -> None:
+    """Replies to earlier keepalives show the same mismatch and must not trigger further requests."""
     world.win("a")
     keepalives = [world.keepalive(1_000), world.core._keepalives.message(world.now)]
     world.node.nonces.clear()
@@ -120,8 +119,8 @@ def test_r6_the_list_is_asked_for_once_at_a_time(world: World) -> None:
     assert world.hear(world.node.kept(keepalives[1])) == []
 
 
-def test_r6_a_repeated_grant_changes_only_from_when_on_it_counts(world: World) -> None:
-    """The same nonce asked again, and the node answers with another round."""
+def test_r6_duplicate_grant_does_not_prevent_renewal(world: World) -> None:
+    """A node sends a second grant when the client repeats its request with the same nonce."""
     campaign, asked = world.want("a")
     world.hear(granted(world.node, asked))
     world.hear(granted(world.node, asked))
@@ -129,15 +128,15 @@ def test_r6_a_repeated_grant_changes_only_from_when_on_it_counts(world: World) -
     assert world.left(campaign) == [VALIDITY_MS]
 
 
-def test_a_node_that_asks_whether_somebody_is_there_hears_so_at_once(world: World) -> None:
-    """A candidate of this session is about to get a lease, and it was silent for a second."""
+def test_client_answers_liveness_probe_with_immediate_keepalive(world: World) -> None:
+    """A node probes a session that has been silent for a second before granting it a lease."""
     world.want("a")
     (answer,) = world.hear(wire.KeptAlive(0, 0, asks=True))
     assert (type(answer), answer.wants_list) == (wire.KeepAlive, False)
 
 
-def test_r6_a_node_that_says_no_mark_is_counted_as_before(world: World) -> None:
-    """It is of an earlier version: ordinals are all that it says."""
+def test_r6_keepalive_reply_from_older_node_extends_the_lease(world: World) -> None:
+    """Older nodes send only an ordinal, without a mark that identifies the lease set."""
     campaign = world.win("a")
     world.core.close("cut", world.now)
     asked = of(world.connect(), wire.AcquireRequest)[0]
@@ -147,8 +146,8 @@ def test_r6_a_node_that_says_no_mark_is_counted_as_before(world: World) -> None:
     assert world.left(campaign) == [VALIDITY_MS]
 
 
-def test_a_keepalive_names_a_bounded_number_of_dropped_leases() -> None:
-    """The next one, with the rest, is due at once."""
+def test_number_of_dropped_leases_per_keepalive_is_limited() -> None:
+    """The remaining leases go into the next keepalive, which is due immediately."""
     keepalives, now = KeepAlives(), Instant(0.0, 0.0)
     for number in range(DROPPED_MAX + 1):
         keepalives.drop(f"{number:032x}")

@@ -7,8 +7,8 @@ from support.fakenode import FakeQuorum
 NAME = "shop/billing"
 
 
-async def test_h25_bytes_that_are_no_frames_end_the_connection(quorum: FakeQuorum) -> None:
-    """R9: the client goes on with a new one, on which it asks again for what it holds."""
+async def test_h25_client_reconnects_and_keeps_lease_after_malformed_frame(quorum: FakeQuorum) -> None:
+    """The client requests its held leases again on the new connection (R9)."""
     node = await quorum.node()
     async with leaderlease.connect([node.endpoint]) as client:
         lease = await client.acquire(NAME, "alice")

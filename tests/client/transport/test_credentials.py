@@ -23,14 +23,14 @@ PATIENT_S = 100.0
 
 @pytest.fixture
 def mounted() -> Iterator[threading.Event]:
-    """Reads hang while this is clear."""
+    """A simulated mount. Reads hang while this event is clear."""
     event = threading.Event()
     event.set()
     yield event
     event.set()
 
 
-async def test_a_holder_moves_with_its_last_token_while_the_function_hangs(
+async def test_holder_switches_nodes_with_cached_token_while_token_function_hangs(
     quorum: FakeQuorum, mounted: threading.Event
 ) -> None:
     first, second = await quorum.node(), await quorum.node()
@@ -48,13 +48,13 @@ async def test_a_holder_moves_with_its_last_token_while_the_function_hangs(
     assert {message.token for _, message in quorum.log if isinstance(message, wire.Hello)} == {"good"}
 
 
-async def test_the_first_token_may_take_longer(quorum: FakeQuorum) -> None:
+async def test_first_connection_waits_for_slow_token_function(quorum: FakeQuorum) -> None:
     node = await quorum.node()
     async with leaderlease.connect(node.endpoint, token=lambda: threading.Event().wait(0.3) or "slow"):
         assert (await quorum.received(wire.Hello)).token == "slow"
 
 
-async def test_a_token_function_that_needs_the_event_loop_works(quorum: FakeQuorum) -> None:
+async def test_token_function_can_use_the_event_loop(quorum: FakeQuorum) -> None:
     node = await quorum.node()
     async with leaderlease.connect(node.endpoint, token=lambda: asyncio.get_running_loop() and "on the loop"):
         assert (await quorum.received(wire.Hello)).token == "on the loop"
@@ -66,7 +66,7 @@ def _fifo(path: Path) -> None:
 
 
 @pytest.mark.parametrize("spoil", [_fifo, lambda path: path.write_text(""), Path.unlink], ids=["FIFO", "empty", "gone"])
-async def test_a_spoiled_token_file_leaves_the_last_token_until_it_is_renewed(
+async def test_cached_token_is_used_until_broken_token_file_is_rewritten(
     tmp_path: Path, spoil: Callable[[Path], object]
 ) -> None:
     path = tmp_path / "token"
@@ -84,9 +84,7 @@ async def test_a_spoiled_token_file_leaves_the_last_token_until_it_is_renewed(
     assert given.token() == "third"
 
 
-async def test_a_token_stays_recent_without_new_connections(
-    quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_token_is_refreshed_without_reconnecting(quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(credentials, "REFRESH_S", 0.01)
     node, tokens = await quorum.node(), ["first"]
     async with leaderlease.connect(node.endpoint, token=lambda: tokens[-1]) as client:
@@ -95,7 +93,7 @@ async def test_a_token_stays_recent_without_new_connections(
     assert client._credentials._timer.cancelled()
 
 
-async def test_an_attempt_gets_renewed_certificates_but_does_not_wait_for_a_hung_mount(
+async def test_refresh_loads_renewed_certificates_without_blocking_on_hung_mount(
     tmp_path: Path, mounted: threading.Event, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     ca, stamp = tmp_path / "ca.crt", tls.stamp
@@ -111,7 +109,7 @@ async def test_an_attempt_gets_renewed_certificates_but_does_not_wait_for_a_hung
     assert len(given.tls.renewed.get_ca_certs()) == 2
 
 
-async def test_hung_calls_are_bounded_and_their_late_tokens_are_ignored(
+async def test_hung_token_calls_are_limited_and_their_late_results_ignored(
     mounted: threading.Event, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     answers = iter([lambda: mounted.wait(60) and "old", lambda: "new", *[lambda: mounted.wait(60) and ""] * 99])
@@ -129,7 +127,7 @@ async def test_hung_calls_are_bounded_and_their_late_tokens_are_ignored(
 
 
 async def test_token_is_read_for_each_connection(quorum: FakeQuorum, tmp_path: Path) -> None:
-    """A token that was renewed on disk is shown from the next connection on; one that is gone for now costs a retry."""
+    """A rotated token is used on the next connection. If the file is temporarily missing, the client retries."""
     node = await quorum.node()
     path = tmp_path / "token"
     path.write_text("first")

@@ -1,4 +1,4 @@
-"""How a holder moves to another node (S11), with the real engines of the nodes in virtual time."""
+"""How a holder switches to another node (S11), tested with real node engines in virtual time."""
 
 from itertools import permutations
 
@@ -19,11 +19,11 @@ from support.nodes import Cluster, of_kind
 
 
 def _cut_off(cluster: Cluster, minority: str) -> None:
-    """Lose every message across the cut. No node notices."""
+    """Silently drop every message between the minority and the other nodes."""
     cluster.loses = lambda source, target, message: (source in minority) != (target in minority)
 
 
-def test_a_healthy_holder_has_one_connection_and_resumes_nothing() -> None:
+def test_healthy_holder_uses_one_connection_and_sends_no_resume_request() -> None:
     mover = Mover(Cluster()).hold()
     mover.run(5_000)
     assert [cable.node for cable in mover.cables] == ["1"]
@@ -31,7 +31,7 @@ def test_a_healthy_holder_has_one_connection_and_resumes_nothing() -> None:
 
 
 @pytest.mark.parametrize("level", [3, 4])
-def test_a_holder_stays_when_all_nodes_pause(level: int) -> None:
+def test_holder_keeps_its_node_and_leases_when_all_nodes_pause(level: int) -> None:
     mover = Mover(Cluster())
     mover.level = level
     mover.hold(3).hung = {"1", "2", "3"}
@@ -39,10 +39,10 @@ def test_a_holder_stays_when_all_nodes_pause(level: int) -> None:
     mover.hung = set()
     mover.run(3_000)
     assert (mover.lost, mover.node) == (0, "1")
-    assert len(mover.sent(wire.AcquireRequest, "1")) == 3, "no lease was asked for again"
+    assert len(mover.sent(wire.AcquireRequest, "1")) == 3, "no lease was requested again"
 
 
-def test_unused_connections_are_kept_for_a_while_and_then_closed() -> None:
+def test_spare_connection_is_reused_and_closed_after_idle_timeout() -> None:
     mover = Mover(Cluster()).hold()
     for _ in range(2):
         mover.hung = {"1"}
@@ -55,7 +55,7 @@ def test_unused_connections_are_kept_for_a_while_and_then_closed() -> None:
     assert (mover.connected(), mover.lost) == (["1"], 0)
 
 
-def test_one_request_renews_all_leases_while_the_old_connection_stays_open() -> None:
+def test_one_resume_request_renews_all_leases_while_old_connection_stays_open() -> None:
     mover = Mover(Cluster()).hold(20)
     mover.hung = {"1"}
     mover.run(900)
@@ -68,8 +68,8 @@ def test_one_request_renews_all_leases_while_the_old_connection_stays_open() -> 
     assert len(mover.sent(wire.ResumeRequest, "2")) == 1
 
 
-def test_r6_a_resumed_lease_counts_from_the_send(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(core, "MOVING_MAX", 0)  # No grant follows, which would replace the validity.
+def test_r6_validity_of_resumed_lease_starts_when_request_is_sent(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(core, "MOVING_MAX", 0)  # Prevent a later grant from replacing the validity.
     cluster = Cluster()
     mover = Mover(cluster).hold()
     mover.kill("1")
@@ -82,7 +82,7 @@ def test_r6_a_resumed_lease_counts_from_the_send(monkeypatch: pytest.MonkeyPatch
     assert mover.held[0].remaining_ms(mover.now) == validity_ms(3_000) - 310
 
 
-def test_r6_a_lease_that_the_answer_names_is_not_extended() -> None:
+def test_r6_lease_that_node_cannot_resume_is_not_extended() -> None:
     cluster = Cluster()
     mover = Mover(cluster).hold(2)
     del cluster[2].driver.acceptor.registers["l/shop/l1"]
@@ -94,7 +94,7 @@ def test_r6_a_lease_that_the_answer_names_is_not_extended() -> None:
 
 @pytest.mark.parametrize("others", sorted({order.index("2") for order in permutations("2345")}))
 @pytest.mark.parametrize("duration_ms", [1_000, 3_000])
-def test_two_of_five_nodes_are_cut_off_in_any_order_of_endpoints(others: int, duration_ms: int) -> None:
+def test_holder_survives_partition_of_two_of_five_nodes_in_any_endpoint_order(others: int, duration_ms: int) -> None:
     cluster, order = Cluster(5), list("345")
     order.insert(others, "2")
     mover = Mover(cluster, ["1", *order]).hold(2, duration_ms)
@@ -103,7 +103,7 @@ def test_two_of_five_nodes_are_cut_off_in_any_order_of_endpoints(others: int, du
     assert (mover.lost, mover.node) == (0, "3")
 
 
-def test_a_holder_passes_a_node_that_is_cut_off_after_its_own_was_killed() -> None:
+def test_holder_skips_partitioned_node_after_its_own_node_is_killed() -> None:
     cluster = Cluster(5)
     mover = Mover(cluster, "12345").hold()
     _cut_off(cluster, "2")
@@ -112,7 +112,7 @@ def test_a_holder_passes_a_node_that_is_cut_off_after_its_own_was_killed() -> No
     assert (mover.lost, mover.node) == (0, "3")
 
 
-def test_a_node_that_knows_that_it_has_no_majority_is_passed_at_once() -> None:
+def test_holder_immediately_skips_node_that_reports_no_majority() -> None:
     cluster = Cluster(5)
     mover = Mover(cluster, "12345").hold()
     cluster[2].driver.connected &= {"2"}
@@ -123,7 +123,7 @@ def test_a_node_that_knows_that_it_has_no_majority_is_passed_at_once() -> None:
     assert mover.held[0].remaining_ms(mover.now) > 2_500
 
 
-def test_the_last_of_many_endpoints_is_dialed_in_time() -> None:
+def test_holder_reaches_last_of_many_endpoints_before_losing_lease() -> None:
     dark = [f"dark-{number}" for number in range(30)]
     mover = Mover(Cluster(), ["1", *dark, "2"]).hold()
     mover.dark, mover.hung = set(dark), {"1"}
@@ -131,7 +131,7 @@ def test_the_last_of_many_endpoints_is_dialed_in_time() -> None:
     assert (mover.lost, mover.node) == (0, "2")
 
 
-def test_a_load_balancer_is_dialed_again_while_earlier_connections_hang() -> None:
+def test_load_balancer_is_redialed_while_earlier_connections_hang() -> None:
     mover = Mover(Cluster(), ["lb"])
     mover.balanced = list("1112")
     mover.hold().hung = {"1"}
@@ -139,12 +139,12 @@ def test_a_load_balancer_is_dialed_again_while_earlier_connections_hang() -> Non
     assert (mover.lost, mover.node) == (0, "2")
 
 
-def test_a_holder_may_dial_its_own_node_again_before_that_can_return_from_a_power_loss() -> None:
-    """The simulator relies on this when it excuses the loss of a new connection."""
+def test_node_startup_wait_after_power_loss_exceeds_holder_redial_delay() -> None:
+    """The simulator relies on this when it tolerates the loss of a new connection."""
     assert heir_wait_s(PROOF_MIN_S) * 1_000 > STABLE_MS
 
 
-def test_a_node_that_refused_is_dialed_again_while_another_attempt_hangs() -> None:
+def test_refused_connection_is_retried_while_another_attempt_hangs() -> None:
     mover = Mover(Cluster()).hold()
     mover.hung, mover.refusing = {"1", "2"}, {"3"}
     mover.run(1_150)
@@ -153,7 +153,7 @@ def test_a_node_that_refused_is_dialed_again_while_another_attempt_hangs() -> No
     assert (mover.lost, mover.node) == (0, "3")
 
 
-def test_a_holder_waits_for_the_hello_of_a_busy_node() -> None:
+def test_holder_waits_for_hello_from_busy_node() -> None:
     mover = Mover(Cluster()).hold()
     mover.kill("1")
     mover.hung = {"2", "3"}
@@ -164,7 +164,7 @@ def test_a_holder_waits_for_the_hello_of_a_busy_node() -> None:
     assert [cable.node for cable in mover.cables].count("2") == 1
 
 
-def test_a_keepalive_that_was_sent_late_gets_less_time() -> None:
+def test_keepalive_sent_late_has_shorter_timeout() -> None:
     cluster = Cluster()
     mover = Mover(cluster).hold()
     mover.hung = {"1"}
@@ -173,7 +173,7 @@ def test_a_keepalive_that_was_sent_late_gets_less_time() -> None:
     assert (mover.lost, mover.node) == (0, "2")
 
 
-def test_a_holder_moves_and_stays_although_no_disk_answers() -> None:
+def test_holder_switches_nodes_once_and_keeps_leases_while_all_disks_stall() -> None:
     cluster = Cluster()
     mover = Mover(cluster).hold(3)
     for node in cluster.nodes.values():
@@ -184,7 +184,7 @@ def test_a_holder_moves_and_stays_although_no_disk_answers() -> None:
     assert (mover.lost, [cable.node for cable in mover.cables]) == (0, ["1", "2"])
 
 
-def test_a_new_node_is_asked_for_a_few_leases_at_a_time_and_the_others_are_resumed_again(
+def test_leases_move_to_new_node_in_batches_while_the_rest_stay_renewed(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(core, "MOVING_MAX", 2)
@@ -203,7 +203,7 @@ def test_a_new_node_is_asked_for_a_few_leases_at_a_time_and_the_others_are_resum
     assert (mover.lost, len(mover.sent(wire.ResumeRequest, "2"))) == (0, resumed)
 
 
-def test_leases_that_need_a_new_ballot_do_not_wait_for_their_turn(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_leases_that_need_new_ballot_bypass_the_batch_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(core, "MOVING_MAX", 0)
     cluster = Cluster()
     mover = Mover(cluster).hold(3)
@@ -215,7 +215,7 @@ def test_leases_that_need_a_new_ballot_do_not_wait_for_their_turn(monkeypatch: p
 
 
 @pytest.mark.parametrize("fault", ["killed", "hung"])
-def test_nodes_of_earlier_releases_get_no_new_message(fault: str) -> None:
+def test_resume_request_is_not_sent_to_older_nodes(fault: str) -> None:
     mover = Mover(Cluster())
     mover.level = 3
     mover.hold(200)
@@ -225,7 +225,7 @@ def test_nodes_of_earlier_releases_get_no_new_message(fault: str) -> None:
     assert [mover.sent(wire.ResumeRequest, node) for node in "123"] == [[], [], []]
 
 
-def test_a_node_of_another_cluster_hears_no_nonce() -> None:
+def test_resume_request_is_not_sent_to_node_of_another_cluster() -> None:
     mover = Mover(Cluster()).hold()
     mover.clusters["2"], mover.hung = "another", {"1"}
     mover.run(3_000)
@@ -233,7 +233,7 @@ def test_a_node_of_another_cluster_hears_no_nonce() -> None:
 
 
 @pytest.mark.parametrize(("reason", "node"), [(NO_MAJORITY, "1"), ("this node is shutting down", "2")])
-def test_a_holder_that_is_sent_away_stays_until_another_node_renews(reason: str, node: str) -> None:
+def test_holder_stays_connected_after_goaway_while_other_nodes_are_down(reason: str, node: str) -> None:
     mover = Mover(Cluster()).hold()
     mover.refusing = {"2", "3", "1"}
     mover.cables[0].push(wire.GoAway(reason))
@@ -244,10 +244,10 @@ def test_a_holder_that_is_sent_away_stays_until_another_node_renews(reason: str,
     assert (mover.lost, mover.node) == (0, node)
 
 
-def test_a_holder_asks_others_when_its_node_fails_to_renew_and_says_no_more() -> None:
+def test_holder_switches_nodes_when_renewal_fails_without_goaway() -> None:
     cluster = Cluster()
     mover = Mover(cluster).hold()
-    # A node of an earlier release does not send a young session away.
+    # An older node does not send GoAway to a recently opened session.
     mover.cables[0].session.level, mover.cables[0].session.opened_ms = 3, cluster.now_ms + 10_000
     cluster[1].driver.connected &= {"1"}
     _cut_off(cluster, "1")
@@ -256,7 +256,7 @@ def test_a_holder_asks_others_when_its_node_fails_to_renew_and_says_no_more() ->
 
 
 @pytest.mark.parametrize("duration_ms", [3_000, None])
-def test_a_client_without_a_lease_to_lose_has_one_connection_at_a_time(duration_ms: int | None) -> None:
+def test_client_without_leases_uses_one_connection_at_a_time(duration_ms: int | None) -> None:
     cluster = Cluster()
     Mover(cluster).hold(1, None)
     mover = Mover(cluster)
@@ -269,7 +269,7 @@ def test_a_client_without_a_lease_to_lose_has_one_connection_at_a_time(duration_
     assert (waiting.phase, mover.node) == (Phase.WANTED, "3")
 
 
-def test_a_client_that_reaches_nobody_pauses_longer_and_longer() -> None:
+def test_client_backs_off_when_all_nodes_are_unreachable() -> None:
     mover = Mover(Cluster())
     mover.refusing = {"1", "2", "3"}
     mover.run(5_000)
@@ -277,7 +277,7 @@ def test_a_client_that_reaches_nobody_pauses_longer_and_longer() -> None:
 
 
 @pytest.mark.parametrize(("name_chars", "count", "requests"), [(50, 10_000, 1), (127, 10_000, 2), (5, 20_000, 2)])
-def test_a_request_fits_into_a_frame(name_chars: int, count: int, requests: int) -> None:
+def test_resume_requests_are_split_to_fit_the_frame_limit(name_chars: int, count: int, requests: int) -> None:
     campaign = core.Campaign("n" * name_chars, Holder("alice", "", "a" * 32), 3_000, True, 500)
     campaign.term = 1 << 62
     found = resumes.Resumes().requests([campaign] * count, 1, Mover(Cluster()).now, iter(range(1, 9)).__next__)

@@ -13,7 +13,7 @@ DURATIONS = pytest.mark.parametrize("duration_ms", [500, 1_000, 3_000])
 
 
 def _hang(mover: Mover, node: str) -> None:
-    """No other node notices."""
+    """Hang a node without the other nodes detecting it."""
     mover.hung.add(node)
     mover.cluster.loses = lambda source, target, message: node in (source, target)
 
@@ -41,7 +41,7 @@ def test_new_ballots_do_not_wait_for_a_hung_member(duration_ms: int) -> None:
 
 
 @DURATIONS
-def test_a_holder_leaves_a_hung_node_early_if_its_leases_need_new_ballots(duration_ms: int) -> None:
+def test_holder_leaves_hung_node_early_if_its_leases_need_new_ballots(duration_ms: int) -> None:
     mover = _one_of_three_has_restarted(duration_ms)
     _hang(mover, "1")
     assert _is_renewed_within(mover, duration_ms * (1 / 6 + 1 / 10) + 25)
@@ -49,7 +49,7 @@ def test_a_holder_leaves_a_hung_node_early_if_its_leases_need_new_ballots(durati
     assert not mover.lost
 
 
-def test_a_divided_round_still_counts_a_slow_member_while_no_ballot_succeeds() -> None:
+def test_slow_member_completes_renewal_majority_while_new_ballots_fail() -> None:
     mover = _one_of_three_has_restarted(3_000)
     mover.cluster.loses, mover.cluster.holds = of_kind(Prepare), of_kind(Renewed, source="2")
     assert not _is_renewed_within(mover, 400)
@@ -57,7 +57,7 @@ def test_a_divided_round_still_counts_a_slow_member_while_no_ballot_succeeds() -
     assert _is_renewed_within(mover, 5)
 
 
-def test_a_member_that_is_a_little_slower_causes_no_rush_of_ballots() -> None:
+def test_slightly_slow_member_does_not_trigger_new_ballots() -> None:
     mover = _one_of_three_has_restarted(3_000)
     mover.cluster.holds = of_kind(Renewed, source="2")
     started = mover.cluster[1].driver.stats.ballots_started
@@ -65,7 +65,7 @@ def test_a_member_that_is_a_little_slower_causes_no_rush_of_ballots() -> None:
     assert mover.cluster[1].driver.stats.ballots_started == started
 
 
-def test_a_holder_asks_further_nodes_while_its_new_node_lacks_one_of_its_leases() -> None:
+def test_holder_keeps_lease_that_is_missing_on_its_new_node() -> None:
     cluster = Cluster(5)
     mover = Mover(cluster, "12345").hold(2)
     del cluster[2].driver.acceptor.registers["l/shop/l1"]
@@ -77,7 +77,7 @@ def test_a_holder_asks_further_nodes_while_its_new_node_lacks_one_of_its_leases(
     assert (mover.lost, mover.node) == (0, "2")
 
 
-def test_a_node_whose_disk_stalls_gets_a_holder_a_new_ballot_from_the_others() -> None:
+def test_node_with_stalled_disk_completes_new_ballot_through_other_members() -> None:
     cluster = Cluster()
     mover = Mover(cluster, "12").hold(1)
     cluster.loses = of_kind(SyncPage)
@@ -90,7 +90,7 @@ def test_a_node_whose_disk_stalls_gets_a_holder_a_new_ballot_from_the_others() -
     assert (mover.lost, mover.node) == (0, "2")
 
 
-def test_a_holder_asks_other_nodes_if_its_own_reaches_no_majority_for_one_of_its_leases() -> None:
+def test_holder_keeps_lease_for_which_its_own_node_has_no_majority() -> None:
     cluster = Cluster()
     mover = Mover(cluster).hold(2)
     del cluster[3].driver.acceptor.registers["l/shop/l1"]
@@ -104,7 +104,7 @@ def test_a_holder_asks_other_nodes_if_its_own_reaches_no_majority_for_one_of_its
     assert not mover.lost
 
 
-def test_a_holder_that_has_just_come_to_a_node_hears_that_it_has_no_majority() -> None:
+def test_newly_connected_holder_is_redirected_when_node_has_no_majority() -> None:
     cluster = Cluster()
     mover = Mover(cluster).hold(1, 1_000)
     mover.kill("1")
@@ -114,7 +114,7 @@ def test_a_holder_that_has_just_come_to_a_node_hears_that_it_has_no_majority() -
     assert (mover.node, bool(mover.core.trust.sent_away)) == ("2", True)
 
 
-def test_a_node_that_refused_in_the_last_search_is_dialed_in_its_turn() -> None:
+def test_node_that_refused_connection_is_retried_in_next_failover() -> None:
     mover = Mover(Cluster(5), "12345").hold(1)
     mover.refusing = {"2"}
     mover.kill("1")

@@ -1,4 +1,4 @@
-"""Several endpoints, or a name with several addresses, as a headless Service has: whichever answers is used."""
+"""Finding a responsive node among several endpoints, or among the addresses of a name such as a headless Service."""
 
 import asyncio
 import contextlib
@@ -19,7 +19,7 @@ NODES = "nodes.shop"
 
 
 def silence(port: int, host: str = SILENT) -> Iterator[socket.socket]:
-    """Yield the sockets of a host that answers no attempt to connect: its queue is full."""
+    """Yield the sockets of a host that ignores connection attempts because its listen queue is full."""
     server = socket.create_server((host, port), backlog=0)
     yield server
     while True:
@@ -33,7 +33,7 @@ def silence(port: int, host: str = SILENT) -> Iterator[socket.socket]:
 
 
 def resolve(*hosts: str) -> Any:
-    """Return a resolver that finds these addresses for the name of the test."""
+    """Return a resolver that maps ``NODES`` to these addresses."""
     known = socket.getaddrinfo
 
     def getaddrinfo(host: str, port: int, *more: Any, **others: Any) -> list[Any]:
@@ -46,8 +46,10 @@ def resolve(*hosts: str) -> Any:
     return getaddrinfo
 
 
-async def test_a_silent_address_hides_no_other(quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch) -> None:
-    """One attempt is enough: nothing is left of its time when the silent one is waited for."""
+async def test_unresponsive_address_does_not_block_other_addresses(
+    quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Waiting for the unresponsive address would use up the timeout of the whole connection attempt."""
     node = await quorum.node()
     monkeypatch.setattr(socket, "getaddrinfo", resolve(SILENT, "127.0.0.1"))
     sockets = list(silence(node.port))
@@ -59,8 +61,8 @@ async def test_a_silent_address_hides_no_other(quorum: FakeQuorum, monkeypatch: 
             one.close()
 
 
-async def test_a_holder_that_moves_keeps_its_lease_past_old_addresses(quorum: FakeQuorum) -> None:
-    """The end of a rolling restart of five nodes: DNS has the old addresses of four, and the Service comes last."""
+async def test_holder_keeps_lease_during_node_switch_despite_stale_addresses(quorum: FakeQuorum) -> None:
+    """After a rolling restart of five nodes, DNS returns four stale addresses. The Service is the last endpoint."""
     leaving, service = await quorum.node(), await quorum.node()
     old = [f"127.0.0.{number}" for number in range(2, 6)]
     with contextlib.ExitStack() as stack:
@@ -76,10 +78,10 @@ async def test_a_holder_that_moves_keeps_its_lease_past_old_addresses(quorum: Fa
         assert asyncio.all_tasks() == {asyncio.current_task()}
 
 
-async def test_a_slow_endpoint_is_used_if_the_faster_one_refuses(
+async def test_slow_endpoint_is_used_if_faster_one_is_incompatible(
     quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """An endpoint that another has overtaken has not failed."""
+    """An endpoint does not count as failed just because another one connected first."""
     slow, fast = await quorum.node(), await quorum.node()
     fast.hello = versions(98, 99)
     overtaken, answer = threading.Event(), resolve("127.0.0.1")
@@ -96,8 +98,8 @@ async def test_a_slow_endpoint_is_used_if_the_faster_one_refuses(
         assert client.endpoint == f"{NODES}:{slow.port}"
 
 
-async def test_names_are_resolved_under_uvloop_too(quorum: FakeQuorum) -> None:
-    """Its loops lack what asyncio's have for this."""
+async def test_host_names_are_resolved_under_uvloop(quorum: FakeQuorum) -> None:
+    """The uvloop event loop lacks some of asyncio's support for connecting by name."""
     node = await quorum.node()
 
     async def ask() -> str:

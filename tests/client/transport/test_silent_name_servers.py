@@ -1,4 +1,4 @@
-"""Name servers that do not answer: no program waits for them when its work is done."""
+"""Programs exit without waiting for unresponsive DNS servers."""
 
 import subprocess
 import sys
@@ -51,23 +51,22 @@ with blocking.connect({SILENT!r}):
 
 @pytest.fixture
 def silence(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Let programs ask a resolver that never answers for one name."""
+    """Give subprocesses a resolver that hangs for one host name."""
     (tmp_path / "sitecustomize.py").write_text(RESOLVER)
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))
 
 
 @pytest.mark.usefixtures("silence")
 @pytest.mark.parametrize("program", [ASYNC, BLOCKING], ids=["async", "blocking"])
-def test_a_program_ends_while_a_name_is_looked_up(program: str) -> None:
-    """It hears that no node answers, and nothing keeps it."""
+def test_program_exits_with_connection_error_while_dns_lookup_hangs(program: str) -> None:
     done = subprocess.run([sys.executable, "-c", SHORT_WAIT + program], capture_output=True, text=True, timeout=STOP_S)
     assert "ConnectionFailed" in done.stderr
     assert "nodes.silent" in done.stderr
 
 
 @pytest.mark.usefixtures("silence")
-def test_run_ends_with_its_command(tmp_path: Path) -> None:
-    """The first node's name leads nowhere, the second one answers."""
+def test_run_exits_with_its_command_while_dns_lookup_hangs(tmp_path: Path) -> None:
+    """The lookup of the first endpoint hangs, but the second endpoint is reachable."""
     with LocalQuorum(tmp_path / "quorum", 1) as quorum:
         endpoints = ",".join([SILENT, *quorum.endpoints])
         command = [sys.executable, "-m", "leaderlease", "run", "--lease", "shop/job", "--endpoints", endpoints]
@@ -76,7 +75,6 @@ def test_run_ends_with_its_command(tmp_path: Path) -> None:
 
 
 @pytest.mark.usefixtures("silence")
-def test_a_sidecar_ends_when_it_is_told_to(tmp_path: Path) -> None:
-    """It has never reached a node."""
+def test_sidecar_shuts_down_cleanly_while_dns_lookup_hangs(tmp_path: Path) -> None:
     sidecar = Sidecar(tmp_path, "alice", ["--lease", "shop/job", "--endpoints", SILENT]).start()
     assert sidecar.stop() == 0

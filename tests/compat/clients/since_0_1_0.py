@@ -1,4 +1,4 @@
-"""Uses a quorum with the SDK of release 0.1.0 or later. Prints which SDK ran, its term, and what it counted."""
+"""Exercises a quorum with SDK 0.1.0 or later. Prints the SDK's path, the term and the number of declarations."""
 
 import asyncio
 import json

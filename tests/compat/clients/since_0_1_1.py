@@ -1,4 +1,4 @@
-"""Uses a quorum with the SDK of release 0.1.1 or later. Prints which SDK ran, and its term."""
+"""Exercises a quorum with SDK 0.1.1 or later. Prints the SDK's path and the term."""
 
 import json
 import sys

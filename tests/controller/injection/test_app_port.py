@@ -1,4 +1,4 @@
-"""The port that the sidecar watches: that of the application's probe, or that of the annotation."""
+"""How injection chooses the application port that the sidecar watches, from a probe or an annotation."""
 
 import json
 from typing import Any
@@ -40,20 +40,20 @@ def watched(*containers: Pod, spec: Any = None, **annotations: str) -> str | Non
         ({"readinessProbe": http(81, path=REWRITTEN)}, "81"),
     ],
 )
-def test_default_is_the_port_of_the_first_probe_of_the_application(probes: Pod, port: str | None) -> None:
+def test_watched_port_defaults_to_port_of_application_probe(probes: Pod, port: str | None) -> None:
     assert watched({"name": "app", "ports": PORTS, **probes}) == port
 
 
 @pytest.mark.parametrize("probe", ["text", [], {"httpGet": 1}, http("gone"), http(0), http(True), http([]), http(None)])
-def test_malformed_probe_counts_as_none(probe: Any) -> None:
+def test_malformed_probe_is_ignored(probe: Any) -> None:
     assert watched({"name": "app", "readinessProbe": probe}) is None
 
 
-def test_moved_port_of_the_sidecar_is_not_watched() -> None:
+def test_custom_sidecar_port_is_not_used_as_application_port() -> None:
     assert watched({"name": "app", "readinessProbe": http(5051, path="/leader")}, port="5050") is None
 
 
-def test_port_of_a_log_shipper_is_never_chosen() -> None:
+def test_log_shipper_port_is_ignored_when_pod_has_an_application_container() -> None:
     shipper = {"name": "fluent-bit", "ports": [{"containerPort": 2020}], "readinessProbe": http(2020)}
     assert watched({"name": "app"}, shipper) is None
     assert watched({"name": "app", "readinessProbe": http(2020)}, shipper) is None
@@ -62,7 +62,7 @@ def test_port_of_a_log_shipper_is_never_chosen() -> None:
     assert watched(shipper) == "2020"
 
 
-def test_default_container_is_the_application() -> None:
+def test_default_container_annotation_selects_the_application() -> None:
     containers = [{"name": "logs", "readinessProbe": http(2020)}, {"name": "app", "readinessProbe": http(81)}]
     pod = make("billing", {"containers": containers})
     pod["metadata"]["annotations"]["kubectl.kubernetes.io/default-container"] = "app"
@@ -79,19 +79,19 @@ def test_default_container_is_the_application() -> None:
         ("{", None),
     ],
 )
-def test_probe_that_istio_rewrote_gives_its_original_port(originals: str, port: str | None, is_native: bool) -> None:
+def test_original_port_is_used_when_istio_rewrote_the_probe(originals: str, port: str | None, is_native: bool) -> None:
     env = [{"name": "ISTIO_KUBE_APP_PROBERS", "value": originals}]
     proxy = {"name": "istio-proxy", "env": env, "readinessProbe": http(15021)}
     app = {"name": "app", "readinessProbe": http(15020, path=REWRITTEN)}
     assert (watched(app, spec={"initContainers": [proxy]}) if is_native else watched(proxy, app)) == port
 
 
-def test_host_network_has_no_default() -> None:
+def test_host_network_pod_has_no_default_application_port() -> None:
     app, spec = {"name": "app", "readinessProbe": http(81)}, {"hostNetwork": True}
     assert watched(app, spec=spec, host_network="true") is None
     assert watched(app, spec=spec, host_network="true", app_port="81") == "81"
 
 
 @pytest.mark.parametrize(("text", "port"), [("9090", "9090"), ("http", "8080"), ("none", None), (" None", None)])
-def test_annotation_wins(text: str, port: str | None) -> None:
+def test_app_port_annotation_overrides_probe_port(text: str, port: str | None) -> None:
     assert watched({"name": "app", "ports": PORTS, "readinessProbe": http(81)}, app_port=text) == port

@@ -17,7 +17,7 @@ from leaderlease.controller.kube.resource import ANNOTATION_DEFAULT_CONTAINER, a
         ("", None, ""),
     ],
 )
-def test_it_is_the_default_container_or_the_first_that_is_not_a_proxy(
+def test_application_is_default_container_or_first_non_proxy_container(
     names: str, default: str | None, expected: str
 ) -> None:
     metadata = {"annotations": {ANNOTATION_DEFAULT_CONTAINER: default}} if default else {}

@@ -1,4 +1,4 @@
-"""A pod is judged by the container that is there, not by the mark that says it was injected."""
+"""A pod counts as injected only if it has the sidecar container, regardless of its status annotation."""
 
 import pytest
 
@@ -10,14 +10,14 @@ from support.pods import INJECTION, make, sidecar
 
 
 def dropped() -> Json:
-    """Return an injected pod whose sidecar another webhook took out."""
+    """Return an injected pod whose sidecar was removed by another webhook."""
     pod = inject(make(), INJECTION)
     pod["spec"]["initContainers"] = []
     return pod
 
 
-def test_a_dropped_sidecar_comes_back() -> None:
-    """The API server asks the webhook again; the pod is then as if it had been asked once."""
+def test_removed_sidecar_is_injected_again() -> None:
+    """When the API server reinvokes the webhook, the result is the same as after a single injection."""
     assert sidecar_state(dropped()) == "wanted"
     again, once = inject(dropped(), INJECTION), inject(make(), INJECTION)
     assert sidecar(again) == sidecar(once)
@@ -25,13 +25,13 @@ def test_a_dropped_sidecar_comes_back() -> None:
     assert again["spec"]["containers"] == once["spec"]["containers"]
 
 
-def test_a_copied_mark_is_no_sidecar() -> None:
-    """Somebody copied the annotations of a pod that runs into a template."""
+def test_copied_status_annotation_does_not_prevent_injection() -> None:
+    """Users may copy the annotations of a running pod into a template."""
     assert sidecar(inject(make(status="injected"), INJECTION))["name"] == "leaderlease"
 
 
 def told(body: Json) -> list[str]:
-    """Return what the operator says about a pod that runs."""
+    """Return the notes of the InjectionMissed events planned for a running pod."""
     metadata = {"name": "billing-0", "namespace": "shop", "uid": "12345678-9", **body["metadata"]}
     pod = pod_of({**body, "metadata": metadata})
     found = plan_pod(pod, ["billing"], is_injecting=True, own_namespace="system", now=NOW)
@@ -47,8 +47,8 @@ def told(body: Json) -> list[str]:
     ],
     ids=["dropped", "windows by selector", "windows by field"],
 )
-def test_a_pod_without_its_sidecar_is_told(body: Json, why: str) -> None:
-    """It can never lead, so somebody must hear of it."""
+def test_missing_sidecar_is_reported_in_an_event_with_its_cause(body: Json, why: str) -> None:
+    """A pod without a sidecar can never become the leader."""
     [note] = told(body)
     assert why in note
     assert told(inject(make(), INJECTION)) == []

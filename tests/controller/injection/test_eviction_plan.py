@@ -1,4 +1,4 @@
-"""Which pod is evicted because it has missed its sidecar, and when."""
+"""Which pod the operator evicts because its sidecar is missing, and when."""
 
 from typing import Any
 
@@ -57,16 +57,16 @@ AFTER_A = evicted([A, B], Progress(), 0.0)
         ({"metadata": {}}, ""),
     ],
 )
-def test_only_pods_that_return_with_their_label_have_a_workload(body: dict[str, Any], expected: str) -> None:
+def test_pod_is_evictable_only_if_its_owner_recreates_it_with_inject_label(body: dict[str, Any], expected: str) -> None:
     assert workload_of(body) == expected
 
 
-def test_a_removed_sidecar_differs_from_a_copied_annotation() -> None:
+def test_copied_status_annotation_does_not_count_as_earlier_injection() -> None:
     assert was_injected(inject(make(), INJECTION))
     assert not was_injected(make(status="injected"))
 
 
-def test_the_lowest_ordinal_is_evicted_first() -> None:
+def test_pod_with_lowest_ordinal_is_evicted_first() -> None:
     assert next_eviction([B, A], Progress(), 0.0)[0] == A
 
 
@@ -75,7 +75,7 @@ def test_the_lowest_ordinal_is_evicted_first() -> None:
     [member("a", state) for state in ("injected", "own", "off", "host network", "windows")]
     + [member("a", is_terminating=True), member("a", is_over=True)],
 )
-def test_other_pods_stay_and_are_forgotten(one: Pod) -> None:
+def test_pods_that_need_no_injection_are_neither_evicted_nor_tracked(one: Pod) -> None:
     assert next_eviction([one], Progress(), 0.0) == (None, None)
 
 
@@ -83,24 +83,24 @@ def test_no_second_pod_is_evicted_until_the_first_is_replaced() -> None:
     assert next_eviction([B], AFTER_A, 10 * FORGET_S) == (None, AFTER_A)
 
 
-def test_an_eviction_is_remembered_while_the_workload_has_no_pod() -> None:
+def test_eviction_state_of_empty_workload_is_kept_until_timeout() -> None:
     assert next_eviction([], AFTER_A, FORGET_S - 1) == (None, AFTER_A)
     assert next_eviction([], AFTER_A, FORGET_S) == (None, None)
 
 
-def test_a_ready_pod_waits_for_a_ready_replacement_but_not_forever() -> None:
+def test_eviction_of_ready_pod_waits_for_ready_replacement_or_timeout() -> None:
     starting = member("new", "injected", is_ready=False)
     assert next_eviction([B, starting], AFTER_A, READY_WAIT_S - 1)[0] is None
     assert next_eviction([B, starting], AFTER_A, READY_WAIT_S)[0] == B
     assert next_eviction([B, member("new", "injected")], AFTER_A, 1.0)[0] == B
 
 
-def test_an_unready_pod_does_not_wait_for_readiness() -> None:
+def test_unready_pod_is_evicted_without_waiting_for_ready_replacement() -> None:
     unready = replace(B, is_ready=False)
     assert next_eviction([unready, member("new", "injected", is_ready=False)], AFTER_A, 1.0)[0] == unready
 
 
-def test_replacements_without_sidecars_end_the_evictions_after_growing_pauses() -> None:
+def test_evictions_back_off_and_stop_when_replacements_also_lack_sidecar() -> None:
     pods, times = [member("pod-0")], []
     progress: Progress | None = Progress()
     for now_s in range(10_000):
@@ -112,11 +112,11 @@ def test_replacements_without_sidecars_end_the_evictions_after_growing_pauses() 
     assert times == [0, 1 + FAILURE_PAUSES_S[0], 2 + sum(FAILURE_PAUSES_S)]
 
 
-def test_a_replacement_with_a_sidecar_resets_the_failures() -> None:
+def test_replacement_with_sidecar_resets_failure_count() -> None:
     assert next_eviction([B, member("new", "injected")], replace(AFTER_A, failures=2), 1.0) == (B, Progress())
 
 
-def test_an_impossible_eviction_is_retried_with_bounded_pauses() -> None:
+def test_blocked_eviction_is_retried_with_capped_backoff() -> None:
     progress = postponed(Progress(), 0.0)
     assert next_eviction([A], progress, RETRY_FIRST_S / 2)[0] is None
     assert next_eviction([A], progress, RETRY_FIRST_S)[0] == A

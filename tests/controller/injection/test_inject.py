@@ -1,4 +1,4 @@
-"""The sidecar in a pod: pure, pod in and pod out."""
+"""Sidecar injection as a pure function from pod to pod."""
 
 import copy
 
@@ -9,19 +9,19 @@ from leaderlease.controller.kube.resource import sidecar_state
 from leaderlease.parsing.sidecar import PORT_API
 from support.pods import CA, INJECTION, Pod, flags, make, sidecar, variables
 
-# --- what is put in ------------------------------------------------------------------------------------------
+# --- injected content ---
 
 
-def test_sidecar_is_a_native_one_and_the_first() -> None:
-    """It answers before the application's own init containers run."""
+def test_sidecar_is_injected_as_native_sidecar_before_other_init_containers() -> None:
+    """The sidecar's API is then available to the application's init containers."""
     pod = inject(make("billing", {"initContainers": [{"name": "migrate", "image": "app:1"}]}), INJECTION)
     assert [one["name"] for one in pod["spec"]["initContainers"]] == ["leaderlease", "migrate"]
     assert sidecar(pod)["restartPolicy"] == "Always"
     assert sidecar(pod)["image"] == "agent:1"
 
 
-def test_ready_asks_whether_the_api_answers() -> None:
-    """Never whether this pod leads: a rollout would wait for ever. And it asks where the kubelet can reach it."""
+def test_sidecar_probes_check_api_availability_instead_of_leadership() -> None:
+    """A leadership probe would block rollouts forever. The probes use the port that the kubelet can reach."""
     pod = inject(make(), INJECTION)
     for probe in ("startupProbe", "readinessProbe"):
         assert sidecar(pod)[probe]["httpGet"] == {"path": "/readyz", "port": "leaderlease"}
@@ -31,8 +31,7 @@ def test_ready_asks_whether_the_api_answers() -> None:
     assert "livenessProbe" not in sidecar(pod)
 
 
-def test_application_gets_address_and_file() -> None:
-    """Every other container; read only."""
+def test_application_containers_get_sidecar_url_and_read_only_leader_file() -> None:
     spec = {"initContainers": [{"name": "migrate", "image": "app:1"}]}
     pod = inject(make("billing", spec, port="5050"), INJECTION)
     for container in (pod["spec"]["initContainers"][1], *pod["spec"]["containers"]):
@@ -46,8 +45,8 @@ def test_application_gets_address_and_file() -> None:
     assert flags(pod)["--file"] == ["/leaderlease/leader.json"]
 
 
-def test_nonce_is_out_of_the_applications_reach() -> None:
-    """Whoever reads the nonce can release the lease, so the state has a volume of its own."""
+def test_sidecar_state_volume_is_not_mounted_in_application() -> None:
+    """The volume contains the nonce, which is enough to release the lease."""
     pod = inject(make(), INJECTION)
     mounts = {one["mountPath"]: one["name"] for one in sidecar(pod)["volumeMounts"]}
     private = mounts[flags(pod)["--state-dir"][0]]
@@ -55,8 +54,7 @@ def test_nonce_is_out_of_the_applications_reach() -> None:
 
 
 @pytest.mark.parametrize("name", ["LEADERLEASE_URL", "LEADERLEASE_LOCK_FILE"])
-def test_variable_of_the_application_stays(name: str) -> None:
-    """A container that sets it itself knows why."""
+def test_existing_environment_variable_is_not_overwritten(name: str) -> None:
     env = [{"name": name, "value": "elsewhere"}]
     pod = make()
     pod["spec"]["containers"][0]["env"] = env
@@ -64,8 +62,8 @@ def test_variable_of_the_application_stays(name: str) -> None:
     assert [one["value"] for one in found if one["name"] == name] == ["elsewhere"]
 
 
-def test_identity_comes_from_a_token_for_our_audience() -> None:
-    """And the nodes' authority from an annotation, so that the namespace needs no ConfigMap."""
+def test_identity_volume_contains_service_account_token_and_ca() -> None:
+    """The nodes' CA comes from a pod annotation, so the namespace needs no ConfigMap."""
     pod = inject(make(token_seconds="600"), INJECTION)
     volume = next(one for one in pod["spec"]["volumes"] if one["name"] == "leaderlease-identity")
     token, authority = volume["projected"]["sources"]
@@ -77,15 +75,13 @@ def test_identity_comes_from_a_token_for_our_audience() -> None:
     assert flags(pod)["--token-file"] == ["/var/run/secrets/leaderlease.dev/token"]
 
 
-def test_open_quorum_needs_no_identity() -> None:
-    """Without an authority and an audience there is no volume, and no flag."""
+def test_identity_volume_and_flags_are_omitted_without_ca_and_audience() -> None:
     pod = inject(make(), Injection(image="agent:1", endpoints=("node:7400",), audience=""))
     assert {one["name"] for one in pod["spec"]["volumes"]} == {"leaderlease", "leaderlease-state"}
     assert not {"--tls-ca", "--token-file"} & flags(pod).keys()
 
 
-def test_downward_api_tells_the_sidecar_who_it_is() -> None:
-    """Name, namespace, uid, node and label."""
+def test_sidecar_gets_pod_identity_from_downward_api() -> None:
     assert variables(inject(make(), INJECTION)) == {
         "POD_NAME": "metadata.name",
         "POD_NAMESPACE": "metadata.namespace",
@@ -96,12 +92,12 @@ def test_downward_api_tells_the_sidecar_who_it_is() -> None:
     }
 
 
-def test_pod_with_an_empty_label_still_competes() -> None:
-    """Its annotation names the leases, and the sidecar would take the empty value for a missing label."""
+def test_empty_inject_label_is_not_passed_to_sidecar() -> None:
+    """An annotation names the leases. The sidecar would treat the empty label as missing and not campaign."""
     assert "LEADERLEASE_POD_LABEL" not in variables(inject(make("", lease="billing"), INJECTION))
 
 
-def test_defaults_need_no_flag_that_an_older_image_lacks() -> None:
+def test_default_injection_uses_only_flags_that_older_images_support() -> None:
     app = {"name": "app", "readinessProbe": {"tcpSocket": {"port": 8080}}}
     assert set(flags(inject(make("billing", {"containers": [app]}), INJECTION))) == {
         *("--lease", "--endpoints", "--listen", "--listen-pod", "--state-dir", "--file", "--token-file", "--tls-ca"),
@@ -109,21 +105,21 @@ def test_defaults_need_no_flag_that_an_older_image_lacks() -> None:
     }
 
 
-def test_only_a_sidecar_that_drains_is_told_of_the_deletion() -> None:
+def test_prestop_hook_is_added_only_when_drain_is_enabled() -> None:
     pod = inject(make(drain="tcp:http"), INJECTION)
     [state] = flags(pod)["--state-dir"]
     assert sidecar(pod)["lifecycle"] == {"preStop": {"exec": {"command": ["touch", f"{state}/terminating"]}}}
     assert "lifecycle" not in sidecar(inject(make(drain="none"), INJECTION))
 
 
-def test_sidecar_without_a_ca_annotation_competes_if_it_needs_none() -> None:
+def test_missing_ca_annotation_does_not_disable_sidecar_without_tls() -> None:
     pod = inject(make(), Injection(image="agent:1", endpoints=("node:7400",)))
     pod["metadata"]["annotations"] = {}
     assert stand_by(pod) is pod
 
 
-def test_sidecar_is_restricted() -> None:
-    """All that the Pod Security level `restricted` asks of a container, and a read-only root file system."""
+def test_sidecar_meets_restricted_pod_security_standard() -> None:
+    """The sidecar also has a read-only root file system."""
     assert sidecar(inject(make(), INJECTION))["securityContext"] == {
         "allowPrivilegeEscalation": False,
         "capabilities": {"drop": ["ALL"]},
@@ -138,19 +134,18 @@ def test_sidecar_is_restricted() -> None:
     assert context["runAsNonRoot"] is True
 
 
-# --- when ----------------------------------------------------------------------------------------------------
+# --- when injection applies ---
 
 
 def test_second_injection_changes_nothing() -> None:
-    """The marker tells, so a webhook that is called again, or after `leaderlease inject`, does nothing."""
+    """The webhook may be reinvoked, or receive a pod that `leaderlease inject` has already processed."""
     once = inject(make(), INJECTION)
     assert once["metadata"]["annotations"]["leaderlease.dev/status"] == "injected"
     assert inject(once, INJECTION) is once
     assert patch(once, once) == []
 
 
-def test_input_is_not_changed() -> None:
-    """A pod goes in, another comes out."""
+def test_inject_does_not_mutate_its_input() -> None:
     pod = make()
     before = copy.deepcopy(pod)
     inject(pod, INJECTION)
@@ -169,20 +164,19 @@ def test_input_is_not_changed() -> None:
         ("windows", make("billing", {"os": {"name": "windows"}})),
     ],
 )
-def test_pod_is_left_alone(state: str, pod: Pod) -> None:
-    """No label, a hand-written sidecar, the host's network, or injected already."""
+def test_ineligible_or_already_injected_pod_is_returned_unchanged(state: str, pod: Pod) -> None:
     assert sidecar_state(pod) == state
     assert inject(pod, INJECTION) is pod
 
 
-def test_host_network_on_request() -> None:
-    """Who asks for it gets a sidecar that listens at the host's ports."""
+def test_host_network_pod_is_injected_when_it_opts_in() -> None:
+    """The sidecar then listens on the host's ports."""
     pod = make("billing", {"hostNetwork": True}, host_network="true")
     assert sidecar(inject(pod, INJECTION))["name"] == "leaderlease"
 
 
-def test_patch_leads_from_one_pod_to_the_other() -> None:
-    """Members of metadata and spec are replaced as a whole; nothing else is touched."""
+def test_json_patch_transforms_original_pod_into_injected_pod() -> None:
+    """The patch replaces whole fields of ``metadata`` and ``spec`` and changes nothing else."""
     before = make()
     del before["metadata"]["annotations"]
     after = inject(before, INJECTION)

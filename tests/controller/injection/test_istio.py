@@ -14,7 +14,7 @@ EXCLUDED = "traffic.sidecar.istio.io/excludeInboundPorts"
 @pytest.mark.parametrize(
     ("before", "after"), [(None, "5051"), ("", "5051"), ("15020,50510", "15020,50510,5051"), ("80, 5051", "80, 5051")]
 )
-def test_port_is_excluded_in_a_pod_that_istio_has_injected(name: str, before: str | None, after: str) -> None:
+def test_sidecar_port_is_excluded_from_already_injected_istio_proxy(name: str, before: str | None, after: str) -> None:
     """Istio has already turned the annotation into an argument. Only its CNI plugin reads the annotation later."""
     init = {"name": name, "args": ["istio-iptables", "-b", "*", "-d", "15090,15021", "--log_output_level=default:info"]}
     pod = make("billing", {"initContainers": [init, {"name": "istio-proxy"}]}, port="5050")
@@ -26,12 +26,12 @@ def test_port_is_excluded_in_a_pod_that_istio_has_injected(name: str, before: st
     assert pod == unchanged
 
 
-def test_port_joins_the_annotation_before_istio_has_seen_the_pod() -> None:
+def test_sidecar_port_is_appended_to_existing_istio_exclusion_annotation() -> None:
     pod = make()
     pod["metadata"]["annotations"][EXCLUDED] = "9090"
     assert inject(pod, INJECTION)["metadata"]["annotations"][EXCLUDED] == "9090,4041"
 
 
-def test_other_pods_get_no_annotation() -> None:
-    """It would replace the exclusions of the whole mesh. If Istio comes later, it rewrites the sidecar's probes."""
+def test_pod_without_istio_gets_no_exclusion_annotation() -> None:
+    """The annotation would override the mesh-wide exclusions. If Istio injects later, it rewrites the probes."""
     assert EXCLUDED not in inject(make(), INJECTION)["metadata"]["annotations"]

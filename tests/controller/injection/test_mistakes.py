@@ -9,13 +9,13 @@ DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container"
 
 
 @pytest.mark.parametrize(("key", "value"), [("drain", "tcp:8081"), ("app-port", "8081")])
-def test_port_that_the_pod_does_not_name_gets_a_warning(key: str, value: str) -> None:
+def test_port_not_declared_by_pod_produces_warning(key: str, value: str) -> None:
     [warning] = read_parameters(make(**{key: value})).warnings
     assert all(words in warning for words in (f"leaderlease.dev/{key}", "8081", "8080"))
 
 
 @pytest.mark.parametrize("port", ["4040", "4041"])
-def test_drain_at_a_port_of_the_sidecar_gets_a_warning(port: str) -> None:
+def test_draining_on_sidecar_port_produces_warning(port: str) -> None:
     [warning] = read_parameters(make(drain=f"tcp:{port}")).warnings
     assert f"leaderlease.dev/drain: {port} is a port of the sidecar" in warning
 
@@ -29,12 +29,12 @@ def test_drain_at_a_port_of_the_sidecar_gets_a_warning(port: str) -> None:
     ],
     ids=["declared", "probed", "no port is named"],
 )
-def test_port_that_may_be_right_gets_no_warning(app: dict[str, object]) -> None:
+def test_plausible_application_port_produces_no_warning(app: dict[str, object]) -> None:
     pod = make("billing", {"containers": [{"name": "app", **app}]}, drain="tcp:8081", app_port="8081")
     assert read_parameters(pod).warnings == ()
 
 
-def test_default_container_that_does_not_exist_gets_a_warning() -> None:
+def test_nonexistent_default_container_produces_warning() -> None:
     pod = make("billing", {"containers": [{"name": "logs"}, {"name": "app"}]})
     for name in ("app", "leaderlease"):
         pod["metadata"]["annotations"][DEFAULT_CONTAINER] = name

@@ -1,4 +1,4 @@
-"""What a pod's annotations ask for: each becomes a flag of the sidecar, or is refused with a sentence."""
+"""How pod annotations are converted to sidecar flags, and how invalid ones are rejected."""
 
 import pytest
 
@@ -45,8 +45,7 @@ from support.refusals import refused
         (make(drain="health", health_tcp="1", drain_seconds="20"), "--drain-timeout", ["20"]),
     ],
 )
-def test_parameter_becomes_a_flag(pod: Pod, flag: str, values: list[str]) -> None:
-    """Each annotation ends in what `leaderlease sidecar` understands."""
+def test_annotation_is_converted_to_valid_sidecar_flag(pod: Pod, flag: str, values: list[str]) -> None:
     found = inject(pod, INJECTION)
     assert flags(found)[flag] == values
     arguments = [argument.replace("$$(", "$(") for argument in sidecar(found)["args"][1:]]
@@ -54,12 +53,11 @@ def test_parameter_becomes_a_flag(pod: Pod, flag: str, values: list[str]) -> Non
 
 
 @pytest.mark.parametrize(("text", "value"), [("0.5", "0.5"), ("1h", "3600")])
-def test_max_remaining_becomes_a_flag(text: str, value: str) -> None:
+def test_max_remaining_annotation_is_converted_to_flag_in_seconds(text: str, value: str) -> None:
     assert flags(inject(make(max_remaining_seconds=text), INJECTION))["--max-remaining"] == [value]
 
 
-def test_sidecar_takes_its_settings() -> None:
-    """What is made here is a configuration there, with everything set."""
+def test_injected_arguments_produce_expected_sidecar_configuration() -> None:
     every = {
         "log_level": "debug",
         "health_http": "http/healthz",
@@ -93,21 +91,21 @@ def test_each_successor_preference_reaches_the_sidecar() -> None:
         ({"requests-cpu": "0.5"}, {"cpu": "0.5", "memory": "32Mi"}, {"memory": "64Mi"}),
     ],
 )
-def test_resources(annotations: dict[str, str], requests: dict[str, str], limits: dict[str, str]) -> None:
-    """One of the two alone moves the default of the other, so that the API server takes both."""
+def test_resource_annotations_override_default_requests_and_limits(
+    annotations: dict[str, str], requests: dict[str, str], limits: dict[str, str]
+) -> None:
+    """If only the request or the limit is set, the other is adjusted so that the request stays within the limit."""
     pod = make("billing", None, **{f"resources-{key}": value for key, value in annotations.items()})
     assert sidecar(inject(pod, INJECTION))["resources"] == {"requests": requests, "limits": limits}
 
 
-def test_image_of_the_pod_wins() -> None:
-    """Likewise its pull policy."""
+def test_pod_annotations_override_sidecar_image_and_pull_policy() -> None:
     found = sidecar(inject(make(image="mine:2", image_pull_policy="Never"), INJECTION))
     assert (found["image"], found["imagePullPolicy"]) == ("mine:2", "Never")
     assert "imagePullPolicy" not in sidecar(inject(make(), INJECTION))
 
 
-def test_quantities() -> None:
-    """As Kubernetes counts."""
+def test_quantities_are_parsed_with_kubernetes_suffixes() -> None:
     assert quantity("1500m") == quantity("1.5")
     assert quantity("1Ki") == 1024
     assert quantity("1k") == 1000
@@ -176,8 +174,7 @@ def test_quantities() -> None:
         ),
     ],
 )
-def test_refusal_names_field_value_and_what_is_allowed(pod: Pod, what: str | tuple[str, ...]) -> None:
-    """One sentence, that a person can act on."""
+def test_invalid_annotation_error_names_field_value_and_allowed_values(pod: Pod, what: str | tuple[str, ...]) -> None:
     with pytest.raises(ConfigError) as error:
         inject(pod, INJECTION)
     refused(error.value, "invalid", what)
@@ -185,13 +182,12 @@ def test_refusal_names_field_value_and_what_is_allowed(pod: Pod, what: str | tup
 
 
 @pytest.mark.parametrize("key", ["status", "ca", "role", "term", "hint", "warning"])
-def test_annotations_for_others_are_no_parameters(key: str) -> None:
-    """What the operator writes is not refused, and asks for nothing."""
+def test_annotations_written_by_operator_are_ignored_as_parameters(key: str) -> None:
     assert read_parameters(make(**{key: "7"})) == read_parameters(make())
 
 
-def test_an_installation_says_what_pods_leave_open() -> None:
-    """What a pod says wins, and a default that does not fit to it follows."""
+def test_installation_defaults_apply_unless_pod_overrides_them() -> None:
+    """A default limit is raised if the pod requests more."""
     defaults = check_defaults({"run-as-user": "pod", "resources-limits-cpu": "100m", "log-level": "debug"})
     found = read_parameters(make(log_level="error"), defaults)
     assert (found.run_as_user, found.resources["limits"]["cpu"], found.flags[:2]) == (
@@ -208,8 +204,8 @@ def test_an_installation_says_what_pods_leave_open() -> None:
     [({"prot": "1"}, "'prot'"), ({"health-tcp": "80"}, "'health-tcp'"), ({"run-as-user": "root"}, "'root'")],
     ids=["unknown parameter", "per-pod parameter", "invalid value"],
 )
-def test_defaults_that_cannot_work_are_refused_at_the_start(defaults: dict[str, str], what: str) -> None:
-    """And not with each pod that is created later."""
+def test_invalid_injection_defaults_are_rejected_at_startup(defaults: dict[str, str], what: str) -> None:
+    """Otherwise the error would occur each time a pod is created."""
     with pytest.raises(ConfigError) as error:
         check_defaults(defaults)
     refused(error.value, "invalid", what)
@@ -218,7 +214,7 @@ def test_defaults_that_cannot_work_are_refused_at_the_start(defaults: dict[str, 
 @pytest.mark.parametrize(
     ("kind", "amount"), [("requests", "0"), ("requests", "512Ki"), ("requests", "64m"), ("limits", "0")]
 )
-def test_memory_with_which_the_sidecar_can_start_is_accepted(kind: str, amount: str) -> None:
+def test_small_memory_request_and_zero_limit_are_accepted(kind: str, amount: str) -> None:
     """A small request only affects scheduling, and a limit of 0 means no limit."""
     assert read_parameters(make(**{f"resources-{kind}-memory": amount})).resources[kind]["memory"] == amount
 
@@ -235,13 +231,13 @@ def test_memory_with_which_the_sidecar_can_start_is_accepted(kind: str, amount: 
         ("image", "me:hunter2@registry.example/agent "),
     ],
 )
-def test_refusal_of_an_annotation_shows_no_credentials(key: str, value: str) -> None:
+def test_invalid_annotation_error_does_not_leak_credentials(key: str, value: str) -> None:
     """The message reaches the operator's log and the Events of the workload."""
     with pytest.raises(ConfigError, match=key) as error:
         read_parameters(make(**{key: value}))
     assert "hunter2" not in str(error.value)
 
 
-def test_quantity_with_thousands_of_digits_is_refused() -> None:
+def test_quantity_with_thousands_of_digits_is_rejected() -> None:
     with pytest.raises(ConfigError, match="resources-limits-cpu"):
         read_parameters(make(resources_limits_cpu="1" * 5_000))

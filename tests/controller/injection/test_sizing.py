@@ -1,4 +1,4 @@
-"""The sidecar's resources, from manifests that no API server has completed or checked."""
+"""Sizing the sidecar's resources from manifests that the API server has not defaulted or validated."""
 
 from typing import Any
 
@@ -26,12 +26,12 @@ def container(cpu: str, **more: str) -> dict[str, Any]:
         ([container("20m", restartPolicy="Always"), container("78m")], "2m"),
     ],
 )
-def test_request_fits_into_what_the_containers_leave_at_their_peak(init: list[Any], left: str) -> None:
+def test_sidecar_request_is_reduced_to_fit_pod_level_limit(init: list[Any], left: str) -> None:
     spec = {"resources": {"limits": {"cpu": "100m"}}, "initContainers": init, "containers": [container("50m")]}
     assert read_parameters(make("billing", spec)).resources["requests"]["cpu"] == left
 
 
-def test_annotation_that_exceeds_the_pod_is_refused() -> None:
+def test_request_annotation_exceeding_pod_level_resources_is_rejected() -> None:
     spec = {"resources": {"requests": {"cpu": "60m"}}, "containers": [container("50m")]}
     with pytest.raises(ConfigError, match=r"resources-requests-cpu .* sidecar.*spec.resources leaves a request of 10m"):
         read_parameters(make("billing", spec, resources_requests_cpu="20m"))
@@ -44,18 +44,18 @@ def test_annotation_that_exceeds_the_pod_is_refused() -> None:
         ({"resources": LIMITS}, "spec.resources.requests"),
     ],
 )
-def test_pod_with_only_limits_is_guaranteed_and_is_warned(spec: Any, advice: str) -> None:
+def test_pod_with_only_limits_gets_warning_about_guaranteed_qos(spec: Any, advice: str) -> None:
     [warning] = read_parameters(make("billing", spec)).warnings
     assert advice in warning
 
 
-def test_defaults_of_the_installation_yield_to_a_limit_range() -> None:
+def test_limit_range_overrides_installation_defaults() -> None:
     policies = Policies(({"spec": {"limits": [{"type": "Container", "max": {"cpu": "500m"}}]}},))
     assert read_parameters(make(), {"resources-limits-cpu": "1"}, policies).resources["limits"]["cpu"] == "500m"
 
 
 @pytest.mark.parametrize("odd", ["text", [], {"limits": 1}, {"limits": {"cpu": [], "memory": "1e999999999"}}])
-def test_malformed_resources_count_as_none(odd: Any) -> None:
+def test_malformed_resources_are_ignored(odd: Any) -> None:
     found = read_parameters(make("billing", {"resources": odd, "containers": [{"name": "app", "resources": odd}]}))
     assert (found.resources, found.warnings) == (DEFAULT_RESOURCES, ())
 
@@ -73,7 +73,7 @@ def limited(**item: Any) -> Policies:
         (limited(max={"cpu": "80m", "memory": "56Mi"}), "80m", "56Mi"),
     ],
 )
-def test_advice_for_a_guaranteed_pod_fits_the_limit_range(policies: Policies, cpu: str, memory: str) -> None:
+def test_suggested_resources_for_guaranteed_pod_satisfy_limit_range(policies: Policies, cpu: str, memory: str) -> None:
     spec = {"containers": [{"name": "app", "resources": LIMITS}]}
     [warning] = read_parameters(make("billing", spec), policies=policies).warnings
     assert f"limits-cpu to {cpu}," in warning
@@ -86,6 +86,6 @@ def test_advice_for_a_guaranteed_pod_fits_the_limit_range(policies: Policies, cp
 @pytest.mark.parametrize(
     ("most", "advice"), [("1", "limits-cpu to 100m"), ("60m", "limits-cpu to 60m"), ("20m", "allow it 100m")]
 )
-def test_advice_for_a_low_cpu_limit_fits_the_limit_range(most: str, advice: str) -> None:
+def test_low_cpu_limit_warning_takes_limit_range_into_account(most: str, advice: str) -> None:
     [warning] = read_parameters(make(), policies=limited(default={"cpu": "20m"}, max={"cpu": most})).warnings
     assert advice in warning

@@ -1,4 +1,4 @@
-"""An application that uses a port of the sidecar, as Spark's UI does."""
+"""Injection into pods whose application uses one of the sidecar's ports, as Spark's UI does."""
 
 from typing import Any
 
@@ -22,14 +22,14 @@ def outcome(pod: Pod) -> tuple[str, str, str]:
 
 
 @pytest.mark.parametrize(("port", "key"), [(4040, "port"), (4041, "pod-port")])
-def test_declared_port_is_refused_until_the_annotation_is_set(port: int, key: str) -> None:
+def test_conflicting_container_port_is_rejected_unless_sidecar_port_is_changed(port: int, key: str) -> None:
     with pytest.raises(ConfigError, match=f"annotation leaderlease.dev/{key}: .*{port}"):
         probed(None, [port])
     assert outcome(probed(None, [port], port="5050")) == ("127.0.0.1:5050", ":5051", "")
 
 
-def test_probe_of_the_local_port_gets_a_warning_and_moves_nothing() -> None:
-    """An application can listen on its pod's address, and have ``localhost:4040`` for the sidecar in its code."""
+def test_probe_of_local_sidecar_port_causes_warning_without_changing_ports() -> None:
+    """An application can listen on its pod IP and still hard-code ``localhost:4040`` as the sidecar's address."""
     pod = probed({"tcpSocket": {"port": 4040}})
     local, public, warning = outcome(pod)
     assert (local, public) == ("127.0.0.1:4040", ":4041")
@@ -37,7 +37,7 @@ def test_probe_of_the_local_port_gets_a_warning_and_moves_nothing() -> None:
     assert {"name": "LEADERLEASE_URL", "value": "http://127.0.0.1:4040"} in pod["spec"]["containers"][0]["env"]
 
 
-def test_probed_port_is_watched_when_the_annotation_has_moved_the_sidecar() -> None:
+def test_probed_port_is_used_as_app_port_when_sidecar_port_is_overridden() -> None:
     pod = probed({"tcpSocket": {"port": 4040}}, port="5050")
     assert outcome(pod) == ("127.0.0.1:5050", ":5051", "")
     assert variables(pod)["LEADERLEASE_APP_PORT"] == "4040"
@@ -51,7 +51,7 @@ def test_probed_port_is_watched_when_the_annotation_has_moved_the_sidecar() -> N
         {"httpGet": {"port": 4041, "scheme": "HTTPS"}},
     ],
 )
-def test_probe_that_the_sidecar_cannot_answer_gets_a_warning_and_moves_nothing(probe: Any) -> None:
+def test_probe_unsupported_by_sidecar_causes_warning_without_changing_ports(probe: Any) -> None:
     local, public, warning = outcome(probed(probe))
     assert (local, public) == ("127.0.0.1:4040", ":4041")
     assert "cannot answer" in warning
@@ -59,17 +59,17 @@ def test_probe_that_the_sidecar_cannot_answer_gets_a_warning_and_moves_nothing(p
 
 
 @pytest.mark.parametrize("path", ["/leader", "leader?lease=billing", "/v1/leases/billing"])
-def test_pod_that_is_ready_only_as_leader_keeps_the_ports(path: str) -> None:
+def test_probe_of_leader_endpoint_keeps_default_ports_without_warning(path: str) -> None:
     assert outcome(probed({"httpGet": {"port": 4041, "path": path}})) == ("127.0.0.1:4040", ":4041", "")
 
 
 @pytest.mark.parametrize("probe", [{"tcpSocket": {"port": 4041}}, {"httpGet": {"port": 4041, "path": "/readyz"}}])
-def test_probe_that_may_be_meant_for_the_sidecar_keeps_the_ports(probe: Any) -> None:
+def test_ambiguous_probe_of_sidecar_port_warns_unless_port_is_annotated(probe: Any) -> None:
     local, public, warning = outcome(probed(probe))
     assert (local, public) == ("127.0.0.1:4040", ":4041")
     assert "leaderlease.dev/pod-port" in warning
     assert outcome(probed(probe, pod_port="4041"))[2] == ""
 
 
-def test_port_of_an_annotation_gets_no_warning() -> None:
+def test_explicit_port_annotation_suppresses_conflict_warning() -> None:
     assert outcome(probed({"tcpSocket": {"port": 4040}}, port="4040")) == ("127.0.0.1:4040", ":4041", "")

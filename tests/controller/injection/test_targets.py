@@ -1,4 +1,4 @@
-"""Where sidecars find their quorum, and whose pods are left to the webhook of another installation."""
+"""How the webhook selects the quorum for a pod, and skips pods that belong to another installation."""
 
 from types import SimpleNamespace
 from typing import Any, cast
@@ -15,14 +15,14 @@ from support.refusals import refused
 
 
 def put(cache: Cache, kind: Any, name: str, namespace: str = "", labels: Any = None, **spec: Any) -> None:
-    """Take an object."""
+    """Add an object to the cache."""
     metadata = {"name": name, "namespace": namespace, "uid": name, "resourceVersion": "1", "labels": labels or {}}
     cache.put(kind, {"metadata": metadata, "spec": spec})
 
 
 @pytest.fixture
 def manager() -> Manager:
-    """An operator in namespace ``first``, beside another one in ``second``, each with a quorum and a LeaderLease."""
+    """Return an operator in namespace ``first``. It and another in ``second`` each have a quorum and a LeaderLease."""
     cache = Cache(lambda key, is_urgent: None, lambda name: None)
     for quorum, namespace in (("default", "first"), ("other", "second")):
         put(cache, LEADER_QUORUM, quorum, labels={"leaderlease.dev/operator": namespace})
@@ -33,7 +33,7 @@ def manager() -> Manager:
 
 
 def find(manager: Manager, label: str, **annotations: str) -> Any:
-    """Look for the quorum of a pod."""
+    """Look up the quorum for a pod with this label and these annotations."""
     told = {f"leaderlease.dev/{key}": value for key, value in annotations.items()}
     pod = {"metadata": {"labels": {"leaderlease.dev/inject": label}, "annotations": told}}
     return targets(manager.settings, manager.cache, manager.links, lambda: manager.is_synced)(
@@ -41,16 +41,15 @@ def find(manager: Manager, label: str, **annotations: str) -> Any:
     )
 
 
-def test_pods_of_another_installation_are_left_to_it(manager: Manager) -> None:
-    """Both webhooks are asked about each pod: one injects, the other says nothing against it."""
+def test_webhook_skips_pods_of_another_installation(manager: Manager) -> None:
+    """The API server calls both webhooks for each pod. One injects the sidecar; the other must not reject the pod."""
     assert find(manager, "of-default").endpoints == ("a:7400",)
     assert find(manager, "of-other") is None
     assert find(manager, "not-there-yet", quorum="other") is None
     assert find(manager, "not-there-yet").missing == ("not-there-yet",)
 
 
-def test_a_quorum_that_nobody_has_is_refused(manager: Manager) -> None:
-    """With its name."""
+def test_unknown_quorum_is_rejected_and_named_in_error(manager: Manager) -> None:
     with pytest.raises(ConfigError) as error:
         find(manager, "not-there-yet", quorum="nowhere")
     refused(error.value, "invalid", ("'nowhere'", "default"))

@@ -1,4 +1,4 @@
-"""Events about pods that were missed: without a sidecar, or with one for a lease that does not exist."""
+"""Warning Events for pods that have no sidecar, or whose sidecar refers to a nonexistent lease."""
 
 import copy
 
@@ -13,7 +13,7 @@ NOW = "2030-01-01T00:00:10.000Z"
 
 
 def events(pod: Pod, *existing: str, namespace: str = "shop", is_injecting: bool = True) -> list[tuple[str, str]]:
-    """Return reason and note of the Events about a pod."""
+    """Return the reason and note of each Event planned for a pod."""
     pod = copy.deepcopy(pod)
     pod["metadata"] |= {"namespace": namespace, "name": "billing-0", "uid": "12345678-abc", "resourceVersion": "1"}
     posts = plan_pod(pod_of(pod), existing, is_injecting=is_injecting, own_namespace="leaderlease-system", now=NOW)
@@ -24,8 +24,8 @@ def events(pod: Pod, *existing: str, namespace: str = "shop", is_injecting: bool
     return [(post.body["reason"], post.body["note"]) for post in posts]
 
 
-def test_missed_pod_gets_an_event() -> None:
-    """It says what to do; whoever does not inject has missed nothing."""
+def test_labeled_pod_without_sidecar_gets_injection_missed_event() -> None:
+    """No Event is posted if injection is disabled."""
     [(reason, note)] = events(make(), "billing")
     assert reason == "InjectionMissed"
     assert note
@@ -40,15 +40,14 @@ def test_missed_pod_gets_an_event() -> None:
         (make(), "leaderlease-system", "leaderlease-system"),
     ],
 )
-def test_pod_that_is_never_injected_is_told_why(pod: Pod, namespace: str, why: str) -> None:
-    """Deleting it would not help."""
+def test_event_explains_why_pod_is_excluded_from_injection(pod: Pod, namespace: str, why: str) -> None:
+    """Recreating such a pod would not give it a sidecar."""
     [(reason, note)] = events(pod, "billing", namespace=namespace)
     assert reason == "InjectionMissed"
     assert why in note
 
 
-def test_unknown_lease_gets_an_event() -> None:
-    """Of several leases, those that do not exist are named; all may be there."""
+def test_lease_not_found_event_lists_missing_leases_of_pod() -> None:
     pod = inject(make("billing.carts", lease="reports"), INJECTION)
     [(reason, note)] = events(pod, "billing")
     assert reason == "LeaseNotFound"
@@ -56,6 +55,5 @@ def test_unknown_lease_gets_an_event() -> None:
     assert events(pod, "billing", "carts", "reports") == []
 
 
-def test_pod_without_wishes_gets_no_event() -> None:
-    """No label, or `false`."""
+def test_pod_that_does_not_request_injection_gets_no_event() -> None:
     assert events(make(None)) == events(make("false")) == []

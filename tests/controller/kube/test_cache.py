@@ -1,4 +1,4 @@
-"""What a change of an object asks for: which LeaderLease is looked at, and whether at once."""
+"""Which LeaderLease the cache queues for reconciliation when an object changes, and with what urgency."""
 
 from typing import Any
 
@@ -10,7 +10,7 @@ from leaderlease.controller.kube.resource import LABEL_LEASE, LEADER_LEASE, LEAS
 
 
 class Seen:
-    """A cache that knows one LeaderLease, and what it asked for since."""
+    """A cache with one LeaderLease, and the reconciliations that it has requested."""
 
     def __init__(self) -> None:
         self.asked: list[tuple[Key, bool]] = []
@@ -21,7 +21,7 @@ class Seen:
     def put(
         self, kind: Kind, name: str, *, spec: Json | None = None, status: Json | None = None, **metadata: Any
     ) -> None:
-        """Take a newer version of an object."""
+        """Store a newer version of an object."""
         self._version += 1
         about = {"namespace": "shop", "name": name, "uid": name, "resourceVersion": str(self._version), **metadata}
         candidates = {"candidates": {"podSelector": {"matchLabels": {"app": "billing"}}}}
@@ -30,7 +30,7 @@ class Seen:
         )
 
     def take(self) -> list[tuple[Key, bool]]:
-        """Return what was asked for since the last call."""
+        """Return the reconciliations requested since the last call."""
         asked, self.asked = self.asked, []
         return asked
 
@@ -40,14 +40,14 @@ BILLING = ("shop", "billing")
 
 @pytest.fixture
 def seen() -> Seen:
-    """A LeaderLease that was looked at when it came."""
+    """A cache with one LeaderLease whose initial reconciliation request has been consumed."""
     seen = Seen()
     assert seen.take() == [(BILLING, True)]
     return seen
 
 
-def test_pod_that_may_be_a_candidate_is_urgent(seen: Seen) -> None:
-    """It is not admitted before somebody has looked, so it does not wait for what is only to be told."""
+def test_candidate_pod_change_triggers_urgent_reconcile(seen: Seen) -> None:
+    """The pod is not admitted until the lease is reconciled, so it must not wait behind status updates."""
     seen.put(POD, "billing-0", spec={}, labels={"app": "billing"})
     assert seen.take() == [(BILLING, True)]
     seen.cache.remove(POD, "shop", "billing-0", 1_000)
@@ -68,8 +68,8 @@ READY = {"conditions": [{"type": "Ready", "status": "True"}]}
     ],
     ids=["starting", "ready", "terminating", "no ordering requested", "finished"],
 )
-def test_pods_that_do_not_serve_come_last(seen: Seen, about: Json, status: Json, is_last: bool) -> None:
-    """The nodes are told of them, and of each change: also when the pod goes, or another one takes its name."""
+def test_cache_tracks_unready_pods(seen: Seen, about: Json, status: Json, is_last: bool) -> None:
+    """The set is reported to the nodes. It is also updated when a pod is deleted or its name is reused."""
     told: list[bool] = []
     seen.cache.on_unready = lambda: told.append(True)
     seen.put(POD, "billing-0", spec={}, status=status, labels={"app": "billing"}, **about)
@@ -83,8 +83,8 @@ def test_pods_that_do_not_serve_come_last(seen: Seen, about: Json, status: Json,
 
 
 @pytest.mark.parametrize("kind", [POD, LEADER_LEASE, LEASE], ids=lambda kind: kind.name)
-def test_answer_that_comes_after_the_deletion_brings_nothing_back(seen: Seen, kind: Kind) -> None:
-    """The operator labels a pod, somebody deletes it, and the watch is faster than the answer to the label."""
+def test_late_api_response_does_not_restore_deleted_object(seen: Seen, kind: Kind) -> None:
+    """The watch can report a deletion before the response to the operator's earlier write arrives."""
     late = {"namespace": "shop", "name": "late", "uid": "late", "resourceVersion": "1001", "labels": {"app": "billing"}}
     seen.put(kind, "late", labels={"app": "billing"})
     seen.cache.remove(kind, "shop", "late", 1_002)
@@ -97,8 +97,7 @@ def test_answer_that_comes_after_the_deletion_brings_nothing_back(seen: Seen, ki
     assert len(seen.cache.pods("shop")) + len(seen.cache.keys(LEADER_LEASE)) + len(seen.cache.keys(LEASE)) == 2
 
 
-def test_deletions_that_are_remembered_are_bounded(seen: Seen, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The oldest is forgotten first."""
+def test_deletion_history_is_bounded_and_evicts_oldest_entry(seen: Seen, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cache, "DELETED_MAX", 2)
     for name in ("one", "two", "one", "three"):
         seen.cache.remove(POD, "shop", name, 1_000)
@@ -108,8 +107,8 @@ def test_deletions_that_are_remembered_are_bounded(seen: Seen, monkeypatch: pyte
 
 
 @pytest.mark.parametrize("is_watch_first", [True, False])
-def test_answer_does_not_bring_back_a_pod_that_left_the_watch(seen: Seen, is_watch_first: bool) -> None:
-    """Somebody removes the watched label just before the operator sets the role. The pod must not stay admitted."""
+def test_api_response_does_not_restore_pod_that_is_no_longer_watched(seen: Seen, is_watch_first: bool) -> None:
+    """The watched label is removed just before the operator sets the role label. The pod must not stay admitted."""
     orphans: list[str] = []
     seen.put(POD, "left", spec={}, labels={"app": "billing", "leaderlease.dev/inject": "billing"})
     seen.cache.on_orphan = lambda namespace, name: orphans.append(name)
@@ -123,37 +122,36 @@ def test_answer_does_not_bring_back_a_pod_that_left_the_watch(seen: Seen, is_wat
     assert (seen.cache.pods("shop"), orphans) == ([], ["left"])
 
 
-def test_pod_that_leaves_the_selector_is_urgent(seen: Seen) -> None:
-    """The declaration must stop admitting it."""
+def test_pod_that_stops_matching_selector_triggers_urgent_reconcile(seen: Seen) -> None:
+    """The pod must be removed from the declaration's list of admitted pods."""
     seen.put(POD, "billing-0", spec={}, labels={"app": "billing"})
     seen.take()
     seen.put(POD, "billing-0", spec={}, labels={"app": "other"})
     assert seen.take() == [(BILLING, True)]
 
 
-def test_pod_of_another_application_asks_for_nothing(seen: Seen) -> None:
-    """Thousands of pods come and go."""
+def test_unrelated_pod_triggers_no_reconcile(seen: Seen) -> None:
     seen.put(POD, "other-0", spec={}, labels={"app": "other"})
     assert seen.take() == []
 
 
-def test_new_spec_and_deletion_are_urgent(seen: Seen) -> None:
-    """The API server counts a generation for each."""
+def test_spec_change_and_deletion_trigger_urgent_reconcile(seen: Seen) -> None:
+    """The API server increments the generation in both cases."""
     seen.put(LEADER_LEASE, "billing", spec={"mode": "Paused"}, generation=2)
     assert seen.take() == [(BILLING, True)]
     seen.cache.remove(LEADER_LEASE, "shop", "billing", 1_000)
     assert seen.take() == [(BILLING, True)]
 
 
-def test_what_the_operator_wrote_itself_is_not_urgent(seen: Seen) -> None:
-    """A status, which has no generation, and a mirrored Lease."""
+def test_operator_writes_trigger_only_non_urgent_reconcile(seen: Seen) -> None:
+    """The operator writes the mirrored Lease and the status, which does not change the generation."""
     seen.put(LEADER_LEASE, "billing", generation=1)
     seen.put(LEASE, "billing", labels={LABEL_LEASE: "billing"})
     assert seen.take() == [(BILLING, False), (BILLING, False)]
 
 
-def test_a_list_of_one_namespace_removes_what_has_gone_there(seen: Seen) -> None:
-    """With several watched namespaces each is listed by itself; the others' objects are none of its business."""
+def test_relisting_namespace_removes_missing_objects_only_in_that_namespace(seen: Seen) -> None:
+    """When several namespaces are watched, each is listed separately."""
     seen.put(LEADER_LEASE, "orders", namespace="mail")
     seen.cache.replace(LEADER_LEASE, [], 1_000, "shop")
     assert seen.cache.keys(LEADER_LEASE) == [("mail", "orders")]

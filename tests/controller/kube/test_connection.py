@@ -1,4 +1,4 @@
-"""The connections to the API server: lists, writes and watches go the way that a kubeconfig says."""
+"""Lists, writes and watches connect to the API server with the settings from the kubeconfig."""
 
 import json
 import re
@@ -29,12 +29,12 @@ path.write_text(str(number))
 status = {"token": f"token-{number}", "expirationTimestamp": "2020-01-01T00:00:00Z"}
 print(json.dumps({"apiVersion": "client.authentication.k8s.io/v1", "kind": "ExecCredential", "status": status}))
 """
-"""Hands out another token at each call, and all of them have ended."""
+"""A credential plugin that returns a new, already expired token on every call."""
 
 
 @pytest.fixture
 def strict(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Have Python make contexts as its version 3.13 does, on whichever this is."""
+    """Apply the strict certificate verification of Python 3.13 on any Python version."""
     make = ssl.create_default_context
 
     def as_of_3_13(*arguments: Any, **options: Any) -> ssl.SSLContext:
@@ -46,8 +46,8 @@ def strict(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.usefixtures("strict")
-async def test_an_authority_without_key_identifiers_is_accepted(tmp_path: Path) -> None:
-    """As clusters have that were made years ago."""
+async def test_strict_x509_checks_are_disabled_but_certificate_is_still_verified(tmp_path: Path) -> None:
+    """The CA certificates of old clusters lack key identifiers, which the strict checks require."""
     context = tls_context(await load_configuration(kubeconfig(tmp_path / "kubeconfig")))
     assert not context.verify_flags & ssl.VERIFY_X509_STRICT
     assert context.verify_mode is ssl.CERT_REQUIRED
@@ -55,7 +55,7 @@ async def test_an_authority_without_key_identifiers_is_accepted(tmp_path: Path) 
 
 
 class Server:
-    """An HTTPS server that calls itself ``NAME``, and notes the token of each request."""
+    """An HTTPS server with a certificate for ``NAME`` that records the token of each request."""
 
     def __init__(self, authority: Authority, folder: Path) -> None:
         self.tokens: list[str] = []
@@ -83,7 +83,7 @@ class Server:
 
 @pytest_asyncio.fixture
 async def server(tmp_path: Path) -> AsyncIterator[Server]:
-    """A server, whose authority is in ``ca.crt``."""
+    """A running server whose CA certificate is in ``ca.crt``."""
     authority = Authority("api")
     (tmp_path / "ca.crt").write_bytes(authority.pem)
     made = Server(authority, tmp_path)
@@ -92,8 +92,7 @@ async def server(tmp_path: Path) -> AsyncIterator[Server]:
     await made.runner.cleanup()
 
 
-async def test_watches_go_as_lists_do(server: Server, tmp_path: Path) -> None:
-    """To a server of another name, with a token that a program renews."""
+async def test_watches_and_lists_use_tls_server_name_and_refresh_exec_tokens(server: Server, tmp_path: Path) -> None:
     cluster = {"server": f"https://127.0.0.1:{server.port}", "tls-server-name": NAME}
     cluster["certificate-authority"] = str(tmp_path / "ca.crt")
     program = {"command": sys.executable, "args": ["-c", NUMBERED, str(tmp_path / "number")]}
@@ -111,8 +110,7 @@ async def test_watches_go_as_lists_do(server: Server, tmp_path: Path) -> None:
         await api.close()
 
 
-async def test_watches_use_the_proxy(tmp_path: Path) -> None:
-    """As lists do, where there is one."""
+async def test_watches_use_the_proxy_from_kubeconfig(tmp_path: Path) -> None:
     path = kubeconfig(tmp_path / "kubeconfig", {"proxy-url": "http://127.0.0.1:2"})
     watches = await session(await load_configuration(path))
     try:
@@ -148,8 +146,7 @@ async def test_watches_use_the_proxy(tmp_path: Path) -> None:
         "written by PowerShell",
     ],
 )
-async def test_a_broken_kubeconfig_is_refused_by_name(tmp_path: Path, content: Any) -> None:
-    """In one sentence, at the start."""
+async def test_invalid_kubeconfig_is_rejected_with_its_path_in_the_error(tmp_path: Path, content: Any) -> None:
     path = tmp_path / "kubeconfig"
     if isinstance(content, bytes):
         path.write_bytes(content)
@@ -158,4 +155,4 @@ async def test_a_broken_kubeconfig_is_refused_by_name(tmp_path: Path, content: A
     with pytest.raises(ConfigError) as error:
         await load_configuration(str(path))
     refused(error.value, "invalid", ("kubeconfig", str(path)))
-    assert not re.search(r"NoneType|codec", str(error.value)), "Python's own words name no cause"
+    assert not re.search(r"NoneType|codec", str(error.value)), "raw Python errors do not explain the cause"

@@ -1,4 +1,4 @@
-"""What the operator knows and says about namespaces, and objects that it cannot store."""
+"""How the operator reports unreadable or unwatched namespaces, and handles objects that it cannot cache."""
 
 from typing import Any, cast
 
@@ -20,24 +20,24 @@ def empty_cache() -> Cache:
     return Cache(lambda key, is_urgent: None, lambda name: None)
 
 
-def test_readable_namespaces_give_no_condition() -> None:
+def test_no_condition_is_set_when_all_namespaces_are_readable() -> None:
     assert unreadable_condition({}) is None
 
 
-def test_condition_of_many_namespaces_fits_into_an_event() -> None:
+def test_message_about_many_unreadable_namespaces_fits_in_an_event() -> None:
     found = unreadable_condition({f"{number:063}": "x" * 5_000 for number in range(100)})
     assert found is not None
     assert f"and {100 - NAMES_MAX} more" in found.message
     assert len(found.message) <= EVENT_NOTE_BYTES_MAX
 
 
-def test_only_a_namespace_outside_the_watched_ones_is_called_unwatched() -> None:
+def test_only_namespace_outside_watch_list_is_reported_as_unwatched() -> None:
     assert "does not watch namespace other" in lists_of(empty_cache(), "shop").why_unserved("other")
     assert lists_of(empty_cache(), "shop").why_unserved("shop") == ""
     assert lists_of(empty_cache()).why_unserved("other") == ""
 
 
-def test_pod_that_cannot_be_read_does_not_keep_others_out_of_the_cache() -> None:
+def test_malformed_pod_does_not_prevent_caching_other_pods() -> None:
     def pod(name: str, **status: Any) -> dict[str, Any]:
         return {"metadata": {"namespace": "shop", "name": name, "uid": name, "resourceVersion": "1"}, "status": status}
 

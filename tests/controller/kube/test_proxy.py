@@ -1,4 +1,4 @@
-"""Requests and watches choose their proxy by one rule, which is that of kubectl."""
+"""Requests and watches select a proxy by the same rules as kubectl."""
 
 import os
 import socket
@@ -45,7 +45,7 @@ OK = b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"
         ("[::1]:6443", "", True),
     ],
 )
-def test_no_proxy_names_servers_as_for_kubectl(server: str, no_proxy: str, is_direct: bool) -> None:
+def test_no_proxy_variable_follows_kubectl_matching_rules(server: str, no_proxy: str, is_direct: bool) -> None:
     found = proxy_for(f"https://{server}", {"HTTPS_PROXY": PROXY, "NO_PROXY": no_proxy})
     assert found == (None if is_direct else PROXY)
 
@@ -60,7 +60,7 @@ def test_no_proxy_names_servers_as_for_kubectl(server: str, no_proxy: str, is_di
         ({"HTTPS_PROXY": PROXY, "no_proxy": "api.test"}, None),
     ],
 )
-def test_variables_are_read_as_by_kubectl(environment: dict[str, str], proxy: str | None) -> None:
+def test_proxy_variables_have_same_precedence_as_in_kubectl(environment: dict[str, str], proxy: str | None) -> None:
     assert proxy_for("https://api.test", environment) == proxy
 
 
@@ -83,7 +83,7 @@ def only_this_machine(monkeypatch: pytest.MonkeyPatch) -> None:
     ],
     ids=["proxy", "domain", "CIDR", "proxy-url wins"],
 )
-async def test_requests_and_watches_take_the_same_way(
+async def test_requests_and_watches_use_the_same_proxy_settings(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, host: str, no_proxy: str, in_kubeconfig: bool, is_direct: bool
 ) -> None:
     direct: list[bytes] = []
@@ -107,7 +107,7 @@ async def test_requests_and_watches_take_the_same_way(
     assert (len(direct), len(proxied)) == ((2, 0) if is_direct else (0, 2))
 
 
-async def test_socks_proxy_is_refused_at_the_start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_socks_proxy_is_rejected_at_startup(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HTTPS_PROXY", f"socks5://me:{SECRET}@proxy.test:1080")
     with pytest.raises(ConfigError, match="NO_PROXY") as error:
         await load_configuration(kubeconfig(tmp_path / "kubeconfig", {"server": "https://api.test"}))

@@ -1,4 +1,4 @@
-"""The queue of keys: each once, never two at a time for the same, failures later."""
+"""The work queue deduplicates keys, processes each key in one worker at a time, and retries failures."""
 
 import asyncio
 
@@ -8,13 +8,12 @@ from leaderlease.controller.kube.queue import BACKOFF_FIRST_S, BACKOFF_MAX_S, Qu
 
 
 async def settle() -> None:
-    """Let every task run until it waits for something that is not there."""
+    """Let every task run until it blocks."""
     for _ in range(20):
         await asyncio.sleep(0)
 
 
-async def test_key_is_handed_out_once() -> None:
-    """Ten changes before anybody looks are one look."""
+async def test_key_added_repeatedly_is_processed_once() -> None:
     queue: Queue[str] = Queue()
     looks: list[str] = []
 
@@ -32,8 +31,7 @@ async def test_key_is_handed_out_once() -> None:
     assert looks == ["a", "b"]
 
 
-async def test_change_during_a_look_is_looked_at_again_and_never_at_the_same_time() -> None:
-    """With several workers a key stays with one, and nothing is lost."""
+async def test_key_added_during_processing_is_processed_again_but_not_concurrently() -> None:
     queue: Queue[str] = Queue()
     busy, looks, gate = 0, 0, asyncio.Event()
 
@@ -58,8 +56,8 @@ async def test_change_during_a_look_is_looked_at_again_and_never_at_the_same_tim
     assert looks == 2
 
 
-async def test_urgent_key_goes_before_all_that_wait() -> None:
-    """Also one that waits already, and one that becomes urgent during its own look; nothing is looked at twice."""
+async def test_urgent_keys_are_processed_before_other_queued_keys() -> None:
+    """This includes a key that becomes urgent while it is queued or being processed."""
     queue: Queue[str] = Queue()
     looks: list[str] = []
     gate = asyncio.Event()
@@ -85,8 +83,8 @@ async def test_urgent_key_goes_before_all_that_wait() -> None:
     assert looks == ["a", "a", "c", "e", "b", "d"]
 
 
-async def test_failure_comes_again_later_and_a_change_cuts_the_pause_short() -> None:
-    """Pauses double up to a bound; success ends the row."""
+async def test_retry_backoff_is_bounded_and_skipped_when_key_is_added_again() -> None:
+    """The delay doubles after each failure and is reset by a success."""
     queue: Queue[str] = Queue()
     pauses = [queue._backoff_s("a") for _ in range(20)]
     assert BACKOFF_FIRST_S / 2 <= pauses[0] <= BACKOFF_FIRST_S
@@ -110,8 +108,7 @@ async def test_failure_comes_again_later_and_a_change_cuts_the_pause_short() -> 
     queue.stop()
 
 
-async def test_a_routine_look_is_no_backlog() -> None:
-    """The depth of the queue tells of work that waits, not of what is looked at from time to time."""
+async def test_scheduled_routine_check_does_not_count_toward_queue_depth() -> None:
     queue: Queue[str] = Queue()
     queue.add_later("a", 60, is_routine=True)
     queue.add_later("b", 60)
@@ -123,8 +120,8 @@ async def test_a_routine_look_is_no_backlog() -> None:
 
 
 @pytest.mark.parametrize("delays_s", [(3_600, 0), (0, 3_600)])
-async def test_the_earlier_of_two_delays_counts(delays_s: tuple[float, float]) -> None:
-    """The periodic check of a taken Service name must not delay a handover that is due sooner."""
+async def test_key_scheduled_twice_uses_the_shorter_delay(delays_s: tuple[float, float]) -> None:
+    """The periodic check of a Service name conflict must not delay a handover that is due sooner."""
     queue: Queue[str] = Queue()
     for delay_s in delays_s:
         queue.add_later("a", delay_s, is_routine=True)
@@ -146,7 +143,7 @@ async def order_of(queue: Queue[str]) -> list[str]:
     return keys
 
 
-async def test_tenants_take_turns() -> None:
+async def test_tenants_are_served_round_robin() -> None:
     """A failover does not wait until all the new leases of another tenant are declared."""
     queue: Queue[str] = Queue(lambda key: key[0])
     for key in ("a1", "a2", "a3", "b1"):
@@ -155,10 +152,10 @@ async def test_tenants_take_turns() -> None:
 
 
 @pytest.mark.parametrize(("bound_s", "order"), [(3_600, ["a1", "a2", "b1"]), (0, ["a1", "b1", "a2"])])
-async def test_tenant_gives_way_to_others_for_a_bounded_time(
+async def test_urgent_keys_delay_other_tenants_only_for_bounded_time(
     monkeypatch: pytest.MonkeyPatch, bound_s: float, order: list[str]
 ) -> None:
-    """Otherwise a tenant whose pods keep changing would stop the status of all."""
+    """Otherwise a tenant whose pods keep changing would block status updates for all tenants."""
     monkeypatch.setattr("leaderlease.controller.kube.queue.GIVE_WAY_MAX_S", bound_s)
     queue: Queue[str] = Queue(lambda key: key[0])
     for key in ("a1", "a2", "b1"):

@@ -1,4 +1,4 @@
-"""The Events that the plan for one LeaderLease wants: what happened since the last look, told once."""
+"""The Events planned for a LeaderLease. Each change since the last reconciliation is reported once."""
 
 import msgspec
 import pytest
@@ -18,8 +18,7 @@ from support.observations import AT_MS, LATER, done, ended, held, holder, observ
         ("Unknown", "LeaderLost"),
     ],
 )
-def test_end_of_a_term_is_one_event(reason: str, told: str) -> None:
-    """Named by what happened."""
+def test_end_of_term_emits_one_event_with_matching_reason(reason: str, told: str) -> None:
     seen = done(observed(held(), pods=(pod(),)))
     after = msgspec.structs.replace(seen, history=ended(reason), holder_pod=None)
     assert reasons(after) == [told]
@@ -31,8 +30,7 @@ def test_end_of_a_term_is_one_event(reason: str, told: str) -> None:
     assert post.body["regarding"]["uid"] == "11111111-2222"
 
 
-def test_events_of_several_terms_come_in_order() -> None:
-    """What happened between two looks is told, oldest first, each under its own name."""
+def test_events_for_several_terms_are_emitted_in_order_with_unique_names() -> None:
     seen = done(observed(held()))
     older = (Term(2, holder("billing-1"), AT_MS, AT_MS, "Released"), Term(1, holder(), AT_MS, AT_MS, "Expired"))
     after = msgspec.structs.replace(seen, history=held("billing-2", 3, *older))
@@ -42,17 +40,17 @@ def test_events_of_several_terms_come_in_order() -> None:
         (["billing", "11111111"], *change)
         for change in (("1", "ended"), ("2", "elected"), ("2", "ended"), ("3", "elected"))
     ]
-    assert len({name[3] for name in names}) == 3, "each grant has its own name, also of a term that comes twice"
+    assert len({name[3] for name in names}) == 3, "each grant has its own name, even if a term repeats"
 
 
-def test_first_visit_tells_only_of_the_present() -> None:
-    """An object that was created over an old register does not tell its past."""
+def test_first_reconcile_emits_no_events_for_past_terms() -> None:
+    """The quorum may still have history from an earlier LeaderLease with the same name."""
     assert reasons(observed(held("billing-1", 9, Term(8, holder(), AT_MS, AT_MS, "Released")))) == ["LeaderElected"]
     assert reasons(observed(ended())) == []
 
 
-def test_same_change_has_the_same_name() -> None:
-    """A second try, or another replica, cannot tell it twice."""
+def test_event_name_is_deterministic() -> None:
+    """This prevents a retry or another replica from creating a duplicate Event."""
     seen = observed(held())
     again = msgspec.structs.replace(seen, now=LATER)
     assert [p.body["metadata"]["name"] for p in of(Post, plan(seen))] == [

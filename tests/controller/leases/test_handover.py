@@ -1,4 +1,4 @@
-"""The lease follows the application: who is asked to hand over, when, and to whom."""
+"""When the operator asks a holder to hand over its lease, and which pod it names as successor."""
 
 from typing import Any
 
@@ -50,7 +50,7 @@ class World:
         self._now_s = 100.0
 
     def after(self, seconds: float) -> str | None:
-        """Decide after a while; return the successor if the holder is asked, empty for any."""
+        """Advance time and decide. Return the successor, an empty string for any, or None for no handover."""
         self._now_s += seconds
         seen = observed(self.history, self.spec, pods=tuple(self.pods), **self.changes)
         self._decision = decide(seen, self.pods, self._decision.known, now_s=self._now_s, unix_s=NOW_S)
@@ -62,16 +62,16 @@ class World:
         return self._decision.pause_s
 
 
-def test_one_that_has_not_started_hands_over_soon_to_one_that_was_ready() -> None:
-    """It is asked once, and again after a while."""
+def test_starting_holder_hands_over_quickly_to_already_ready_pod() -> None:
+    """The request is repeated only after ``ASK_AGAIN_S``."""
     world = World(UNREADY, STANDBY)
     assert (world.after(0), world.pause_s) == (None, STARTING_S)
     assert [world.after(seconds) for seconds in (STARTING_S, 1, ASK_AGAIN_S)] == ["billing-1", None, "billing-1"]
 
 
 @pytest.mark.parametrize("start_s", [1, 60])
-def test_the_first_holder_of_pods_that_start_together_stays(start_s: float) -> None:
-    """Its probe passes a whole period after that of another pod."""
+def test_first_holder_keeps_lease_when_pods_start_together(start_s: float) -> None:
+    """The holder's readiness probe passes a full period later than the other pod's."""
     world = World(candidate(0, is_ready=False, probe_period_s=10), candidate(1, is_ready=False))
     assert world.after(0) is None
     world.pods[1] = STANDBY
@@ -81,8 +81,8 @@ def test_the_first_holder_of_pods_that_start_together_stays(start_s: float) -> N
 
 
 @pytest.mark.parametrize(("period_s", "wait_s"), [(6, 6 + START_SPREAD_S), (600, START_TOGETHER_MAX_S)])
-def test_one_that_starts_slower_than_the_others_hands_over(period_s: int, wait_s: float) -> None:
-    """The wait begins when another pod is ready."""
+def test_slow_starting_holder_hands_over_after_grace_period(period_s: int, wait_s: float) -> None:
+    """The grace period starts when another pod becomes ready."""
     world = World(candidate(0, is_ready=False, probe_period_s=period_s), candidate(1, is_ready=False))
     assert world.after(0) is None
     world.pods[1] = STANDBY
@@ -90,8 +90,8 @@ def test_one_that_starts_slower_than_the_others_hands_over(period_s: int, wait_s
     assert world.after(wait_s) == "billing-1"
 
 
-def test_one_that_hangs_is_given_time() -> None:
-    """It has served under this term: a probe that failed may pass again. Earlier restarts do not count."""
+def test_holder_that_becomes_unready_hands_over_only_after_grace_period() -> None:
+    """The pod was ready during this term, so its probe may pass again. Earlier restarts are ignored."""
     world = World(candidate(0, restarts=2), STANDBY)
     assert (world.after(0), world.pause_s) == (None, None)
     world.pods[0] = candidate(0, restarts=2, is_ready=False)
@@ -100,30 +100,29 @@ def test_one_that_hangs_is_given_time() -> None:
 
 
 @pytest.mark.parametrize("changes", [{"has_exited": True}, {"restarts": 1}], ids=["down", "already restarted"])
-def test_one_whose_application_has_exited_hands_over_at_once(changes: Any) -> None:
-    """No probe can pass again before the application has started."""
+def test_holder_hands_over_immediately_when_its_application_exits(changes: Any) -> None:
+    """Waiting would not help, because no probe can pass until the application has restarted."""
     world = World(candidate(0), STANDBY)
     assert world.after(0) is None
     world.pods[0] = candidate(0, is_ready=False, **changes)
     assert world.after(0) == "billing-1"
 
 
-def test_one_that_is_deleted_hands_over_at_once() -> None:
-    """While it serves still, and to a pod of the new template: the others of its own are deleted next."""
+def test_terminating_holder_hands_over_immediately_to_pod_of_new_template() -> None:
+    """The other pods of the old template will be deleted next."""
     old, new = {"pod-template-hash": "old"}, {"pod-template-hash": "new"}
     world = World(candidate(0, is_terminating=True, labels=old), candidate(1, labels=old), candidate(2, labels=new))
     assert world.after(0) == "billing-2"
 
 
 @pytest.mark.parametrize("changes", [{}, {"is_ready": False}, {"labels": QUARANTINE}], ids=str)
-def test_one_that_drains_leads_until_its_application_has_ended(changes: Any) -> None:
+def test_draining_holder_is_not_asked_to_hand_over(changes: Any) -> None:
     """Many applications fail their probe as soon as they get SIGTERM."""
     world = World(candidate(0, is_terminating=True, drains=True, **changes), STANDBY, spec=SELECTED)
     assert [world.after(0), world.after(ASK_AGAIN_S)] == [None, None]
 
 
-def test_drain_does_not_protect_a_pod_that_is_not_terminating() -> None:
-    """It says only how a shutdown ends."""
+def test_drain_setting_does_not_prevent_handover_unless_pod_is_terminating() -> None:
     world = World(candidate(0, is_ready=False, drains=True), STANDBY)
     assert [world.after(0), world.after(STARTING_S)] == [None, "billing-1"]
 
@@ -141,14 +140,14 @@ ORDINAL = {"preference": {"policy": "Ordinal"}}
     ],
     ids=["no majority", "it says so", "preference with unknown readiness", "paused"],
 )
-def test_some_are_left_alone(changes: Any) -> None:
-    """Whoever wants today's behaviour, and what the nodes would undo."""
+def test_unready_holder_keeps_lease_when_handover_is_disabled_or_impossible(changes: Any) -> None:
+    """With a preference, nodes that do not track readiness would undo the handover."""
     world = World(UNREADY, STANDBY, **changes)
     assert [world.after(0), world.after(ASK_AGAIN_S), world.pause_s] == [None, None, None]
 
 
-def test_a_preference_gives_way() -> None:
-    """Nodes that are told who is ready do not ask for the lease back before the preferred one is."""
+def test_readiness_overrides_preference() -> None:
+    """Nodes that track readiness do not move the lease back until the preferred pod is ready."""
     world = World(UNREADY, STANDBY, spec=ORDINAL, quorum=msgspec.structs.replace(HEALTHY, knows_ready=True))
     assert [world.after(0), world.after(STARTING_S)] == [None, "billing-1"]
 
@@ -162,15 +161,15 @@ def test_a_preference_gives_way() -> None:
     ],
     ids=["labels", "regardless of readiness", "ServiceAccount"],
 )
-def test_one_that_is_no_longer_admitted_is_asked_at_once(holder: Pod, spec: Any) -> None:
-    """With or without a successor, but only when the nodes would not elect it again."""
+def test_holder_that_is_no_longer_admitted_is_asked_to_step_down_immediately(holder: Pod, spec: Any) -> None:
+    """No successor is required, but the declaration must already prevent the holder's re-election."""
     assert World(holder, candidate(1, account="new"), spec=spec).after(0) == "billing-1"
     assert World(holder, spec=spec).after(0) == ""
     assert World(holder, spec=spec, declared=None).after(0) is None
 
 
-def test_one_that_the_nodes_admit_anyway_is_asked_in_one_term_only() -> None:
-    """Nodes without authentication elect it again."""
+def test_excluded_holder_is_not_asked_to_step_down_again_after_reelection() -> None:
+    """Nodes without authentication cannot exclude the pod, so they elect it again."""
     world = World(candidate(0, labels=QUARANTINE), spec=SELECTED)
     assert [world.after(0), world.after(1), world.after(ASK_AGAIN_S)] == ["", None, ""]
     world.history = LeaseHistory((Term(2, Holder("billing-0", "uid-billing-0", "2" * 32), AT_MS),))
@@ -181,14 +180,14 @@ def test_one_that_the_nodes_admit_anyway_is_asked_in_one_term_only() -> None:
     assert world.after(1) == ""
 
 
-def test_a_pod_that_is_not_admitted_is_no_successor() -> None:
-    """The nodes would refuse it, and elect the unready holder again."""
+def test_pod_outside_selector_is_not_chosen_as_successor() -> None:
+    """The nodes would reject that pod and elect the unready holder again."""
     world = World(UNREADY, candidate(1, labels=QUARANTINE), spec=SELECTED)
     assert [world.after(0), world.after(ASK_AGAIN_S)] == [None, None]
 
 
-async def test_a_request_that_failed_is_repeated() -> None:
-    """The pause between two requests begins only with one that was delivered."""
+async def test_failed_handover_request_is_retried() -> None:
+    """The delay between requests starts only after a request has been delivered."""
     failures, asked = [LeaderLeaseError("no majority")], []
 
     async def ask(quorum: str, name: str, decision: Decision) -> None:
@@ -205,7 +204,7 @@ async def test_a_request_that_failed_is_repeated() -> None:
     assert asked == [("default", "shop/billing", "billing-1")]
 
 
-async def test_a_successor_that_does_not_answer_is_replaced_by_the_next() -> None:
+async def test_unresponsive_successor_is_skipped_for_next_candidate() -> None:
     asked = []
 
     async def ask(quorum: str, name: str, decision: Decision) -> None:
@@ -220,14 +219,14 @@ async def test_a_successor_that_does_not_answer_is_replaced_by_the_next() -> Non
     assert seen.history.term > 0
 
 
-def test_a_successor_that_did_not_answer_is_named_again_later() -> None:
+def test_unresponsive_successor_becomes_eligible_again_after_timeout() -> None:
     pods = (candidate(0, is_terminating=True), STANDBY)
     seen = observed(held(), pods=pods)
     known = Known(seen.history.holder.nonce, silent=((STANDBY.name, 50.0),))
     assert [decide(seen, pods, known, now_s=now_s, unix_s=0).successor for now_s in (49.0, 50.0)] == ["", STANDBY.name]
 
 
-async def test_a_term_that_has_ended_before_the_request_is_no_failure() -> None:
+async def test_handover_request_for_ended_term_is_not_an_error() -> None:
     async def ask(quorum: str, name: str, decision: Decision) -> None:
         raise NotHolder("its term is 2")
 
@@ -236,7 +235,7 @@ async def test_a_term_that_has_ended_before_the_request_is_no_failure() -> None:
 
 
 def read(sidecar: Any = None, app: Any = None, statuses: Any = ()) -> Pod:
-    """Return what the operator reads of a pod with a sidecar, an application and a log shipper."""
+    """Parse a pod that has a sidecar, an application and a log shipper."""
     containers = [{"name": "app", **(app or {})}, {"name": "logs"}]
     spec = {"initContainers": [{"name": "leaderlease", **(sidecar or {})}], "containers": containers}
     metadata = {"namespace": "shop", "name": "billing-0", "uid": "0"}
@@ -252,8 +251,8 @@ def read(sidecar: Any = None, app: Any = None, statuses: Any = ()) -> Pod:
         ({"state": {"running": {}}, "lastState": {"terminated": {"exitCode": 137}}}, False),
     ],
 )
-def test_only_the_exit_of_the_application_counts(status: Any, has_exited: bool) -> None:
-    """A log shipper that exits makes the pod unready, and no more."""
+def test_exits_and_restarts_are_tracked_only_for_application_container(status: Any, has_exited: bool) -> None:
+    """If a log shipper exits, the pod is only treated as unready."""
     found = read(statuses=[{"name": "app", "restartCount": 3, **status}])
     assert (found.has_exited, found.restarts) == (has_exited, 3)
     found = read(statuses=[{"name": "logs", "restartCount": 3, **status}, {"name": "app", "state": {"running": {}}}])
@@ -273,13 +272,13 @@ def test_only_the_exit_of_the_application_counts(status: Any, has_exited: bool) 
         ({"name": "proxy", "args": ["--drain", "5s"]}, False),
     ],
 )
-def test_drain_is_read_from_the_sidecar(sidecar: Any, drains: bool) -> None:
-    """An annotation would miss the chart's defaults, and sidecars that people wrote."""
+def test_drain_setting_is_read_from_sidecar_container(sidecar: Any, drains: bool) -> None:
+    """Reading the annotation instead would miss chart defaults and manually configured sidecars."""
     assert read(sidecar).drains == drains
 
 
-def test_the_slowest_probes_count_also_those_of_the_sidecar() -> None:
-    """A readiness probe begins when the startup probe has passed."""
+def test_probe_period_is_taken_from_slowest_container_including_sidecar() -> None:
+    """The periods add up, because a readiness probe starts only after the startup probe has passed."""
     sidecar = {"startupProbe": {"periodSeconds": 1}, "readinessProbe": {"periodSeconds": 5}}
     assert read(sidecar).probe_period_s == 6
     assert read(sidecar, {"readinessProbe": {"tcpSocket": {"port": 80}, "successThreshold": 2}}).probe_period_s == 20
@@ -296,8 +295,8 @@ def test_the_slowest_probes_count_also_those_of_the_sidecar() -> None:
     ],
     ids=["ready", "not ready either", "going", "no candidate", "led a moment ago"],
 )
-def test_only_a_pod_that_serves_gets_it(pods: tuple[Pod, ...], found: str) -> None:
-    """Where there is none, somebody leads all the same: some applications are ready only as leader."""
+def test_successor_is_a_ready_candidate_that_has_not_led_recently(pods: tuple[Pod, ...], found: str) -> None:
+    """Without a successor the holder keeps the lease, because some applications become ready only as leader."""
     history = [
         {"term": 3, "holder": "billing-0"},
         {"term": 2, "holder": "billing-2", "endTime": "2026-01-01T00:00:05.000Z"},

@@ -17,7 +17,7 @@ def mirrored(seen: Observed) -> tuple[str, int]:
     return mirror.body["metadata"]["annotations"]["leaderlease.dev/term"], mirror.body["spec"]["leaseTransitions"]
 
 
-def test_a_repeated_term_of_a_later_era_counts_as_one_grant() -> None:
+def test_same_large_term_with_new_nonce_counts_as_one_transition() -> None:
     again = LeaseHistory((Term(FIRST, replace(holder(), nonce="f" * 32), AT_MS),))
     seen = replace(done(observed(held(term=FIRST))), history=again)
     assert status(seen)["transitions"] == 2
@@ -25,18 +25,18 @@ def test_a_repeated_term_of_a_later_era_counts_as_one_grant() -> None:
 
 
 @pytest.mark.parametrize("floor", [0, 5_000_000_001], ids=["floor not read yet", "floor raised again"])
-def test_a_jump_to_an_unknown_floor_counts_as_one_grant(floor: int) -> None:
+def test_term_jump_after_compaction_counts_as_one_transition(floor: int) -> None:
     seen = replace(done(observed(held(term=5))), history=held(term=5_000_000_001), quorum=replace(HEALTHY, floor=floor))
     assert status(seen)["transitions"] == 2
 
 
-def test_a_stored_count_above_32_bits_still_fits_the_mirror() -> None:
+def test_transition_count_is_capped_at_int32_max_in_mirror_lease() -> None:
     seen = observed(held(term=FIRST))
     body = {**seen.body, "status": {"term": FIRST, "transitions": FIRST}}
     assert mirrored(replace(seen, body=body)) == (str(FIRST), INT32_MAX)
 
 
-def test_the_term_stays_while_the_quorum_knows_none() -> None:
+def test_status_keeps_last_term_when_quorum_has_no_history() -> None:
     seen = replace(done(observed(held(term=FIRST))), history=EMPTY, holder_pod=None)
     assert (status(seen)["term"], status(seen)["transitions"]) == (FIRST, 1)
     assert mirrored(seen) == (str(FIRST), 1)

@@ -1,4 +1,4 @@
-"""Whose a Service is when several LeaderLeases want it: an observer before a fake API server that counts."""
+"""Which LeaderLease owns a Service that several of them request, tested with a fake API server."""
 
 from typing import Any, cast
 
@@ -21,7 +21,7 @@ from support.observations import SERVICE_SPEC
 
 
 class Store:
-    """What there is, in the cache or at the API server alone."""
+    """A fake API server and a cache. An object can exist on the server without being cached."""
 
     def __init__(self) -> None:
         self.asked: list[Key] = []
@@ -30,7 +30,7 @@ class Store:
         self._version = 0
 
     async def get(self, kind: Kind, namespace: str, name: str) -> Json | None:
-        """Stand for ``Api.get``."""
+        """A fake for ``Api.get``."""
         return self.server.get((kind.name, name))
 
     def put(self, kind: Kind, name: str, *, is_watched: bool = True, **content: Any) -> Json:
@@ -55,7 +55,7 @@ class Store:
         return self.put(kind, name, metadata={"labels": {LABEL_LEASE: owner}, "ownerReferences": [reference]})
 
     async def observe(self, name: str) -> Observed:
-        """Return what a plan for a lease looks at."""
+        """Return the observed state that is the input to a lease's plan."""
         entry = self.cache.lease(("shop", name))
         assert entry is not None
         assert entry.spec is not None
@@ -73,8 +73,8 @@ def store() -> Store:
     return store
 
 
-async def test_the_first_keeps_its_service(store: Store) -> None:
-    """Whoever has it keeps it, also before an older one; nothing of it is a leftover for the other."""
+async def test_current_owner_keeps_service_even_if_older_lease_requests_it(store: Store) -> None:
+    """The other LeaderLease must not treat the Service or its EndpointSlice as orphaned."""
     for kind, name in ((SERVICE, "billing-leader"), (ENDPOINT_SLICE, "billing-leader-leader")):
         store.child(kind, name, "billing")
     seen = await store.observe("orders")
@@ -82,30 +82,28 @@ async def test_the_first_keeps_its_service(store: Store) -> None:
     assert isinstance((await store.observe("billing")).service, dict)
 
 
-async def test_an_owner_that_no_watch_told_of_is_asked_for(store: Store) -> None:
-    """Before anything is deleted."""
+async def test_uncached_owner_is_looked_up_before_service_is_treated_as_orphaned(store: Store) -> None:
     store.lease("late", "2026-01-03T00:00:00Z", is_watched=False)
     store.child(SERVICE, "billing-leader", "late")
     seen = await store.observe("orders")
     assert (seen.service, seen.strays) == (Foreign("late"), ())
 
 
-async def test_what_an_owner_left_goes(store: Store) -> None:
-    """An object whose LeaderLease has gone, also if there is another one of its name."""
+async def test_service_of_deleted_lease_is_marked_for_deletion(store: Store) -> None:
+    """This also applies if a new LeaderLease has the same name as the deleted one."""
     for uid in ("uid-gone", "uid-of-an-earlier-orders"):
         left = store.child(SERVICE, "billing-leader", "gone" if uid == "uid-gone" else "orders", uid)
         seen = await store.observe("orders")
         assert (seen.service, seen.strays) == (Foreign(), ((SERVICE, left),))
 
 
-async def test_the_oldest_gets_what_nobody_has(store: Store) -> None:
-    """Two that are looked at at the same time do not both create it."""
+async def test_oldest_lease_gets_unclaimed_service_name(store: Store) -> None:
+    """This prevents two concurrently reconciled leases from both creating the Service."""
     assert (await store.observe("orders")).service is None
     assert (await store.observe("billing")).service == Foreign("orders")
 
 
-def test_whoever_waits_is_looked_at_when_a_name_is_free(store: Store) -> None:
-    """When the Service goes, and when the LeaderLease that had it goes."""
+def test_waiting_lease_is_reconciled_when_service_or_its_owner_is_deleted(store: Store) -> None:
     store.child(SERVICE, "billing-leader", "orders")
     for kind, name in ((SERVICE, "billing-leader"), (LEADER_LEASE, "orders")):
         store.asked.clear()
@@ -128,17 +126,19 @@ ANOTHER = {"kind": "Deployment", "name": "orders", "uid": "1"}
     ],
     ids=["no owner", "another owner", "another controller", "another lease", "one label only"],
 )
-async def test_only_an_object_with_our_labels_and_no_controller_is_adopted(
+async def test_service_is_adopted_only_with_operator_labels_and_no_controller(
     store: Store, labels: Json, owners: list[Json], is_adopted: bool
 ) -> None:
-    """An adopted object is deleted with its LeaderLease, so a user's own Service must never be."""
+    """An adopted object is deleted with its LeaderLease, so a user's own Service must never be adopted."""
     found = store.put(SERVICE, "billing-leader", metadata={"labels": labels, "ownerReferences": owners})
     seen = await store.observe("orders")
     assert (seen.service, seen.strays) == (found if is_adopted else Foreign(), ())
 
 
-async def test_refused_read_is_reported_and_nothing_is_assumed(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The object may belong to somebody else."""
+async def test_forbidden_read_is_reported_and_service_is_treated_as_foreign(
+    store: Store, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """An object that cannot be read may have another owner."""
 
     async def refuse(*_: Any) -> None:
         raise ApiError(403, "forbidden")

@@ -1,4 +1,4 @@
-"""What the plan for one LeaderLease wants of the quorum and of its objects, branch by branch."""
+"""The quorum requests and Kubernetes writes that the operator plans for a LeaderLease."""
 
 from typing import Any
 
@@ -40,14 +40,13 @@ from support.observations import (
 
 
 @pytest.mark.parametrize("seen", WORLDS.values(), ids=WORLDS)
-def test_plan_settles(seen: Observed) -> None:
-    """What was planned and done leaves nothing to do, also later: an idle cluster sees no writes."""
+def test_plan_is_empty_after_it_has_been_applied(seen: Observed) -> None:
+    """The operator must not write to an idle cluster."""
     after = done(seen)
     assert [one for one in plan(after) if not (seen.declare_error and isinstance(one, Declare))] == []
 
 
-def test_server_defaults_are_no_difference() -> None:
-    """What the server adds to an object does not make the plan write it again; what it lacks does."""
+def test_comparison_ignores_server_defaults_but_detects_missing_fields() -> None:
     assert covers({"a": 1, "b": [{"c": 1, "d": 2}]}, {"b": [{"c": 1}]})
     assert not covers({"b": [{"c": 1}, {"c": 2}]}, {"b": [{"c": 1}]})
     assert not covers({"b": []}, {"b": [{"c": 1}]})
@@ -55,16 +54,16 @@ def test_server_defaults_are_no_difference() -> None:
 
 
 @pytest.mark.parametrize("observed", [{"b": None}, {}, {"b": []}], ids=["null", "left out", "empty"])
-def test_empty_list_is_the_same_as_none(observed: Any) -> None:
-    """So the server hands out what was applied as an empty list; a list that should be there, or a map, is missed."""
+def test_empty_list_matches_null_or_missing_field(observed: Any) -> None:
+    """The API server may return an applied empty list as null, or omit it."""
     assert covers(observed, {"b": []})
     assert not covers(observed, {"b": [1]})
     assert not covers(observed, {"b": {}})
     assert not covers({"b": [1]}, {"b": []})
 
 
-def test_slice_of_a_vacant_lease_is_written_once() -> None:
-    """The server hands its empty endpoints out as null, and an idle cluster sees no writes."""
+def test_empty_endpoint_slice_of_vacant_lease_is_not_rewritten() -> None:
+    """The API server returns the empty endpoint list as null, which must not count as a change."""
     seen = done(observed(ended(), {"leaderService": SERVICE_SPEC}, pods=(pod(),)))
     assert isinstance(seen.endpoints, dict)
     assert plan(msgspec.structs.replace(seen, endpoints={**seen.endpoints, "endpoints": None})) == []
@@ -74,7 +73,7 @@ def test_slice_of_a_vacant_lease_is_written_once() -> None:
 
 
 def test_new_lease_is_declared() -> None:
-    """The spec goes to the quorum that it names, marked as ours."""
+    """The declaration is sent to the quorum named in the spec, with ``kubernetes`` as its source."""
     times = {"leaseDuration": "750ms", "renewDeadline": "500ms", "retryPeriod": "90ms", "lockDelay": "15s"}
     spec = {"quorum": "eu", "mode": "Paused", "preference": {"policy": "Ordinal", "noFailback": "24h"}, **times}
     (action,) = of(Declare, plan(observed(spec=spec, declared=None)))
@@ -91,8 +90,8 @@ def test_new_lease_is_declared() -> None:
     )
 
 
-def test_candidates_become_uids() -> None:
-    """Pods that the selector matches are admitted by uid, those that are over are not; no selector admits all."""
+def test_pod_selector_is_declared_as_list_of_pod_uids() -> None:
+    """Terminated pods are excluded. Without a selector, all pods are admitted."""
     selector = {"matchLabels": {"app": "billing"}, "matchExpressions": [{"key": "x", "operator": "DoesNotExist"}]}
     spec = lease_spec({"spec": {"candidates": {"podSelector": selector, "serviceAccountNames": ["b", "a"]}}})
     others = (
@@ -121,20 +120,21 @@ def test_candidates_become_uids() -> None:
         ({"leaseDuration": "1s", "retryPeriod": "555ms"}, 667, 555),
     ],
 )
-def test_times_follow_the_duration(spec: Any, deadline_ms: int, retry_ms: int) -> None:
-    """A holder of a long lease survives a short silence, and a short lease can be declared by its duration alone."""
+def test_default_renew_deadline_and_retry_period_scale_with_lease_duration(
+    spec: Any, deadline_ms: int, retry_ms: int
+) -> None:
+    """Long leases then tolerate brief outages, and short leases need no setting other than their duration."""
     found = declaration(lease_spec({"spec": spec}), [])
     assert (found.renew_deadline_ms, found.retry_period_ms) == (deadline_ms, retry_ms)
 
 
 @pytest.mark.parametrize("changes", [{"is_declared_known": False}, {"quorum": None}], ids=lambda c: next(iter(c)))
-def test_nothing_is_declared_blindly(changes: Any) -> None:
-    """Without knowing what is declared, and without a quorum, nothing is written there."""
+def test_lease_is_not_declared_while_quorum_or_current_declaration_is_unknown(changes: Any) -> None:
     assert of(Declare, plan(observed(declared=None, **changes))) == []
 
 
-def test_gone_lease_is_withdrawn_and_its_roles_removed() -> None:
-    """Only a declaration that this operator made is taken back."""
+def test_deleted_lease_is_withdrawn_and_role_labels_are_removed() -> None:
+    """The operator withdraws only declarations that it created."""
     ours, theirs = Spec(3000, source="kubernetes"), Spec(3000)
     assert plan_gone("q", "shop/billing", ours, (pod(role="leader"), pod("billing-1"))) == [
         Withdraw("q", "shop/billing"),
@@ -144,34 +144,32 @@ def test_gone_lease_is_withdrawn_and_its_roles_removed() -> None:
     assert plan_gone("q", "shop/billing", None, ()) == []
 
 
-def test_declaration_comes_alone() -> None:
-    """The status is written once, when the quorum has the spec or has refused it."""
+def test_other_writes_wait_for_result_of_declaration() -> None:
+    """The status is written only once, after the quorum has accepted or rejected the spec."""
     seen = observed(held(), declared=None)
     assert [type(action) for action in plan(seen)] == [Declare]
     refused = msgspec.structs.replace(seen, declare_error="too few nodes answer")
     assert condition(refused, "Reconciling") == ("True", "Declaring")
-    assert len(of(Declare, plan(refused))) == 1, "it is still wanted, and the writer decides when to try again"
+    assert len(of(Declare, plan(refused))) == 1, "the declaration stays in the plan, and the writer schedules the retry"
     assert plan(done(done(seen))) == []
 
 
-def test_pod_is_read_from_the_server() -> None:
-    """What we keep of a pod; one without a status has no address and is not ready."""
+def test_pod_without_status_is_parsed_as_unready_with_no_address() -> None:
     metadata = {"namespace": "shop", "name": "a", "uid": "u", "resourceVersion": "5"}
     assert pod_of({"metadata": metadata}) == Pod("shop", "a", "u", {}, "", "", False, False, False, "5")
     assert POD.path("shop", "a") == "/api/v1/namespaces/shop/pods/a"
 
 
-# --- traffic and decoration ----------------------------------------------------------------------------------
+# --- traffic, labels and the mirror Lease ---
 
 
 def endpoints(seen: Observed) -> list[Any]:
-    """Return the endpoints that the plan wants."""
+    """Return the planned endpoints."""
     (action,) = of(ENDPOINT_SLICE, plan(seen if seen.service else served(seen)))
     return list(action.body["endpoints"])
 
 
-def test_traffic_goes_before_everything_that_tells() -> None:
-    """The EndpointSlice is written before labels, mirror, Events and status."""
+def test_endpoint_slice_is_written_before_labels_mirror_events_and_status() -> None:
     kinds = [
         action.kind.name if isinstance(action, Apply) else type(action).__name__
         for action in plan(served(observed(held(), {"leaderService": SERVICE_SPEC}, pods=(pod(),))))
@@ -191,15 +189,14 @@ def test_traffic_goes_before_everything_that_tells() -> None:
         ((pod(uid="uid-of-its-successor"),), [], None),
     ],
 )
-def test_traffic_goes_to_the_pod_of_the_holder(pods: Any, addresses: list[str], is_ready: bool | None) -> None:
-    """By uid: a replacement of the same name gets nothing of it."""
+def test_endpoint_slice_points_to_holder_pod(pods: Any, addresses: list[str], is_ready: bool | None) -> None:
+    """The pod is matched by UID, so a replacement with the same name receives no traffic."""
     found = endpoints(observed(held(), {"leaderService": SERVICE_SPEC}, pods=pods))
     assert [one["addresses"][0] for one in found] == addresses
     assert [one["conditions"]["ready"] for one in found] == ([] if is_ready is None else [is_ready])
 
 
-def test_vacant_lease_takes_traffic_away() -> None:
-    """Nobody leads, nobody is served."""
+def test_endpoints_are_removed_when_lease_becomes_vacant() -> None:
     seen = done(observed(held(), {"leaderService": SERVICE_SPEC}, pods=(pod(),)))
     assert endpoints(msgspec.structs.replace(seen, history=ended(), holder_pod=None)) == []
 
@@ -209,30 +206,30 @@ SILENCES = [{"is_history_known": False}, {"quorum": NO_MAJORITY}]
 
 
 @pytest.mark.parametrize("changes", SILENCES, ids=lambda changes: next(iter(changes)))
-def test_silent_quorum_leaves_traffic_alone(changes: Any) -> None:
-    """Who led may well lead on; only the labels say that nobody knows."""
+def test_traffic_routing_is_unchanged_while_quorum_is_unavailable(changes: Any) -> None:
+    """The last holder may still be the leader. Its role label changes to ``unknown``."""
     seen = done(observed(held(), {"leaderService": SERVICE_SPEC}, pods=(pod(),)))
     actions = plan(msgspec.structs.replace(seen, history=ended(), holder_pod=None, **changes))
     assert of(ENDPOINT_SLICE, actions) == of(LEASE, actions) == of(SERVICE, actions) == []
     assert [action.role for action in of(Label, actions)] == ["unknown"]
 
 
-def test_old_leader_loses_its_label_first() -> None:
-    """Two pods never carry the label of a leader at a time."""
+def test_old_leader_label_is_removed_before_new_one_is_set() -> None:
+    """Two pods must never have the leader label at the same time."""
     pods = (pod("billing-0", "standby"), pod("billing-1", "leader"), pod("billing-2", is_over=True))
     labels = of(Label, plan(observed(held("billing-0", 2), pods=pods)))
     assert [(one.pod.name, one.role) for one in labels] == [("billing-1", "standby"), ("billing-0", "leader")]
 
 
-def test_observe_only_moves_nothing() -> None:
-    """No Service, no EndpointSlice, no label; mirror and status go on."""
+def test_observe_only_mode_writes_no_service_endpoints_or_labels() -> None:
+    """The mirror Lease and the status are still updated."""
     actions = plan(observed(held(), {"mode": "ObserveOnly", "leaderService": SERVICE_SPEC}, pods=(pod(),)))
     assert {type(action) for action in actions} == {Apply, Post, PatchStatus}
     assert of(SERVICE, actions) == of(ENDPOINT_SLICE, actions) == []
 
 
 def test_foreign_objects_are_never_written() -> None:
-    """The lease is stalled with a sentence, except for a mere hint."""
+    """A name conflict sets the Stalled condition, unless it affects only the mirror Lease."""
     spec = {"leaderService": SERVICE_SPEC}
     seen = observed(held(), spec, service=Foreign(), endpoints=Foreign(), lease=Foreign())
     assert of(Apply, plan(seen)) == []
@@ -241,14 +238,13 @@ def test_foreign_objects_are_never_written() -> None:
     assert condition(observed(held(), lease=Foreign()), "Stalled") == ("", "")
 
 
-def test_strays_are_deleted_by_uid() -> None:
-    """What is not wanted any more goes."""
+def test_orphaned_objects_are_deleted_by_uid() -> None:
     stray = {"metadata": {"namespace": "shop", "name": "old", "uid": "u"}}
     assert of(Delete, plan(observed(strays=((SERVICE, stray),)))) == [Delete(SERVICE, "shop", "old", "u")]
 
 
-def test_h37_the_mirror_says_that_it_is_a_hint_and_nothing_is_read_from_it() -> None:
-    """H37: whatever somebody writes there is overwritten, and changes neither the status nor where traffic goes."""
+def test_h37_mirror_lease_is_marked_as_hint_and_manual_edits_are_reverted() -> None:
+    """Editing the mirror Lease changes neither the status nor traffic routing."""
     seen = done(observed(held(), {"leaderService": SERVICE_SPEC}, pods=(pod(),)))
     (mirror,) = of(LEASE, plan(observed(held(), pods=(pod(),))))
     assert mirror.body["metadata"]["annotations"][ANNOTATION_HINT] == HINT
@@ -259,8 +255,7 @@ def test_h37_the_mirror_says_that_it_is_a_hint_and_nothing_is_read_from_it() -> 
     assert again.body["spec"]["holderIdentity"] == "billing-0"
 
 
-def test_mirror_forgets_the_holder() -> None:
-    """A vacant lease has no holderIdentity in the mirror."""
+def test_mirror_lease_holder_is_cleared_when_lease_becomes_vacant() -> None:
     seen = done(observed(held(), pods=(pod(),)))
     (before,) = of(LEASE, plan(observed(held(), pods=(pod(),))))
     assert before.body["spec"] == {

@@ -1,4 +1,4 @@
-"""The status that the plan for one LeaderLease wants: holder, conditions, and the history of terms."""
+"""The planned status of a LeaderLease: holder, conditions, and the history of terms."""
 
 from typing import Any
 
@@ -28,8 +28,8 @@ from support.observations import (
 )
 
 
-def test_leader_that_does_not_serve_is_told() -> None:
-    """Only while it is so; that somebody leads stays true."""
+def test_leader_not_ready_condition_is_set_while_leader_pod_is_unready() -> None:
+    """The Ready condition stays true, because the lease still has a leader."""
     unready = observed(held(), pods=(pod(is_ready=False), pod("billing-1")))
     assert condition(unready, "LeaderNotReady") == ("True", "PodNotReady")
     assert condition(unready, "Ready") == ("True", "LeaderElected")
@@ -37,8 +37,7 @@ def test_leader_that_does_not_serve_is_told() -> None:
         assert condition(observed(held(), pods=(fine,)), "LeaderNotReady") == ("", "")
 
 
-def test_status_of_a_holder() -> None:
-    """Who, under which term, since when, on which node."""
+def test_status_reports_holder_term_acquire_time_and_quorum_health() -> None:
     found = status(observed(held(term=7), pods=(pod(),)))
     assert found["holder"] == {
         "identity": "billing-0",
@@ -75,8 +74,8 @@ NOT_FOUND, UNREACHABLE = ("False", "QuorumNotFound"), ("False", "Unreachable")
         (WORLDS["declaration failed"], ("False", "NotDeclared"), ("False", "NoCandidate"), ANSWERS),
     ],
 )
-def test_conditions(seen: Observed, ready: Any, elected: Any, available: Any) -> None:
-    """Three conditions from the first visit on; Ready sums them up."""
+def test_conditions_reflect_state_of_lease_and_quorum(seen: Observed, ready: Any, elected: Any, available: Any) -> None:
+    """The first reconcile sets all three conditions. Ready summarizes the other two."""
     found = [condition(seen, kind) for kind in ("Ready", "LeaderElected", "QuorumAvailable")]
     assert found == [ready, elected, available]
 
@@ -93,36 +92,37 @@ ASKS = {"injected": frozenset({"billing"}), "account": "billing"}
         ({}, "NoCandidate", ""),
     ],
 )
-def test_pods_that_the_nodes_refuse_are_told_apart_from_none(candidates: Any, expected: str, named: str) -> None:
-    """By the field that keeps them out: nobody looks into the logs of a sidecar that seems not to ask."""
+def test_not_admitted_reason_distinguishes_rejected_pods_from_no_candidates(
+    candidates: Any, expected: str, named: str
+) -> None:
+    """The message names the field that excludes the pods, because users are unlikely to check the sidecar's log."""
     seen = observed(spec={"candidates": candidates}, pods=(pod(**ASKS), pod("billing-1", **ASKS)))
     assert condition(seen, "LeaderElected") == ("False", expected)
     assert named in next(c["message"] for c in status(seen)["conditions"] if c["type"] == "LeaderElected")
 
 
-def test_abnormal_conditions_are_there_only_while_true() -> None:
-    """Reconciling until the quorum has the spec; Stalled where hands are needed."""
+def test_reconciling_and_stalled_conditions_are_present_only_while_true() -> None:
+    """Reconciling is set until the quorum has the spec. Stalled is set when an administrator must intervene."""
     assert condition(WORLDS["declaration failed"], "Reconciling") == ("True", "Declaring")
     assert condition(WORLDS["no quorum"], "Stalled") == ("True", "QuorumNotFound")
     for kind in ("Reconciling", "Stalled"):
         assert condition(WORLDS["held"], kind) == ("", "")
 
 
-def test_generation_is_observed_when_the_quorum_has_it() -> None:
-    """Not before."""
+def test_observed_generation_does_not_advance_when_declaration_fails() -> None:
     assert status(WORLDS["declaration failed"])["observedGeneration"] == 0
 
 
-def test_condition_keeps_its_time_while_its_status_stays() -> None:
-    """A handover within one look changes the message, not the transition time."""
+def test_handover_between_reconciles_keeps_last_transition_time() -> None:
+    """The status of each condition stays the same; only the message changes."""
     seen = done(observed(held(), pods=(pod(), pod("billing-1"))))
     next_term = held("billing-1", 2, Term(1, holder(), AT_MS, AT_MS, "Transferred"))
     found = status(msgspec.structs.replace(seen, history=next_term, holder_pod=pod("billing-1")))
     assert {c["lastTransitionTime"] for c in found["conditions"]} == {NOW}
 
 
-def test_missed_terms_are_counted() -> None:
-    """Transitions follow the terms that nobody watched; the first visit counts from there on."""
+def test_unobserved_terms_count_as_transitions() -> None:
+    """Counting starts at the term that the first reconcile observes."""
     seen = done(observed(held(term=5)))
     assert seen.body["status"]["transitions"] == 1
     found = status(msgspec.structs.replace(seen, history=held("billing-1", 9)))
@@ -130,8 +130,7 @@ def test_missed_terms_are_counted() -> None:
     assert [(one["term"], one.get("reason")) for one in found["history"]] == [(9, None), (5, "Unknown")]
 
 
-def test_history_is_bounded() -> None:
-    """Ten terms, newest first."""
+def test_history_keeps_last_ten_terms_newest_first() -> None:
     seen = observed()
     for term in range(1, 14):
         seen = done(msgspec.structs.replace(seen, history=held(term=term)))
@@ -139,19 +138,21 @@ def test_history_is_bounded() -> None:
 
 
 def test_times_in_the_history_are_never_rewritten() -> None:
-    """Another replica heard the same from another node, a little later by that node's clock."""
+    """Another operator replica can receive the same events from another node, with slightly later timestamps."""
     seen = done(observed(ended()))
     other = LeaseHistory((Term(1, holder(), AT_MS + 7, AT_MS + 5011, "Unknown"),))
     assert plan(msgspec.structs.replace(seen, history=other)) == []
 
 
-def test_a_quorum_that_was_made_anew_begins_its_history_anew() -> None:
-    """Term 1 of another quorum is another grant: its own times, its own Events, and nothing of the terms before."""
+def test_history_is_reset_when_quorum_is_recreated() -> None:
+    """Term 1 of the new quorum is a different grant, so it gets its own timestamps and Events."""
     older = Term(1, holder(), AT_MS, AT_MS + 5, "Released")
     seen = done(observed(held("billing-1", 2, older), pods=(pod(), pod("billing-1"))))
     assert [one["term"] for one in seen.body["status"]["history"]] == [2, 1]
     nobody = msgspec.structs.replace(seen, history=EMPTY, holder_pod=None)
-    assert (status(nobody)["term"], status(nobody)["transitions"]) == (2, 1), "no grant there yet"
+    assert (status(nobody)["term"], status(nobody)["transitions"]) == (2, 1), (
+        "the new quorum has not granted the lease yet"
+    )
     anew = LeaseHistory((Term(1, msgspec.structs.replace(holder(), nonce="f" * 32), AT_MS + 60_000),))
     seen = msgspec.structs.replace(seen, history=anew, holder_pod=pod())
     found = status(seen)
@@ -166,30 +167,29 @@ def test_a_quorum_that_was_made_anew_begins_its_history_anew() -> None:
     assert plan(done(seen)) == []
 
 
-def test_the_history_does_not_tell_the_nonce() -> None:
-    """Whoever knows it could release the lease; the digest is for comparing alone."""
+def test_status_does_not_expose_holder_nonce() -> None:
+    """Anyone who knows the nonce could release the lease, so the history stores only a digest for comparison."""
     (entry,) = status(observed(held()))["history"]
     assert len(entry["grant"]) == 16
     assert entry["grant"] not in holder().nonce
     assert holder().nonce not in str(status(observed(held())))
 
 
-def test_expiry_that_is_taken_back_disappears() -> None:
-    """The holder was renewed by others: it leads on under the same term."""
+def test_retracted_expiry_is_removed_from_history() -> None:
+    """Other nodes renewed the lease, so the holder continues in the same term."""
     seen = done(observed(ended("Expired"), pods=(pod(),)))
     found = status(msgspec.structs.replace(seen, history=held(), holder_pod=pod()))
     assert found["holder"]["identity"] == "billing-0"
     assert "reason" not in found["history"][0]
 
 
-def test_node_of_a_pod_that_went_is_kept() -> None:
-    """The holder's pod was deleted, its lease still runs: the status is not rewritten for that."""
+def test_status_is_unchanged_when_holder_pod_is_deleted_before_lease_expires() -> None:
+    """The status keeps the name of the deleted pod's Kubernetes node."""
     seen = done(observed(held(), pods=(pod(),)))
     assert plan(msgspec.structs.replace(seen, holder_pod=None, pods=())) == []
 
 
-def test_operator_that_has_not_read_the_leases_keeps_what_was_known() -> None:
-    """Holder and history stay; the conditions say that nobody knows."""
+def test_status_keeps_holder_and_history_until_operator_has_read_leases() -> None:
     seen = done(observed(held(), pods=(pod(),)))
     found = status(msgspec.structs.replace(seen, is_history_known=False, history=LeaseHistory()))
     assert found["holder"]["identity"] == "billing-0"
@@ -201,8 +201,10 @@ def test_operator_that_has_not_read_the_leases_keeps_what_was_known() -> None:
     [(EMPTY, (5, 1)), (held(term=901), (901, 2)), (held(term=(1 << 40) + 1), ((1 << 40) + 1, 2))],
     ids=["dropped", "above the floor", "next era"],
 )
-def test_terms_that_were_skipped_are_no_transitions(history: LeaseHistory, expected: tuple[int, int]) -> None:
-    """After a compaction or a recovery, the term of the status does not fall, and one grant counts as one."""
+def test_terms_skipped_by_compaction_or_recovery_do_not_count_as_transitions(
+    history: LeaseHistory, expected: tuple[int, int]
+) -> None:
+    """The term in the status never decreases, and the next grant counts as one transition."""
     seen = observed(history)
     body = {**seen.body, "status": {"term": 5, "transitions": 1}}
     found = status(msgspec.structs.replace(seen, body=body, quorum=msgspec.structs.replace(HEALTHY, floor=900)))
@@ -210,8 +212,8 @@ def test_terms_that_were_skipped_are_no_transitions(history: LeaseHistory, expec
 
 
 @pytest.mark.parametrize("view", [QuorumView(), msgspec.structs.replace(HEALTHY, healthy=1, is_available=False)])
-def test_no_holder_is_named_without_a_majority(view: QuorumView) -> None:
-    """Its lease ends within its duration. Term and history stay, and no node counts as healthy that does not answer."""
+def test_status_omits_holder_when_quorum_has_no_majority(view: QuorumView) -> None:
+    """Without a majority, the lease expires within one lease duration. The status keeps the term and the history."""
     seen = done(observed(held(), pods=(pod(),)))
     found = status(msgspec.structs.replace(seen, quorum=view))
     assert not {"holder", "acquireTime"} & found.keys()
@@ -226,8 +228,8 @@ def test_lost_disks_are_reported_whether_or_not_a_surviving_node_answers(world: 
     assert condition(lost, "QuorumAvailable") == ("False", "DisksLost")
 
 
-def test_term_does_not_fall_when_an_era_begins() -> None:
-    """The new era knows no lease until one is granted."""
+def test_status_term_does_not_decrease_after_quorum_recovery() -> None:
+    """A recovery starts a new era, which has no record of a lease until it is granted again."""
     seen = done(observed(held(term=5)))
     found = status(msgspec.structs.replace(seen, history=EMPTY, quorum=msgspec.structs.replace(HEALTHY, era=1)))
     assert found["term"] == 5
@@ -244,14 +246,14 @@ def test_term_does_not_fall_when_an_era_begins() -> None:
         ("name taken", ("False", "NameTaken")),
     ],
 )
-def test_lease_can_be_ready_without_a_leader(name: str, ready: Any) -> None:
-    """Only the missing leader is excused."""
+def test_ready_when_declared_makes_lease_ready_without_leader(name: str, ready: Any) -> None:
+    """Any problem other than a missing leader still sets Ready to false."""
     spec = msgspec.structs.replace(WORLDS[name].spec, ready_when="Declared")
     assert condition(msgspec.structs.replace(WORLDS[name], spec=spec), "Ready") == ready
 
 
-def test_message_about_failed_writes_is_bounded_and_begins_with_traffic() -> None:
-    """The API server refuses a longer message, and the whole status with it."""
+def test_write_failure_message_is_truncated_and_lists_service_failure_first() -> None:
+    """The API server rejects the whole status if a message is longer than 32,768 characters."""
     failures = [Failure(Target("Label", "Pod", "shop", f"pod-{n}"), "Refused", "x" * 9_000) for n in range(100)]
     failures.append(Failure(Target("Apply", "Service", "shop", "web"), "NoAnswer", "slow"))
     found = {one["type"]: one for one in status(observed(held(), failures=tuple(failures)))["conditions"]}

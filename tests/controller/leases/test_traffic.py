@@ -1,4 +1,4 @@
-"""Where requests to the leader go: address families, Services that two want, and what is written first."""
+"""Routing to the leader: address families, Service name conflicts, and the order of writes."""
 
 import msgspec
 import pytest
@@ -26,23 +26,23 @@ ROUTED = {"leaderService": SERVICE_SPEC}
 BOTH = pod(ip="10.0.0.1", ips=("10.0.0.1", "2001:db8::1"))
 
 
-def test_a_new_service_comes_alone() -> None:
-    """Only the API server knows which address family it gets."""
+def test_missing_service_is_created_before_any_other_write() -> None:
+    """The address family is unknown until the API server has created the Service."""
     (action,) = plan(observed(held(), ROUTED, pods=(BOTH,)))
     assert action.kind is SERVICE  # type: ignore[union-attr]
 
 
 @pytest.mark.parametrize(("family", "address"), [("IPv4", "10.0.0.1"), ("IPv6", "2001:db8::1")])
-def test_the_slice_has_the_family_of_the_service(family: str, address: str) -> None:
-    """Also before there is a leader: the type of a slice can never be changed."""
+def test_endpoint_slice_uses_address_family_of_service(family: str, address: str) -> None:
+    """The address type of an EndpointSlice is immutable, so it must be correct even before there is a leader."""
     for history, addresses in ((ended(), []), (held(), [[address]])):
         (one,) = of(ENDPOINT_SLICE, plan(served(observed(history, ROUTED, pods=(BOTH,)), family, "IPv9")))
         assert one.body["addressType"] == family
         assert [endpoint["addresses"] for endpoint in one.body["endpoints"]] == addresses
 
 
-def test_a_slice_of_the_wrong_family_is_made_anew() -> None:
-    """An operator of before made it as IPv4 when nobody led."""
+def test_endpoint_slice_with_wrong_address_family_is_recreated() -> None:
+    """An older operator may have created the EndpointSlice as IPv4 while there was no leader."""
     seen = done(served(observed(ended(), ROUTED, pods=(BOTH,)), "IPv6"))
     assert isinstance(seen.endpoints, dict)
     metadata = {**seen.endpoints["metadata"], "uid": "of-before"}
@@ -52,16 +52,16 @@ def test_a_slice_of_the_wrong_family_is_made_anew() -> None:
     assert second in of(ENDPOINT_SLICE, [second])
 
 
-def test_how_many_nodes_answer_is_written_with_the_next_change() -> None:
-    """A node that goes is no reason to write every lease."""
+def test_healthy_node_count_is_written_only_with_next_status_change() -> None:
+    """The loss of one node must not trigger a status write for every lease."""
     seen = done(observed(held(), pods=(pod(),)))
     degraded = msgspec.structs.replace(HEALTHY, healthy=2, can_lose=0)
     assert plan(msgspec.structs.replace(seen, quorum=degraded)) == []
     assert status(msgspec.structs.replace(seen, quorum=degraded, history=ended()))["quorum"]["summary"] == "2/3"
 
 
-def test_a_lost_majority_is_told_once_in_full() -> None:
-    """Labels and one status, which a replica that does not lead may write, and nothing more when terms run out."""
+def test_majority_loss_updates_labels_and_status_only_once() -> None:
+    """A standby operator replica may make these writes. Nothing more is written when the lease later expires."""
     seen = done(observed(held(), ROUTED, pods=(pod(), pod("billing-1"))))
     lost = msgspec.structs.replace(seen, quorum=msgspec.structs.replace(HEALTHY, healthy=1, is_available=False))
     assert condition(lost, "Ready") == ("False", "NoMajority")
@@ -74,8 +74,7 @@ def test_a_lost_majority_is_told_once_in_full() -> None:
     assert plan(msgspec.structs.replace(after, history=ended("Expired"), holder_pod=None, quorum=gone)) == []
 
 
-def test_a_service_of_another_lease_is_named() -> None:
-    """The sentence says whose it is; nothing of it is written or deleted."""
+def test_service_owned_by_another_lease_is_reported_and_left_unchanged() -> None:
     seen = observed(held(), ROUTED, service=Foreign("orders"), endpoints=Foreign("orders"), pods=(pod(),))
     assert condition(seen, "Stalled") == ("True", "NameTaken")
     assert "'orders'" in next(c["message"] for c in status(seen)["conditions"] if c["type"] == "Stalled")

@@ -1,4 +1,4 @@
-"""The operator's histories follow a quorum of real nodes, also where no transition reports a change.
+"""The operator's lease history converges with a real quorum, even if no transition reports a change.
 
 Each holder here is cut off, so its lease expires without a release.
 """
@@ -27,7 +27,7 @@ def nodes(tmp_path: Path) -> Iterator[LocalQuorum]:
 
 @contextlib.asynccontextmanager
 async def following(endpoints: list[str]) -> AsyncIterator[tuple[QuorumLink, list[str]]]:
-    """Yield a link, and the holders that it has named for the lease; an empty name for none."""
+    """Yield a link and the sequence of holders that it has reported. An empty name means no holder."""
     named = [""]
 
     def on_lease(name: str) -> None:
@@ -46,7 +46,7 @@ async def following(endpoints: list[str]) -> AsyncIterator[tuple[QuorumLink, lis
 
 @contextlib.asynccontextmanager
 async def doomed(nodes: LocalQuorum, duration: str) -> AsyncIterator[None]:
-    """Hold the lease, and vanish at the end of the block."""
+    """Hold the lease, and disconnect without releasing it when the block exits."""
     with Relay(nodes.endpoints) as relay:
         async with leaderlease.connect(relay.endpoints, timeout=1.0) as client:
             await client.declare(NAME, duration=duration)
@@ -56,14 +56,14 @@ async def doomed(nodes: LocalQuorum, duration: str) -> AsyncIterator[None]:
 
 
 async def until_vacant(nodes: LocalQuorum) -> None:
-    """Wait until a majority says that nobody holds the lease."""
+    """Wait until a majority reports the lease as vacant."""
     async with asyncio.timeout(PATIENCE_S), leaderlease.connect(nodes.endpoints) as client:
         while (info := await client.get(NAME)) is not None and info.state != "vacant":  # noqa: ASYNC110
             await asyncio.sleep(0.05)
 
 
-async def test_a_term_ends_once_although_the_watched_node_expires_it_first(nodes: LocalQuorum) -> None:
-    """The other nodes restart later, so their timers end later, and the watched node reports nothing then."""
+async def test_expiry_is_recorded_once_when_watched_node_expires_lease_first(nodes: LocalQuorum) -> None:
+    """The other nodes restart, so their timers expire later. The watched node sends no event at that time."""
     first, *others = nodes.nodes
     async with following([first.endpoint]) as (link, named):
         async with doomed(nodes, "4s"):
@@ -78,7 +78,7 @@ async def test_a_term_ends_once_although_the_watched_node_expires_it_first(nodes
 
 
 @pytest.mark.nightly
-async def test_an_expired_holder_does_not_return_when_all_nodes_restart(nodes: LocalQuorum) -> None:
+async def test_expired_holder_does_not_reappear_when_all_nodes_restart(nodes: LocalQuorum) -> None:
     async with following(nodes.endpoints) as (link, named):
         async with doomed(nodes, "3s"):
             await until_async(lambda: named[-1] == "a")
@@ -93,7 +93,7 @@ async def test_an_expired_holder_does_not_return_when_all_nodes_restart(nodes: L
         assert link.history(NAME).terms[0].reason == "Expired"
 
 
-async def test_one_restarted_node_does_not_name_an_expired_holder_to_a_new_replica(nodes: LocalQuorum) -> None:
+async def test_new_operator_replica_ignores_expired_holder_from_restarted_node(nodes: LocalQuorum) -> None:
     async with doomed(nodes, "3s"):
         pass
     await until_vacant(nodes)
@@ -105,7 +105,7 @@ async def test_one_restarted_node_does_not_name_an_expired_holder_to_a_new_repli
 
 
 @pytest.mark.nightly
-async def test_a_lease_that_was_compacted_away_during_a_gap_has_no_holder(nodes: LocalQuorum) -> None:
+async def test_holder_is_cleared_if_lease_was_compacted_while_operator_was_disconnected(nodes: LocalQuorum) -> None:
     with Relay(nodes.endpoints) as relay:
         async with following(relay.endpoints) as (link, named), leaderlease.connect(nodes.endpoints) as client:
             lease = await client.acquire(NAME, "a", timeout=PATIENCE_S)

@@ -1,4 +1,4 @@
-"""What the operator's link sees of a quorum of real nodes that loses its majority, or all its disks."""
+"""How the operator's link detects that a real quorum has lost its majority or all its disks."""
 
 import asyncio
 import shutil
@@ -13,7 +13,7 @@ from support.observations import HEALTHY
 
 
 class Watched:
-    """A link, and a way to wait for what it sees."""
+    """A quorum link with a helper that waits for changes to its view."""
 
     def __init__(self, nodes: LocalQuorum) -> None:
         self._news = asyncio.Event()
@@ -25,15 +25,15 @@ class Watched:
         self._news.set()
 
     async def until(self, is_seen: Callable[[QuorumLink], bool]) -> None:
-        """Wait for a view."""
+        """Wait until the link satisfies the predicate."""
         async with asyncio.timeout(60):
             while not is_seen(self.link):
                 self._news.clear()
                 await self._news.wait()
 
 
-async def test_lost_disks_are_seen(tmp_path: Path) -> None:
-    """Nodes that wait with blank disks tell so on their client port; that is another thing than no answer."""
+async def test_loss_of_all_disks_is_detected(tmp_path: Path) -> None:
+    """Nodes report blank disks on their client port, which distinguishes them from unreachable nodes."""
     options = ("--known-clusters", str(tmp_path / "known"))
     with LocalQuorum(tmp_path / "data", options=options) as nodes:
         seen = Watched(nodes)
@@ -45,7 +45,7 @@ async def test_lost_disks_are_seen(tmp_path: Path) -> None:
                 nodes.kill(node)
                 shutil.rmtree(node.data)
             await seen.until(lambda link: not link.settled_view.is_known)
-            assert not seen.link.view.is_lost, "nobody answers, so nobody knows"
+            assert not seen.link.view.is_lost, "unreachable nodes do not imply lost disks"
             nodes.launch()
             await seen.until(lambda link: link.settled_view.is_lost)
             assert not seen.link.settled_view.is_available
@@ -53,8 +53,8 @@ async def test_lost_disks_are_seen(tmp_path: Path) -> None:
             await seen.link.stop()
 
 
-def test_an_election_is_no_news_of_the_quorum() -> None:
-    """The highest ballot rises with each: no object is looked at for that, and each is for a lost majority."""
+def test_view_callback_fires_on_availability_change_but_not_on_new_ballot() -> None:
+    """Every election raises the highest ballot. That must not cause all objects to be reconciled."""
     told: list[str] = []
     link = QuorumLink("default", ["127.0.0.1:1"], {}, lambda name: None, told.append)
     for changes, news in (

@@ -21,8 +21,8 @@ def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
 
 
 @pytest.mark.parametrize("kind", ["state", "resync"])
-async def test_one_node_that_knows_no_holder_ends_no_term(quorum: LocalQuorum, kind: str) -> None:
-    """A node that has just started says "nobody"; a majority is asked before anybody is told that a leader is lost."""
+async def test_vacancy_reported_by_single_node_does_not_end_term(quorum: LocalQuorum, kind: str) -> None:
+    """A newly started node reports no holder, so the link checks with a majority before reporting a lost leader."""
     name = f"shop/{kind}"
     changed: asyncio.Queue[str] = asyncio.Queue()
     link = QuorumLink("default", quorum.endpoints, {}, changed.put_nowait, changed.put_nowait)
@@ -46,8 +46,8 @@ async def test_one_node_that_knows_no_holder_ends_no_term(quorum: LocalQuorum, k
         await link.stop()
 
 
-async def test_nodes_are_told_which_pods_are_not_ready(quorum: LocalQuorum) -> None:
-    """When they change, and only by a replica for which that is to say."""
+async def test_unready_pods_are_reported_to_nodes(quorum: LocalQuorum) -> None:
+    """The responsible operator replica sends the set whenever it changes."""
     link = QuorumLink("default", quorum.endpoints, {}, lambda name: None, lambda name: None)
     told: list[set[str] | None] = [None]
     link.unready = lambda: told[-1]
@@ -67,7 +67,7 @@ async def test_nodes_are_told_which_pods_are_not_ready(quorum: LocalQuorum) -> N
         await link.stop()
 
 
-async def test_nodes_get_the_addresses_of_the_pods_while_a_majority_works(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_pod_addresses_are_sent_to_nodes_even_when_quorum_is_available(monkeypatch: pytest.MonkeyPatch) -> None:
     """Two drained nodes may reach the third and not each other. The next drain would then stop the quorum."""
     told = []
 

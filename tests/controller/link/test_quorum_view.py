@@ -1,4 +1,4 @@
-"""What is known of a lease, folded from transitions; and the plan for a LeaderQuorum."""
+"""Building a lease's history from transitions, and planning the status of a LeaderQuorum."""
 
 from typing import Any
 
@@ -26,7 +26,7 @@ A, B = Holder("a", "", "a" * 32), Holder("b", "", "b" * 32)
 
 
 def told(*transitions: tuple[str, int, Holder | None, int]) -> LeaseHistory:
-    """Fold (kind, term, holder, at)."""
+    """Build a history from (kind, term, holder, time) transitions."""
     history = EMPTY
     for kind, term, holder, at_ms in transitions:
         history = apply_transition(history, Transition(1, "shop/billing", kind, term, holder, at_ms))
@@ -56,13 +56,13 @@ def terms(history: LeaseHistory) -> list[tuple[int, str, int, int, str]]:
     ],
     ids=lambda value: str(value)[:70],
 )
-def test_fold(transitions: Any, expected: Any) -> None:
-    """Each kind of transition, gaps, repetitions and old news."""
+def test_history_is_built_from_transitions(transitions: Any, expected: Any) -> None:
+    """The cases cover every kind of transition, as well as gaps, duplicates and stale events."""
     assert terms(told(*transitions)) == expected
 
 
-def test_read_tells_when_it_was_granted_and_takes_an_expiry_back() -> None:
-    """A quorum read knows more than a stream that began in the middle."""
+def test_quorum_read_fills_in_grant_time_and_corrects_false_expiry() -> None:
+    """A quorum read has information that a watch lacks if it started in the middle of a term."""
     info = LeaseInfo("shop/billing", "held", A, 4, 3000, 2000, 123)
     assert terms(apply_info(told(("state", 4, A, 5)), info)) == [(4, "a", 123, 0, "")]
     assert apply_info(told(("acquired", 4, A, 5), ("expired", 4, None, 9)), info).holder == A
@@ -72,20 +72,19 @@ def test_read_tells_when_it_was_granted_and_takes_an_expiry_back() -> None:
     assert terms(apply_info(told(("acquired", 4, A, 5)), vacant)) == [(4, "a", 5, 0, "Unknown")]
 
 
-def test_the_same_term_by_another_nonce_is_of_another_quorum() -> None:
-    """A quorum grants a term once: nothing of what was known is mixed into it."""
+def test_history_is_reset_when_same_term_has_different_nonce() -> None:
+    """A quorum grants each term only once, so the second grant must come from a different quorum."""
     history = told(("acquired", 1, A, 5), ("released", 1, None, 9), ("acquired", 2, A, 10), ("acquired", 2, B, 60))
     assert terms(history) == [(2, "b", 60, 0, "")]
 
 
-def test_memory_of_terms_is_bounded() -> None:
-    """As many as a status shows."""
+def test_history_keeps_only_the_most_recent_terms() -> None:
+    """The limit is the number of terms that the status shows."""
     history = told(*(("acquired", term, A, term) for term in range(1, 30)))
     assert [one.term for one in history.terms] == list(range(29, 29 - TERMS_MAX, -1))
 
 
-def test_timestamp() -> None:
-    """As Kubernetes writes times, with milliseconds."""
+def test_timestamp_is_formatted_as_rfc_3339_with_milliseconds() -> None:
     assert timestamp(1_767_225_600_007) == "2026-01-01T00:00:00.007Z"
 
 
@@ -107,7 +106,7 @@ def body(status: Any = None) -> dict[str, Any]:
 
 
 def patched(actions: list[Action]) -> dict[str, Any]:
-    """Return the status that the plan wants."""
+    """Return the planned status."""
     (patch,) = [action for action in actions if isinstance(action, PatchStatus)]
     return dict(patch.status)
 
@@ -117,11 +116,11 @@ def conditions(status: dict[str, Any]) -> dict[str, tuple[str, str]]:
     return {c["type"]: (c["status"], c["reason"]) for c in status["conditions"]}
 
 
-def test_first_status_of_a_quorum() -> None:
-    """Members, numbers and three conditions; a second look has nothing to do, also when ballots have risen."""
+def test_initial_quorum_status_lists_members_counts_and_conditions() -> None:
+    """A second reconciliation writes nothing, even if the highest ballot has increased."""
     status = patched(plan_quorum(body(), SPEC, WELL, NOW))
     assert (status["summary"], status["epoch"], len(status["members"])) == ("3/3", 1, 3)
-    assert (status["nodeFailuresTolerated"], status["canLose"]) == (1, 1), "an earlier name stays"
+    assert (status["nodeFailuresTolerated"], status["canLose"]) == (1, 1), "the older field name is kept"
     assert conditions(status) == {
         "Available": ("True", "MajorityAnswers"),
         "MembershipSettled": ("True", "AsWanted"),
@@ -142,14 +141,14 @@ def test_first_status_of_a_quorum() -> None:
         (SPEC, msgspec.structs.replace(WELL, strangers=(("a:1", "u9"),)), "UnknownMember", ("True", "ForeignDisk")),
     ],
 )
-def test_conditions_of_a_quorum(spec: QuorumSpec, view: QuorumView, kind: str, expected: tuple[str, str]) -> None:
-    """What people look at first, of a quorum that has worked before."""
+def test_conditions_report_problems_of_previously_healthy_quorum(
+    spec: QuorumSpec, view: QuorumView, kind: str, expected: tuple[str, str]
+) -> None:
     before = patched(plan_quorum(body(), SPEC, WELL, NOW))
     assert conditions(patched(plan_quorum(body(before), spec, view, LATER)))[kind] == expected
 
 
-def test_a_first_installation_restores_nothing() -> None:
-    """No node answers, then too few, then a majority: no Event says that anything was lost, or is back."""
+def test_first_startup_emits_no_quorum_lost_or_restored_event() -> None:
     status: Any = None
     for view, expected in ((AWAY, "Starting"), (ONE_LEFT, "Starting"), (WELL, "MajorityAnswers")):
         actions = plan_quorum(body(status), SPEC, view, NOW)
@@ -158,8 +157,8 @@ def test_a_first_installation_restores_nothing() -> None:
         assert conditions(status)["Available"][1] == expected
 
 
-def test_loss_and_return_are_one_event_each() -> None:
-    """Under names that a second try repeats."""
+def test_quorum_loss_and_recovery_each_emit_one_event() -> None:
+    """Event names are deterministic, so a retry creates no duplicate."""
 
     def reasons(actions: list[Action]) -> list[tuple[str, str]]:
         return [(a.body["reason"], a.body["metadata"]["name"]) for a in actions if isinstance(a, Post)]
@@ -173,8 +172,8 @@ def test_loss_and_return_are_one_event_each() -> None:
     assert reasons(plan_quorum(body(), SPEC, ONE_LEFT, NOW)) == []
 
 
-def test_a_member_that_was_replaced_is_told_once() -> None:
-    """Its name is the same, and its uuid another."""
+def test_member_replacement_is_reported_once() -> None:
+    """The replacement has the same name but a different UUID."""
     status = patched(plan_quorum(body(), SPEC, WELL, NOW))
     members = (*WELL.members[:2], msgspec.structs.replace(WELL.members[2], uid="u9"))
     after = plan_quorum(body(status), SPEC, msgspec.structs.replace(WELL, members=members, epoch=2), LATER)
@@ -182,15 +181,14 @@ def test_a_member_that_was_replaced_is_told_once() -> None:
     assert plan_quorum(body(patched(after)), SPEC, msgspec.structs.replace(WELL, members=members, epoch=2), LATER) == []
 
 
-def test_quorum_out_of_sight_keeps_its_members() -> None:
-    """Nobody answers: what was known stays, marked as unknown."""
+def test_unreachable_quorum_keeps_its_members_with_unknown_health() -> None:
     status = patched(plan_quorum(body(patched(plan_quorum(body(), SPEC, WELL, NOW))), SPEC, AWAY, LATER))
     assert [member["health"] for member in status["members"]] == ["Unknown"] * 3
     assert status["summary"] == "0/3"
 
 
-def test_view_of_a_node() -> None:
-    """One node's answer makes the whole view; versions that others told before are kept."""
+def test_quorum_view_is_built_from_status_of_one_node() -> None:
+    """The versions that other members reported earlier are kept."""
     status = NodeStatus(
         request=1,
         name="node-0",

@@ -10,7 +10,7 @@ STEP_S = 0.25
 
 
 class Replicas:
-    """Replicas that take turns at one annotation."""
+    """Simulated operator replicas that coordinate through one annotation."""
 
     def __init__(self, names: str) -> None:
         self.standings = dict.fromkeys(names, Standing())
@@ -19,7 +19,7 @@ class Replicas:
         self.writes = 0
 
     def run(self, seconds: float, blind: str) -> set[str]:
-        """Let time pass; return the replicas that have reported meanwhile."""
+        """Advance time and return the replicas that acted as reporter. Those in ``blind`` reach no majority."""
         reporters = set()
         for _ in range(int(seconds / STEP_S)):
             self.now_s += STEP_S
@@ -43,14 +43,14 @@ def test_replicas_that_reach_a_majority_write_nothing() -> None:
 
 @pytest.mark.parametrize("order", ORDERS)
 @pytest.mark.parametrize("blind", ["a", "ab"])
-def test_blind_replicas_never_report_while_one_reaches_a_majority(order: str, blind: str) -> None:
+def test_no_outage_is_reported_while_any_replica_reaches_a_majority(order: str, blind: str) -> None:
     replicas = Replicas(order)
     assert replicas.run(600, blind) == set()
     assert replicas.writes <= 2 * len(blind) * (600 / PAUSE_MAX_S + 3)
 
 
 @pytest.mark.parametrize("order", ORDERS)
-def test_one_replica_reports_an_outage_soon_and_stays_the_only_one(order: str) -> None:
+def test_exactly_one_replica_reports_an_outage_promptly(order: str) -> None:
     replicas = Replicas(order)
     assert replicas.run(OBJECTION_S + STEP_S, "abc") == {order[0]}
     assert replicas.run(600, "abc") == {order[0]}
@@ -66,32 +66,32 @@ def test_one_replica_takes_over_from_a_dead_reporter(order: str) -> None:
     assert replicas.run(600, "abc") == second
 
 
-def test_an_outage_is_reported_soon_while_another_replica_backs_off() -> None:
+def test_outage_is_reported_promptly_while_another_replica_backs_off() -> None:
     replicas = Replicas("ab")
     replicas.run(100, "a")
     assert len(replicas.run(OBJECTION_S + PAUSE_FIRST_S, "ab")) == 1
 
 
-def test_a_replica_that_reaches_a_majority_stops_the_reporter() -> None:
+def test_outage_reporting_stops_when_another_replica_reaches_a_majority() -> None:
     replicas = Replicas("ab")
     assert replicas.run(10, "ab") == {"a"}
     replicas.run(STEP_S, "a")
     assert replicas.run(100, "a") == set()
 
 
-def test_the_annotation_is_removed_after_the_outage() -> None:
+def test_reporter_annotation_is_removed_after_outage() -> None:
     replicas = Replicas("a")
     replicas.run(10, "a")
     assert (replicas.run(1, ""), replicas.annotation) == (set(), "")
 
 
-def test_a_reporter_that_was_replaced_while_paused_stops() -> None:
+def test_reporter_stops_if_it_was_replaced_while_paused() -> None:
     standing, wanted = decide(Standing(role=Role.REPORTER), "b reports", name="a", is_blind=True, now_s=0)
     assert (standing.role, wanted) == (Role.SILENT, "b reports")
 
 
 @pytest.mark.parametrize("left", ["dead claims", "dead reports", "nonsense"])
-def test_an_annotation_of_nobody_does_not_silence_the_replicas(left: str) -> None:
+def test_stale_or_invalid_annotation_does_not_prevent_outage_report(left: str) -> None:
     replicas = Replicas("a")
     replicas.annotation = left
     assert replicas.run(PAUSE_FIRST_S + OBJECTION_S + 1, "a") == {"a"}

@@ -1,4 +1,4 @@
-"""Running pods are given the authorities of the nodes as they are now."""
+"""The operator keeps the nodes' CA bundle up to date in running pods."""
 
 from pathlib import Path
 from typing import Any
@@ -24,12 +24,12 @@ def body(name: str = "billing-0", ca: str = OLD, **annotations: str) -> dict[str
 
 
 def pod(ca: str = OLD, **changes: Any) -> Pod:
-    """Return an injected pod, as we keep it."""
+    """Return an injected pod in the operator's internal representation."""
     return msgspec.structs.replace(pod_of(body(ca=ca)), **changes)
 
 
-def test_a_pod_with_other_authorities_is_given_ours() -> None:
-    """Whatever it has: in an overlap both, after it the new one alone."""
+def test_pod_with_outdated_ca_bundle_is_updated() -> None:
+    """The pod gets both CAs during a rotation, and only the new one afterwards."""
     for has, wanted in ((OLD, OLD + NEW), (OLD + NEW, NEW), (OLD, NEW)):
         assert plan_ca_bundle(pod(has), wanted, is_ours=True) == [Annotate(pod(has), "leaderlease.dev/ca", wanted)]
 
@@ -55,13 +55,11 @@ def test_a_pod_with_other_authorities_is_given_ours() -> None:
         "hand-written",
     ],
 )
-def test_others_are_left_alone(one: Pod, wanted: str, is_ours: bool) -> None:
-    """Nothing is written that already says what is wanted, or that is not ours to write."""
+def test_ca_bundle_is_not_written_to_up_to_date_or_ineligible_pods(one: Pod, wanted: str, is_ours: bool) -> None:
     assert plan_ca_bundle(one, wanted, is_ours=is_ours) == []
 
 
-def test_the_same_certificates_are_the_same_however_they_are_written() -> None:
-    """Order, spaces and repetition do not matter; another certificate does."""
+def test_certificate_digest_ignores_order_whitespace_and_duplicates() -> None:
     assert certificates_digest(OLD + NEW) == certificates_digest(f"# both\n{NEW}  \n{OLD}{NEW}")
     assert certificates_digest(OLD) != certificates_digest(OLD + NEW)
     assert certificates_digest("none") == ""
@@ -77,8 +75,7 @@ def known(quorum_of: str = "leaderlease-system") -> Cache:
     return cache
 
 
-async def test_a_renewed_file_reaches_the_pods(tmp_path: Path) -> None:
-    """Looked at, told, planned for each pod, and counted until it is done."""
+async def test_renewed_ca_file_is_propagated_to_pods(tmp_path: Path) -> None:
     file = tmp_path / "ca.crt"
     file.write_text(OLD)
     applied: list[Action] = []
@@ -100,8 +97,8 @@ async def test_a_renewed_file_reaches_the_pods(tmp_path: Path) -> None:
     ]
 
 
-async def test_pods_of_another_operator_are_left_to_it(tmp_path: Path) -> None:
-    """Two installations in one cluster have two authorities."""
+async def test_pods_of_another_operator_are_not_updated(tmp_path: Path) -> None:
+    """Each installation in a cluster has its own CA."""
     file = tmp_path / "ca.crt"
     file.write_text(NEW)
 
@@ -115,10 +112,10 @@ async def test_pods_of_another_operator_are_left_to_it(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("content", ["", "no certificate", OLD.replace("MII", "!!!"), "x" * 70_000])
-def test_a_file_that_cannot_be_used_changes_nothing(
+def test_invalid_ca_file_is_ignored_and_logged_once(
     content: str, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Pods would lose the nodes; it is said once."""
+    """Pods could not connect to the nodes with an invalid bundle."""
     file = tmp_path / "ca.crt"
     file.write_text(OLD)
     trust = CaBundle(file, "x", known(), lambda actions: None, lambda: None)  # type: ignore[arg-type, return-value]

@@ -20,7 +20,7 @@ NOW_S = 1_800_000_000
 
 
 def lasting(days: float, *, left: float) -> Validity:
-    """Return the validity of a certificate of which some days are left."""
+    """Return a validity period of ``days`` days, with ``left`` days remaining."""
     return Validity(NOW_S + (left - days) * DAY_S, NOW_S + left * DAY_S)
 
 
@@ -60,14 +60,14 @@ def test_message_names_each_overdue_certificate_once_and_does_not_change_with_ti
 
 
 @pytest.mark.parametrize(("validity", "text"), [(lasting(90, left=-1), "A expired at"), (Validity(), "A has expired")])
-def test_expired_certificate_has_its_own_reason(validity: Validity, text: str) -> None:
+def test_expired_certificate_is_reported_with_reason_expired(validity: Validity, text: str) -> None:
     condition = plan_expiry([("A", validity)], told("job", 30), NOW_S)
     assert condition is not None
     assert (condition.reason, condition.message.startswith(text)) == ("Expired", True)
 
 
 @pytest.mark.parametrize("left_days", [3, -1])
-def test_handshake_reads_the_certificate_of_a_node(left_days: int) -> None:
+def test_node_certificate_validity_is_read_from_tls_handshake(left_days: int) -> None:
     authority, server, client = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.create_default_context()
     end = datetime.datetime.now(datetime.UTC).replace(microsecond=0) + datetime.timedelta(days=left_days)
     begin = end - datetime.timedelta(days=90)

@@ -19,25 +19,25 @@ def secret(certificate: str, changed_at: str | None, **annotations: str) -> Json
 
 
 @pytest.mark.parametrize("changed_at", ["4", "5", None, "soon"])
-def test_update_that_is_not_newer_keeps_the_data_and_its_description(changed_at: str | None) -> None:
+def test_stale_secret_update_keeps_existing_data_and_certificate_annotations(changed_at: str | None) -> None:
     data, annotations = plan_keep(secret("new", "5", team="a"), secret("old", changed_at, team="b"))
     assert data["value"] == {"tls.crt": "new"}
     assert annotations["value"] == {"team": "b", END: "new", ANNOTATION_CHANGED: "5"}
 
 
-def test_newer_data_and_changes_of_metadata_pass() -> None:
+def test_newer_data_and_metadata_only_updates_are_allowed() -> None:
     assert plan_keep(secret("old", "5"), secret("new", "6")) == []
     assert plan_keep(secret("old", "5"), secret("old", "5", team="b")) == []
 
 
 @pytest.mark.parametrize(("before", "after"), [(None, "1000"), ("5", "1000"), ("2000", "2001")])
-def test_write_is_newer_whatever_the_clock_says_and_only_over_what_was_read(before: str | None, after: str) -> None:
+def test_secret_write_always_advances_timestamp_and_pins_resource_version(before: str | None, after: str) -> None:
     metadata = plan_write("shop", secret("new", None), secret("old", before), NOW)["metadata"]
     assert (metadata["annotations"][ANNOTATION_CHANGED], metadata["resourceVersion"]) == (after, "7")
 
 
 @pytest.mark.parametrize("managers", [["helm", MANAGER], [MANAGER]])
-def test_our_fields_are_given_up_once(managers: list[str]) -> None:
+def test_operator_gives_up_field_ownership_idempotently(managers: list[str]) -> None:
     owners = [{"manager": one, "fieldsV1": {"f:data": {}}} for one in managers]
     patch = plan_disown({"metadata": {"resourceVersion": "7", "managedFields": owners}})
     assert patch is not None

@@ -1,4 +1,4 @@
-"""Certificates of an installation: issued once, kept while they are good, and good for TLS between real ends."""
+"""Issuing, renewing and rotating an installation's certificates, checked with real TLS handshakes."""
 
 import base64
 import datetime
@@ -38,30 +38,29 @@ def issue(
     return written
 
 
-def test_everything_is_issued_once() -> None:
-    """The first run writes two authorities and three certificates, the second nothing."""
+def test_certificates_are_issued_only_on_first_run() -> None:
+    """The first run writes two CAs and three certificates."""
     found: dict[str, Json | None] = dict.fromkeys(SECRETS)
     assert sorted(issue(found)) == sorted(SECRETS)
     assert issue(found) == {}
 
 
-def test_what_ends_soon_is_issued_anew_by_the_same_authority() -> None:
-    """With less than 30 of 90 days left certificates are renewed; authorities, which last longer, are kept."""
+def test_expiring_certificates_are_renewed_without_replacing_ca() -> None:
+    """A 90-day certificate is renewed when fewer than 30 days remain. The CAs are valid for longer."""
     found: dict[str, Json | None] = {}
     issue(found)
     assert issue(found, NOW + 59 * DAY) == {}
     assert sorted(issue(found, NOW + 61 * DAY)) == ["ll-node-tls", "ll-operator-tls", "ll-webhook-tls"]
 
 
-def test_other_names_need_another_certificate() -> None:
-    """Only the certificate whose names have changed is issued anew."""
+def test_only_certificate_with_changed_names_is_reissued() -> None:
     found: dict[str, Json | None] = {}
     issue(found)
     assert list(issue(found, names={**NAMES, "node": ("elsewhere",)})) == ["ll-node-tls"]
 
 
-def test_a_lost_authority_is_trusted_on() -> None:
-    """Its Secret was deleted, and its key with it: what it signed stays in use until everybody trusts the next one."""
+def test_old_ca_stays_trusted_after_its_secret_is_deleted() -> None:
+    """The CA's key is lost, but the certificates that it signed stay in use until all peers trust the new CA."""
     found: dict[str, Json | None] = {}
     issue(found)
     tls = ("ll-node-tls", "ll-operator-tls")
@@ -73,7 +72,7 @@ def test_a_lost_authority_is_trusted_on() -> None:
     assert issue(found) == {}
     needed = issue(found, names={**NAMES, "node": ("elsewhere",)})
     assert list(needed) == ["ll-node-tls"]
-    assert issue(found, names={**NAMES, "node": ("elsewhere",)}) == {}, "the next one signs what is needed now"
+    assert issue(found, names={**NAMES, "node": ("elsewhere",)}) == {}, "the certificate signed by the new CA is kept"
     issue(found, NOW + Lifetimes().overlap)
     after = {name: pem(found, name, "tls.crt") for name in tls}
     assert not set(after.values()) & set(before.values())
@@ -84,7 +83,7 @@ OVERLAP = Lifetimes().overlap
 
 
 def ask(found: dict[str, Json | None], kind: str, text: str) -> None:
-    """Annotate the Secret of an authority, as people do."""
+    """Request a rotation by annotating the CA's Secret, as an administrator would."""
     secret = found[f"ll-{kind}-ca"]
     assert secret is not None
     secret["metadata"].setdefault("annotations", {})["leaderlease.dev/rotate"] = text
@@ -98,19 +97,22 @@ def pem(found: dict[str, Json | None], name: str, key: str) -> bytes:
 
 
 def trusted(found: dict[str, Json | None], leaf: str) -> list[x509.Certificate]:
-    """Return the authorities that the owner of a leaf is to trust."""
+    """Return the CAs in the trust bundle of a leaf certificate's Secret."""
     return x509.load_pem_x509_certificates(pem(found, f"ll-{leaf}-tls", "ca.crt"))
 
 
-def test_an_authority_is_replaced_in_three_steps() -> None:
-    """It is trusted, then it signs, then the one before goes; each step waits for an overlap, and writes no more."""
+def test_ca_is_rotated_in_three_steps() -> None:
+    """First the new CA is trusted, then it signs the certificates, and finally the old CA is removed.
+
+    The steps are one overlap period apart, and nothing is written between them.
+    """
     found: dict[str, Json | None] = {}
     issue(found)
     first = pem(found, "ll-node-tls", "tls.crt")
     [old] = trusted(found, "node")
     ask(found, "node", "2026-11")
     assert sorted(issue(found, NOW)) == ["ll-node-ca", "ll-node-tls", "ll-operator-tls"]
-    ask(found, "node", "2026-11")  # the API server keeps what people wrote
+    ask(found, "node", "2026-11")  # the API server preserves the user's annotation
     assert pem(found, "ll-node-tls", "tls.crt") == first
     [kept, new] = trusted(found, "node")
     assert (kept, trusted(found, "operator")) == (old, [old, new])
@@ -131,8 +133,8 @@ def test_an_authority_is_replaced_in_three_steps() -> None:
     assert len(trusted(found, "webhook")) == 1
 
 
-def test_an_authority_that_ends_is_replaced_while_it_outlasts_what_it_signs() -> None:
-    """Nobody has to ask: with 90 days for certificates and two overlaps of a week it begins 104 days before the end."""
+def test_ca_is_rotated_automatically_before_it_expires() -> None:
+    """Rotation starts 104 days before expiry: the 90-day certificate lifetime plus two one-week overlaps."""
     found: dict[str, Json | None] = {}
     issue(found)
     soon = NOW + datetime.timedelta(days=3650) - Lifetimes().ca_renew_before
@@ -148,8 +150,8 @@ def test_an_authority_that_ends_is_replaced_while_it_outlasts_what_it_signs() ->
     assert before.not_valid_after_utc > soon + DAY + 2 * OVERLAP
 
 
-def test_an_authority_that_has_ended_waits_for_nothing() -> None:
-    """Whoever comes too late is not made to wait for an overlap of which nobody has anything."""
+def test_expired_ca_is_replaced_immediately() -> None:
+    """An overlap period is useless once the old CA has expired."""
     found: dict[str, Json | None] = {}
     issue(found)
     late = NOW + datetime.timedelta(days=3651)
@@ -159,8 +161,8 @@ def test_an_authority_that_has_ended_waits_for_nothing() -> None:
     assert trusted(found, "node")[0].not_valid_after_utc > late
 
 
-def test_the_api_server_trusts_both_authorities_of_the_webhook() -> None:
-    """Its bundle changes with the Secret, before the webhook shows a certificate of the new one."""
+def test_webhook_ca_bundle_contains_both_cas_during_rotation() -> None:
+    """The API server must trust the new CA before the webhook presents a certificate signed by it."""
     found: dict[str, Json | None] = {}
     issue(found)
     ask(found, "webhook", "now")
@@ -173,10 +175,9 @@ def test_the_api_server_trusts_both_authorities_of_the_webhook() -> None:
 
 
 @pytest.mark.parametrize("step", range(4))
-def test_at_each_step_old_and_new_files_trust_each_other(step: int, tmp_path: Path) -> None:
-    """One node has the files of this step, another still those of the step before: both ways they shake hands."""
+def test_nodes_one_ca_rotation_step_apart_trust_each_other(step: int, tmp_path: Path) -> None:
     found: dict[str, Json | None] = {}
-    began = NOW - 4 * OVERLAP  # the handshake goes by the real clock
+    began = NOW - 4 * OVERLAP  # the handshake uses the real clock
     issue(found, began)
     ask(found, "node", "now")
     states = [dict(found)]
@@ -191,15 +192,15 @@ def test_at_each_step_old_and_new_files_trust_each_other(step: int, tmp_path: Pa
         assert _handshake(client_context(*files[here]), server)
 
 
-def test_a_secret_with_something_else_is_refused() -> None:
-    """Overwriting what somebody put there would be worse than stopping."""
+def test_secret_with_unrecognized_content_is_rejected() -> None:
+    """Failing is safer than overwriting a user's data."""
     data = {name: base64.b64encode(b"mine").decode() for name in ("tls.crt", "tls.key")}
     with pytest.raises(ConfigError, match="Secret ll-node-tls"):
         issue({"ll-node-tls": {"data": data}})
 
 
-def test_the_operators_certificate_cannot_pose_as_a_node() -> None:
-    """It is for clients alone, so that whoever dials an address cannot be led to its owner."""
+def test_operator_certificate_is_valid_only_for_client_authentication() -> None:
+    """The certificate must not allow its owner to impersonate a node."""
     found: dict[str, Json | None] = {}
     secret = issue(found)["ll-operator-tls"]
     certificate = x509.load_pem_x509_certificate(base64.b64decode(secret["data"]["tls.crt"]))
@@ -215,8 +216,10 @@ def _files(secret: Json, home: Path) -> tuple[Path, Path, Path]:
 
 
 @pytest.mark.parametrize(("kind", "is_trusted"), [("operator", True), ("webhook", False)])
-def test_nodes_take_the_operator_and_not_the_webhook(kind: str, is_trusted: bool, tmp_path: Path) -> None:
-    """A handshake between real contexts: the webhook's authority says nothing to nodes."""
+def test_nodes_accept_operator_certificate_and_reject_webhook_certificate(
+    kind: str, is_trusted: bool, tmp_path: Path
+) -> None:
+    """The webhook has a separate CA, which the nodes do not trust."""
     found: dict[str, Json | None] = {}
     written = issue(found)
     cert, key, ca = _files(written["ll-node-tls"], tmp_path / "node")
@@ -231,7 +234,7 @@ def test_nodes_take_the_operator_and_not_the_webhook(kind: str, is_trusted: bool
 
 
 def _handshake(client: ssl.SSLContext, server: ssl.SSLContext) -> bool:
-    """Shake hands in memory; raises ``ssl.SSLError`` where one side refuses the other."""
+    """Perform a TLS handshake in memory. Raise ``ssl.SSLError`` if either side rejects the other."""
     to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
     here = client.wrap_bio(to_client, to_server, server_hostname="localhost")
     there = server.wrap_bio(to_server, to_client, server_side=True)
@@ -248,8 +251,8 @@ def _handshake(client: ssl.SSLContext, server: ssl.SSLContext) -> bool:
     return False
 
 
-def test_the_webhooks_configuration_is_written_when_it_trusts_another() -> None:
-    """Its authority is filled in once, and nothing else is touched."""
+def test_webhook_configuration_is_patched_only_when_ca_bundle_differs() -> None:
+    """The patch sets only the CA bundle."""
     authority = new_ca("a", NOW, 1).certificate
     [action] = plan_webhook("hooks", {"webhooks": [{"name": "inject.leaderlease.dev", "clientConfig": {}}]}, authority)
     assert isinstance(action, Apply)

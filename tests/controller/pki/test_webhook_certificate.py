@@ -1,4 +1,4 @@
-"""The webhook's certificate: renewed while it is in use, and told when it ran out."""
+"""Reloading the webhook's certificate, and reporting its expiry."""
 
 import os
 import time
@@ -16,13 +16,13 @@ from support.refusals import names
 
 
 def write_certificate(home: Path, authority: trustme.CA, **options: Any) -> tuple[Path, Path]:
-    """Write a certificate and its key, as a renewed Secret would come."""
+    """Replace the certificate and key files, as an update of a mounted Secret does."""
     cert, key, _ = issue_files(authority, home, **options)
     return cert, key
 
 
-async def test_renewed_certificate_is_taken(tmp_path: Path) -> None:
-    """Once for each state of the files; files that do not fit together leave the old one in use."""
+async def test_renewed_certificate_is_reloaded_once(tmp_path: Path) -> None:
+    """If the key does not match the certificate, the previous certificate stays in use."""
     authority = trustme.CA()
     certificate = Certificate(*write_certificate(tmp_path, authority))
     assert await certificate.check_files() is False
@@ -38,8 +38,8 @@ async def test_renewed_certificate_is_taken(tmp_path: Path) -> None:
     assert await certificate.check_files() is True
 
 
-async def test_renewed_certificate_that_does_not_say_when_it_ends_is_taken(tmp_path: Path) -> None:
-    """The file may be replaced once more before it is read for that: the end of the one before stands."""
+async def test_renewed_certificate_is_loaded_when_its_expiry_is_unknown(tmp_path: Path) -> None:
+    """The file can be replaced again before its expiry time is read. The previous expiry time is then kept."""
     authority = trustme.CA()
     certificate = Certificate(*write_certificate(tmp_path, authority))
     before = certificate.ends_at_s
@@ -49,8 +49,7 @@ async def test_renewed_certificate_that_does_not_say_when_it_ends_is_taken(tmp_p
     assert certificate.ends_at_s == before
 
 
-def test_certificate_that_ran_out_is_told(tmp_path: Path) -> None:
-    """The sentence names file, time and the way out."""
+def test_expired_certificate_is_reported_with_file_time_and_remedy(tmp_path: Path) -> None:
     ended = datetime(2030, 1, 1, tzinfo=UTC)
     certificate = Certificate(*write_certificate(tmp_path, trustme.CA(), not_after=ended))
     assert certificate.check(ended.timestamp() - 1) == "ok"
@@ -59,7 +58,6 @@ def test_certificate_that_ran_out_is_told(tmp_path: Path) -> None:
     assert certificate.ends_at_s == ended.timestamp() > time.time()
 
 
-def test_certificate_is_refused_by_its_own_flag(tmp_path: Path) -> None:
-    """The sentence speaks of the webhook's flags."""
+def test_missing_certificate_error_names_webhook_cert_flag(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=f"--webhook-cert {os.fspath(tmp_path)}/no.crt"):
         Certificate(tmp_path / "no.crt", tmp_path / "no.key")

@@ -1,4 +1,4 @@
-"""In which order nodes restart, where they run, and what their LeaderQuorum says of it."""
+"""The restart order and placement of nodes, and how the LeaderQuorum status reports them."""
 
 from types import SimpleNamespace
 from typing import Any
@@ -31,7 +31,7 @@ NAMES = ("node-0", "node-1", "node-2")
 
 
 def node(ordinal: int, revision: str = "old", **changes: Any) -> NodePod:
-    """Return a pod that has run for long."""
+    """Return a pod that has been ready for a long time."""
     name = f"node-{ordinal}"
     found = NodePod(name, f"uid-{name}", f"host-{ordinal}", revision, True, 1.0, False, False)
     return msgspec.structs.replace(found, **changes)
@@ -43,7 +43,7 @@ def nodes(*pods: NodePod, replicas: int = 3, update_from: int | None = 0) -> Nod
 
 
 def view(*down: str, names: tuple[str, ...] = NAMES) -> QuorumView:
-    """Return a quorum without some of its members."""
+    """Return a quorum view in which the given members are unreachable."""
     members = tuple(Member(name, name, "Unreachable" if name in down else "Healthy") for name in names)
     healthy = len(names) - len(down)
     is_available = healthy > len(names) // 2
@@ -88,8 +88,7 @@ DOWN = {"ready_s": 0.0, "is_running": False}
         *("a canary", "rollout not managed by the operator", "single node"),
     ],
 )
-def test_a_restart_never_costs_the_majority(seen: NodeSet, quorum: QuorumView, pod: str, is_free: bool) -> None:
-    """Whatever Kubernetes would do: two of three are there at each moment."""
+def test_restart_order_preserves_the_majority(seen: NodeSet, quorum: QuorumView, pod: str, is_free: bool) -> None:
     found = next_restart(seen, quorum, NOW_S)
     assert (found.pod.name if found.pod else "", found.is_free) == (pod, is_free)
 
@@ -104,7 +103,7 @@ def test_a_restart_never_costs_the_majority(seen: NodeSet, quorum: QuorumView, p
         ({}, NOW_S - 61, ""),
     ],
 )
-def test_the_last_node_restarts_when_the_others_reach_each_other(
+def test_last_node_restart_waits_until_other_nodes_reach_each_other(
     reached: dict[str, str], ready_s: float, waits_for: str
 ) -> None:
     seen = nodes(node(0), node(1, "new", ready_s=ready_s), node(2, "new"))
@@ -114,13 +113,13 @@ def test_the_last_node_restarts_when_the_others_reach_each_other(
 
 
 @pytest.mark.parametrize(("stalled", "pod"), [("node-1", None), ("node-2", node(2))])
-def test_no_node_restarts_while_the_disk_of_another_stalls(stalled: str, pod: NodePod | None) -> None:
+def test_restart_is_blocked_while_another_node_has_stalled_disk(stalled: str, pod: NodePod | None) -> None:
     statuses = [status(name, " ".join(NAMES), is_disk_stalled=name == stalled) for name in NAMES]
     assert confirm_restart(node(2), nodes(node(0), node(1), node(2)), view(), statuses, NOW_S).pod == pod
 
 
 @pytest.mark.parametrize("waited_s", [1.0, heir_wait_s(PROOF_S), heir_wait_s(PROOF_MAX_S)])
-def test_operator_restarts_no_node_that_waits_after_a_power_loss(waited_s: float) -> None:
+def test_operator_does_not_restart_nodes_during_their_wait_after_power_loss(waited_s: float) -> None:
     waiting = {"ready_s": 0.0, "started_s": NOW_S - waited_s}
     for seen, quorum in (
         (nodes(*(node(i, "new", **waiting) for i in range(3))), view(*NAMES)),
@@ -130,8 +129,8 @@ def test_operator_restarts_no_node_that_waits_after_a_power_loss(waited_s: float
         assert next_restart(seen, quorum, NOW_S).pod is None
 
 
-def test_five_nodes_go_on_without_a_lost_disk() -> None:
-    """An upgrade does not wait for what never comes back, as long as a majority is left."""
+def test_five_node_update_continues_despite_one_lost_disk() -> None:
+    """The lost disk will not come back, and the remaining nodes keep a majority during a restart."""
     lost = node(0, "new", is_disk_lost=True, **DOWN)
     names = tuple(f"node-{i}" for i in range(5))
     five = nodes(lost, *(node(i) for i in range(1, 5)), replicas=5)
@@ -168,13 +167,15 @@ STARTED = {"ready_s": 0.0, "started_s": NOW_S - STARTED_S}
         *("a rollback", "a rollback without a majority", "the new version refuses the disk", "the new pod never votes"),
     ],
 )
-def test_update_continues_only_after_a_pod_has_worked_with_it(seen: NodeSet, quorum: QuorumView, pod: str) -> None:
+def test_update_continues_only_after_one_pod_runs_new_revision_successfully(
+    seen: NodeSet, quorum: QuorumView, pod: str
+) -> None:
     found = next_restart(seen, quorum, NOW_S)
     assert (found.pod.name if found.pod else "") == pod
     assert pod or seen.pods[-1].name in found.why
 
 
-def test_only_scalers_lose_their_ownership() -> None:
+def test_only_scale_subresource_managers_are_removed_from_managed_fields() -> None:
     helm, scaler = {"manager": "helm"}, {"manager": "kubectl", "subresource": "scale"}
     for entries, kept in (([helm], None), ([], None), ([helm, scaler], [helm]), ([scaler], [{}])):
         patch = without_scale_owners({"metadata": {"resourceVersion": "7", "managedFields": entries}})
@@ -195,8 +196,8 @@ def body(**spec: Any) -> Json:
     }
 
 
-def test_a_stateful_set_is_read() -> None:
-    """With its own pods alone; without our mark Kubernetes updates it, and before it is observed nobody does."""
+def test_node_set_is_built_from_statefulset_and_its_own_pods() -> None:
+    """The operator orders restarts only with the OnDelete strategy, and only once the generation is observed."""
     ended = {"state": {"waiting": {"reason": "CrashLoopBackOff"}}, "lastState": {"terminated": {"exitCode": 78}}}
     metadata = {"name": "node-1", "uid": "u", "labels": {"controller-revision-hash": "old"}}
     pods = [
@@ -210,8 +211,8 @@ def test_a_stateful_set_is_read() -> None:
     assert node_set_of({**body(), "status": {"updateRevision": "old", "observedGeneration": 1}}, []).update_from is None
 
 
-def test_hosts_are_counted_not_nodes() -> None:
-    """Two of three on one host: that host's loss stops everything."""
+def test_tolerated_failures_are_counted_per_host() -> None:
+    """If two of three nodes share a host, losing that host means losing the majority."""
     apart = nodes(*(node(i) for i in range(3)))
     together = nodes(node(0), node(1), node(2, host="host-0"))
     assert (failures_tolerated(apart, view()), crowded(apart)) == (1, ("", ()))
@@ -223,14 +224,14 @@ def test_hosts_are_counted_not_nodes() -> None:
 
 
 class Quorum:
-    """A LeaderQuorum whose status is what the plans wanted."""
+    """A LeaderQuorum that stores each planned status update."""
 
     def __init__(self) -> None:
         metadata = {"name": "default", "uid": "11111111-2", "generation": 1, "resourceVersion": "1"}
         self.body: Json = {"kind": "LeaderQuorum", "metadata": metadata, "spec": {"endpoints": ["a:1"]}}
 
     def check(self, quorum: QuorumView, seen: NodeSet | None, restart: Restart = Restart()) -> list[str]:  # noqa: B008
-        """Carry out a plan; return the reasons of its Events, and ``status`` for a write."""
+        """Apply a plan and return the reasons of its Events, plus ``status`` if it writes the status."""
         told = []
         for action in plan_quorum(self.body, quorum_spec(self.body), quorum, NOW, seen, restart):
             if isinstance(action, PatchStatus):
@@ -250,8 +251,8 @@ class Quorum:
 WHOLE = nodes(*(node(i, "new") for i in range(3)))
 
 
-def test_a_lost_majority_is_one_write_and_one_event() -> None:
-    """Whatever happens to its pods meanwhile, and in whichever words the connection fails."""
+def test_lost_majority_causes_one_status_write_and_one_event() -> None:
+    """Pod changes during the outage cause no further writes."""
     quorum = Quorum()
     quorum.check(view(), WHOLE)
     assert quorum.check(view("node-0", "node-1"), WHOLE) == ["QuorumLost", "status"]
@@ -261,8 +262,8 @@ def test_a_lost_majority_is_one_write_and_one_event() -> None:
     assert quorum.check(view(), WHOLE) == ["QuorumRestored", "status"]
 
 
-def test_lost_disks_name_the_way_out() -> None:
-    """Nobody starts the quorum anew but a person, who must know how."""
+def test_disks_lost_condition_includes_recovery_instructions() -> None:
+    """Recovery is manual, so the administrator needs to know the command."""
     quorum = Quorum()
     quorum.check(view(), WHOLE)
     lost = msgspec.structs.replace(view(), is_known=False, is_available=False, is_lost=True, error="x")
@@ -272,18 +273,17 @@ def test_lost_disks_name_the_way_out() -> None:
     assert "kubectl annotate --overwrite" in find(quorum.body["status"], "Available")["message"]
 
 
-def test_one_lost_disk_is_told() -> None:
-    """The others work, so nobody notices otherwise before the next failure."""
+def test_single_lost_disk_is_reported() -> None:
+    """The quorum keeps working, so the loss would otherwise go unnoticed until the next failure."""
     quorum = Quorum()
     quorum.check(view(), WHOLE)
     seen = nodes(node(0, "new", is_disk_lost=True, **DOWN), node(1, "new"), node(2, "new"))
     assert quorum.check(view("node-0"), seen) == ["MemberLost", "status"]
     assert quorum.condition("UnknownMember") == quorum.condition("AcceptorAmnesia") == ("True", "DiskLost")
-    assert quorum.check(view("node-0"), None) == [], "another replica that has not looked yet keeps it"
+    assert quorum.check(view("node-0"), None) == [], "a replica that has not read the pods keeps the condition"
 
 
-def test_pods_are_told() -> None:
-    """Where they run, and whether they have the present template."""
+def test_status_reports_pod_placement_and_update_progress() -> None:
     quorum = Quorum()
     quorum.check(view(), WHOLE)
     assert (quorum.condition("Spread"), quorum.condition("NodesUpdated")) == (
@@ -332,7 +332,7 @@ def test_unwritable_volume_is_reported_without_a_quorum(release: str, command: s
     assert find(quorum.body["status"], "NodeFailing")["message"].endswith(command)
 
 
-def test_shared_host_gets_one_event() -> None:
+def test_nodes_sharing_a_host_cause_only_one_event() -> None:
     quorum = Quorum()
     quorum.check(view(), WHOLE)
     shared = nodes(*WHOLE.pods[:2], node(2, "new", host="host-0"))
@@ -350,8 +350,8 @@ def test_quorum_without_a_majority_tolerates_no_host_failure() -> None:
     assert quorum.body["status"]["failuresTolerated"] == 0
 
 
-def test_a_stateful_set_that_was_scaled_is_told() -> None:
-    """Its new pods are no members, and its old ones are: whoever scaled it is told the number that works."""
+def test_manually_scaled_statefulset_is_reported_in_membership_condition() -> None:
+    """Scaling the StatefulSet neither adds nor removes quorum members."""
     quorum = {"metadata": {"name": "default", "uid": "11111111-2222"}, "spec": {"endpoints": ["a:1"]}}
     for replicas, expected in (
         (3, ("True", "AsWanted", "3")),

@@ -1,4 +1,4 @@
-"""The LeaderQuorum of the installation: applied when it must be, and never otherwise."""
+"""When the operator creates or updates the LeaderQuorum of its own installation."""
 
 import errno
 import os
@@ -26,8 +26,8 @@ WANTED: Json = {
 }
 
 
-def test_a_missing_quorum_is_applied_with_its_owner() -> None:
-    """The owner's uid, which only the API server knows, is filled in."""
+def test_missing_quorum_is_created_with_owner_reference() -> None:
+    """The operator adds the owner's UID, which is assigned by the API server."""
     [action] = plan_own_quorum(WANTED, None, "u-1")
     assert isinstance(action, Apply)
     assert action.body["spec"] == WANTED["spec"]
@@ -36,26 +36,26 @@ def test_a_missing_quorum_is_applied_with_its_owner() -> None:
     ]
 
 
-def test_a_quorum_that_says_the_same_is_left_alone() -> None:
-    """Status and defaults of the server are no difference, so nothing is written while nothing changes."""
+def test_up_to_date_quorum_is_not_rewritten() -> None:
+    """The comparison ignores the status and server-side defaults."""
     found = {**WANTED, "spec": {**WANTED["spec"], "clusterUID": "x"}, "status": {"healthy": 3}}
     assert plan_own_quorum(WANTED, found, "") == []
 
 
-def test_a_quorum_that_says_something_else_is_applied() -> None:
-    """The installation is the source of its LeaderQuorum."""
+def test_quorum_with_different_spec_is_reapplied() -> None:
+    """The installation is the source of truth for its LeaderQuorum."""
     found = {**WANTED, "spec": {**WANTED["spec"], "replicas": 5}}
     assert len(plan_own_quorum(WANTED, found, "u-1")) == 1
 
 
 @pytest.mark.parametrize(("uids", "writes"), [((), 1), (("stale",), 1), (("u-1",), 0), (("other", "u-1"), 0)])
-def test_a_quorum_without_its_owner_is_adopted(uids: tuple[str, ...], writes: int) -> None:
+def test_quorum_with_missing_or_stale_owner_is_adopted(uids: tuple[str, ...], writes: int) -> None:
     owners = [{**WANTED["metadata"]["ownerReferences"][0], "uid": uid} for uid in uids]
     found = {**WANTED, "metadata": {"name": "default", "resourceVersion": "1", "ownerReferences": owners}}
     assert len(plan_own_quorum(WANTED, found, "u-1")) == writes
 
 
-def test_a_quorum_keeps_its_owner_while_the_owner_cannot_be_read() -> None:
+def test_quorum_keeps_owner_reference_when_owner_cannot_be_read() -> None:
     owner = {**WANTED["metadata"]["ownerReferences"][0], "uid": "u-1"}
     metadata = {"name": "default", "resourceVersion": "1", "ownerReferences": [owner, {"kind": "Other", "name": "x"}]}
     wanted = {**WANTED, "metadata": {**WANTED["metadata"], "labels": {"a": "b"}}}
@@ -64,8 +64,8 @@ def test_a_quorum_keeps_its_owner_while_the_owner_cannot_be_read() -> None:
     assert action.body["metadata"]["ownerReferences"] == [owner]
 
 
-def test_a_scaled_quorum_keeps_its_size_until_the_installation_changes_it() -> None:
-    """Other changes are applied with the size that it has, and only to the version that has that size."""
+def test_scaled_quorum_keeps_its_size_until_configured_size_changes() -> None:
+    """Other changes are applied with the current size, using the resource version as a precondition."""
 
     def quorum(installed: int, replicas: int, **metadata: object) -> Json:
         metadata = {"name": "default", "annotations": {ANNOTATION_REPLICAS: str(installed)}, **metadata}
@@ -83,8 +83,8 @@ def test_a_scaled_quorum_keeps_its_size_until_the_installation_changes_it() -> N
         assert (action.body["spec"]["replicas"], action.body["metadata"].get("resourceVersion")) == expected
 
 
-def test_a_quorum_of_another_installation_is_left_alone() -> None:
-    """Two operators would fight over one status; without the label a LeaderQuorum is everybody's."""
+def test_quorum_of_another_installation_is_recognized_by_its_label() -> None:
+    """Two operators would overwrite each other's status. Any operator may manage an unlabelled LeaderQuorum."""
     labelled = {"metadata": {"name": "second", "labels": {LABEL_OPERATOR: "second"}}}
     assert is_of_another(labelled, "leaderlease-system")
     assert not is_of_another(labelled, "second")
@@ -103,8 +103,8 @@ def test_a_quorum_of_another_installation_is_left_alone() -> None:
         (None, os.strerror(errno.ENOENT)),
     ],
 )
-def test_a_file_that_holds_no_quorum_is_refused(text: str | None, what: str, tmp_path: Path) -> None:
-    """One sentence names the flag, the file and what is allowed."""
+def test_invalid_or_missing_quorum_file_is_rejected(text: str | None, what: str, tmp_path: Path) -> None:
+    """The error names the flag, the file and the problem."""
     path = tmp_path / "quorum.yaml"
     if text is not None:
         path.write_text(text)

@@ -1,4 +1,4 @@
-"""Why a node's pod does not run, from what a kubelet reports."""
+"""Diagnosing why a node's pod is not running, from the status that the kubelet reports."""
 
 import errno
 import os
@@ -39,18 +39,18 @@ def waiting(reason: str, message: str = "") -> dict[str, Any]:
         (waiting("InvalidImageName", "no"), {}, 0, "cannot start (InvalidImageName): no"),
     ],
 )
-def test_cause_is_the_same_in_each_phase_of_a_retry(
+def test_reported_pod_failure_is_stable_across_restart_phases(
     key: str, state: Any, last: Any, age_s: float, expected: str
 ) -> None:
     status = {key: [{"image": "agent:x", "state": state, "lastState": last}]}
     assert trouble_of(status, seconds(THEN) + age_s) == expected
 
 
-def test_pod_may_wait_briefly_for_a_host() -> None:
+def test_unschedulable_pod_is_reported_only_after_grace_period() -> None:
     status = {"conditions": [{"reason": "Unschedulable", "message": "0/3 nodes", "lastTransitionTime": THEN}]}
     assert trouble_of(status, seconds(THEN) + 1) == ""
     assert trouble_of(status, seconds(THEN) + SCHEDULED_S) == "cannot be scheduled: 0/3 nodes"
 
 
-def test_operator_knows_the_words_of_a_node_that_may_not_write() -> None:
+def test_operator_recognizes_node_error_message_for_unwritable_volume() -> None:
     assert NOT_WRITABLE in str(explain(Path("/data"), PermissionError(errno.EACCES, os.strerror(errno.EACCES))))

@@ -22,7 +22,7 @@ def on(hosts: str, **changes: Any) -> NodeSet:
 
 
 def anywhere(hosts: str) -> dict[str, frozenset[str]]:
-    """Return a reach in which each pod can run on each of these hosts."""
+    """Return a mapping that allows every pod to run on any of these hosts."""
     return {f"n-{i}": frozenset(hosts) for i in range(5)}
 
 
@@ -43,7 +43,9 @@ def anywhere(hosts: str) -> dict[str, frozenset[str]]:
         *("one host", "two hosts", "five nodes on three hosts", "both volumes are bound"),
     ],
 )
-def test_node_moves_only_if_that_helps(placed: str, reach: dict[str, frozenset[str]], expected: str) -> None:
+def test_node_is_moved_only_if_it_improves_spread_across_hosts(
+    placed: str, reach: dict[str, frozenset[str]], expected: str
+) -> None:
     pod = plan_move(on(placed), reach, Attempts(), NOW_S).pod
     assert (pod.name if pod else "") == expected
 
@@ -61,12 +63,12 @@ def test_node_moves_only_if_that_helps(placed: str, reach: dict[str, frozenset[s
     ],
     ids=["unready", "just ready", "terminating", "a canary", "a resize", "a member is down", "a learner"],
 )
-def test_no_node_moves_while_anything_else_happens(nodes: NodeSet, view: QuorumView) -> None:
+def test_rebalancing_waits_until_quorum_is_healthy_and_stable(nodes: NodeSet, view: QuorumView) -> None:
     assert is_calm(on("aab"), HEALTHY, NOW_S)
     assert not is_calm(nodes, view, NOW_S)
 
 
-def test_useless_moves_pause_and_end_until_something_changes() -> None:
+def test_ineffective_moves_back_off_and_stop_until_hosts_or_placement_change() -> None:
     attempts, moves = Attempts(), []
     for now_s in range(0, 10_000, 10):
         move = plan_move(on("aab"), anywhere("abc"), still_failed(attempts, on("aab")), now_s)
@@ -105,7 +107,9 @@ TAINTED = host(taints=[{"key": "pool", "value": "gpu", "effect": "NoSchedule"}])
         ({"nodeSelector": {"zone": "b"}}, host(), False),
     ],
 )
-def test_host_must_accept_the_pod(pod: Json, found: Json, is_accepted: bool) -> None:
+def test_host_eligibility_respects_readiness_taints_and_node_selector(
+    pod: Json, found: Json, is_accepted: bool
+) -> None:
     assert bool(hosts_for(pod, [], [found])) == is_accepted
 
 

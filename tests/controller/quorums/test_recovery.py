@@ -1,4 +1,4 @@
-"""The operator's plan for the first start, a reinstall and a recovery (``controller/quorums/recovery.py``, F6 to F8)."""
+"""The operator's plan for the first start, a reinstall and a recovery."""
 
 from typing import Any
 
@@ -32,7 +32,7 @@ def voters(era: int = 0, names: tuple[str, ...] = NAMES, disk: str = "old") -> t
 
 
 def blanks(era: int = 0, names: tuple[str, ...] = NAMES, disk: str = "new") -> tuple[Pod, ...]:
-    """Return pods that are ready to found an era."""
+    """Return pods with blank disks that are ready to bootstrap an era."""
     return tuple(
         pod(name, Standing(name, name, f"{disk} {name}", WAITING, UID, era=era, founders=names, is_ready=True), disk)
         for name in names
@@ -40,7 +40,7 @@ def blanks(era: int = 0, names: tuple[str, ...] = NAMES, disk: str = "new") -> t
 
 
 def saying(one: Pod, **fields: Any) -> Pod:
-    """Return a pod whose answer differs."""
+    """Return a copy of the pod that reports different values for these fields."""
     assert one.standing is not None
     return replace(one, standing=replace(one.standing, **fields))
 
@@ -52,7 +52,7 @@ def settle(record: Record | None, pods: tuple[Pod, ...], **more: Any) -> Plan:
         plan = plan_recovery(record, site)
         if plan.record == record:
             return plan
-        assert (plan.permit, plan.restart, plan.confirms) == (None, (), None), "it acts on a record that is not stored"
+        assert (plan.permit, plan.restart, plan.confirms) == (None, (), None), "the plan acts on an unsaved record"
         assert plan.data is None or not plan.record.is_founding
         record = plan.record
     raise AssertionError("the record never comes to rest")
@@ -74,7 +74,7 @@ SILENT = tuple(map(pod, NAMES))
 # --- the first start -----------------------------------------------------------------------------------------
 
 
-def test_first_start_is_permitted_for_the_disks_that_are_ready() -> None:
+def test_first_bootstrap_is_permitted_when_all_blank_disks_are_ready() -> None:
     plan = settle(None, blanks())
     assert plan.permit == Permit(0, ("new node-0", "new node-1", "new node-2"))
     assert (plan.restart, plan.reason) == ((), "")
@@ -83,20 +83,20 @@ def test_first_start_is_permitted_for_the_disks_that_are_ready() -> None:
 
 
 @pytest.mark.parametrize("answer", [{"is_ready": False}, {"has_data": True}, {"era": 1}, {"founders": NAMES[:1]}])
-def test_no_permit_unless_every_founder_is_blank_and_ready(answer: dict[str, Any]) -> None:
+def test_bootstrap_is_not_permitted_unless_every_node_is_blank_and_ready(answer: dict[str, Any]) -> None:
     first, *others = blanks()
     assert settle(None, (saying(first, **answer), *others)).permit is None
     assert settle(None, (pod("node-0"), *others)).permit is None
 
 
-def test_an_era_gets_one_permit() -> None:
-    """The first disks may have founded it without the operator seeing that."""
+def test_only_one_bootstrap_permit_is_issued_per_era() -> None:
+    """The first set of disks may have bootstrapped the era without the operator noticing."""
     first = settle(None, blanks())
     second = settle(first.record, blanks(disk="other"))
     assert (second.permit, second.reason) == (first.permit, "DisksLost")
 
 
-def test_nodes_without_bootstrap_begin_nothing() -> None:
+def test_no_era_is_started_when_bootstrap_is_disabled() -> None:
     assert settle(None, blanks(), may_found=False).permit is None
     assert settle(running(), blanks(), may_found=False, installation="second").era == 0
     plan = settle(running(), two_lost(), may_found=False, give_up=UID)
@@ -107,13 +107,13 @@ def test_nodes_without_bootstrap_begin_nothing() -> None:
 # --- give-up -------------------------------------------------------------------------------------------------
 
 
-def test_nodes_that_wait_after_a_power_loss_have_lost_no_disk() -> None:
+def test_nodes_waiting_after_power_loss_are_not_reported_as_lost_disks() -> None:
     waiting = tuple(replace(saying(one, state=WAITING), is_ready=False) for one in voters())
     plan = settle(running(), waiting)
     assert (plan.reason, plan.restart, plan.permit, plan.era) == ("", (), None, 0)
 
 
-def test_two_lost_disks_are_reported_and_the_printed_command_recovers() -> None:
+def test_two_lost_disks_are_reported_and_suggested_command_recovers_quorum() -> None:
     lost = settle(running(), two_lost())
     assert (lost.reason, lost.era) == ("DisksLost", 0)
     assert "(node-1, node-2)" in lost.message
@@ -128,12 +128,12 @@ def test_two_lost_disks_are_reported_and_the_printed_command_recovers() -> None:
     assert settle(founded.record, SILENT, give_up=UID).era == 1
 
 
-def test_silent_pods_are_not_lost() -> None:
+def test_unreachable_pods_are_not_reported_as_lost_disks() -> None:
     assert settle(running(), SILENT).reason == ""
     assert settle(running(), (*SILENT[:2], blanks()[2])).reason == ""
 
 
-def test_disks_that_may_not_vote_are_lost() -> None:
+def test_disks_barred_from_voting_count_as_lost() -> None:
     pods = (SILENT[0], saying(voters()[1], state=STOPPED), pod("node-2", is_disk_lost=True))
     assert settle(running(), pods).reason == "DisksLost"
 
@@ -146,7 +146,7 @@ def test_disks_that_may_not_vote_are_lost() -> None:
     ],
     ids=["answers", "is Ready"],
 )
-def test_give_up_of_a_working_quorum_is_refused_for_good(pods: tuple[Pod, ...]) -> None:
+def test_recovery_request_for_healthy_quorum_is_rejected_permanently(pods: tuple[Pod, ...]) -> None:
     refused = settle(running(), pods, give_up=UID)
     assert (refused.era, refused.restart) == (0, ())
     assert "majority" in refused.refusal
@@ -158,51 +158,51 @@ def test_give_up_of_a_working_quorum_is_refused_for_good(pods: tuple[Pod, ...]) 
     assert settle(later.record, two_lost(), give_up=f"{UID}/2").era == 1
 
 
-def test_refusal_that_could_not_be_stored_stands() -> None:
+def test_recovery_request_stays_rejected_even_if_rejection_was_not_saved() -> None:
     refused = settle(running(), voters(), give_up=UID).verdict
     plan = settle(running(), SILENT, give_up=UID, refused=refused)
     assert (plan.era, plan.verdict) == (0, refused)
 
 
 @pytest.mark.parametrize("value", [UID, "true", "/restored", cluster_of(UID, 2), f"{UID}/restored", "x" * 10_000])
-def test_give_up_of_another_cluster_or_era_is_refused(value: str) -> None:
+def test_recovery_request_for_another_cluster_or_era_is_rejected(value: str) -> None:
     plan = settle(running(1), two_lost(1), give_up=value)
     assert plan.era == 1
     assert f"which is {cluster_of(UID, 1)}" in plan.refusal
     assert len(plan.refusal) < 1_000
 
 
-def test_restored_disks_are_given_up_although_they_work() -> None:
+def test_recovery_request_for_restored_disks_is_accepted_despite_healthy_quorum() -> None:
     plan = settle(running(), voters(), give_up=f" {UID.upper()}/restored ")
     assert (plan.era, plan.restart) == (1, voters())
 
 
-def test_recovery_restarts_silent_pods_once() -> None:
+def test_recovery_restarts_unreachable_pods_once() -> None:
     accepted = settle(running(), SILENT, give_up=UID)
     assert accepted.restart == SILENT
     assert settle(accepted.record, (pod("node-0", life="second"), *SILENT[1:])).restart == SILENT[1:]
 
 
-def test_acceptance_is_final() -> None:
+def test_accepted_recovery_continues_even_if_old_quorum_returns() -> None:
     accepted = settle(running(), SILENT, give_up=UID)
     plan = settle(accepted.record, voters())
     assert (plan.era, plan.restart) == (1, voters())
 
 
-def test_new_era_is_above_every_mark() -> None:
+def test_new_era_is_higher_than_any_era_recorded_by_a_node() -> None:
     pods = (saying(voters()[0], state=STOPPED, mark=4), *SILENT[1:])
     value = settle(running(), pods).command.rpartition("=")[2]
     assert settle(running(), pods, give_up=value).era == 5
 
 
-def test_fresh_value_replaces_a_founding_that_is_stuck() -> None:
+def test_new_recovery_request_supersedes_stuck_bootstrap() -> None:
     permitted = settle(settle(running(), SILENT, give_up=UID).record, blanks(1))
     stuck = settle(permitted.record, blanks(1, disk="other"))
     again = settle(stuck.record, blanks(1, disk="other"), give_up=stuck.command.rpartition("=")[2])
     assert (again.era, again.permit, len(again.restart)) == (2, None, 3)
 
 
-def test_verdicts_are_bounded_and_a_fresh_value_is_left() -> None:
+def test_recovery_request_history_is_bounded_and_still_allows_new_request() -> None:
     plan = settle(running(), voters())
     for _ in range(2 * VERDICTS_MAX):
         plan = settle(plan.record, voters(), give_up=plan.command.rpartition("=")[2])
@@ -210,7 +210,7 @@ def test_verdicts_are_bounded_and_a_fresh_value_is_left() -> None:
     assert settle(plan.record, SILENT, give_up=plan.command.rpartition("=")[2]).era == 1
 
 
-def test_pod_that_started_with_old_settings_restarts() -> None:
+def test_pod_started_with_outdated_settings_is_restarted() -> None:
     accepted = settle(running(), SILENT, give_up=UID).record
     late, *others = blanks(1)
     for stale in (saying(late, era=0), saying(late, founders=NAMES[:1])):
@@ -218,7 +218,7 @@ def test_pod_that_started_with_old_settings_restarts() -> None:
         assert (plan.restart, plan.permit) == ((stale,), None)
 
 
-def test_founder_that_heard_an_old_pod_restarts_once_and_one_that_heard_a_stranger_never() -> None:
+def test_node_with_blocked_bootstrap_is_restarted_once_only_if_old_pod_blocked_it() -> None:
     accepted = settle(running(), (*SILENT, pod("node-3")), give_up=UID).record
     first, *others = blanks(1)
 
@@ -238,7 +238,7 @@ def test_founder_that_heard_an_old_pod_restarts_once_and_one_that_heard_a_strang
 
 
 @pytest.mark.parametrize("era", [0, 3])
-def test_new_installation_with_blank_disks_begins_the_next_era(era: int) -> None:
+def test_reinstall_with_blank_disks_starts_next_era(era: int) -> None:
     begun = settle(running(era), blanks(), installation="second")
     assert (begun.era, begun.permit, begun.restart) == (era + 1, None, blanks())
     assert begun.data is not None
@@ -246,15 +246,15 @@ def test_new_installation_with_blank_disks_begins_the_next_era(era: int) -> None
     assert settle(begun.record, blanks(), installation="third").era == era + 1
 
 
-def test_new_installation_with_its_disks_resumes() -> None:
+def test_reinstall_with_existing_disks_keeps_current_era() -> None:
     plan = settle(running(2), voters(2), installation="second")
     assert (plan.era, plan.restart, plan.permit) == (2, (), None)
     assert plan.data is not None
-    assert plan.data["clusters"].split() == [UID, cluster_of(UID, 2)], "a node without --era must not found era 0"
+    assert plan.data["clusters"].split() == [UID, cluster_of(UID, 2)], "a node without --era must not bootstrap era 0"
     assert settle(plan.record, blanks(), installation="second").reason == "DisksLost"
 
 
-def test_blank_disks_wait_for_a_person_within_one_installation() -> None:
+def test_blank_disks_without_reinstall_require_manual_recovery() -> None:
     plan = settle(running(), blanks())
     assert (plan.era, plan.permit, plan.reason) == (0, None, "DisksLost")
 
@@ -270,17 +270,17 @@ def test_blank_disks_wait_for_a_person_within_one_installation() -> None:
     ],
     ids=["silent", "has data", "fewer pods", "a pod is missing", "host"],
 )
-def test_new_installation_waits_while_an_old_member_may_exist(more: dict[str, Any]) -> None:
+def test_reinstall_waits_while_an_old_member_may_still_exist(more: dict[str, Any]) -> None:
     plan = settle(running(), installation="second", **more)
     assert (plan.era, plan.permit, plan.restart) == (0, None, ())
 
 
-def test_new_installation_says_whose_answer_it_waits_for() -> None:
+def test_reinstall_reports_which_node_it_is_waiting_for() -> None:
     plan = settle(running(), (SILENT[0], *blanks()[1:]), installation="second")
     assert (plan.reason, "disks of node-0 are" in plan.message, plan.command in plan.message) == ("NewEra", True, True)
 
 
-def test_former_host_counts_and_not_the_present_one() -> None:
+def test_reinstall_checks_readiness_of_previous_hosts_instead_of_current_ones() -> None:
     moved = tuple(replace(one, host="spare") for one in blanks())
     plan = settle(running(), moved, installation="second", ready_hosts=frozenset({"spare", "host of node-0"}))
     assert plan.unready_hosts == ("host of node-1", "host of node-2")
@@ -288,13 +288,13 @@ def test_former_host_counts_and_not_the_present_one() -> None:
     assert plan.command in plan.message
 
 
-def test_unused_permit_serves_the_next_installation() -> None:
+def test_unused_bootstrap_permit_is_reused_after_reinstall_with_same_disks() -> None:
     first = settle(None, blanks())
     assert settle(first.record, blanks(), installation="second").permit == first.permit
     assert settle(first.record, blanks(disk="other"), installation="second").era == 1
 
 
-def test_release_with_another_name_continues_above_its_predecessor() -> None:
+def test_renamed_helm_release_starts_higher_era_than_its_predecessor() -> None:
     waiting = settle(None, blanks(), predecessor=running(2), ready_hosts=frozenset())
     assert (waiting.permit, waiting.reason) == (None, "DisksLost")
     plan = settle(waiting.record, blanks(), predecessor=running(2))
@@ -304,7 +304,7 @@ def test_release_with_another_name_continues_above_its_predecessor() -> None:
 # --- earlier releases ----------------------------------------------------------------------------------------
 
 
-def test_record_begins_with_what_an_earlier_operator_has_left() -> None:
+def test_recovery_record_is_initialized_from_data_of_older_operator() -> None:
     data = {"clusters": f"{UID}\n{cluster_of(UID, 1)}\n", "era": "1", "longest-grant": "90.5", "locks-ended": "true"}
     plan = settle(None, blanks(1), data=data, give_up=UID, locks_ended="true")
     assert (plan.era, plan.permit, plan.reason, plan.refusal) == (1, None, "DisksLost", "")
@@ -312,7 +312,7 @@ def test_record_begins_with_what_an_earlier_operator_has_left() -> None:
     assert (after.confirms, after.data) == (None, {**data, "era": "2", "locks-ended": "false"})
 
 
-def test_recovery_that_an_earlier_operator_has_begun_is_completed() -> None:
+def test_recovery_started_by_older_operator_is_completed() -> None:
     data = {"clusters": f"{UID}\n", "era": "1", "longest-grant": "3", "restart": "a b c"}
     assert settle(None, voters()[:1], data=data, give_up=UID).restart == voters()[:1]
     plan = settle(None, blanks(1), data=data, give_up=UID)
@@ -320,12 +320,12 @@ def test_recovery_that_an_earlier_operator_has_begun_is_completed() -> None:
     assert plan.permit is not None
 
 
-def test_surviving_status_prevents_a_second_first_start() -> None:
+def test_existing_quorum_status_prevents_second_bootstrap() -> None:
     plan = settle(None, blanks(), shown_cluster=cluster_of(UID, 2))
     assert (plan.era, plan.permit, plan.reason) == (2, None, "DisksLost")
 
 
-def test_quorum_that_an_earlier_release_has_installed_again_is_not_stopped() -> None:
+def test_quorum_reinstalled_by_older_release_keeps_running() -> None:
     data = {"clusters": f"{UID}\n"}
     plan = settle(running(2), voters(disk="new"), installation="second", data=data)
     assert plan.data == {**data, "longest-grant": "60"}
@@ -337,8 +337,8 @@ def test_nodes_of_an_earlier_release_are_recorded_with_their_hosts() -> None:
     assert settle(None, old).record.members == running().members
 
 
-def test_the_longest_grant_is_never_shortened() -> None:
-    """A holder may still believe for as long as it was granted before its LeaderLease was changed."""
+def test_recorded_longest_grant_never_decreases() -> None:
+    """A holder may still rely on the longer duration that it was granted before its LeaderLease changed."""
     plan = settle(running(), voters(), longest_grant_ms=3_000)
     assert plan.data == {"clusters": f"{UID}\n", "longest-grant": "60"}
 
@@ -353,22 +353,22 @@ def test_edited_settings_of_a_working_quorum_are_corrected(text: str) -> None:
 # --- permanent locks -----------------------------------------------------------------------------------------
 
 
-def test_confirmation_names_one_era_and_may_come_later() -> None:
+def test_locks_ended_annotation_confirms_only_current_era_without_restart() -> None:
     for value, confirms in (("", None), ("1", None), ("2", 2), ("3", None), ("true", 2), ("false", None)):
         plan = settle(running(2), voters(2), locks_ended=value)
         assert (plan.confirms, plan.restart) == (confirms, ())
 
 
 @pytest.mark.parametrize("value", ["1", "true"])
-def test_leftover_confirmation_confirms_no_later_era(value: str) -> None:
+def test_stale_locks_ended_annotation_does_not_confirm_later_era(value: str) -> None:
     confirmed = settle(running(1), voters(1), locks_ended=value)
     plan = settle(confirmed.record, two_lost(1), locks_ended=value, give_up=cluster_of(UID, 1))
     assert plan.data is not None
     assert (plan.era, plan.confirms, plan.data["locks-ended"]) == (2, None, "false")
 
 
-def test_bare_confirmation_counts_before_with_and_after_the_give_up() -> None:
-    """Nodes of earlier releases read it from the ConfigMap."""
+def test_lock_confirmation_without_era_works_before_or_after_recovery_request() -> None:
+    """Nodes of earlier releases read the confirmation from the ConfigMap."""
     before = settle(running(), two_lost(), locks_ended="true").record
     after = settle(running(), two_lost(), give_up=UID).record
     for record in (before, running(), after):
@@ -377,7 +377,7 @@ def test_bare_confirmation_counts_before_with_and_after_the_give_up() -> None:
         assert (plan.confirms, plan.data["locks-ended"]) == (1, "true")
 
 
-def test_bare_confirmation_ends_with_the_outage_in_which_it_was_set() -> None:
+def test_lock_confirmation_without_era_does_not_carry_over_to_next_outage() -> None:
     in_outage = settle(running(), SILENT, locks_ended="true")
     recovered = settle(in_outage.record, voters(), locks_ended="true")
     assert settle(recovered.record, two_lost(), locks_ended="true", give_up=UID).confirms is None

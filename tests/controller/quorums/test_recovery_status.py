@@ -1,4 +1,4 @@
-"""What a LeaderQuorum says about a recovery, and how the record is found again."""
+"""How a LeaderQuorum reports a recovery, and how the recovery record is stored and found."""
 
 from typing import Any
 
@@ -40,7 +40,7 @@ def report(view: QuorumView, recovery: Plan | None = None, old: Json | None = No
     return patch.status, [one.body["reason"] for one in events if isinstance(one, Post)]
 
 
-def test_two_learners_without_a_majority_are_lost_disks_and_no_replacement() -> None:
+def test_two_learners_without_majority_are_reported_as_lost_disks() -> None:
     members = (WORKS.members[0], *(replace(one, health="Unreachable") for one in WORKS.members[1:]))
     learners = tuple(Learner(name, "new", 0) for name in NAMES[1:])
     status, _ = report(replace(WORKS, healthy=1, is_available=False, members=members, learners=learners))
@@ -49,27 +49,27 @@ def test_two_learners_without_a_majority_are_lost_disks_and_no_replacement() -> 
     assert "replacing" not in str(status).lower()
 
 
-def test_the_record_explains_only_an_outage() -> None:
+def test_recovery_message_is_shown_only_while_quorum_is_unavailable() -> None:
     plan = Plan(record=Record(), reason="NewEra", message="era 1 begins")
     assert find(report(QuorumView(), plan)[0], "Available")["message"] == "era 1 begins"
     assert find(report(WORKS, plan)[0], "Available")["status"] == "True"
 
 
-def test_refusal_stays_while_another_replica_takes_over_and_goes_with_the_annotation() -> None:
+def test_rejected_recovery_condition_persists_until_annotation_is_removed() -> None:
     refused, _ = report(WORKS, Plan(record=Record(), verdict=Verdict(UID, "it works"), command="the command"))
     assert "it works" in find(refused, "GiveUpRefused")["message"]
     assert find(report(QuorumView(), None, refused)[0], "GiveUpRefused")
     assert not find(report(WORKS, Plan(record=Record()), refused)[0], "GiveUpRefused")
 
 
-def test_waiting_locks_are_shown_with_the_command_for_their_era() -> None:
+def test_locks_waiting_condition_includes_confirmation_command_for_current_era() -> None:
     waiting, events = report(replace(WORKS, era=2, locks_wait=True))
     command = "kubectl annotate --overwrite leaderquorum default leaderlease.dev/locks-ended=2"
     assert (find(waiting, "LocksWaiting")["message"].endswith(command), events) == (True, ["LocksWaiting"])
     assert not find(report(replace(WORKS, era=2), old=waiting)[0], "LocksWaiting")
 
 
-def test_members_of_a_new_era_replace_nobody() -> None:
+def test_new_era_emits_no_member_replacement_events() -> None:
     members = tuple(Member(name, "new", "Healthy") for name in NAMES[:1])
     assert report(replace(WORKS, cluster="next", era=1, total=1, members=members), old=report(WORKS)[0])[1] == []
 
@@ -87,14 +87,14 @@ def stored(record: Record, quorum: str = "default", nodes: str = "system/node") 
     return body
 
 
-def test_no_operator_takes_a_record_for_its_quorum() -> None:
+def test_stored_recovery_record_is_not_mistaken_for_a_managed_quorum() -> None:
     body = stored(Record(era=2, restart=(("node-0", "uid"),)))
     assert read_record(body) == Record(era=2, restart=(("node-0", "uid"),))
     assert is_of_another(body, "system")
 
 
 @pytest.mark.parametrize("text", ["{", "[]", '{"era": "two"}'])
-def test_damaged_record_is_not_taken_for_a_missing_one(text: str) -> None:
+def test_corrupt_recovery_record_raises_error(text: str) -> None:
     body = stored(Record())
     body["metadata"]["annotations"][ANNOTATION_RECORD] = text
     with pytest.raises(LeaderLeaseError, match="Restore it"):
@@ -108,6 +108,6 @@ def test_predecessor_is_the_latest_other_release_of_the_same_quorum() -> None:
     assert predecessor_among(others, "default", "system/node") is None
 
 
-def test_pods_are_asked_at_their_own_names() -> None:
+def test_pod_endpoints_use_per_pod_dns_names_when_available() -> None:
     assert pod_endpoints(["node-0.node.svc:7400", "all.svc:7400"], "node", ["node-4"]) == ("node-4.node.svc:7400",)
     assert pod_endpoints(["10.0.0.1:7400"], "node", ["node-0"]) == ("10.0.0.1:7400",)

@@ -58,29 +58,28 @@ STEPS = {
 
 
 @pytest.mark.parametrize("case", STEPS)
-def test_the_next_step(case: str) -> None:
-    """The replicas of the StatefulSet, and the nodes to add and to remove."""
+def test_resize_plan_chooses_replica_count_and_members_to_add_or_remove(case: str) -> None:
     wanted, nodes, answer, expected = STEPS[case]
     step = plan_resize(wanted, nodes, answer, 2)
     assert (step.pods, "".join(step.add), "".join(step.remove)) == expected
 
 
 @pytest.mark.parametrize("open_epoch", [1, 3])
-def test_pods_stay_unless_the_reported_members_serve(open_epoch: int) -> None:
-    """The new members may still copy from the removed ones, or the answer is old."""
+def test_pods_are_not_removed_unless_reported_epoch_is_active(open_epoch: int) -> None:
+    """The new members may still be copying from the removed ones, or the report may be stale."""
     assert plan_resize(3, pods(5), report("012"), open_epoch).pods is None
 
 
-def test_without_a_majority_pods_are_only_added() -> None:
-    """Up to what the operator has set last, or to what a remaining node reports."""
+def test_statefulset_is_never_scaled_down_without_a_majority() -> None:
+    """The operator scales up to the size that it last set, or to the size that a surviving node reports."""
     assert plan_restore(pods(0), 3, QuorumView()) == Step(3)
     assert plan_restore(pods(1), 1, view("node-1", "node-2")) == Step(3)
     assert plan_restore(pods(5), 3, QuorumView()) == Step()
     assert plan_restore(pods(3), 3, replace(view(names=FIVE), is_known=False)) == Step()
 
 
-def test_only_a_quiet_quorum_is_compacted() -> None:
-    """At the threshold; not without a member, with a learner, during an update, or soon after the last time."""
+def test_compaction_is_due_at_threshold_only_if_quorum_is_stable() -> None:
+    """An unreachable member, a learner, an update or a recent compaction postpones compaction."""
     full = replace(report("012"), vacant=10)
     assert [is_compaction_due(threshold, full, pods(3), PAUSE_S) for threshold in (0, 10, 11)] == [False, True, False]
     for busy in (report("012", down="2"), report("012", "3")):
@@ -89,8 +88,8 @@ def test_only_a_quiet_quorum_is_compacted() -> None:
     assert not is_compaction_due(10, full, pods(3), PAUSE_S - 1)
 
 
-def test_endpoints_follow_the_members() -> None:
-    """The Service stays last. Endpoints stay as they are for unknown members and for other quorums."""
+def test_endpoints_are_derived_from_current_members() -> None:
+    """The Service stays last. Endpoints are unchanged if the members are unknown or the quorum is external."""
     given = ("node-0.node.svc:7400", "all.svc:7400")
     assert member_endpoints(given, "node", view()) == (*(f"node-{i}.node.svc:7400" for i in range(3)), given[1])
     assert member_endpoints(given, "node", QuorumView()) == given
@@ -105,8 +104,8 @@ def write(status: Json, seen: QuorumView, wanted: int = 3, now: str = NOW) -> tu
     return patch.status, [one.body["reason"] for one in posts if isinstance(one, Post)]
 
 
-def test_a_resize_is_reported() -> None:
-    """A learner has its progress, each role its time, and the new size one Event."""
+def test_resize_is_reported_in_status_and_one_event() -> None:
+    """The status shows each learner's progress and the time at which each member's role changed."""
     status, reasons = write({}, replace(view(), learners=(Learner("node-3", "first disk", 40),)), 5)
     assert (status["members"][3]["role"], status["members"][3]["progressPercent"], reasons) == ("Learner", 40, [])
     status, reasons = write(status, view(names=FIVE), 5, LATER)
@@ -117,8 +116,8 @@ def test_a_resize_is_reported() -> None:
 
 
 @pytest.mark.parametrize("is_learner_seen", [True, False])
-def test_a_replacement_is_reported(is_learner_seen: bool) -> None:
-    """A member that is only unreachable is not lost. A lost one has both Events, however fast it is replaced."""
+def test_member_replacement_emits_lost_and_replaced_events(is_learner_seen: bool) -> None:
+    """Both Events are emitted however fast the replacement is. A member that is only unreachable causes neither."""
     status, reasons = write({}, view("node-2"))
     assert reasons == []
     if is_learner_seen:

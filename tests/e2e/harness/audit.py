@@ -1,6 +1,6 @@
-"""What the API server's audit log says about ServiceAccounts, and what a chart's rules allow them.
+"""Reads the requests of ServiceAccounts from the audit log, and their permissions from a chart's RBAC rules.
 
-The log comes from E2E_AUDIT_LOG: one JSON event of level Metadata a line, of every request.
+E2E_AUDIT_LOG names the API server's log. It has one JSON event per line, at level Metadata, for every request.
 """
 
 import itertools
@@ -23,7 +23,7 @@ READS = frozenset({"get", "list", "watch"})
 CREATED = 201
 FORBIDDEN = 403
 ENDING = "because it is being terminated"
-"""In the text of a 403 that is no lack of rights: nothing new may be made in a namespace that goes."""
+"""Identifies a 403 that is caused by creating an object in a terminating namespace, not by a missing permission."""
 _numbers = itertools.count(1)
 
 
@@ -33,9 +33,9 @@ class Call:
 
     Attributes:
         account: ``namespace:name``.
-        resource: With its subresource; empty where ``path`` is none of a resource.
-        reason: By which binding it was allowed.
-        message: Of a failure.
+        resource: The resource and its subresource. Empty if ``path`` is a non-resource URL.
+        reason: The binding that allowed the request.
+        message: The error message, if the request failed.
     """
 
     account: str
@@ -51,12 +51,12 @@ class Call:
 
     @property
     def is_forbidden(self) -> bool:
-        """A right was missing."""
+        """Whether the request failed because of a missing permission."""
         return self.code == FORBIDDEN and ENDING not in self.message
 
     @property
     def verbs(self) -> tuple[str, ...]:
-        """What had to be allowed: an apply that made an object needed the right to create it, too."""
+        """The verbs that the request needed. An apply that creates an object also needs the create permission."""
         return ("patch", "create") if self.verb == "patch" and self.code == CREATED else (self.verb,)
 
     def __str__(self) -> str:
@@ -66,12 +66,12 @@ class Call:
 
 @dataclass(frozen=True, order=True)
 class Right:
-    """One verb on one resource or path that a role gives to a ServiceAccount.
+    """A permission that a role grants to a ServiceAccount: one verb on one resource or path.
 
     Attributes:
         target: ``group/resource``, or a path.
-        namespace: In which; empty is everywhere.
-        names: The objects; none means all.
+        namespace: The namespace where it applies. Empty means all namespaces.
+        names: The object names that it is limited to. Empty means all objects.
     """
 
     account: str
@@ -81,7 +81,7 @@ class Right:
     names: tuple[str, ...] = ()
 
     def allows(self, call: Call, verb: str) -> bool:
-        """Tell whether the call with this verb is within the right."""
+        """Return whether this permission covers the call with the given verb."""
         return (
             (self.account, self.verb) == (call.account, verb)
             and self.target == (f"{call.group}/{call.resource}" if call.resource else call.path)
@@ -91,28 +91,28 @@ class Right:
 
 
 def missing() -> str:
-    """Say why there is no audit log; empty if there is one."""
+    """Return why the audit log is unavailable, or an empty string if it exists."""
     path = os.environ.get(LOG_VARIABLE)
     return "" if path and Path(path).is_file() else f"{LOG_VARIABLE} names no audit log of the API server"
 
 
 def now() -> str:
-    """Return the time as the log has it."""
+    """Return the current time in the audit log's format."""
     return datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
 
 
 def calls(began: str) -> list[Call]:
-    """Return what ServiceAccounts called since then; all that happened before this question is in it.
+    """Return all requests that ServiceAccounts made between ``began`` and now.
 
     Args:
-        began: From :func:`now`.
+        began: A timestamp from :func:`now`.
     """
     _wait_for_the_log()
     return list(_read(began, b'"username":"system:serviceaccount:', _call))
 
 
 def _wait_for_the_log() -> None:
-    """Ask for something that nobody else asks for, and wait until the log has it, for it is written late."""
+    """Send a unique request and wait until it appears in the log, which is written with a delay."""
     name = f"audit-{os.getpid()}-{next(_numbers)}-{time.time_ns()}"
     began = now()
     kube.get("configmap", name, "-n", "default")
@@ -151,7 +151,7 @@ def _call(event: dict[str, Any]) -> Call:
 
 
 def objects(release: str, namespace: str) -> list[dict[str, Any]]:
-    """Return what a release of the chart installed."""
+    """Return the objects that a Helm release installed."""
     text = kube.run("helm", "get", "manifest", release, "-n", namespace)
     return [body for body in yaml.safe_load_all(text) if body]
 
@@ -162,7 +162,7 @@ def accounts(bodies: Iterable[dict[str, Any]], namespace: str) -> set[str]:
 
 
 def rights(bodies: list[dict[str, Any]]) -> set[Right]:
-    """Return what the bindings among objects give to ServiceAccounts."""
+    """Return the permissions that the bindings in ``bodies`` grant to ServiceAccounts."""
     roles = {(one["kind"], one["metadata"].get("namespace", ""), one["metadata"]["name"]): one for one in bodies}
     found = set()
     for binding in bodies:

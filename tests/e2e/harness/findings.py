@@ -1,9 +1,9 @@
-"""What Kubernetes says when a scenario has failed: for whoever reads the output and has no cluster any more."""
+"""Collects diagnostics from Kubernetes after a failed scenario, for reading when the cluster is gone."""
 
 from e2e.harness import kube
 
 EVENTS_MAX = 12
-"""Of each pod, the latest ones."""
+"""The number of recent Events to show for each pod."""
 LOG_LINES = 15
 
 
@@ -17,7 +17,7 @@ def findings() -> str:
 
 
 def of_pod(namespace: str, name: str) -> list[str]:
-    """Return the Events and the logs of a pod, of the container before, too."""
+    """Return the Events and logs of a pod, including the logs of its previous containers."""
     named = ("-n", namespace, f"--field-selector=involvedObject.name={name}", "--sort-by=.lastTimestamp")
     events = kube.kubectl("get", "events", *named, is_checked=False).splitlines()[-EVENTS_MAX:]
     log = ("logs", name, "-n", namespace, "--all-containers", "--prefix", f"--tail={LOG_LINES}")

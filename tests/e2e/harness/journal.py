@@ -1,7 +1,8 @@
-"""What the applications of a scenario wrote down, and the checkers over it.
+"""Reads the journals that the applications of a scenario write, and runs the checkers on them.
 
-The statements of ``support.checkers`` are about nonces. An application sees none, so here a nonce is a pod's time of
-belief without a break; for the tokens it is the pod, whose sidecar may go on in the same term after a restart.
+``support.checkers`` works with nonces, but applications do not see them. So each uninterrupted period of a pod's
+leadership counts as one nonce. The token check uses the pod instead, because a sidecar may resume its term after a
+restart.
 """
 
 import json
@@ -38,13 +39,13 @@ def new_lines(folder: Path, offsets: dict[Path, int]) -> Iterator[tuple[Path, by
 
 @dataclass(frozen=True, slots=True)
 class Line:
-    """One line of an application.
+    """One line of an application's journal.
 
     Attributes:
-        at: CLOCK_BOOTTIME in milliseconds, after the answer.
-        asked: The same, before the question.
+        at: CLOCK_BOOTTIME in milliseconds, read after the sidecar's response.
+        asked: The same clock, read before the request.
         kind: ``start``, ``answer`` or ``end``.
-        until: Until when the answer promised leadership; 0 when it did not.
+        until: The time until which the response guaranteed leadership, or 0 if it did not.
     """
 
     at: float
@@ -66,7 +67,7 @@ class Line:
 
 @dataclass(slots=True)
 class Reign:
-    """While one pod believed without a break."""
+    """An uninterrupted period in which one pod considered itself the leader."""
 
     lease: str
     pod: str
@@ -79,10 +80,10 @@ class Reign:
 
 @dataclass(slots=True)
 class Journal:
-    """The files below one folder, read on and on.
+    """Reads the journal files in one directory incrementally.
 
     Attributes:
-        lines: What was read so far, in the order of each file.
+        lines: All lines read so far. The lines of each file keep their order.
     """
 
     folder: Path
@@ -91,7 +92,7 @@ class Journal:
     _read: dict[Path, int] = field(default_factory=dict)
 
     def read(self) -> list[Line]:
-        """Take what was written since the last call."""
+        """Read and return the lines written since the last call."""
         new = [_line(text) for _, text in new_lines(self.folder, self._read)]
         new.sort(key=lambda line: line.at)
         self.lines += new
@@ -99,16 +100,16 @@ class Journal:
         return new
 
     def leader(self) -> Line | None:
-        """Return the latest answer of the pod that believes now; None while nobody does."""
+        """Return the latest line of the pod that currently considers itself the leader, or None."""
         self.read()
         now = boottime_ms()
         return next((line for line in self.latest.values() if line.believes and line.until > now), None)
 
     def wait(self, what: str, is_it: Callable[[Line], bool], timeout_s: float) -> Line:
-        """Return the first line from now on that is it.
+        """Wait for the first unread line that satisfies ``is_it``, and return it.
 
         Raises:
-            AssertionError: None came in time; the text shows the latest line of every pod.
+            AssertionError: No such line arrived in time. The message shows the latest line of every pod.
         """
         deadline = time.monotonic() + timeout_s
         while True:
@@ -121,13 +122,13 @@ class Journal:
             time.sleep(POLL_S)
 
     def next_reign(self, term: int, timeout_s: float) -> Line:
-        """Wait for the first answer under a later term than ``term``."""
+        """Wait for the first line from a leader whose term is higher than ``term``."""
         return self.wait(f"a leader of a term after {term}", lambda line: line.believes and line.term > term, timeout_s)
 
     # --- judgement -------------------------------------------------------------------------------------------
 
     def reigns(self) -> list[Reign]:
-        """Return who believed when, in order of time."""
+        """Return all periods of leadership, sorted by start time."""
         self.read()
         events, who = self._events()
         found = []
@@ -141,7 +142,7 @@ class Journal:
         return sorted(found, key=lambda reign: reign.since_ms)
 
     def tenures(self) -> Iterator[tuple[Line, Line, Line | None]]:
-        """Yield the first and the last answer of each pod under each term, and the next one if the term was lost."""
+        """For each pod and term, yield the first and last line as leader, and the next line if the lease was lost."""
         self.read()
         by_pod: dict[str, list[Line]] = {}
         for line in self.lines:
@@ -156,13 +157,13 @@ class Journal:
                 yield lines[found[0]], last, later[0] if _is_lost(last, later) else None
 
     def check(self) -> None:
-        """Run the checkers of belief and of tokens.
+        """Run the belief and token checkers.
 
         Raises:
-            Violation: Two pods believed at one instant, or terms did not rise.
+            Violation: Two pods considered themselves the leader at the same time, or terms did not increase.
         """
         self.read()
-        # A lease can change hands between the reads of two files. After a second read, all is complete up to here.
+        # The holder can change between the reads of two files. A second read completes the history up to this time.
         until_ms = max((line.at for line in self.lines), default=0.0)
         self.read()
         events = [event for event in self._events()[0] if event.at_ms <= until_ms]
@@ -177,7 +178,7 @@ class Journal:
         check_tokens(grants)
 
     def leaderless_ms(self, since_ms: float, until_ms: float, lease: str | None = None) -> list[tuple[float, float]]:
-        """Return the gaps between beliefs of one lease within a time, as (start, length)."""
+        """Return the periods without a leader in a time range, as (start, length)."""
         gaps, covered = [], since_ms
         for reign in self.reigns():
             if (lease is not None and reign.lease != lease) or reign.until_ms <= since_ms:
@@ -191,7 +192,7 @@ class Journal:
         return gaps
 
     def terms(self, since_ms: float = 0.0, lease: str | None = None) -> list[int]:
-        """Return the terms under which somebody believed after a time, each once, in order of time."""
+        """Return the distinct terms that were held after ``since_ms``, in chronological order."""
         found = [r.term for r in self.reigns() if r.until_ms > since_ms and lease in (None, r.lease)]
         return list(dict.fromkeys(found))
 
@@ -209,9 +210,9 @@ class Journal:
 
 
 def _is_lost(last: Line, later: Sequence[Line]) -> bool:
-    """Tell from the answers after a term whether it was lost.
+    """Infer from the responses after a term whether the lease was lost.
 
-    A sidecar shows the reason for a moment only, and then campaigns again. After a step-down it pauses for longer.
+    After a loss, a sidecar shows the reason only briefly and then campaigns again. After a step-down, it pauses longer.
     """
     for line in later:
         if not line.status or line.state == "starting":
@@ -230,11 +231,11 @@ def _beliefs(lines: Iterable[Line], who: dict[str, Line], lease: str) -> list[Ev
     stint, nonce, until, term = 0, "", 0.0, 0
     for line in lines:
         if not line.believes:
-            # Also a start: the application before this one is dead, and believes nothing.
+            # This includes a start line: the previous process is dead, so it no longer acts as the leader.
             if nonce:
                 events.append(Event(line.at, Kind.UNBELIEVE, lease, nonce, term))
             nonce = ""
-        elif line.until > line.at:  # an answer that was old when it came is none
+        elif line.until > line.at:  # ignore a response that had expired on arrival
             if nonce and (line.at >= until or line.term != term):
                 nonce = ""
             if nonce:

@@ -1,4 +1,4 @@
-"""A real Kubernetes cluster that may be broken: kubectl, helm, the faults, and one scenario at a time.
+"""Helpers for a real, disposable Kubernetes cluster: kubectl, helm, fault injection and scenario setup.
 
 The cluster comes from KUBECONFIG, its faults from the program that E2E_DRIVER names: ``build CONTEXT TAG --target T``,
 ``node kill|start|partition|heal NAME``, ``api stop|start``, ``cpu nodes-first|equal``. hack/cluster sets both.
@@ -31,7 +31,7 @@ PROGRAMS = ROOT / "tests" / "e2e" / "programs"
 CHART = ROOT / "charts" / "leaderlease"
 DRIVER_VARIABLE = "E2E_DRIVER"
 CONSENT = "leaderlease-tests-may-break-this-cluster"
-"""A ConfigMap in kube-system. Without it, KUBECONFIG may name somebody's real cluster by accident."""
+"""A ConfigMap in kube-system that marks the cluster as disposable, in case KUBECONFIG points to the wrong cluster."""
 NAMESPACE = "leaderlease-system"
 RELEASE = "leaderlease"
 UPGRADE = ("upgrade", RELEASE, str(CHART), "--reuse-values")
@@ -41,20 +41,20 @@ QUORUM_LABELS = "app.kubernetes.io/component=node"
 OPERATOR = "deployment/leaderlease-operator"
 OPERATOR_LABELS = "app.kubernetes.io/component=operator"
 MINE = f"app.kubernetes.io/instance={RELEASE}"
-"""The label of all that the chart makes."""
+"""The label on all objects that the chart creates."""
 DEFINITIONS = ("leaderleases.leaderlease.dev", "leaderquorums.leaderlease.dev")
 IMAGES = {target: f"docker.io/leaderlease/{target}" for target in ("agent", "operator")}
 TAG = __version__
-"""As examples and the chart name them."""
+"""The image tag that the examples and the chart use."""
 PREVIOUS_TAG = "previous"
 MOVABLE = "movable"
 """The storage class for volumes that follow their pod. Those of the default class are bound to a host."""
 WHOLE = ("Node", "Deployment", "StatefulSet", "LeaderQuorum")
-"""What is as it should be between two scenarios."""
+"""The kinds of objects that must be healthy between scenarios."""
 INSTALL_TIMEOUT_S = 300.0
 """An upgrade replaces three nodes, one after the other."""
 KUBE_VERSION = "1.37.0"
-"""For what is only rendered."""
+"""The Kubernetes version for rendering the chart without a cluster."""
 SETTLE_TIMEOUT_S = 180.0
 COMMAND_TIMEOUT_S = 180.0
 READY_TIMEOUT_S = 120.0
@@ -67,7 +67,7 @@ T = TypeVar("T")
 
 
 def missing() -> str:
-    """Say what this machine lacks for these tests; empty if it has all."""
+    """Return the prerequisite that this machine lacks for these tests, or an empty string."""
     if not os.environ.get(DRIVER_VARIABLE):
         return f"{DRIVER_VARIABLE} names no program that breaks a cluster"
     if not os.environ.get("KUBECONFIG"):
@@ -76,7 +76,7 @@ def missing() -> str:
 
 
 def refusal() -> str:
-    """Say why the cluster of KUBECONFIG must not be broken; empty if it may."""
+    """Return why destructive tests must not run on the KUBECONFIG cluster, or an empty string if they may."""
     if get("configmap", CONSENT, "-n", "kube-system"):
         return ""
     return (
@@ -86,10 +86,10 @@ def refusal() -> str:
 
 
 def run(*command: str, stdin: str = "", timeout_s: float = COMMAND_TIMEOUT_S, is_checked: bool = True) -> str:
-    """Run a command and return what it printed.
+    """Run a command and return its output.
 
     Raises:
-        AssertionError: It failed; the text is its own.
+        AssertionError: The command failed. The message contains its output.
     """
     done = subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=timeout_s)
     shown = f"{' '.join(command)}\n{done.stdout}{done.stderr}"
@@ -103,7 +103,7 @@ def kubectl(*arguments: str, stdin: str = "", timeout_s: float = COMMAND_TIMEOUT
 
 
 def get(*arguments: str) -> Any:
-    """Return an object, or the items of a list; None where there is nothing."""
+    """Return an object, the items of a list, or None if nothing is found."""
     text = kubectl("get", *arguments, "-o", "json", "--ignore-not-found")
     found = json.loads(text) if text.strip() else None
     return found.get("items", found) if isinstance(found, dict) else found
@@ -115,18 +115,18 @@ def apply(*bodies: Mapping[str, Any]) -> None:
 
 
 def until(what: str, look: Callable[[], T], timeout_s: float = READY_TIMEOUT_S, poll_s: float = POLL_S) -> T:
-    """Look until there is something true, as often as an API server bears it, and return it."""
+    """Poll ``look`` at a rate that suits an API server, and return its first truthy result."""
     return waiting.until(what, look, timeout_s, poll_s)
 
 
 def says_ready(status: Mapping[str, Any]) -> bool:
-    """Return whether a status has the condition Ready; of a LeaderLease, also whether its holder's pod has."""
+    """Return whether a status has the Ready condition. For a LeaderLease, the holder's pod must also be ready."""
     true = {one["type"] for one in status.get("conditions", ()) if one["status"] == "True"}
     return "Ready" in true and "LeaderNotReady" not in true
 
 
 def sleep_until(at_ms: float) -> None:
-    """Let a fault last until a time of CLOCK_BOOTTIME."""
+    """Sleep until CLOCK_BOOTTIME reaches ``at_ms``."""
     time.sleep(max(0.0, at_ms - boottime_ms()) / 1000)
 
 
@@ -135,7 +135,7 @@ def sleep_until(at_ms: float) -> None:
 
 @dataclass
 class Partition:
-    """The pods of a host, by uid, were cut off from all others."""
+    """A period in which the pods of a host, identified by UID, were cut off from all others."""
 
     pods: frozenset[str]
     since_ms: float
@@ -143,12 +143,12 @@ class Partition:
 
 
 PARTITIONS: list[Partition] = []
-"""All that this process has made. A scenario that makes one is alone with the cluster."""
+"""All partitions that this process created. A scenario that creates one has exclusive use of the cluster."""
 
 
 @contextlib.contextmanager
 def partitioned(host: str) -> Iterator[float]:
-    """Cut a host off, record that for the checker of the promise, and yield when it began."""
+    """Partition a host, record that for the ``support.promise`` checker, and yield the start time."""
     pods = get("pods", "-A", "--field-selector", f"spec.nodeName={host}")
     partition = Partition(frozenset(pod["metadata"]["uid"] for pod in pods), boottime_ms())
     PARTITIONS.append(partition)
@@ -160,13 +160,13 @@ def partitioned(host: str) -> Iterator[float]:
 
 
 def fault(*arguments: str) -> None:
-    """Have the cluster program do something."""
+    """Run a command of the cluster driver."""
     run(os.environ[DRIVER_VARIABLE], *arguments, timeout_s=600)
 
 
 @contextlib.contextmanager
 def broken(arguments: Sequence[str], undo: Sequence[str]) -> Iterator[float]:
-    """Break something, yield when that began, and mend it, whatever happens."""
+    """Inject a fault, yield its start time, and always undo it on exit."""
     began = boottime_ms()
     try:
         fault(*arguments)
@@ -177,7 +177,7 @@ def broken(arguments: Sequence[str], undo: Sequence[str]) -> Iterator[float]:
 
 @contextlib.contextmanager
 def operators_away() -> Iterator[float]:
-    """Kill all replicas of the operator at once, let none come back meanwhile, and yield when that began."""
+    """Kill all operator replicas, keep them down during the block, and yield the start time."""
     replicas = get("deployment", "leaderlease-operator", "-n", NAMESPACE)["spec"]["replicas"]
     began = boottime_ms()
     kubectl("scale", OPERATOR, "-n", NAMESPACE, "--replicas=0")
@@ -209,7 +209,7 @@ def processes_of(uid: str) -> list[int]:
 
 
 def kill_processes(uid: str) -> int:
-    """Kill what runs in a pod, at once; return how many processes that were."""
+    """Kill all processes of a pod, and return their number."""
     pids = processes_of(uid)
     for pid in pids:
         with contextlib.suppress(ProcessLookupError):
@@ -218,7 +218,7 @@ def kill_processes(uid: str) -> int:
 
 
 def is_node_ready(name: str) -> bool:
-    """Tell what Kubernetes says about one of its nodes."""
+    """Return whether a Kubernetes node is Ready."""
     return says_ready(get("node", name)["status"])
 
 
@@ -232,8 +232,8 @@ def build_images(source: Path = ROOT, tag: str = TAG) -> None:
 
 
 def values(chart: Path = CHART) -> dict[str, Any]:
-    """Return the values of every installation: the images that every Kubernetes node has, and no long waits."""
-    # Volumes here ignore fsGroup. They would work without fixOwner, but so its init container is tested, too.
+    """Return the chart values for every test installation: preloaded images and short waits."""
+    # These volumes ignore fsGroup. They would work without fixOwner, but enabling it tests its init container.
     node: dict[str, Any] = {"persistence": {"fixOwner": True}, "minReadySeconds": 1}
     tag = TAG if chart == CHART else PREVIOUS_TAG
     if chart == CHART:
@@ -270,7 +270,7 @@ def roll_back(revision: int) -> float:
 
 
 def helm(*arguments: str, given: Mapping[str, Any] | None = None) -> float:
-    """Have helm change the installation; return the seconds that it took until all was ready."""
+    """Run a helm command on the installation, and return the seconds until everything was ready."""
     began = time.monotonic()
     run(
         *("helm", *arguments, "-n", NAMESPACE, "--wait", "--timeout", f"{INSTALL_TIMEOUT_S:.0f}s"),
@@ -297,7 +297,7 @@ def uninstall() -> None:
 
 
 def all_objects(selector: str) -> set[tuple[str, str]]:
-    """Return kind and name of every object with some labels, Events apart."""
+    """Return the kind and name of every object that matches a label selector, except Events."""
     kinds = kubectl("api-resources", "--verbs=list", "-o", "name").split()
     wanted = ",".join(kind for kind in kinds if not kind.startswith("events"))
     items = json.loads(kubectl("get", wanted, "-A", "-l", selector, "-o", "json"))["items"]
@@ -310,11 +310,11 @@ def nodes() -> list[str]:
 
 
 def settle(timeout_s: float = SETTLE_TIMEOUT_S) -> None:
-    """Wait until nodes, quorum and operator are as they should be."""
+    """Wait until the Kubernetes nodes, the quorum and the operator are healthy."""
 
     def is_whole() -> bool:
         found = get(",".join(WHOLE), "-n", NAMESPACE)
-        # The LeaderQuorum of another release stays behind, and nobody updates it.
+        # Ignore LeaderQuorums left by other releases, because no operator updates them.
         ours = [body for body in found if body["kind"] != "LeaderQuorum" or body["metadata"]["name"] == "default"]
         return {body["kind"] for body in ours} == set(WHOLE) and all(map(_is_whole, ours))
 
@@ -322,12 +322,12 @@ def settle(timeout_s: float = SETTLE_TIMEOUT_S) -> None:
 
 
 def wait_restarted(timeout_s: float = SETTLE_TIMEOUT_S) -> None:
-    """Wait until every node of the quorum has the present template and is ready; the operator restarts them."""
+    """Wait until the operator has restarted every quorum node with the current template, and all are ready."""
     until("all nodes were restarted", lambda: _is_whole(get(*QUORUM.split("/"), "-n", NAMESPACE)), timeout_s)
 
 
 def _is_whole(body: Mapping[str, Any]) -> bool:
-    """Tell whether an object is as it should be, and its controller has seen its present version."""
+    """Return whether an object is healthy and its controller has observed its current generation."""
     status = body.get("status") or {}
     conditions = {one["type"]: one["status"] for one in status.get("conditions") or ()}
     if body["kind"] == "Node":
@@ -347,7 +347,7 @@ def quorum_condition(kind: str) -> str:
 
 
 def quorum_healthy() -> int:
-    """Return how many members the LeaderQuorum calls healthy."""
+    """Return the number of healthy members that the LeaderQuorum reports."""
     return int(((get("leaderquorum", "default") or {}).get("status") or {}).get("healthy", 0))
 
 
@@ -355,7 +355,7 @@ def quorum_healthy() -> int:
 
 
 class App:
-    """A LeaderLease and a Deployment of pods that write down what they believe."""
+    """A LeaderLease and a Deployment whose pods record whether they consider themselves the leader."""
 
     def __init__(self, namespace: str, name: str, folder: Path, duration_s: float) -> None:
         self.namespace = namespace
@@ -365,10 +365,10 @@ class App:
         self.journal = Journal(folder)
         ms = round(duration_s * 1000)
         self.timings = [(0.0, Timing(ms, ms * 2 // 3, ms // 6))]
-        """Each applies to the grants from its time on."""
+        """Pairs of start time and timing. Each timing applies to the grants from its start time on."""
 
     def holdings(self) -> list[Holding]:
-        """Return the terms of its sidecars, for the checker of the promise."""
+        """Return the terms that the app's sidecars held, for the ``support.promise`` checker."""
         found = []
         for first, last, lost in self.journal.tenures():
             timing = next(timing for since_ms, timing in reversed(self.timings) if since_ms <= first.at)
@@ -381,16 +381,16 @@ class App:
         return get("ll", self.name, "-n", self.namespace)
 
     def status(self) -> dict[str, Any]:
-        """Return its status."""
+        """Return the status of the LeaderLease."""
         return (self.leaderlease() or {}).get("status") or {}
 
     def pods(self) -> list[Any]:
-        """Return the pods that live."""
+        """Return the pods that are not being deleted."""
         pods = get("pods", "-n", self.namespace, "-l", f"app={self.name}")
         return [pod for pod in pods if "deletionTimestamp" not in pod["metadata"]]
 
     def leader(self, timeout_s: float = 60.0) -> Line:
-        """Wait until somebody believes, and return the answer."""
+        """Wait until a pod reports that it is the leader, and return that journal line."""
         return until(f"somebody leads {self.lease}", self.journal.leader, timeout_s)
 
     def assert_uninterrupted(self, leader: Line, since_ms: float) -> None:
@@ -405,7 +405,7 @@ class App:
         return [endpoint["targetRef"]["uid"] for one in slices for endpoint in one.get("endpoints") or []]
 
     def wait_ready(self, replicas: int = 3) -> None:
-        """Wait until all pods are ready and answered under the present leader."""
+        """Wait until all pods are ready and agree on the current leader."""
         kubectl("rollout", "status", f"deployment/{self.name}", "-n", self.namespace, "--timeout=120s")
 
         def agreed() -> bool:
@@ -417,13 +417,13 @@ class App:
         until(f"{replicas} pods know who leads {self.lease}", agreed, 60.0)
 
     def force_delete(self, pod: str) -> None:
-        """Remove a pod as people do when a node is gone."""
+        """Force-delete a pod, as an administrator would after losing its node."""
         kubectl("delete", "pod", pod, "-n", self.namespace, "--force", "--grace-period=0", "--wait=false")
 
     def crash(self, leader: Line) -> tuple[Line, float]:
-        """Kill what runs in the leader's pod until somebody else leads; return its first answer, and the time since.
+        """Kill the leader's processes until a new term starts. Return the new leader's line and the elapsed seconds.
 
-        Again and again, because a pod that is back in time goes on in its old term, as it may.
+        The kill is repeated because a pod that restarts in time is allowed to resume its old term.
         """
         killed = boottime_ms()
         while True:
@@ -443,7 +443,7 @@ class App:
         kubectl("patch", "ll", self.name, "-n", self.namespace, "--type=merge", "-p", body)
 
     def mark(self, name: str, is_sick: bool) -> None:
-        """Have the application of a pod, or of ``all``, fail its health check from now on, or pass it again."""
+        """Make the health check of one pod's application, or of ``all``, fail or pass from now on."""
         file = self.journal.folder / f"{name}.sick"
         if is_sick:
             file.touch()
@@ -452,12 +452,12 @@ class App:
 
 
 Deploy = Callable[..., App]
-"""What the fixture ``deploy`` is."""
+"""The type of the ``deploy`` fixture."""
 
 
 @contextlib.contextmanager
 def namespace(name: str) -> Iterator[str]:
-    """Make a namespace for one scenario, and order its end; the end of the run waits until it is gone."""
+    """Create a namespace for one scenario and start deleting it on exit. Only the end of the run waits for that."""
     apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})
     try:
         yield name
@@ -466,18 +466,19 @@ def namespace(name: str) -> Iterator[str]:
 
 
 def dismiss(name: str) -> None:
-    """Order the end of a namespace, and do not wait."""
+    """Start deleting a namespace without waiting."""
     kubectl("delete", "namespace", name, "--wait=false")
     kubectl("delete", "pods", "--all", "-n", name, "--force", "--grace-period=0", "--wait=false")
 
 
 def forget(names: Sequence[str]) -> None:
-    """Wait until namespaces that were deleted are gone.
+    """Wait until deleted namespaces are gone.
 
-    The caller has no turn, so a scenario of another process may have stopped the API server. No answer means "not yet".
+    The caller has not reserved the cluster, so a scenario in another process may have stopped the API server. A failed
+    request is therefore retried.
 
     Raises:
-        AssertionError: One is still there, so something in it cannot be deleted.
+        AssertionError: A namespace still exists, so something in it cannot be deleted.
     """
     asked = ("get", "namespace", *names, "--ignore-not-found", "-o", "name")
     if names:
@@ -509,7 +510,7 @@ def deploy(
 def objects(
     app: App, replicas: int, annotations: Mapping[str, str], spec: Mapping[str, Any]
 ) -> Iterator[dict[str, Any]]:
-    """Yield what ``deploy`` applies."""
+    """Yield the objects that ``deploy`` applies."""
     space, name = app.namespace, app.name
     times = {key: f"{ms}ms" for key, ms in zip(TIMES, astuple(app.timings[0][1]), strict=False)}
     script = (PROGRAMS / "app.py").read_text()
@@ -543,7 +544,7 @@ def objects(
         "automountServiceAccountToken": False,
         "enableServiceLinks": False,
         "terminationGracePeriodSeconds": 5,
-        # A pod on a node without power is not replaced elsewhere: the tests mend the node.
+        # A pod on a powered-off node is not rescheduled, because the tests restart the node.
         "topologySpreadConstraints": [
             {
                 "maxSkew": 1,
@@ -571,7 +572,7 @@ def objects(
 
 
 if __name__ == "__main__":
-    # Before the first test, whose time limit is not meant for that: on a new machine the base is made first.
+    # Build the images outside the first test's time limit. A new machine must also build the base image.
     if problem := missing() or refusal():
         raise SystemExit(problem)
     build_images()

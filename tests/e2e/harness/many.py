@@ -1,4 +1,4 @@
-"""Many leases and many sessions on the cluster, and what their clients wrote down."""
+"""Runs many leases and sessions on the cluster, and analyzes the clients' journals."""
 
 import base64
 from collections.abc import Iterator
@@ -16,23 +16,23 @@ from support.promise import Holding, Timing
 
 PODS = 3
 CLIENTS = 20
-"""Sessions of each pod."""
+"""The number of sessions in each pod."""
 LEASES = 300
 DURATION_S = 3.0
 TIMING = Timing(DURATION_S * 1000, DURATION_S * 1000 * 2 / 3, DURATION_S * 1000 / 6)
-"""As the operator derives it from the duration."""
+"""The timing that the operator derives from the duration."""
 SILENT_MS = 1_500.0
 """A process with leases writes a hundred renewals in this time."""
 POLL_S = 1.0
-"""Between two looks at everything that was written."""
+"""The interval between reads of the journals."""
 
 
 @dataclass(frozen=True, slots=True)
 class Gap:
-    """A time in which nobody led a lease.
+    """A period in which a lease had no holder.
 
     Attributes:
-        is_lost: The holder before had not released: it died, or its time ran out.
+        is_lost: The previous holder did not release the lease: it died, or the lease expired.
     """
 
     length_ms: float
@@ -41,7 +41,7 @@ class Gap:
 
 @dataclass(slots=True)
 class Belief:
-    """While a nonce believed; ``is_over`` when it said so, ``is_released`` when it wanted that."""
+    """A period in which a nonce held a lease. ``is_over``: it logged a stop. ``is_released``: it chose to stop."""
 
     lease: str
     since_ms: float
@@ -53,10 +53,10 @@ class Belief:
 
 @dataclass
 class Crowd:
-    """Pods full of clients.
+    """A set of pods that each run many clients.
 
     Attributes:
-        folder: Where they write.
+        folder: The directory of their journals.
     """
 
     namespace: str
@@ -66,23 +66,23 @@ class Crowd:
     _read: dict[Path, int] = field(default_factory=dict)
 
     def read(self) -> None:
-        """Take what was written since the last call."""
+        """Read the events written since the last call."""
         for path, line in new_lines(self.folder, self._read):
             event = parse_event(line)
             self._events.setdefault(path, []).append(event)
             _follow(self._beliefs.setdefault(path, {}), event)
 
     def neglected(self, since_ms: float) -> list[str]:
-        """Return the leases that nobody believed to hold at any time from then on."""
+        """Return the leases that had no holder at any time after ``since_ms``."""
         self.read()
         beliefs = (one for mine in self._beliefs.values() for one in mine.values())
         return sorted(set(self._leases()) - {one.lease for one in beliefs if one.until_ms > since_ms})
 
     def gaps(self, since_ms: float, until_ms: float) -> dict[str, list[Gap]]:
-        """Return the times within a time in which a lease had no leader.
+        """Return, for each lease, the periods without a holder in a time range.
 
-        A process that wrote nothing any more was dead from then on, and a dead holder leads nothing. So ask when those
-        who live have had the time to write again, such as those that were cut off.
+        A process that stopped writing counts as dead, and so as no longer holding, from its last event on. Call this
+        only after all live processes, including partitioned ones, have had time to write again.
         """
         self.read()
         held: dict[str, list[tuple[float, float, bool]]] = {lease: [] for lease in self._leases()}
@@ -96,13 +96,13 @@ class Crowd:
         return {lease: _between(times, since_ms, until_ms) for lease, times in held.items()}
 
     def check(self) -> int:
-        """Run the checkers; return the number of grants.
+        """Run the checkers, and return the number of grants.
 
         Raises:
-            Violation: Two nonces believed at one instant, or terms did not rise.
+            Violation: Two nonces held a lease at the same time, or terms did not increase.
         """
         self.read()
-        # A lease can change hands between the reads of two files. After a second read, all is complete up to here.
+        # The holder can change between the reads of two files. A second read completes the history up to this time.
         until_ms = max((event.at_ms for events in self._events.values() for event in events), default=0.0)
         self.read()
         history = [event for events in self._events.values() for event in events if event.at_ms <= until_ms]
@@ -111,7 +111,7 @@ class Crowd:
         return sum(event.kind == "believe" for event in history)
 
     def holdings(self) -> list[Holding]:
-        """Return the terms that have ended by a release or a loss, for the checker of the promise."""
+        """Return the terms that were released or lost, for the ``support.promise`` checker."""
         self.read()
         return [
             Holding(
@@ -132,7 +132,7 @@ class Crowd:
 
 
 def _follow(beliefs: dict[str, Belief], event: Event) -> None:
-    """Take one event into the beliefs of its process; ``belief_intervals`` judges, this only measures."""
+    """Update a process's holding periods with one event. Unlike ``belief_intervals``, this validates nothing."""
     mine = beliefs.get(event.nonce)
     if event.kind is Kind.BELIEVE:
         beliefs[event.nonce] = Belief(event.lease, event.at_ms, event.until_ms, event.until_ms)
@@ -168,7 +168,7 @@ def gather(namespace: str, folder: Path) -> Crowd:
 
 
 def until_held(crowd: Crowd, timeout_s: float) -> None:
-    """Wait until every lease was held within the last second: at any instant some are handed over."""
+    """Wait until every lease was held within the last second. At any single instant, some are being handed over."""
 
     def all_held() -> bool:
         return not crowd.neglected(kube.boottime_ms() - 1_000)
@@ -177,7 +177,7 @@ def until_held(crowd: Crowd, timeout_s: float) -> None:
 
 
 def leases(namespace: str, count: int = LEASES) -> Iterator[dict[str, Any]]:
-    """Yield what declares the leases."""
+    """Yield the LeaderLease objects."""
     for i in range(count):
         yield {
             "apiVersion": "leaderlease.dev/v1alpha1",
@@ -188,7 +188,7 @@ def leases(namespace: str, count: int = LEASES) -> Iterator[dict[str, Any]]:
 
 
 def pods(namespace: str, folder: Path, count: int = LEASES) -> Iterator[dict[str, Any]]:
-    """Yield what runs the clients: a StatefulSet, and what its pods need."""
+    """Yield the StatefulSet that runs the clients, and the objects that its pods need."""
     metadata = {"name": "crowd", "namespace": namespace}
     crowd = (kube.PROGRAMS / "crowd.py").read_text()
     renewals = (kube.ROOT / "tests" / "support" / "renewals.py").read_text()
@@ -229,7 +229,7 @@ def pods(namespace: str, folder: Path, count: int = LEASES) -> Iterator[dict[str
                 "image": f"{kube.IMAGES['agent']}:{kube.TAG}",
                 "imagePullPolicy": "Never",
                 "command": ["python3", "-u", "/app/crowd.py"],
-                # Without a request, a pod gets the smallest share of a busy host, and stands still for seconds.
+                # Without a CPU request, a pod gets the smallest share of a busy host and can stall for seconds.
                 "resources": {"requests": {"cpu": "200m"}},
                 "env": [
                     *({"name": key, "value": value} for key, value in values.items()),

@@ -1,4 +1,4 @@
-"""The members of the quorum in the test cluster: how to read, break and wait for them."""
+"""Helpers to inspect, break and wait for the quorum members in the test cluster."""
 
 import contextlib
 import time
@@ -11,7 +11,7 @@ from support.promise import Down
 
 POLL_S = 0.5
 ENDING_MS = 10_000
-"""A node that was deleted by force has ended after this time."""
+"""The time within which a force-deleted node exits."""
 DELETED: list[Down] = []
 """The nodes that this process has deleted with their disks. They count as down, although they may still answer."""
 
@@ -38,7 +38,7 @@ def events(reason: str) -> set[str]:
 
 
 def lose_disks(*ordinals: int) -> None:
-    """Delete the claims and pods of nodes. Do not wait: new ones take the names at once, and kubectl may miss that."""
+    """Delete the PVCs and pods of nodes. Do not wait: kubectl may miss a deletion if the name is reused at once."""
     names = [name for i in ordinals for name in (f"pvc/data-leaderlease-node-{i}", f"pod/leaderlease-node-{i}")]
     began_ms = boottime_ms()
     kube.kubectl("delete", *names, "-n", kube.NAMESPACE, "--grace-period=0", "--force", "--wait=false")
@@ -46,7 +46,7 @@ def lose_disks(*ordinals: int) -> None:
 
 
 def scale_by_hand(replicas: int) -> None:
-    """Scale the StatefulSet, and wait until the operator reports that it has undone that."""
+    """Scale the StatefulSet, and wait until the operator reports that it has reverted the change."""
     before = events("ScaleUndone")
     kube.kubectl("scale", kube.QUORUM, "-n", kube.NAMESPACE, f"--replicas={replicas}")
     kube.until("the operator has undone it", lambda: events("ScaleUndone") - before, poll_s=POLL_S)
@@ -79,7 +79,8 @@ def cordoned(hosts: list[str]) -> Iterator[None]:
 def spread_members() -> None:
     """Give each member its own host. A volume cannot move, so a member that shares a host is replaced.
 
-    The chart's defaults only prefer that, and a member may have been created while a host was down.
+    By default, the chart prefers separate hosts but does not require them, and a member may have been created while a
+    host was down.
     """
     pods = kube.get("pods", "-n", kube.NAMESPACE, "-l", kube.QUORUM_LABELS)
     staying = {pod["spec"]["nodeName"]: pod for pod in pods}

@@ -1,7 +1,8 @@
-"""A real Prometheus that finds the pods of the cluster by the chart's PodMonitors, and evaluates its PrometheusRule.
+"""A real Prometheus that scrapes pods according to the chart's PodMonitors, and evaluates its PrometheusRule.
 
-The Prometheus operator is not there, so its part is done here: a PodMonitor becomes a scrape configuration. Nor has
-every build of Prometheus the discovery of pods: a thread tells of them, with the labels that the discovery gives.
+The Prometheus operator is not installed, so this module converts each PodMonitor to a scrape configuration. Some
+Prometheus builds lack pod discovery, so a thread writes the targets to a file, with the labels that discovery would
+add.
 """
 
 import contextlib
@@ -19,17 +20,17 @@ from support.prometheus import SCRAPE, Prometheus
 
 ENABLED = ("podMonitor", "prometheusRule")
 LOOK_S = 1.0
-"""Between two looks at the pods."""
+"""The interval between updates of the pod list."""
 META = "__meta_kubernetes"
 
 
 @contextlib.contextmanager
 def prometheus(folder: Path, alert_after: str = "") -> Iterator[Prometheus]:
-    """Run a Prometheus on this machine, which reaches the pods, with what the chart renders for it.
+    """Run Prometheus with the chart's monitors and rules on this machine, which can reach the pods.
 
     Args:
-        folder: For its files.
-        alert_after: For how long the condition of an alert has to hold; empty is as long as the chart says.
+        folder: The directory for its files.
+        alert_after: How long an alert's condition must hold. If empty, the chart's values apply.
     """
     given = {**kube.values(), "metrics": {name: {"enabled": True} for name in ENABLED}}
     bodies = kube.template(kube.CHART, given=given)
@@ -63,9 +64,9 @@ def one(bodies: list[dict[str, Any]], kind: str) -> dict[str, Any]:
 
 
 def discover(file: Path, stop: threading.Event) -> None:
-    """Write down again and again which pods there are."""
+    """Rewrite the target file periodically until ``stop`` is set."""
     while not stop.wait(LOOK_S):
-        with contextlib.suppress(AssertionError):  # kubectl had no answer: the pods stay as they were
+        with contextlib.suppress(AssertionError):  # if kubectl fails, keep the previous targets
             write_pods(file)
 
 
@@ -78,7 +79,7 @@ def write_pods(file: Path) -> None:
 
 
 def targets(pod: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
-    """Yield the targets of a pod with an address, and what its discovery tells of them."""
+    """Yield the scrape targets of a pod with their discovery labels, if the pod has an IP address."""
     metadata, spec, status = pod["metadata"], pod["spec"], pod["status"]
     about = {"namespace": metadata["namespace"], "pod_name": metadata["name"], "pod_phase": status["phase"]}
     for label, value in (metadata.get("labels") or {}).items():
@@ -97,7 +98,7 @@ def targets(pod: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
 
 
 def scrape_jobs(monitor: Mapping[str, Any], pods: Path) -> Iterator[dict[str, Any]]:
-    """Yield what the Prometheus operator makes of a PodMonitor, more often than it says."""
+    """Yield the scrape jobs that the Prometheus operator would create for a PodMonitor, with a shorter interval."""
     spec, metadata = monitor["spec"], monitor["metadata"]
     is_any = (spec.get("namespaceSelector") or {}).get("any")
     for number, endpoint in enumerate(spec["podMetricsEndpoints"]):
@@ -121,7 +122,7 @@ def scrape_jobs(monitor: Mapping[str, Any], pods: Path) -> Iterator[dict[str, An
 
 
 def relabelled(endpoint: Mapping[str, Any]) -> list[dict[str, str]]:
-    """Return the relabelings of an endpoint, of which the chart has constants only."""
+    """Return the relabelings of an endpoint. The chart only uses them to set constant labels."""
     found: list[dict[str, str]] = endpoint.get("relabelings") or []
     assert all(rule.keys() == {"targetLabel", "replacement"} for rule in found), found
     return found
@@ -137,12 +138,12 @@ def selected(selector: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
 
 
 def keep(source: str, value: str) -> dict[str, Any]:
-    """Return the relabeling that drops all but those with this value."""
+    """Return a relabeling rule that keeps only the targets with this value."""
     return {"action": "keep", "source_labels": [f"{META}_{source}"], "regex": re.escape(value)}
 
 
 def copy(source: str, label: str) -> dict[str, Any]:
-    """Return the relabeling that makes a label."""
+    """Return a relabeling rule that copies a discovery label to a target label."""
     return {"source_labels": [f"{META}_{source}"], "target_label": label}
 
 

@@ -1,6 +1,6 @@
-"""What happens around the holders of a scenario, measured for the promise (docs/failures.md).
+"""Measures the conditions around a scenario's holders, to check the availability promise (docs/failures.md).
 
-Pods run on this kernel, so ``/proc`` shows their processes. Nodes are asked at the addresses of their pods.
+Pods run on this kernel, so ``/proc`` shows their processes. Nodes are queried at their pod addresses.
 """
 
 import contextlib
@@ -24,17 +24,17 @@ NODES = tuple(f"{kube.RELEASE}-node-{ordinal}" for ordinal in range(5))
 HTTP_PORT = 7402
 ASK_TIMEOUT_S = 1.0
 ASK_PERIOD_S, SEARCH_PERIOD_MS = 0.5, 500.0
-"""Three scenarios measure at the same time, on two cores."""
+"""The polling is slow because three scenarios measure at the same time on two cores."""
 CHANGE_MS = 5_000.0
-"""Nodes show a new epoch only when the change is done. It counts as running for this long before that."""
+"""The assumed length of a membership change. Nodes report a new epoch only after the change is complete."""
 RECORDERS = frozenset(("/app/crowd.py", "/app/app.py"))
-"""The programs that record losses. An application's pauses count, because it cannot tell when it lost during one."""
+"""The programs that record losses. Their pauses count too, because a paused program cannot time a loss."""
 POD = re.compile(r"pod([0-9a-f-]{36})")
 
 
 @dataclass(frozen=True)
 class Found:
-    """A node, or a process of a holder. A node is known by its name, and a holder by the uid of its pod."""
+    """A process of a node or a holder. A node is identified by its name, and a holder by its pod UID."""
 
     watched: Watched
     uid: str
@@ -55,7 +55,7 @@ class Watch:
         self._began_ms = boottime_ms()
 
     def weigh(self, holdings: Sequence[Holding], leases: int = 1) -> Losses:
-        """Judge terms by what was measured until now, and by the faults of the cluster's driver."""
+        """Evaluate terms against the measurements so far and the faults that the cluster driver injected."""
         downs = [down for one in self.readiness for down in one.downs()]
         troubles: list[Trouble] = [*self.witness.troubles, *downs, *DELETED, *self._cuts()]
         return weigh(holdings, Surroundings(self._members(), troubles, ROUND_TRIP_MS, WRITE_MS, leases))
@@ -88,7 +88,7 @@ class Watch:
         return {pid: one.watched for pid, one in self._running.items()}
 
     def _identify(self, pid: int) -> Found | None:
-        """Return what a process is. One that runc has not yet turned into a container is looked at again."""
+        """Identify a process as a node or a holder. A process that runc is still starting is checked again later."""
         with contextlib.suppress(OSError):
             process = Path(f"/proc/{pid}")
             words = (process / "cmdline").read_text(errors="replace").split("\0")
@@ -104,7 +104,7 @@ class Watch:
         return None
 
     def _ask(self, name: str) -> int:
-        """Return the process of a node if it is ready, and note the members that it names."""
+        """Return the PID of a node if it is ready, or 0, and record the members that it reports."""
         pid = max((pid for pid, one in self._running.items() if one.watched.name == name), default=0)
         node = self._running.get(pid)
         if node is None or _get(node.address, "/readyz") is None:
@@ -115,7 +115,7 @@ class Watch:
             key = f"{body['epoch']} {sorted(members)}"
             since_ms = self._epochs[key].since_ms if key in self._epochs else now_ms
             self._epochs[key] = Members(tuple(members.values()), since_ms, now_ms)
-        # The answer may be that of the pod's next process.
+        # The response may have come from a newer process in the same pod.
         return pid if Path(f"/proc/{pid}").exists() else 0
 
 
@@ -132,7 +132,7 @@ def _get(address: str, path: str) -> bytes | None:
 
 @contextlib.contextmanager
 def watching() -> Iterator[Watch]:
-    """Measure the cluster meanwhile."""
+    """Measure the cluster while the block runs."""
     watch = Watch()
     with contextlib.ExitStack() as stack:
         for one in (watch.witness, *watch.readiness):

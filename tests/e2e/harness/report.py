@@ -1,4 +1,4 @@
-"""What the end-to-end tests measured, as build/e2e.json and as lines of the run."""
+"""Reports the measurements of the end-to-end tests in build/e2e.json and in the test output."""
 
 import json
 import math
@@ -12,7 +12,7 @@ REPORT = Path(__file__).parents[3] / "build" / "e2e.json"
 
 
 class Report:
-    """Collects figures, and writes them down after each scenario."""
+    """Collects measurements, and saves them after each scenario."""
 
     def __init__(self) -> None:
         with once("report") as is_first:
@@ -20,14 +20,14 @@ class Report:
                 REPORT.unlink(missing_ok=True)
 
     def add(self, name: str, **figures: object) -> None:
-        """Take figures of one scenario, and print them."""
+        """Save and print the measurements of one scenario."""
         with once("report"):
             known = json.loads(REPORT.read_text()) if REPORT.exists() else {}
             REPORT.write_text(json.dumps({**known, name: figures}, indent=2) + "\n")
         print(f"\n{name}: " + ", ".join(f"{key} {value}" for key, value in figures.items()))
 
     def add_trials(self, name: str, unit: str, values: Sequence[float], **figures: object) -> None:
-        """Take what repeated trials measured."""
+        """Save the results of repeated trials, with their median, 90th percentile and maximum."""
         ordered = sorted(values)
         self.add(
             name,

@@ -1,7 +1,7 @@
-"""Scenarios that run at the same time, in several processes: who breaks what others need has the cluster alone.
+"""Coordinates scenarios that run in parallel processes, so that a disruptive one has exclusive use of the cluster.
 
-Each process takes a turn for each file that it runs. Files are locked by the kernel, so a process that dies gives its
-turn back.
+Each process takes the lock for each test file that it runs. It is a kernel file lock, so it is released if the process
+dies.
 """
 
 import contextlib
@@ -13,22 +13,22 @@ from typing import IO, Final
 
 SCRATCH: Final = Path(__file__).parents[3] / "build" / "tmp"
 RUN: Final = os.environ.get("PYTEST_XDIST_TESTRUNUID", str(os.getpid()))
-"""The same in all processes of a run."""
+"""An ID that all processes of a test run share."""
 
 
 class Turn:
-    """The turn of this process, among all processes that use the cluster."""
+    """This process's shared or exclusive lock on the cluster."""
 
     def __init__(self) -> None:
         self._lock: IO[bytes] | None = None
 
     def take(self, is_alone: bool) -> None:
-        """Wait until nobody is alone with the cluster; to be alone, until nobody uses it."""
+        """Wait for the cluster lock: exclusive if ``is_alone``, otherwise shared."""
         if self._lock is None:
             self._lock = _locked("turn", fcntl.LOCK_EX if is_alone else fcntl.LOCK_SH)
 
     def give_back(self) -> None:
-        """Let others have theirs."""
+        """Release the cluster lock."""
         if self._lock is not None:
             self._lock.close()
             self._lock = None
@@ -36,7 +36,7 @@ class Turn:
 
 @contextlib.contextmanager
 def once(name: str) -> Iterator[bool]:
-    """Yield whether this is for the first process of the run to do; the others wait until it is done."""
+    """Yield True to the first caller in a test run. Other callers wait until it finishes, and get False."""
     with _locked(name, fcntl.LOCK_EX) as lock:
         is_done = lock.read() == RUN.encode()
         yield not is_done

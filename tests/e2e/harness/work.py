@@ -1,4 +1,4 @@
-"""Judges a scenario as its users would: by the application's log of its work, and by requests. Never by the sidecar."""
+"""Evaluates a scenario as users would: from the application's work log and from requests, never from the sidecar."""
 
 import contextlib
 import json
@@ -19,7 +19,7 @@ COMMAND = ["python3", "-u", "/app/app.py"]
 PROBE = {"httpGet": {"path": "/healthz", "port": 8080}, "periodSeconds": 1}
 SERVICE = {"name": "app-leader", "ports": [{"name": "http", "port": 80, "targetPort": 8080}]}
 STEADY_REQUESTS = 30
-"""So many answers in a row show that the Service has settled."""
+"""The number of consecutive successful requests after which the Service counts as stable."""
 Json = dict[str, Any]
 
 
@@ -48,7 +48,7 @@ class Job:
 
 
 def overlap_ms(jobs: list[Job]) -> float:
-    """Return the longest time in which two jobs ran; they are in order of their beginnings."""
+    """Return the longest overlap of two jobs. ``jobs`` must be sorted by start time."""
     longest, busy_until = 0.0, 0.0
     for job in jobs:
         longest = max(longest, min(busy_until, job.ended_ms or busy_until) - job.began_ms)
@@ -122,11 +122,11 @@ class Work:
         return self.next_job()
 
     def pods(self) -> list[Json]:
-        """Return the pods of the application, also those that terminate."""
+        """Return the application's pods, including terminating ones."""
         return list(kube.get("pods", "-n", self.space, "-l", "app=app") or ())
 
     def wait_ready(self, replicas: int) -> None:
-        """Wait until there are exactly so many pods, and all are ready."""
+        """Wait until there are exactly ``replicas`` pods, and all are ready."""
 
         def are_ready() -> bool:
             found = [
@@ -141,23 +141,23 @@ class Work:
         return dict(kube.get("ll", "app", "-n", self.space).get("status") or {})
 
     def jobs(self) -> list[Job]:
-        """Return all jobs, in order of their beginnings."""
+        """Return all jobs, sorted by start time."""
         lines = (Job(**line) for path in self.folder.glob("*.work") for line in _lines(path))
         return sorted({(job.uid, job.began_ms): job for job in lines}.values(), key=lambda job: job.began_ms)
 
     def next_job(self, *, after: Job | None = None, since_ms: float = 0.0) -> Job:
-        """Wait for the first job of a later term than ``after``; without it, for one from ``since_ms`` or now on."""
+        """Wait for the first job in a later term than ``after``, or else the first after ``since_ms`` (or now)."""
         term, since_ms = (after.term, 0.0) if after is not None else (0, since_ms or boottime_ms())
         return kube.until(
             "a job begins", lambda: next((j for j in self.jobs() if j.term > term and j.began_ms > since_ms), None)
         )  # type: ignore[return-value]
 
     def kill(self, job: Job) -> float:
-        """Send SIGKILL to the application of a job, and not to its sidecar; return when."""
+        """Send SIGKILL to the application that runs a job, but not to its sidecar, and return the time."""
         return self.send(job.uid, COMMAND[-1], signal.SIGKILL)
 
     def send(self, uid: str, word: str, number: int) -> float:
-        """Send a signal to the processes of a pod that have this argument; return when."""
+        """Signal the processes of a pod that have ``word`` as an argument, and return the time."""
         pids = []
         for pid in kube.processes_of(uid):
             with contextlib.suppress(OSError):
@@ -171,7 +171,7 @@ class Work:
         return sent_ms
 
     def check(self) -> None:
-        """Assert that work was done, by one pod at a time, under terms that never fell."""
+        """Assert that work was done, by one pod at a time, and that terms never decreased."""
         jobs = self.jobs()
         assert jobs, "no pod ever worked"
         assert overlap_ms(jobs) == 0, "two pods worked at the same time"
@@ -195,14 +195,14 @@ class Caller:
         }
         metadata = {"name": "caller", "namespace": space, "labels": {"app": "caller"}}
         spec = {"terminationGracePeriodSeconds": 1, "containers": [container], "volumes": [_shared(folder)]}
-        # A name that is asked for too early stays unknown for as long as DNS caches it.
+        # If the name is looked up too early, DNS caches the negative result.
         kube.until(f"Service {name} exists", lambda: kube.get("service", name, "-n", space))
         kube.until("pods can be created", lambda: kube.get("serviceaccount", "default", "-n", space))
         kube.apply({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
         self.wait_steady()
 
     def answers(self, since_ms: float) -> list[str]:
-        """Return the bodies of the answers, in the order of the requests; empty for a failure."""
+        """Return the response bodies in request order, with an empty string for each failure."""
         return [one["who"] for one in sorted(_lines(self._log), key=lambda one: one["at"]) if one["at"] > since_ms]
 
     def wait_steady(self) -> str:
@@ -216,7 +216,7 @@ class Caller:
         return kube.until("the Service answers steadily", last, poll_s=0.25)
 
     def failed(self, since_ms: float) -> int:
-        """Wait until the Service has settled, and return how many requests failed since then."""
+        """Wait until the Service is stable, and return the number of failed requests since ``since_ms``."""
         self.wait_steady()
         return self.answers(since_ms).count("")
 
@@ -230,5 +230,5 @@ def example(name: str, space: str) -> list[Json]:
 
 
 def load() -> float:
-    """Return the machine's load average of the last minute, which belongs to every figure."""
+    """Return the machine's one-minute load average, which is reported with every measurement."""
     return round(os.getloadavg()[0], 1)

@@ -1,7 +1,8 @@
-"""The application of the end-to-end tests: asks its sidecar, and writes down what it believes. Runs in a pod, alone.
+"""The standalone application of the end-to-end tests. It runs in a pod, polls its sidecar and logs each response.
 
-One line for every answer, at least every 50 ms. Belief is what a careful application has: from an answer until the
-time that the answer promised, counted from before the question; until the next answer; never after its end.
+It writes one line per response, at least every 50 ms. Like a careful application, it considers itself the leader from a
+response until the promised time (counted from before the request), the next response or its own exit, whichever comes
+first.
 """
 
 import http.client
@@ -27,18 +28,18 @@ running = True
 
 
 def boottime_ms() -> float:
-    """Read the clock that all pods of the one machine share."""
+    """Read the clock that all pods on the test machine share."""
     return time.clock_gettime_ns(time.CLOCK_BOOTTIME) / 1e6
 
 
 def stop(_number: int, _frame: FrameType | None) -> None:
-    """Leave at the next turn, which is the end of every belief."""
+    """Exit at the next loop iteration, and thereby stop acting as the leader."""
     global running
     running = False
 
 
 class Health(http.server.BaseHTTPRequestHandler):
-    """200, or 503 while there is a file that says so."""
+    """Responds with 200, or with 503 while one of the ``SICK`` files exists."""
 
     def do_GET(self) -> None:
         """Answer the sidecar's check."""
@@ -47,7 +48,7 @@ class Health(http.server.BaseHTTPRequestHandler):
         self.end_headers()
 
     def log_message(self, *_arguments: object) -> None:
-        """Say nothing."""
+        """Log nothing."""
 
 
 class Asker:
@@ -57,7 +58,7 @@ class Asker:
         self._connection: http.client.HTTPConnection | None = None
 
     def ask(self) -> tuple[int, dict[str, object]]:
-        """Return status and document; 0 and nothing when nobody answers."""
+        """Return the HTTP status and JSON body, or 0 and an empty dict if the sidecar does not respond."""
         try:
             if self._connection is None:
                 self._connection = http.client.HTTPConnection("127.0.0.1", 4040, timeout=ASK_TIMEOUT_S)
@@ -78,7 +79,7 @@ class Asker:
 
 
 def main() -> int:
-    """Ask, write, sleep; until SIGTERM."""
+    """Poll the sidecar and log its responses until SIGTERM."""
     signal.signal(signal.SIGTERM, stop)
     server = http.server.ThreadingHTTPServer(("127.0.0.1", HEALTH_PORT), Health)
     threading.Thread(target=server.serve_forever, daemon=True).start()

@@ -1,7 +1,7 @@
-"""Many clients in one pod, each with its own connection, that campaign for many leases. Runs in a pod.
+"""A program for a pod: many clients, each with its own connection, that campaign for many leases.
 
-Each line is an ``Event`` of ``support.checkers.history``. A renewal is written down at the moment at which the SDK
-takes it, a stop before its release is sent. A stop with an end (``until_ms``) was not wanted: the lease was lost.
+Each log line is an ``Event`` of ``support.checkers.history``. A renewal is recorded when the SDK applies it, and a stop
+is recorded before the release is sent. A stop with ``until_ms`` set means that the lease was lost.
 """
 
 import asyncio
@@ -18,7 +18,7 @@ import leaderlease
 from leaderlease.errors import LeaderLeaseError
 
 HOLD_S = (5.0, 40.0)
-"""How long a holder holds before it hands over, at random."""
+"""The range of the random time for which a holder keeps a lease."""
 PAUSE_S = 0.5
 FOLDER = Path(os.environ["JOURNAL"])
 POD, UID, SPACE = os.environ["POD_NAME"], os.environ["POD_UID"], os.environ["POD_NAMESPACE"]
@@ -28,12 +28,12 @@ IDENTITY = Path("/var/run/secrets/leaderlease.dev")
 
 
 def boottime_ms() -> float:
-    """Read the clock that all pods of the one machine share."""
+    """Read the clock that all pods on the test machine share."""
     return time.clock_gettime_ns(time.CLOCK_BOOTTIME) / 1e6
 
 
 class Log:
-    """Appends events."""
+    """Appends events to the journal file of this process."""
 
     def __init__(self) -> None:
         path = FOLDER / f"{POD}.{UID}.{boottime_ms():.0f}.jsonl"
@@ -42,7 +42,7 @@ class Log:
     def note(
         self, kind: str, lease: str, nonce: str, term: int, until_ms: float = 0.0, at_ms: float | None = None
     ) -> None:
-        """Write one event, of now unless told."""
+        """Write one event. ``at_ms`` defaults to the current time."""
         fields = {
             "at_ms": boottime_ms() if at_ms is None else at_ms,
             "kind": kind,
@@ -54,7 +54,7 @@ class Log:
 
 
 async def candidate(client: leaderlease.Client, lease_name: str, me: str, log: Log) -> None:
-    """Campaign, hold for a while, release; again and again."""
+    """Repeatedly acquire the lease, hold it for a while and release it."""
     while True:
         try:
             lease = await client.acquire(lease_name, me)
@@ -76,7 +76,7 @@ async def candidate(client: leaderlease.Client, lease_name: str, me: str, log: L
 
 
 async def client_of(number: int, log: Log) -> None:
-    """One session, for its share of the leases: each lease is wanted by two sessions in two pods."""
+    """Run one session for its share of the leases. Two sessions in different pods compete for each lease."""
     first = POD_INDEX * CLIENTS + number
     second = ((POD_INDEX - 1) % PODS) * CLIENTS + number
     mine = [f"{SPACE}/l{i}" for i in range(LEASES) if i % (PODS * CLIENTS) in (first, second)]

@@ -18,7 +18,7 @@ async def hold(client: leaderlease.Client, name: str) -> None:
     while True:
         try:
             lease = await client.acquire(name, POD)
-        except LeaderLeaseError:  # as long as it is not declared
+        except LeaderLeaseError:  # retry until the lease is declared
             await asyncio.sleep(PAUSE_S)
         else:
             await lease.lost.wait()

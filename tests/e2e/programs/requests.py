@@ -1,4 +1,4 @@
-"""Asks a Service for a new connection every 50 ms and writes down what came of it. Runs in a pod, alone."""
+"""A standalone program for a pod: calls a Service over a new connection every 50 ms, and logs the results."""
 
 import http.client
 import json
@@ -32,7 +32,7 @@ def ask(journal: int) -> None:
 
 
 def main() -> None:
-    """Ask until SIGTERM."""
+    """Send requests until SIGTERM."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
     journal = os.open(JOURNAL, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o666)
     due = time.monotonic()

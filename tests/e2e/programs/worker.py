@@ -1,7 +1,7 @@
-"""An application that logs its work, and answers requests only as leader. Runs in a pod, alone.
+"""A standalone application for a pod that logs its work and serves requests only as the leader.
 
-It never releases. It begins a job only if its sidecar's file promises ``NEED_S``, and finishes it after SIGTERM.
-``/healthz`` fails from SIGTERM on.
+It never releases the lease. It starts a job only if the sidecar's file guarantees ``NEED_S`` of validity, and finishes
+the current job after SIGTERM. ``/healthz`` fails after SIGTERM.
 """
 
 import http.server
@@ -15,10 +15,10 @@ from pathlib import Path
 JOB_S = float(os.environ.get("JOB_S", "0.05"))
 NEED_S = float(os.environ.get("NEED_S", JOB_S + 0.3))
 JOBS = float(os.environ.get("JOBS", "inf"))
-"""It exits after this many."""
+"""The number of jobs after which the application exits."""
 START_S = float(os.environ.get("START_S", "0"))
 RESTART_S = 600.0
-"""A restarted container stays out of the way, so that a failover cannot be mistaken for a restart."""
+"""How long a restarted container stays idle, so that a failover cannot be confused with a restart."""
 POLL_S = float(os.environ.get("POLL_S", "0.02"))
 PORT = int(os.environ.get("PORT", "8080"))
 POD, UID = os.environ["POD_NAME"], os.environ["POD_UID"]
@@ -28,7 +28,7 @@ is_ending = False
 
 
 def boottime_ms() -> float:
-    """Read the clock that all pods of the one machine share."""
+    """Read the clock that all pods on the test machine share."""
     return time.clock_gettime_ns(time.CLOCK_BOOTTIME) / 1e6
 
 
@@ -44,7 +44,7 @@ def term(need_s: float = 0.0) -> int:
 
 
 class Answer(http.server.BaseHTTPRequestHandler):
-    """Says who answers."""
+    """Responds with the name of the pod."""
 
     def do_GET(self) -> None:
         """Answer 200 or 503."""
@@ -55,24 +55,24 @@ class Answer(http.server.BaseHTTPRequestHandler):
         self.wfile.write(POD.encode())
 
     def log_message(self, *_arguments: object) -> None:
-        """Say nothing."""
+        """Log nothing."""
 
 
 class Server(http.server.ThreadingHTTPServer):
-    """Takes as many connections at once as come."""
+    """An HTTP server whose backlog is large enough for bursts of connections."""
 
     request_queue_size = 128
 
 
 def serve() -> None:
-    """Start the server, in threads that block SIGTERM. If one of them took it, the handler would wait for the job."""
+    """Start the server in threads that block SIGTERM. Otherwise the handler might not run until the job finishes."""
     before = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
     threading.Thread(target=Server(("", PORT), Answer).serve_forever, daemon=True).start()
     signal.pthread_sigmask(signal.SIG_SETMASK, before)
 
 
 def end(*_: object) -> None:
-    """Begin no more jobs."""
+    """Stop starting new jobs."""
     global is_ending
     is_ending = True
 

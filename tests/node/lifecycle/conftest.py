@@ -1,4 +1,4 @@
-"""Fixtures of the tests of first start and recovery."""
+"""Fixtures for the bootstrap and recovery tests."""
 
 from pathlib import Path
 
@@ -9,5 +9,5 @@ from support.three import Three
 
 @pytest.fixture
 def three(tmp_path: Path) -> Three:
-    """The nodes, before their first start."""
+    """Return three nodes that have never been started."""
     return Three(tmp_path)

@@ -1,4 +1,4 @@
-"""What a blank member does before it is one."""
+"""How a node with an empty disk becomes an initial member."""
 
 import asyncio
 from pathlib import Path
@@ -16,8 +16,8 @@ from support.nodes import CLUSTER
 CONFIGURATION = first_configuration(CLUSTER, {uuid: (uuid, f"{uuid}:7401") for uuid in "abc"})
 
 
-async def test_h28_a_member_begins_when_its_configuration_is_durable() -> None:
-    """R8: or it would vote, lose its power, and be blank again; it is the member register and what a start reads."""
+async def test_store_configuration_returns_only_after_write_is_durable() -> None:
+    """Otherwise a node could vote, lose power, and restart with an empty disk (H28, R8)."""
     disk = MemoryDisk("a")
     storage = MemoryStorage(disk)
     storing = asyncio.create_task(store_configuration(storage, CONFIGURATION))
@@ -34,14 +34,14 @@ async def test_h28_a_member_begins_when_its_configuration_is_durable() -> None:
 
 
 def _blank(name: str, peers: str) -> Hello:
-    """Return what a blank node says that was given these peers."""
+    """Return the hello message sent by a node that has an empty disk and is configured with ``peers``."""
     names = tuple(sorted(dict(parse_peers(peers))))
     return Hello("peer", 1, 1, member=f"uuid of {name}", name=name, address=f"{name}:7401", initial=names)
 
 
 @pytest.mark.parametrize("theirs", ["b=h:2", "a=h:1,b=h:2,c=h:3", "b=h:2,c=h:3"])
-def test_a_quorum_is_started_only_with_members_that_were_told_the_same(theirs: str) -> None:
-    """Otherwise each of two lists makes a quorum of its own, and two lead under one term."""
+def test_bootstrap_requires_same_peer_names_on_all_nodes(theirs: str) -> None:
+    """Otherwise each peer list could form its own quorum, and two holders could lead in the same term."""
     own = "a=h:1 b=h:2"
     config = NodeConfig(name="a", data=Path("d"), peers=parse_peers(own), cluster=CLUSTER, bootstrap=True)
     assert "its --peers differ" in decision_after(config, "a", {"b": _blank("b", theirs)}).reason
@@ -49,8 +49,8 @@ def test_a_quorum_is_started_only_with_members_that_were_told_the_same(theirs: s
     assert {member.name for member in found.members} == {"a", "b"}
 
 
-def test_a_cluster_is_the_same_in_capital_letters() -> None:
-    """Tools write uuids in either way: the members must agree all the same."""
+def test_cluster_uid_is_case_insensitive() -> None:
+    """Some tools print UUIDs in upper case and others in lower case."""
     peers = parse_peers("a=h:1,b=h:2")
     found = []
     for cluster in (CLUSTER.upper(), CLUSTER.lower()):

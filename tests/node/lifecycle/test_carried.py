@@ -40,7 +40,7 @@ def first_values(*disks: list[Record]) -> dict[str, Value | None]:
     return {one.key: one.value for one in first_records(merge(carry(disk, 0) for disk in disks), era(1))}
 
 
-def test_only_declarations_withdrawals_held_locks_and_token_keys_are_kept() -> None:
+def test_recovery_keeps_only_declarations_withdrawals_held_locks_and_token_keys() -> None:
     kept = {KEYS_KEY: Value(1, None, None, body=b"{}"), "l/held": LOCK, "s/a": declaration(1_000), "s/b": WITHDRAWAL}
     dropped = {
         "l/timed": Value(1, ALICE),
@@ -55,7 +55,7 @@ def test_only_declarations_withdrawals_held_locks_and_token_keys_are_kept() -> N
     assert first_values(disk)[KEYS_KEY] == kept[KEYS_KEY]
 
 
-def test_later_era_wins_and_then_the_higher_ballot() -> None:
+def test_merge_prefers_later_era_then_higher_ballot() -> None:
     old, new = carry([record("s/a", declaration(1_000), 9)], 0), carry([record("s/a", declaration(2_000), 2)], 1)
     newest = carry([record("s/a", declaration(500), 3)], 1)
     assert merge([new, old]) == new
@@ -75,23 +75,23 @@ COPIES = st.lists(
 
 
 @given(COPIES, COPIES, COPIES)
-def test_order_grouping_and_repeats_do_not_change_a_merge(a: list[Carried], b: list[Carried], c: list[Carried]) -> None:
+def test_merge_is_commutative_associative_and_idempotent(a: list[Carried], b: list[Carried], c: list[Carried]) -> None:
     merged = merge([a, b, c])
     assert merged == merge([c[::-1], merge([b, a])]) == merge([merged, a, merged])
     assert [one.key for one in merged] == sorted({one.key for one in a + b + c})
 
 
-def test_disks_of_an_era_that_was_founded_twice_merge_in_any_order() -> None:
+def test_merge_of_conflicting_values_with_same_ballot_is_order_independent() -> None:
     a, b = carry([record("s/a", declaration(1_000))], 1), carry([record("s/a", declaration(2_000))], 1)
     assert merge([a, b]) == merge([b, a])
 
 
-def test_every_era_but_the_first_begins_unconfirmed() -> None:
+def test_permanent_locks_need_confirmation_after_recovery_but_not_first_bootstrap() -> None:
     assert first_records((), era(0)) == []
     assert first_values() == {LOCKS_KEY: UNCONFIRMED}
 
 
-def test_first_records_are_valid_and_have_the_first_ballot() -> None:
+def test_recovered_records_are_valid_and_use_initial_ballot() -> None:
     carried = carry([record("l/a", LOCK), record("s/b", declaration(None)), record("s/c", WITHDRAWAL)], 0)
     records, (ballot, _) = first_records(carried, era(1)), configuration_value(era(1))
     assert [one.key for one in records] == [LOCKS_KEY, "l/a", "l/b", "s/b", "s/c"]
@@ -102,7 +102,7 @@ def test_first_records_are_valid_and_have_the_first_ballot() -> None:
         check_value(one.value)
 
 
-def test_carried_lock_has_neither_the_name_nor_the_pod_nonce_or_term_of_its_holder() -> None:
+def test_recovered_lock_does_not_keep_original_holder_identity_or_term() -> None:
     lock = first_values([record("l/a", LOCK), record("s/a", declaration(None))])["l/a"]
     assert lock is not None
     assert lock.holder is not None
@@ -110,24 +110,24 @@ def test_carried_lock_has_neither_the_name_nor_the_pod_nonce_or_term_of_its_hold
     assert (lock.holder.name, lock.holder.pod_uid) == ("alice (era 0)", "")
 
 
-def test_name_of_a_carried_lock_is_a_valid_identity() -> None:
+def test_holder_name_of_recovered_lock_is_truncated_to_identity_limit() -> None:
     holder = Holder("x" * IDENTITY_CHARS_MAX, "", ALICE.nonce)
     lock = first_values([record("l/a", Value(1, holder, None))])["l/a"]
     assert (len(lock.holder.name), lock.holder.name[-9:]) == (IDENTITY_CHARS_MAX, "x (era 0)")
 
 
-def test_lock_survives_although_another_disk_shows_its_release() -> None:
+def test_lock_survives_recovery_even_if_another_disk_shows_its_release() -> None:
     assert is_carried_lock(first_values([record("l/a", LOCK)], [record("l/a", Value(4, None, None), 6)])["l/a"])
 
 
-def test_only_the_newest_declaration_makes_a_lock() -> None:
+def test_recovery_creates_lock_only_if_newest_declaration_is_permanent() -> None:
     old = [record(f"s/{name}", declaration(None)) for name in "abcd"]
     unreadable = Value(2, None, None, body=b"\xc1")
     new = [record("s/b", declaration(1_000), 6), record("s/c", WITHDRAWAL, 6), record("s/d", unreadable, 6)]
     assert [key for key, value in first_values(old, new).items() if is_carried_lock(value)] == ["l/a"]
 
 
-def test_unconfirmed_lock_is_carried_into_the_next_era_too() -> None:
+def test_permanent_lock_survives_second_recovery_if_confirm_locks_was_not_run() -> None:
     disk = first_records(carry([record("l/a", LOCK)], 0), era(1))
     _, lock = first_records(carry(disk, 1), era(2))
     assert (lock.value.holder.name, lock.value.term) == ("alice (era 0)", era(2).floor)

@@ -1,4 +1,4 @@
-"""Disks that may not vote: blank, rolled back, copied, damaged, another member's, and of an earlier era."""
+"""Disks that must not vote: empty, rolled back, copied, corrupt, from another member, or from an earlier era."""
 
 import shutil
 import socket
@@ -25,18 +25,17 @@ DAMAGE = b"no database"
 
 
 @running
-async def test_a_blank_disk_makes_a_learner(three: Three) -> None:
-    """Although the node has --bootstrap."""
+async def test_node_with_wiped_disk_rejoins_as_learner_despite_bootstrap_flag(three: Three) -> None:
     shutil.rmtree(three.data[2])
     await three.start(2)
     assert await three.is_learner(2)
 
 
 @running
-async def test_a_learner_that_was_given_outdated_members_finds_the_present_ones(
+async def test_learner_with_outdated_member_list_discovers_current_members(
     three: Three, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Only a removed node answered at its start, and none of the members that it named is left."""
+    """At startup, the only reply comes from a removed node, which lists members that no longer exist."""
     changes = three.nodes[0].changes
     assert changes is not None
     changes.change(Wanted(remove=("node-2",)))
@@ -51,8 +50,8 @@ async def test_a_learner_that_was_given_outdated_members_finds_the_present_ones(
 
 
 @running
-async def test_a_rolled_back_disk_is_set_aside(three: Three, tmp_path: Path) -> None:
-    """A copy of a disk that has run since is the same case."""
+async def test_rolled_back_disk_is_set_aside_and_node_rejoins_as_learner(three: Three, tmp_path: Path) -> None:
+    """This also covers a copy of a disk whose original was used after the copy was made."""
     shutil.copytree(three.data[2], tmp_path / "snapshot")
     await three.start(2)
     await three.joined()
@@ -64,8 +63,8 @@ async def test_a_rolled_back_disk_is_set_aside(three: Three, tmp_path: Path) -> 
 
 
 @running
-async def test_one_witness_ends_a_vote_but_only_a_majority_has_the_disk_set_aside(three: Three) -> None:
-    """Refusals for other reasons do not count."""
+async def test_excluded_node_stops_voting_but_keeps_data_until_majority_is_up(three: Three) -> None:
+    """An ``EXCLUDED`` reply from a single peer stops the node from voting. Other kinds of rejection do not."""
     node = three.nodes[0]
     one, other = (link.member for link in node.peers.links.values())
     node.peers.on_refused(other, Refused("refused", "no"))
@@ -82,8 +81,8 @@ async def test_one_witness_ends_a_vote_but_only_a_majority_has_the_disk_set_asid
 
 
 @running
-async def test_a_damaged_disk_is_set_aside_on_request(three: Three) -> None:
-    """Without the flag the node exits, and the data stays."""
+async def test_corrupt_disk_is_set_aside_only_with_replace_damaged_flag(three: Three) -> None:
+    """Without --replace-damaged, the node exits and leaves the data in place."""
     (three.data[2] / DATABASE).write_bytes(DAMAGE)
     with pytest.raises(CorruptRecord):
         await three.start(2)
@@ -93,10 +92,10 @@ async def test_a_damaged_disk_is_set_aside_on_request(three: Three) -> None:
 
 
 @running
-async def test_the_disk_of_a_removed_member_is_set_aside_on_request(
+async def test_removed_member_rejoins_as_learner_with_replace_damaged_flag(
     three: Three, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """So that a node can return with its old volume."""
+    """The node sets its old data aside, so it can rejoin with the same volume."""
     monkeypatch.setattr("leaderlease.node.node.MOVED_LINGER_S", 0.0)
     await three.start(2, replace_damaged=True)
     await three.joined()
@@ -110,8 +109,8 @@ async def test_the_disk_of_a_removed_member_is_set_aside_on_request(
 
 
 @running
-async def test_the_disk_of_another_member_is_set_aside_only_while_a_majority_works(three: Three) -> None:
-    """Without that member, its disk may be the only way back to a majority."""
+async def test_disk_of_another_member_is_set_aside_only_when_majority_is_up(three: Three) -> None:
+    """Node 2 has a copy of node 1's disk. While node 1 is down, that copy may be the only way to regain a majority."""
     await three.stop(1)
     shutil.copytree(three.data[1], three.data[2], dirs_exist_ok=True)
     with pytest.raises(WrongDirectory, match="--replace-damaged"):
@@ -123,8 +122,8 @@ async def test_the_disk_of_another_member_is_set_aside_only_while_a_majority_wor
 
 
 @running
-async def test_disks_of_a_cluster_that_was_given_up_are_set_aside(three: Three, tmp_path: Path) -> None:
-    """Whole ones, as after a restore of all nodes, and a damaged one. Afterwards --era is not needed."""
+async def test_recovery_sets_aside_intact_and_corrupt_disks_of_old_cluster(three: Three, tmp_path: Path) -> None:
+    """Intact old disks occur when all nodes are restored from a backup. After the recovery, --era is not needed."""
     await three.stop(0, 1)
     (three.data[2] / DATABASE).write_bytes(DAMAGE)
     await three.start(0, 1, 2, era=1, replace_damaged=True, known_clusters=tmp_path / "known")
@@ -139,8 +138,8 @@ async def test_disks_of_a_cluster_that_was_given_up_are_set_aside(three: Three, 
         await three.start(2, era=1, replace_damaged=True, known_clusters=tmp_path / "known")
 
 
-def test_an_interrupted_move_is_completed_and_one_folder_is_kept(tmp_path: Path) -> None:
-    """The member whose files were being moved never starts again."""
+def test_interrupted_data_move_is_completed_and_replaces_older_backup(tmp_path: Path) -> None:
+    """The node gets a new identity, so it never runs as the old member with partially moved files."""
     Owner().open(tmp_path).close()
     set_aside(tmp_path, "before-era-1")
     moved = Owner().open(tmp_path)

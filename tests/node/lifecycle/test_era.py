@@ -1,4 +1,4 @@
-"""A new era after a majority of the disks was lost."""
+"""Recovering a cluster by starting a new era after a majority of its disks has been lost."""
 
 import shutil
 from pathlib import Path
@@ -23,8 +23,8 @@ def _begun(data: Path, *options: str) -> LocalQuorum:
     return LocalQuorum(data, options=options)
 
 
-def test_terms_go_on_above_all_before_when_two_of_three_disks_are_lost(tmp_path: Path) -> None:
-    """No token repeats; clients of the new era do not take a term of the old one; another start changes nothing."""
+def test_terms_keep_increasing_after_recovery_from_two_lost_disks(tmp_path: Path) -> None:
+    """A term from before the recovery no longer verifies. Restarting with the same --era does not recover again."""
     with (
         _begun(tmp_path) as quorum,
         connect(quorum.endpoints) as client,
@@ -47,8 +47,8 @@ def test_terms_go_on_above_all_before_when_two_of_three_disks_are_lost(tmp_path:
 
 
 @pytest.mark.parametrize(("cluster", "software"), [(CLUSTER, "0.2.0"), ("", "0.1.0")])
-def test_a_quorum_is_started_only_with_members_of_the_same_era(cluster: str, software: str) -> None:
-    """Each would compute another first configuration; a version that does not know eras would start its terms at 1."""
+def test_bootstrap_requires_same_era_on_all_nodes(cluster: str, software: str) -> None:
+    """Otherwise nodes would compute different configurations, and a version without eras would restart terms at 1."""
     peers = parse_peers("a=h:1,b=h:2")
     names = tuple(name for name, _ in peers)
     config = NodeConfig(name="a", data=Path("d"), peers=peers, cluster=CLUSTER, era=1, bootstrap=True)
@@ -59,7 +59,7 @@ def test_a_quorum_is_started_only_with_members_of_the_same_era(cluster: str, sof
     assert (found.era, found.cluster != CLUSTER) == (1, True)
 
 
-def test_an_era_needs_its_cluster() -> None:
-    """Or the node could not tell which one it follows."""
+def test_era_flag_requires_cluster_flag() -> None:
+    """Without --cluster, the node cannot determine which cluster it is recovering."""
     with pytest.raises(ConfigError, match="--cluster"):
         check_config(NodeConfig(name="a", data=Path("d"), peers=parse_peers("a=h:1"), era=1))

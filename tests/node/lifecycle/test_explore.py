@@ -1,7 +1,7 @@
-"""Every short sequence of administrator actions, on the product's own decision and the operator's own plan.
+"""Explores all short sequences of administrator actions against the real startup decision and operator plan.
 
-``explore/checks.py`` has the properties: no node ignores evidence that it can reach, no healthy quorum stops, and only
-the cases under "Never" do harm. From every state, the manual must lead back to a quorum.
+``explore/checks.py`` defines the invariants: no node ignores reachable evidence, no healthy quorum stops, and only the
+cases under "Never" in ``docs/disks.md`` are unsafe. From every state, following the manual must restore a quorum.
 """
 
 import pytest
@@ -21,11 +21,11 @@ REFUSED = {
     "one-disk-survives": ("install abc", "uninstall, wipe ab, install abc, wait"),
     "old-hosts-cut-off": ("install abc", "cut ab cdeok, uninstall, wipe c, install dec, wait"),
 }
-"""A setup, and a sequence that is too long for ``test_short_sequences``."""
+"""Pairs of a setup and a sequence that is too long for the short exploration."""
 
 
 @pytest.mark.parametrize("name", SCENARIOS)
-def test_short_sequences(name: str) -> None:
+def test_short_admin_action_sequences_cause_only_documented_violations(name: str) -> None:
     scenario = SCENARIOS[name]
     harms = explore(scenario, scenario.short).harms
     assert set(harms) <= set(scenario.harms), harms
@@ -34,8 +34,8 @@ def test_short_sequences(name: str) -> None:
 @pytest.mark.nightly
 @pytest.mark.timeout(1_800)
 @pytest.mark.parametrize("name", SCENARIOS)
-def test_long_sequences(name: str) -> None:
-    """Each expected harm must be found, too, or its check would prove nothing."""
+def test_long_admin_action_sequences_cause_exactly_the_documented_violations(name: str) -> None:
+    """The search must find every expected violation, which shows that the corresponding check works."""
     scenario = SCENARIOS[name]
     harms = explore(scenario, scenario.full).harms
     assert set(harms) == set(scenario.harms), harms
@@ -51,7 +51,7 @@ def test_long_sequences(name: str) -> None:
         (f"{RECOVERED}, uninstall, wipe abc, install abc, wait", 2),
     ],
 )
-def test_a_reinstall_needs_no_other_step(actions: str, era: int) -> None:
+def test_reinstall_restores_quorum_without_manual_steps(actions: str, era: int) -> None:
     assert [quorum.era for quorum in quorums(run(actions))] == [era]
 
 
@@ -65,17 +65,17 @@ def test_a_reinstall_needs_no_other_step(actions: str, era: int) -> None:
         ("found abc 0, damage a, wipe b, found abc 1, wait", 1),
     ],
 )
-def test_a_founding_needs_no_other_step(actions: str, era: int) -> None:
+def test_bootstrap_and_recovery_form_quorum_without_extra_steps(actions: str, era: int) -> None:
     assert [quorum.era for quorum in quorums(run(actions))] == [era]
 
 
 @pytest.mark.parametrize("name", REFUSED)
-def test_no_quorum_begins(name: str) -> None:
+def test_unsafe_bootstrap_attempts_create_no_new_quorum(name: str) -> None:
     setup, actions = REFUSED[name]
     before = run(setup)
     assert run(actions, before).founded == before.founded
 
 
-def test_a_blank_founder_hears_that_locks_ended_is_left_over() -> None:
+def test_leftover_locks_ended_flag_does_not_unblock_locks_after_next_recovery() -> None:
     (quorum,) = quorums(run("found abc 0, found abc 1, wait, confirm bare, wipe a, found abc 2, wait"))
     assert (quorum.era, is_confirmed(quorum)) == (2, False)

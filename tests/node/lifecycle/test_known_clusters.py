@@ -1,4 +1,4 @@
-"""Which clusters have run before (``--known-clusters``): a wrong "none" would start one anew."""
+"""The list of clusters that have run before (``--known-clusters``), which prevents a second bootstrap."""
 
 from pathlib import Path
 
@@ -21,8 +21,8 @@ def _founded(era: int):
     return first_configuration(cluster_of(CLUSTER, era), {"a": ("a", "a:1")}, era)
 
 
-def test_a_file_that_cannot_be_read_does_not_say_that_a_cluster_is_new(tmp_path: Path) -> None:
-    """Only a file that is not there says nothing."""
+def test_unreadable_known_clusters_file_is_an_error(tmp_path: Path) -> None:
+    """Only a missing file is treated as an empty list."""
     known = tmp_path / "known"
     assert not is_known(known, CLUSTER)
     known.write_text(f"{CLUSTER.upper()}\n")
@@ -33,8 +33,8 @@ def test_a_file_that_cannot_be_read_does_not_say_that_a_cluster_is_new(tmp_path:
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 @pytest.mark.parametrize("end", ["", "\n", "\r\n"])
-def test_a_cluster_is_added_to_a_list_that_people_saved(tmp_path: Path, encoding: str, end: str) -> None:
-    """Without an end of its last line, or as an editor on Windows writes it: both clusters are known afterwards."""
+def test_adding_cluster_preserves_entries_of_manually_edited_file(tmp_path: Path, encoding: str, end: str) -> None:
+    """The file may lack a final newline, or use the encoding and line endings of a Windows editor."""
     known, other = tmp_path / "known", CLUSTER.replace("5", "6")
     known.write_bytes(f"{other}{end}".encode(encoding))
     record_eras(known, CLUSTER, _founded(0))
@@ -43,8 +43,8 @@ def test_a_cluster_is_added_to_a_list_that_people_saved(tmp_path: Path, encoding
 
 
 @pytest.mark.parametrize("era", [1, 3, 5_000])
-def test_an_era_bars_all_earlier_ones(tmp_path: Path, era: int) -> None:
-    """A node that joined in a later era must not found an earlier one after a wipe."""
+def test_recorded_era_prevents_bootstrap_of_all_earlier_eras(tmp_path: Path, era: int) -> None:
+    """After its disk is wiped, a node that joined in a later era must not bootstrap an earlier one."""
     known = tmp_path / "known"
     record_eras(known, CLUSTER, _founded(era))
     for asked in (0, era - 1, era):
@@ -52,7 +52,7 @@ def test_an_era_bars_all_earlier_ones(tmp_path: Path, era: int) -> None:
     assert listed_era(known, CLUSTER, [era + 1]) <= era
 
 
-def test_a_file_in_a_missing_folder_is_an_error(tmp_path: Path) -> None:
-    """The check would never work."""
+def test_known_clusters_file_in_missing_directory_is_an_error(tmp_path: Path) -> None:
+    """If the directory is missing, no cluster can be recorded, so the file could never prevent a second bootstrap."""
     with raises(ConfigError, "does not exist"):
         is_known(tmp_path / "missing" / "known", CLUSTER)

@@ -12,7 +12,7 @@ LEASE = "leaderlease-system/operator"
 
 
 class NoReporter:
-    """There is no API server to report an outage to."""
+    """A stub reporter, because there is no API server to report an outage to."""
 
     is_chosen = False
 
@@ -21,8 +21,8 @@ class NoReporter:
 
 
 @running
-async def test_the_operator_declares_its_own_lease_again_after_all_disks_were_lost(three: Three) -> None:
-    """Other candidates wait for the operator to declare their leases, and it must not wait for itself."""
+async def test_operator_redeclares_its_own_lease_after_all_disks_are_lost(three: Three) -> None:
+    """Candidates wait for the operator to declare their leases, so the operator must not wait for its own."""
     link = QuorumLink("default", three.endpoints, {}, lambda name: None, lambda name: None)
     leadership = Leadership(lambda: link, LEASE, "operator-0", lambda: None, NoReporter())
     link.start()

@@ -1,4 +1,4 @@
-"""Permanent locks and declarations through a recovery of real nodes (F8, F9)."""
+"""Permanent locks and declarations across a recovery of real nodes (F8, F9)."""
 
 import contextlib
 import json
@@ -23,7 +23,7 @@ FLOOR = 1 << 40
 
 @contextlib.contextmanager
 def recovered(old: LocalQuorum, *options: str, lost: int = 2, era: int = 1) -> Iterator[LocalQuorum]:
-    """Stop all nodes, delete some disks, and begin an era on the same ports."""
+    """Stop all nodes, delete some disks, and start a new era on the same ports."""
     for node in old.nodes:
         old.kill(node)
     for node in old.nodes[:lost]:
@@ -38,7 +38,7 @@ def cli(quorum: LocalQuorum, *arguments: str | Path) -> subprocess.CompletedProc
     return subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
 
 
-def test_locks_wait_for_the_confirmation_and_declarations_survive(
+def test_recovery_keeps_declarations_and_blocks_permanent_locks_until_confirmed(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     with LocalQuorum(tmp_path) as old, connect(old.endpoints[2:], timeout=PATIENCE_S) as former:
@@ -82,7 +82,7 @@ def test_locks_wait_for_the_confirmation_and_declarations_survive(
 
 
 @pytest.mark.nightly
-def test_lock_that_no_disk_shows_waits_too(tmp_path: Path) -> None:
+def test_permanent_lock_is_blocked_until_confirmed_even_if_all_disks_were_lost(tmp_path: Path) -> None:
     with LocalQuorum(tmp_path) as old, connect(old.endpoints, timeout=PATIENCE_S) as client:
         alice = client.acquire(LOCK, "alice", duration="never")
         with recovered(old, lost=3):
@@ -94,7 +94,7 @@ def test_lock_that_no_disk_shows_waits_too(tmp_path: Path) -> None:
 
 
 @pytest.mark.nightly
-def test_flag_confirms_one_era_and_its_lock_is_carried_through_two_more(tmp_path: Path) -> None:
+def test_locks_ended_flag_applies_to_only_one_recovery(tmp_path: Path) -> None:
     with LocalQuorum(tmp_path) as old, connect(old.endpoints[2:], timeout=PATIENCE_S) as client:
         client.acquire(LOCK, "alice", duration="never")
         until("the surviving node has the lock", client.list)

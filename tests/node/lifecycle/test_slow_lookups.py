@@ -1,4 +1,4 @@
-"""Real nodes and commands whose name servers are slow."""
+"""Real nodes and CLI commands with slow DNS lookups."""
 
 import asyncio
 import shutil
@@ -20,10 +20,10 @@ def _named(three: Three) -> tuple[tuple[str, str], ...]:
 
 @pytest.mark.parametrize("delay_s", [2.2, *(pytest.param(slow, marks=pytest.mark.nightly) for slow in (5, 10))])
 @running
-async def test_a_first_start_and_a_first_connection_outlast_slow_lookups(
+async def test_bootstrap_and_first_connection_succeed_with_slow_dns(
     three: Three, monkeypatch: pytest.MonkeyPatch, delay_s: float
 ) -> None:
-    """The shortest delay is longer than every connect timeout."""
+    """Even the shortest DNS delay tested is longer than every connect timeout."""
     Resolver(monkeypatch).delay_s = delay_s
     await three.stop(0, 1)
     for data in three.data:
@@ -44,10 +44,10 @@ async def test_a_first_start_and_a_first_connection_outlast_slow_lookups(
 
 
 @running
-async def test_a_node_resolves_addresses_that_it_has_not_needed_yet(
+async def test_node_resolves_configured_peer_names_before_it_needs_them(
     three: Three, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Its peers answer at their stored addresses first."""
+    """The peer hostnames are resolved even though the peers are still reachable at their stored addresses."""
     Resolver(monkeypatch)
     await three.start(2, peers=_named(three))
     names = three.nodes[2].peers.dialer._names

@@ -1,4 +1,4 @@
-"""A node that votes keeps its event loop away from files, and a node that waits for the last owner says so."""
+"""A voting node never blocks its event loop on file I/O, and a node reports waiting for its disk's previous owner."""
 
 import asyncio
 import contextlib
@@ -28,11 +28,11 @@ from support.waiting import until_async
 
 @contextlib.contextmanager
 def _stalled_files(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    """Hold every access to the files beside the database, and fail if the event loop makes one."""
+    """Block every read of the files next to the database, and fail if one runs on the event loop."""
     loop_thread, answers, read = threading.current_thread(), threading.Event(), files._read
 
     def stalled(*arguments: Any) -> Any:
-        assert threading.current_thread() is not loop_thread, "the event loop waits for the disk"
+        assert threading.current_thread() is not loop_thread, "the event loop blocked on the disk"
         answers.wait(WAIT_S)
         return read(*arguments)
 
@@ -45,7 +45,9 @@ def _stalled_files(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
 
 @running
-async def test_voter_serves_while_its_marks_wait_for_the_disk(three: Three, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_voter_keeps_serving_while_metadata_write_is_stalled(
+    three: Three, monkeypatch: pytest.MonkeyPatch
+) -> None:
     hello = three.nodes[1].hello()
     news = msgspec.structs.replace(hello, standing=msgspec.structs.replace(hello.standing, locks_flag_era=0))
     with _stalled_files(monkeypatch):
@@ -57,7 +59,7 @@ async def test_voter_serves_while_its_marks_wait_for_the_disk(three: Three, monk
 
 
 @running
-async def test_proof_ends_the_vote_at_once_and_is_durable_before_the_next_start(
+async def test_excluded_node_stops_voting_immediately_and_persists_reason_before_exit(
     three: Three, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     node = three.nodes[0]
@@ -73,13 +75,17 @@ async def test_proof_ends_the_vote_at_once_and_is_durable_before_the_next_start(
 
 
 @running
-async def test_voter_answers_a_late_founder_from_memory(three: Three, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_voter_serves_recovery_data_to_late_peer_without_reading_disk(
+    three: Three, monkeypatch: pytest.MonkeyPatch
+) -> None:
     asking = msgspec.structs.replace(three.nodes[1].hello(), inquiry=Inquiry(carried_from=0))
     with _stalled_files(monkeypatch):
         assert three.nodes[0].lifecycle.carried_part(asking) is not None
 
 
-async def test_marks_that_never_reach_the_disk_end_the_process(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_stalled_metadata_write_raises_disk_failed_after_timeout(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     writer = MemoryWriter(tmp_path, lambda error: None)
     with _stalled_files(monkeypatch):
         writer.write(CLUSTER, Memory(mark=1))
@@ -88,7 +94,7 @@ async def test_marks_that_never_reach_the_disk_end_the_process(tmp_path: Path, m
 
 
 @running
-async def test_heir_tells_clients_why_it_waits_and_tells_peers_nothing(
+async def test_node_waiting_for_previous_disk_owner_reports_reason_and_accepts_no_peers(
     three: Three, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     shutil.copytree(three.data[1], crashed := three.data[1].with_name("crashed"))
@@ -103,11 +109,11 @@ async def test_heir_tells_clients_why_it_waits_and_tells_peers_nothing(
     assert three.nodes[1].listeners.peers is None
 
 
-def test_reason_names_the_end_of_the_wait() -> None:
+def test_wait_message_includes_duration_and_end_time() -> None:
     assert "50.5 s, until 01:00:50 UTC" in reason_to_wait(Path("data"), 50.5, 3_600.0)
 
 
-async def test_wait_continues_if_the_clock_of_the_event_loop_is_fast() -> None:
+async def test_wait_for_previous_disk_owner_is_not_shortened_by_fast_event_loop_clock() -> None:
     readings = [0.0, 0.0, 0.009, 0.01]
     left: list[int] = []
     storage = SimpleNamespace(wait_s=0.01, settle=lambda done: (left.append(len(readings)), done()))

@@ -1,4 +1,4 @@
-"""What real nodes do around the decision: the files that they keep, whom they dial, and what they tell clients."""
+"""Startup of real nodes: the files they keep, the peers they dial, and the state they report to clients."""
 
 import asyncio
 import shutil
@@ -33,8 +33,8 @@ def _wipe(three: Three, *numbers: int) -> None:
 
 
 @running
-async def test_a_wiped_founder_hears_the_members_that_call_it(three: Three) -> None:
-    """Its --peers name only itself. The mark that it has heard outlasts the members."""
+async def test_wiped_node_joins_instead_of_bootstrapping_when_members_connect_to_it(three: Three) -> None:
+    """The node's --peers lists only itself. It remembers that the cluster exists even after all members stop."""
     _wipe(three, 2)
     alone = {"peers": three.peers[2:], "listen_s": 2.5}
     await three.start(2, **alone)
@@ -45,7 +45,7 @@ async def test_a_wiped_founder_hears_the_members_that_call_it(three: Three) -> N
 
 
 @running
-async def test_a_directory_of_an_earlier_release_takes_its_mark_from_the_data_set_aside(three: Three) -> None:
+async def test_data_moved_aside_by_older_release_prevents_second_bootstrap(three: Three) -> None:
     await three.stop(0, 1)
     set_aside(three.data[2], SET_ASIDE)
     (three.data[2] / files.MARKS).unlink()
@@ -54,7 +54,7 @@ async def test_a_directory_of_an_earlier_release_takes_its_mark_from_the_data_se
 
 
 @running
-async def test_a_learner_of_an_earlier_release_takes_its_mark_from_its_seal(three: Three) -> None:
+async def test_learner_data_from_older_release_prevents_second_bootstrap(three: Three) -> None:
     _wipe(three, 2)
     await three.start(2)
     assert await three.is_learner(2)
@@ -68,7 +68,7 @@ async def test_a_learner_of_an_earlier_release_takes_its_mark_from_its_seal(thre
 
 
 @running
-async def test_a_damaged_mark_is_an_error_and_not_a_blank_one(three: Three) -> None:
+async def test_corrupt_era_metadata_file_is_not_treated_as_empty(three: Three) -> None:
     (three.data[2] / files.MARKS).write_text("{")
     with pytest.raises(CorruptRecord, match="Remove it while the other members are running"):
         await three.start(2)
@@ -83,7 +83,7 @@ async def test_a_damaged_mark_is_an_error_and_not_a_blank_one(three: Three) -> N
 
 
 @running
-async def test_a_learner_says_that_no_member_reaches_its_address(three: Three) -> None:
+async def test_learner_reports_that_members_cannot_reach_its_address(three: Three) -> None:
     _wipe(three, 2)
     await three.start(2, listen_peer="127.0.0.1:0")
     await three.waits(2, f"no member has reached it at {three.peers[2][1]}")
@@ -93,8 +93,8 @@ async def test_a_learner_says_that_no_member_reaches_its_address(three: Three) -
 
 
 @running
-async def test_a_raised_era_on_one_node_changes_nothing(three: Three) -> None:
-    """The others still vote. Without the setting, the node is the member that it was."""
+async def test_increasing_era_on_only_one_node_does_not_start_recovery(three: Three) -> None:
+    """The other nodes keep voting. Restarted without --era, the node resumes as the same member."""
     member = inspect(three.data[2]).identity.member
     three.launch(2, era=1)
     await three.waits(2, "replace the others")
@@ -104,8 +104,8 @@ async def test_a_raised_era_on_one_node_changes_nothing(three: Three) -> None:
 
 
 @running
-async def test_a_founder_refuses_after_it_has_heard_another_voter(three: Three) -> None:
-    """Also when that voter has gone. A restart asks again."""
+async def test_node_refuses_recovery_after_contacting_active_voter(three: Three) -> None:
+    """The node still refuses to recover after the voting members have stopped. It checks again only after a restart."""
     alone = {"peers": three.peers[2:], "era": 1}
     three.launch(2, **alone)
     await three.waits(2, "refuses to begin era 1")
@@ -118,8 +118,8 @@ async def test_a_founder_refuses_after_it_has_heard_another_voter(three: Three) 
 
 
 @running
-async def test_an_era_waits_for_the_longest_lease_on_a_disk(three: Three) -> None:
-    """That disk knows better than the person who typed the time. The other founders wait for it."""
+async def test_recovery_waits_for_longest_lease_recorded_on_surviving_disk(three: Three) -> None:
+    """The lease duration stored on disk overrides a shorter --longest-grant, and the wiped nodes wait too."""
     await three.stop(0, 1)
     await three.start(0, 1, auto_declare=True)
     async with _connect(three) as client:
@@ -133,7 +133,9 @@ async def test_an_era_waits_for_the_longest_lease_on_a_disk(three: Three) -> Non
 
 
 @running
-async def test_declarations_reach_every_founder_in_several_parts(three: Three, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_recovery_copies_declarations_to_every_node_in_multiple_chunks(
+    three: Three, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(probe, "PART_BYTES", 100)
     leases = {f"shop/lease-{number}" for number in range(10)}
     async with _connect(three) as client:
@@ -149,10 +151,10 @@ async def test_declarations_reach_every_founder_in_several_parts(three: Three, m
 
 
 @running
-async def test_a_running_candidate_waits_for_a_declaration_that_the_recovery_has_lost(
+async def test_waiting_candidate_acquires_lease_once_it_is_redeclared_after_recovery(
     three: Three, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """A new client is refused at once, as with any name that is not declared."""
+    """A new client is rejected immediately, as it would be for any undeclared lease."""
     async with _connect(three) as running_client:
         await running_client.declare(LEASE)
         await three.stop(0, 1)
@@ -168,8 +170,10 @@ async def test_a_running_candidate_waits_for_a_declaration_that_the_recovery_has
 
 
 @running
-async def test_a_member_stops_voting_when_a_later_era_refuses_it(three: Three, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The refusal carries the mark. Here the new era has begun out of reach, and does not dial the old members."""
+async def test_old_member_stops_voting_when_recovered_cluster_rejects_it(
+    three: Three, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The recovered cluster never dials old members. They learn of the recovery when their connection is rejected."""
     _wipe(three, 2)
     name, address = three.peers[2]
     await three.start(2, peers=((name, "127.0.0.1:0"),), listen_peer="127.0.0.1:0", era=1)
@@ -183,7 +187,7 @@ async def test_a_member_stops_voting_when_a_later_era_refuses_it(three: Three, m
 
 
 @running
-async def test_founders_wait_for_a_permit_that_names_their_disks(three: Three) -> None:
+async def test_bootstrap_waits_for_permit_that_lists_all_members(three: Three) -> None:
     await three.stop(0, 1)
     _wipe(three, 0, 1, 2)
     three.launch(0, 1, 2, await_permit=True)
@@ -202,10 +206,10 @@ async def test_founders_wait_for_a_permit_that_names_their_disks(three: Three) -
 
 
 @running
-async def test_nodes_find_each_other_by_the_hints_of_an_administrator(
+async def test_nodes_connect_using_admin_address_hints_when_dns_fails(
     three: Three, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """DNS knows no name yet. A founder that is listed, and cannot call back, does not report lost disks."""
+    """A node that is listed in the new cluster but cannot connect to it must not report lost disks."""
     monkeypatch.setattr("leaderlease.wire.names._start_resolver", _unknown_name)
     await three.stop(0, 1)
     _wipe(three, 0, 1, 2)
@@ -233,8 +237,8 @@ def _unknown_name(place: names.Place, on_answer: Callable[[names.Answer], None])
 
 
 @running
-async def test_every_node_says_that_a_majority_of_the_disks_is_lost(three: Three) -> None:
-    """Learners do, too, and a client that they cannot serve gets the same words."""
+async def test_every_node_reports_loss_of_majority_of_disks(three: Three) -> None:
+    """Learners also report the lost disks, and mention them in the error that they return to clients."""
     await three.stop(1)
     _wipe(three, 1, 2)
     await three.start(1, 2)
@@ -245,7 +249,7 @@ async def test_every_node_says_that_a_majority_of_the_disks_is_lost(three: Three
 
 
 @running
-async def test_members_warn_while_one_of_them_could_found_a_second_quorum(three: Three) -> None:
+async def test_members_warn_while_one_member_could_bootstrap_second_quorum(three: Three) -> None:
     await three.start(2, peers=three.peers[2:])
     await until_async(lambda: three.nodes[0].standing().warnings)
     (warning,) = (await ask_standing(three.endpoints[0], timeout_s=WAIT_S)).warnings
@@ -256,8 +260,10 @@ async def test_members_warn_while_one_of_them_could_found_a_second_quorum(three:
 
 
 @running
-async def test_a_removed_founder_returns_as_a_learner(three: Three, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Nobody calls it any more, and its --peers name only itself: it remembers the addresses of the members."""
+async def test_removed_node_with_bootstrap_flag_rejoins_as_learner(
+    three: Three, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """No member dials the node and its --peers lists only itself, so it must use the stored member addresses."""
     monkeypatch.setattr("leaderlease.node.node.MOVED_LINGER_S", 0.0)
     alone = {"peers": three.peers[2:], "replace_damaged": True}
     await three.start(2, **alone)

@@ -1,4 +1,4 @@
-"""The local API of a real sidecar: answers, errors, events, bounds, and bytes that are no HTTP."""
+"""Tests of a real sidecar's local API: responses, errors, event streams, limits and malformed HTTP."""
 
 import json
 import random
@@ -21,7 +21,7 @@ PATIENCE_S = 10.0
 
 @pytest.fixture(scope="module")
 def leader(nodes: LocalQuorum, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Sidecar]:
-    """A sidecar that leads "first" and "second", with an address for others."""
+    """A sidecar that holds the leases "first" and "second" and also listens on a pod address."""
     sidecars = Sidecars(tmp_path_factory.mktemp("api"), nodes.endpoints)
     try:
         made = sidecars.start("pod-a", "first", "--lease", "second", "--listen-pod", "127.0.0.1:0")
@@ -33,7 +33,7 @@ def leader(nodes: LocalQuorum, tmp_path_factory: pytest.TempPathFactory) -> Iter
 
 
 class Raw:
-    """A connection for bytes that no HTTP library would send."""
+    """A raw TCP connection for sending requests that an HTTP library would not produce."""
 
     def __init__(self, port: int) -> None:
         self.socket = socket.create_connection(("127.0.0.1", port), timeout=PATIENCE_S)
@@ -45,14 +45,14 @@ class Raw:
         self.socket.close()
 
     def send(self, data: bytes) -> None:
-        """Send, though the other side may have had enough already."""
+        """Send the data, ignoring a connection that the server has already closed."""
         try:
             self.socket.sendall(data)
         except (BrokenPipeError, ConnectionResetError):
             return
 
     def read_until(self, mark: bytes) -> bytes:
-        """Read until this appears."""
+        """Read until ``mark`` appears."""
         found = b""
         while mark not in found:
             data = self.socket.recv(65_536)
@@ -61,7 +61,7 @@ class Raw:
         return found
 
     def read_all(self) -> bytes:
-        """Read until the other side closes."""
+        """Read until the server closes the connection."""
         found = b""
         try:
             while data := self.socket.recv(65_536):
@@ -71,8 +71,8 @@ class Raw:
         return found
 
 
-def test_root_keeps_the_old_shape_and_adds_the_truth(leader: Sidecar) -> None:
-    """``name`` is there as the old leader-elector said it; next to it what a client needs to be safe."""
+def test_root_returns_legacy_name_field_and_lease_status(leader: Sidecar) -> None:
+    """``name`` is provided for compatibility with the legacy leader-elector sidecar."""
     document = leader.document()
     assert (document["name"], document["leader"], document["is_leader"]) == ("pod-a", "pod-a", True)
     assert document["token"] == document["term"] >= 1
@@ -86,8 +86,8 @@ def test_root_keeps_the_old_shape_and_adds_the_truth(leader: Sidecar) -> None:
 
 @pytest.mark.parametrize("path", ["/", "/leader", "/v1/leases", "/v1/leases/first", "/livez", "/readyz", "/metrics"])
 @pytest.mark.parametrize("method", ["GET", "HEAD", "OPTIONS"])
-def test_status_is_the_answer_of_every_reading_method(leader: Sidecar, path: str, method: str) -> None:
-    """HEAD and OPTIONS answer with the same status, for load balancers that send them."""
+def test_get_head_and_options_return_same_status(leader: Sidecar, path: str, method: str) -> None:
+    """Some load balancers use HEAD or OPTIONS for health checks."""
     reply = leader.ask(method, path)
     assert reply.status == 200
     assert bool(reply.body) is (method != "HEAD")
@@ -99,8 +99,7 @@ def test_unknown_parameters_are_ignored(leader: Sidecar, path: str) -> None:
     assert leader.ask("GET", f"{path}?_=1&verbose").status == 200
 
 
-def test_verification_asks_the_quorum(leader: Sidecar) -> None:
-    """The current term is 200, any other 409, and both name the current one."""
+def test_verify_returns_200_for_current_term_and_409_otherwise(leader: Sidecar) -> None:
     term = leader.document()["term"]
     yes = leader.ask("GET", f"/v1/leases/first/verify?term={term}")
     no = leader.ask("GET", f"/v1/leases/first/verify?term={term + 1}")
@@ -141,10 +140,9 @@ def test_verification_asks_the_quorum(leader: Sidecar) -> None:
     ],
     ids=lambda value: value[:40] if isinstance(value, str) else None,
 )
-def test_bad_request_is_answered_with_a_sentence(
+def test_bad_request_returns_json_error_and_keeps_lease(
     leader: Sidecar, method: str, path: str, body: str | bytes, status: int, what: str | tuple[str, ...]
 ) -> None:
-    """Each mistake has a status and a JSON error that names it, and costs no lease."""
     reply = leader.ask(method, path, body or None)
     refused(reply, status, what)
     assert reply.json["status"] == status
@@ -168,8 +166,9 @@ def test_bad_request_is_answered_with_a_sentence(
     ],
     ids=lambda value: repr(value[:30]) if isinstance(value, bytes) else None,
 )
-def test_bytes_that_are_no_request_end_the_connection(leader: Sidecar, data: bytes, status: int, words: str) -> None:
-    """What is no HTTP gets one answer with a sentence, and the connection is closed."""
+def test_malformed_http_returns_error_and_closes_connection(
+    leader: Sidecar, data: bytes, status: int, words: str
+) -> None:
     with Raw(leader.port) as raw:
         raw.send(data)
         answer = raw.read_all()
@@ -178,8 +177,7 @@ def test_bytes_that_are_no_request_end_the_connection(leader: Sidecar, data: byt
     assert words.lower() in json.loads(body)["error"].lower()
 
 
-def test_random_bytes_harm_nobody(leader: Sidecar) -> None:
-    """Random bytes, and requests with random damage, never end the process, block it, or cost it the lease."""
+def test_sidecar_keeps_serving_and_leading_after_fuzzed_requests(leader: Sidecar) -> None:
     rng = random.Random(4040)
     sound = b"POST /v1/leases/nobody/release?x=1 HTTP/1.1\r\nHost: a\r\nContent-Length: 4\r\n\r\n{} \n"
     term = leader.document()["term"]
@@ -202,8 +200,8 @@ def test_random_bytes_harm_nobody(leader: Sidecar) -> None:
     assert "Traceback" not in leader.log.read_text()
 
 
-def test_requests_in_one_go_are_answered_in_order(leader: Sidecar) -> None:
-    """Requests that arrive together on one connection get their answers in order, those of the quorum included."""
+def test_pipelined_requests_are_answered_in_order(leader: Sidecar) -> None:
+    """The responses must stay in order even though the second request has to wait for the quorum."""
     paths = ("/livez", "/v1/leases/first/verify?term=999999", "/v1/leases/nobody", "/leader")
     with Raw(leader.port) as raw:
         last = len(paths) - 1
@@ -214,8 +212,8 @@ def test_requests_in_one_go_are_answered_in_order(leader: Sidecar) -> None:
     assert re.findall(rb"HTTP/1.1 (\d+)", answer) == [b"200", b"409", b"404", b"200"]
 
 
-def test_body_may_wait_for_permission(leader: Sidecar) -> None:
-    """``Expect: 100-continue`` is answered, so that curl does not wait a second."""
+def test_expect_100_continue_gets_interim_response(leader: Sidecar) -> None:
+    """Without the interim response, curl waits one second before sending the body."""
     with Raw(leader.port) as raw:
         raw.send(b"POST /v1/leases/no/release HTTP/1.1\r\nHost: a\r\nExpect: 100-continue\r\nContent-Length: 2\r\n\r\n")
         raw.read_until(b"HTTP/1.1 100 ")
@@ -223,8 +221,7 @@ def test_body_may_wait_for_permission(leader: Sidecar) -> None:
         assert b"HTTP/1.1 404 " in raw.read_until(b"\r\n\r\n")
 
 
-def test_pod_address_only_reads(leader: Sidecar) -> None:
-    """What others can reach answers probes, Prometheus and load balancers, and refuses what changes something."""
+def test_pod_address_is_read_only(leader: Sidecar) -> None:
     for path in ("/", "/leader", "/readyz", "/metrics"):
         assert ask(leader.pod_port, "GET", path).status == 200
     for action in ("release", "step-down", "transfer"):
@@ -233,8 +230,7 @@ def test_pod_address_only_reads(leader: Sidecar) -> None:
     assert leader.is_leader()
 
 
-def test_connections_are_bounded(leader: Sidecar) -> None:
-    """One connection too many is told so, and the next one is served when another has gone."""
+def test_connections_beyond_limit_are_rejected_until_others_close(leader: Sidecar) -> None:
     raws = [Raw(leader.port) for _ in range(server.CONNECTIONS_MAX)]
     try:
         with Raw(leader.port) as raw:
@@ -245,8 +241,7 @@ def test_connections_are_bounded(leader: Sidecar) -> None:
     until("it serves again", lambda: leader.ask("GET", "/livez").status == 200)
 
 
-def test_metrics_are_what_prometheus_reads(leader: Sidecar) -> None:
-    """Every line parses, every family has a help text, and what is known is there for each lease."""
+def test_metrics_are_valid_prometheus_text_and_cover_each_lease(leader: Sidecar) -> None:
     families = {
         family.name: family for family in text_string_to_metric_families(leader.ask("GET", "/metrics").body.decode())
     }
@@ -262,7 +257,7 @@ def test_metrics_are_what_prometheus_reads(leader: Sidecar) -> None:
 
 
 class Events:
-    """A stream of events, read one by one."""
+    """A client that reads server-sent events from a sidecar one at a time."""
 
     def __init__(self, port: int, path: str = "/v1/events", last_id: str = "") -> None:
         self.raw = Raw(port)
@@ -271,7 +266,7 @@ class Events:
         self._rest = self.raw.read_until(b"\r\n\r\n").split(b"\r\n\r\n", 1)[1]
 
     def next(self) -> tuple[str, str, dict[str, object]]:
-        """Return kind, id and data of the next event."""
+        """Return the type, ID and data of the next event."""
         pattern = re.compile(rb"id: (.*)\nevent: (.*)\ndata: (.*)\n\n")
         while (match := pattern.search(self._rest)) is None:
             data = self.raw.socket.recv(65_536)
@@ -281,7 +276,7 @@ class Events:
         return match[2].decode(), match[1].decode(), json.loads(match[3])
 
     def until(self, *kinds: str) -> list[tuple[str, str]]:
-        """Read up to these kinds, in this order; return kinds and ids of all that came."""
+        """Read until these event kinds have arrived in order. Return the kind and ID of every event read."""
         found = []
         for kind in kinds:
             while not found or found[-1][0] != kind:
@@ -291,7 +286,7 @@ class Events:
 
 @pytest.fixture
 def listen() -> Iterator[Callable[..., Events]]:
-    """Opens streams, and closes them after the test."""
+    """A factory for event streams, which are closed after the test."""
     opened: list[Events] = []
 
     def listened(port: int, path: str = "/v1/events", last_id: str = "") -> Events:
@@ -303,8 +298,10 @@ def listen() -> Iterator[Callable[..., Events]]:
         events.raw.socket.close()
 
 
-def test_events_tell_of_every_change(sidecars: Sidecars, listen: Callable[..., Events]) -> None:
-    """The stream begins with the state; then come elections and ends, each with its term as id."""
+def test_event_stream_sends_initial_state_then_leadership_changes(
+    sidecars: Sidecars, listen: Callable[..., Events]
+) -> None:
+    """The ID of each event is its term."""
     first = sidecars.start("pod-a", "events", "--duration", "30s")
     first.until_leader()
     second = sidecars.start("pod-b", "events", "--duration", "30s", "--step-down-grace", "60")
@@ -322,8 +319,8 @@ def test_events_tell_of_every_change(sidecars: Sidecars, listen: Callable[..., E
     ]
 
 
-def test_reader_that_was_away_goes_on(sidecars: Sidecars, listen: Callable[..., Events]) -> None:
-    """With the last id it gets what it missed; where that is no longer known, it is told so first."""
+def test_event_stream_resumes_from_last_event_id(sidecars: Sidecars, listen: Callable[..., Events]) -> None:
+    """If the missed events are no longer available, the stream starts with a ``resync`` event."""
     sidecar = sidecars.start("pod-a", "resume", "--duration", "30s")
     sidecar.until_leader()
     events = listen(sidecar.port)
@@ -350,8 +347,9 @@ def test_reader_that_was_away_goes_on(sidecars: Sidecars, listen: Callable[..., 
     assert listen(sidecar.port, last_id="1").until("state")[0][0] == "resync"
 
 
-def test_stream_of_several_leases_names_them_in_its_ids(leader: Sidecar, listen: Callable[..., Events]) -> None:
-    """The id of such a stream says the term of each lease, and is taken back; one that is no id is refused."""
+def test_event_id_of_multi_lease_stream_lists_term_of_each_lease(
+    leader: Sidecar, listen: Callable[..., Events]
+) -> None:
     kind, number, _ = listen(leader.port).next()
     assert kind == "state"
     assert re.fullmatch(r"first=\d+,second=\d+", number)
@@ -361,8 +359,7 @@ def test_stream_of_several_leases_names_them_in_its_ids(leader: Sidecar, listen:
         refused(leader.ask("GET", "/v1/events", last_event_id=bad), 400, ("Last-Event-ID", repr(bad)))
 
 
-def test_streams_are_bounded(leader: Sidecar, listen: Callable[..., Events]) -> None:
-    """One stream too many is refused; the place of one that left is free again."""
+def test_event_streams_beyond_limit_are_rejected(leader: Sidecar, listen: Callable[..., Events]) -> None:
     streams = [listen(leader.port) for _ in range(server.STREAMS_MAX)]
     refused(leader.ask("GET", "/v1/events"), 503, str(server.STREAMS_MAX))
     for stream in streams:
@@ -375,8 +372,7 @@ def test_streams_are_bounded(leader: Sidecar, listen: Callable[..., Events]) -> 
     until("the places are free", is_free)
 
 
-def test_lease_that_is_not_held_cannot_be_released(sidecars: Sidecars, leader: Sidecar, tmp_path: Path) -> None:
-    """A standby's release is 409, and so is a step-down of a lease that nobody holds."""
+def test_release_or_step_down_of_unheld_lease_returns_409(sidecars: Sidecars, leader: Sidecar, tmp_path: Path) -> None:
     standby = sidecars.start("pod-z", "first")
     until("it knows the leader", lambda: standby.document()["leader"] == "pod-a")
     refused(standby.ask("POST", "/v1/leases/first/release"), 409, "test/first")

@@ -1,4 +1,4 @@
-"""Who may ask the local API to change something, and by which names a lease is found there."""
+"""Tests of the local API's origin checks, lease names, request targets and successor parameter."""
 
 import asyncio
 from types import SimpleNamespace
@@ -24,7 +24,7 @@ def _api(host: str) -> Api:
 
 
 def _asked(api: Api, method: str, path: str, **headers: str) -> int:
-    """Return the status of the refusal; 0 when the request is served."""
+    """Send a request and return its HTTP error status, or 0 if the request is accepted."""
     named = {name.replace("_", "-"): value for name, value in headers.items()}
     try:
         answer = api.handle(Request(method, path, {}, named, b""))
@@ -58,16 +58,18 @@ def _asked(api: Api, method: str, path: str, **headers: str) -> int:
         ("", {"host": "10.0.0.7:4040", "origin": "https://evil.example"}, 403),
     ],
 )
-def test_pages_from_elsewhere_change_nothing(listens_at: str, headers: dict[str, str], status: int) -> None:
-    """Programs, pages of this machine and names of this network go on; a browser's other pages do not."""
+def test_cross_site_browser_requests_cannot_release_or_step_down(
+    listens_at: str, headers: dict[str, str], status: int
+) -> None:
+    """Non-browser clients and pages served from localhost are allowed."""
     api = _api(listens_at)
     for action in ("release", "step-down"):
         assert _asked(api, "POST", f"/v1/leases/billing/{action}", **headers) == status
 
 
 @pytest.mark.parametrize("path", ["/v1/leases/shop/billing", "/v1/leases/billing", "/v1/leases/shop/shop"])
-def test_a_lease_has_its_full_name_too(path: str) -> None:
-    """As in the document that this API gives."""
+def test_lease_path_accepts_name_with_or_without_namespace(path: str) -> None:
+    """The API's own responses use the namespaced name, so clients may pass it back."""
     assert _asked(_api("127.0.0.1"), "POST", f"{path}/release", host=LOCAL) == 0
     assert _asked(_api("127.0.0.1"), "POST", path, host=LOCAL) == 405
 
@@ -81,8 +83,8 @@ def test_a_lease_has_its_full_name_too(path: str) -> None:
         ("http://a?x=1", "/"),
     ],
 )
-async def test_targets_may_name_the_server(target: str, path: str) -> None:
-    """RFC 9112, 3.2.2."""
+async def test_absolute_form_request_target_is_accepted(target: str, path: str) -> None:
+    """RFC 9112, section 3.2.2, requires servers to accept an absolute URL as the request target."""
     seen: list[Request] = []
 
     def answer(request: Request) -> Response:
@@ -99,7 +101,7 @@ async def test_targets_may_name_the_server(target: str, path: str) -> None:
     server.close()
 
 
-def test_refused_origin_is_shown_without_credentials() -> None:
+def test_error_for_rejected_origin_omits_credentials() -> None:
     headers = {"host": LOCAL, "origin": "https://me:hunter2@evil.example"}
     with pytest.raises(HttpError, match=r"evil\.example") as error:
         _api("127.0.0.1").handle(Request("POST", "/v1/leases/billing/release", {}, headers, b""))
@@ -116,7 +118,7 @@ def test_refused_origin_is_shown_without_credentials() -> None:
         ({}, b'{"successor": "pod a, pod b"}', "pod a, pod b"),
     ],
 )
-async def test_successor_is_one_identity_without_a_final_line_end(
+async def test_successor_is_parsed_as_single_identity_without_trailing_newline(
     query: dict[str, str], body: bytes, successor: str
 ) -> None:
     asked: list[str] = []
@@ -133,7 +135,7 @@ async def test_successor_is_one_identity_without_a_final_line_end(
 
 
 @pytest.mark.parametrize("body", [b'{"successor": "a\\nb"}', b'{"successor": 7}', b"pod-b"])
-async def test_a_release_with_an_invalid_successor_names_none(body: bytes) -> None:
+async def test_release_ignores_invalid_successor(body: bytes) -> None:
     named: list[str] = []
 
     async def release(successor: str) -> None:
@@ -149,7 +151,9 @@ async def test_a_release_with_an_invalid_successor_names_none(body: bytes) -> No
 @pytest.mark.parametrize(
     ("leader", "is_stale", "term"), [("pod-b", False, 7), ("pod-b", True, None), ("", False, None)]
 )
-async def test_a_standby_asks_the_leader_that_it_reports_to_step_down(leader: str, is_stale: bool, term: Any) -> None:
+async def test_step_down_from_standby_includes_term_only_if_leader_is_known(
+    leader: str, is_stale: bool, term: Any
+) -> None:
     terms: list[int | None] = []
 
     async def step_down(name: str, successor: str, *, term: int | None) -> int:

@@ -1,9 +1,9 @@
-"""Every order of events around ``sidecar/lease/machine.py``, with the sidecar's promise as the invariant.
+"""An exhaustive search of event orderings in ``sidecar/lease/machine.py`` that checks the deadline invariant.
 
-No other holder begins before a deadline that the sidecar has published, unless the application has released or has
-provably ended. The application here reads every answer and every file, and believes the latest deadline. The sidecar
-can be killed between any two effects. The quorum is taken as correct: without a release, the next holder begins after
-the validity.
+No other holder may start before a deadline that the sidecar has published, unless the application has released the
+lease or is known to have exited. The modeled application reads every response and every file, and relies on the latest
+deadline. The sidecar can be killed between any two effects. The quorum is assumed to be correct, so without a release
+the next holder starts only after the lease expires.
 """
 
 import math
@@ -34,7 +34,7 @@ class Rules(Struct, frozen=True):
     is_permanent: bool = False
     has_lock_delay: bool = False
     limits: tuple[float, ...] = (math.inf,)
-    """Of ``--max-remaining``. The first process has the first, and each later one any."""
+    """Values of ``--max-remaining``. The first process uses the first value, and later processes may use any."""
     is_down_at_grant: bool = False
 
     @property
@@ -50,7 +50,7 @@ class Record(Struct, frozen=True):
 
 
 class World(Struct, frozen=True, cache_hash=True, gc=False):
-    """One term. The time is always 0: when it passes, every deadline comes closer."""
+    """The model's state during one term. Times are relative to the current time, so they decrease as time passes."""
 
     sidecar: State | None
     limit: float
@@ -58,14 +58,14 @@ class World(Struct, frozen=True, cache_hash=True, gc=False):
     validity: float = 0
     record: Record | None = None
     file: float = 0
-    """The deadline in the file."""
+    """The deadline published in the leader file."""
     is_file_stuck: bool = False
     promised: float = 0
     is_alive: bool = True
     has_lock: bool = False
     has_died: bool = False
     has_consented: bool = False
-    """The application has called ``release``, or its pod has ended."""
+    """Whether the application has called ``release`` or its pod has terminated."""
     is_released: bool = False
 
 
@@ -121,7 +121,7 @@ def _carry_out(world: World, rules: Rules, effect: object) -> World:
 
 
 def _handle(world: World, rules: Rules, event: object) -> Iterator[World]:
-    """Yield the world after the event, and after a kill before each of its effects."""
+    """Yield the state after the event, and each state that results from killing the sidecar before an effect."""
     before = world.sidecar
     state, todo = _step(before, event, world.validity, world.file, world.limit)
     if state != before:
@@ -175,7 +175,7 @@ def _restart(world: World, rules: Rules) -> Iterator[World]:
 
 
 def _happenings(world: World, rules: Rules) -> Iterator[tuple[World, object]]:
-    """Yield each event that the running sidecar can get, with the world at that moment."""
+    """Yield each event that the running sidecar can receive, together with the model's state at that moment."""
     state, full = world.sidecar, math.inf if rules.is_permanent else VALIDITY
     if not world.is_granted or (state.phase is Phase.RESUMING and world.validity > 0):
         yield replace(world, is_granted=True, validity=full), events.TermGranted(rules.term)
@@ -216,7 +216,7 @@ def _moves(world: World, rules: Rules, *, uses_lock: bool) -> Iterator[tuple[str
 
 
 def _read(world: World, rules: Rules) -> World:
-    """Let the application read. Also forget texts, which only multiply the states."""
+    """Let the application read its deadline, and clear text fields that would only enlarge the state space."""
     if world.is_alive:
         world = replace(world, promised=max(world.promised, world.file, _published(world, rules)))
     state = world.sidecar
@@ -233,10 +233,10 @@ def _can_be_released(world: World) -> bool:
 
 
 def explore(rules: Rules, *, uses_lock: bool) -> int:
-    """Return the number of states in which the term was released.
+    """Explore all reachable states and return the number of states in which the lease was released.
 
     Raises:
-        Violated: With the shortest order of events that breaks the promise.
+        Violated: The invariant does not hold. The message lists the shortest event sequence that violates it.
     """
     sidecar = State(application=Application(is_lock_missing=rules.is_down_at_grant))
     first = World(sidecar, rules.limits[0], has_lock=uses_lock)
@@ -271,7 +271,9 @@ def explore(rules: Rules, *, uses_lock: bool) -> int:
     [Rules(), Rules(limits=(1,)), Rules(has_lock_delay=True), Rules(is_permanent=True, limits=(1,))],
     ids=["timed", "limited", "lock delay", "permanent"],
 )
-def test_h23_no_order_of_events_releases_before_a_published_deadline(rules: Rules, uses_lock: bool) -> None:
+def test_h23_lease_is_never_released_before_published_deadline_in_any_event_order(
+    rules: Rules, uses_lock: bool
+) -> None:
     assert explore(rules, uses_lock=uses_lock) > 0
 
 
@@ -279,14 +281,14 @@ def test_h23_no_order_of_events_releases_before_a_published_deadline(rules: Rule
 @pytest.mark.parametrize(
     "rules", [Rules(limits=(1, math.inf)), Rules(is_down_at_grant=True)], ids=["another limit", "down at the grant"]
 )
-def test_h23_no_change_of_the_limit_releases_before_a_published_deadline(
+def test_h23_published_deadline_is_honored_when_deadline_limit_changes(
     rules: Rules, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(machine, "WHILE_DOWN_MS", 1)
     assert explore(rules, uses_lock=True) > 0
 
 
-def test_the_search_finds_a_sidecar_that_waits_only_for_the_grace_period(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_search_detects_faulty_sidecar_that_waits_only_for_grace_period(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(machine, "_last_deadline_ms", lambda state, context: context.now_ms + context.grace_ms)
     with pytest.raises(Violated, match="TermGranted, StepDownRequested, time passes, TimePassed: released before"):
         explore(Rules(), uses_lock=False)

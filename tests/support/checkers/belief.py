@@ -8,7 +8,7 @@ from support.checkers.history import Event, Kind, Violation, by_lease
 
 @dataclass(slots=True)
 class Interval:
-    """While a nonce believes: from ``since_ms`` to before ``until_ms``."""
+    """The period in which a nonce believes that it holds a lease, from ``since_ms`` to ``until_ms`` (exclusive)."""
 
     lease: str
     nonce: str
@@ -19,12 +19,13 @@ class Interval:
 
 
 def belief_intervals(history: Iterable[Event]) -> list[Interval]:
-    """Return who believed when.
+    """Return the periods in which each nonce believed that it held a lease.
 
-    A holder believes until its validity ends, whether its process runs or not, unless it said before that it stopped.
+    A period lasts until the validity expires, even if the process is not running, unless the holder recorded an earlier
+    stop.
 
     Raises:
-        Violation: A nonce believes again after it stopped, or after its validity had ended (H18).
+        Violation: A nonce resumed holding after it had stopped, or after its validity had expired (H18).
     """
     intervals: list[Interval] = []
     for events in by_lease(history, Kind.BELIEVE, Kind.RENEWED, Kind.UNBELIEVE).values():
@@ -48,10 +49,10 @@ def belief_intervals(history: Iterable[Event]) -> list[Interval]:
 
 
 def check_belief(history: Iterable[Event]) -> None:
-    """Refuse a history in which two nonces believe at the same instant.
+    """Check that no two nonces believe that they hold the same lease at the same time.
 
     Raises:
-        Violation: They do.
+        Violation: Two such periods overlap.
     """
     last: dict[str, Interval] = {}
     for interval in sorted(belief_intervals(history), key=lambda one: one.since_ms):

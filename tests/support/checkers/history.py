@@ -1,4 +1,4 @@
-"""What a run recorded: one list of events on one clock, read from the files that the processes appended to."""
+"""The history of a run: one list of events on one clock, merged from the files that the processes wrote."""
 
 import json
 import sys
@@ -9,16 +9,19 @@ from pathlib import Path
 
 
 class Violation(AssertionError):
-    """A history that the protocol excludes; the text says which statement is broken, and by what."""
+    """A history that the protocol forbids. The message names the violated property and the offending events."""
 
 
 class Kind(StrEnum):
-    """What happened.
+    """The type of an event.
 
-    ASKED: a candidate begins to ask with this nonce. DENIED, UNKNOWN: what it heard. BELIEVE, RENEWED: a holder counts
-    its validity until ``until_ms``. UNBELIEVE: it stopped by itself. WOKE: a holder's process ran again after a pause;
-    ``until_ms`` is ``at_ms`` plus what remained. WRITE: the fenced resource took a write. CHOSEN: a node reported this
-    holder as chosen.
+    - ASKED: a candidate started to request the lease with this nonce.
+    - DENIED, UNKNOWN: the outcome that the candidate received.
+    - BELIEVE, RENEWED: a holder considers its lease valid until ``until_ms``.
+    - UNBELIEVE: the holder stopped on its own.
+    - WOKE: a holder's process resumed after a pause. ``until_ms`` is ``at_ms`` plus the remaining validity.
+    - WRITE: the fenced resource accepted a write.
+    - CHOSEN: a node reported this holder as chosen.
     """
 
     ASKED = "asked"
@@ -34,13 +37,13 @@ class Kind(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """One fact.
+    """One event in a history.
 
     Attributes:
-        at_ms: CLOCK_BOOTTIME of the one machine that everything ran on.
-        until_ms: On the same clock; of BELIEVE, RENEWED and WOKE.
-        node: Who reported; of CHOSEN.
-        began_ms: When the report was asked for; likewise.
+        at_ms: CLOCK_BOOTTIME of the machine on which all processes ran.
+        until_ms: The end of the validity, on the same clock. Set for BELIEVE, RENEWED and WOKE.
+        node: The reporting node. Set for CHOSEN.
+        began_ms: When the report was requested. Set for CHOSEN.
     """
 
     at_ms: float
@@ -54,10 +57,10 @@ class Event:
 
 
 def read_history(files: Iterable[Path]) -> list[Event]:
-    """Merge files of JSON lines into one history in order of time.
+    """Merge JSON Lines files into one history, sorted by time.
 
-    A process that was killed while it wrote leaves half a line at its end; that one is left out.
-    A lease can change hands between the reads of two files. So each file is read again for the stops that were added.
+    An incomplete last line, left by a process that was killed while writing, is ignored. A lease can get a new holder
+    between the reads of two files, so each file is read again for new UNBELIEVE events.
     """
     lines = {path: _whole_lines(path) for path in files}
     added = [line for path, known in lines.items() for line in _whole_lines(path)[len(known) :]]
@@ -87,7 +90,7 @@ def by_lease(history: Iterable[Event], *kinds: Kind) -> dict[str, list[Event]]:
 
 
 def show(history: Iterable[Event], last: int = 60) -> str:
-    """Return the end of a history, a line for each event; reports that repeat and writes are left out."""
+    """Format the last events of a history, one per line, omitting writes and repeated reports."""
     told: set[tuple[Kind, str, str, int, str]] = set()
     kept = []
     for event in sorted(history, key=lambda event: event.at_ms):

@@ -1,4 +1,4 @@
-"""Linearizability of what clients heard: grants, denials, and what nodes reported as chosen."""
+"""Checks the linearizability of replies to clients: grants, denials and reports of chosen values."""
 
 from collections.abc import Iterable
 
@@ -9,8 +9,8 @@ from support.checkers.history import Event, Kind, Violation, by_lease, show
 def operations(events: Iterable[Event]) -> list[Op]:
     """Return the operations of one lease.
 
-    Of all reports of one (term, nonce) two are kept: the one that was asked for last and the one that came first. A
-    term that ended does not come back, so where these two fit, all others do.
+    Only two reports of each (term, nonce) are kept: the last to be requested and the first to return. A finished term
+    never returns, so if these two are linearizable, the others are too.
     """
     asked: dict[str, float] = {}
     answered: set[str] = set()
@@ -35,10 +35,10 @@ def operations(events: Iterable[Event]) -> list[Op]:
 
 
 def check_linearizable(history: Iterable[Event]) -> None:
-    """Refuse a lease whose answers no order explains that keeps real time.
+    """Check that the operations on each lease are linearizable.
 
     Raises:
-        Violation: There is none.
+        Violation: No order that respects real time explains the replies.
     """
     for lease, events in by_lease(history, Kind.ASKED, Kind.BELIEVE, Kind.DENIED, Kind.CHOSEN).items():
         if not is_linearizable(operations(events)):

@@ -1,4 +1,4 @@
-"""Progress: after the faults stop, a wanted lease is held again within its duration and a stated bound."""
+"""Progress: after the faults stop, a requested lease is held again within its duration plus a given bound."""
 
 from collections.abc import Iterable, Mapping
 
@@ -7,16 +7,16 @@ from support.checkers.history import Event, Violation
 
 
 def check_progress(history: Iterable[Event], healed_ms: float, wanted: Mapping[str, float], bound_ms: float) -> None:
-    """Refuse a wanted lease that nobody held in time.
+    """Check that every requested lease was held soon enough after the faults.
 
     Args:
-        history: Of the run, at least until ``healed_ms`` + duration + ``bound_ms``.
+        history: The events of the run, at least until ``healed_ms`` + duration + ``bound_ms``.
         healed_ms: When the last fault stopped.
-        wanted: Duration in milliseconds of each lease that candidates wait for.
-        bound_ms: What is allowed on top of the duration.
+        wanted: The duration in milliseconds of each lease that candidates wait for.
+        bound_ms: The time allowed in addition to the duration.
 
     Raises:
-        Violation: No nonce believed between the end of the faults and the bound.
+        Violation: A lease had no holder between the end of the faults and the deadline.
     """
     held = belief_intervals(history)
     for lease, duration_ms in wanted.items():

@@ -1,4 +1,4 @@
-"""Agreement and honesty: what nodes reported and what candidates heard never contradict each other."""
+"""Agreement and honesty: the nodes' reports and the replies to candidates never contradict each other."""
 
 from collections.abc import Iterable
 
@@ -6,10 +6,10 @@ from support.checkers.history import Event, Kind, Violation, by_lease
 
 
 def check_agreement(history: Iterable[Event]) -> None:
-    """Refuse two different holders that were reported as chosen for one (lease, term).
+    """Check that nodes report only one holder as chosen for each (lease, term).
 
     Raises:
-        Violation: There are.
+        Violation: Two different holders were reported.
     """
     for lease, events in by_lease(history, Kind.CHOSEN).items():
         first: dict[int, Event] = {}
@@ -23,7 +23,7 @@ def check_agreement(history: Iterable[Event]) -> None:
 
 
 def late_grants(history: Iterable[Event]) -> list[Event]:
-    """Return reports that a nonce is chosen for a later term than the one that it believed, one for each such term."""
+    """Return the reports that a nonce was chosen for a later term than the one it held, one report per term."""
     believed: dict[tuple[str, str], int] = {}
     late: dict[tuple[str, str, int], Event] = {}
     for event in sorted(history, key=lambda event: event.kind is Kind.CHOSEN):
@@ -35,18 +35,18 @@ def late_grants(history: Iterable[Event]) -> list[Event]:
 
 
 def check_honesty(history: Iterable[Event], *, may_be_late: bool = False) -> None:
-    """Refuse a grant that was not chosen, and outcomes of one nonce that exclude each other.
+    """Check that grants match the chosen values, and that the outcomes for each nonce are consistent.
 
-    A nonce believes at most one term, and is not chosen for a later one. It may have been chosen for an earlier one,
-    when the grant was not heard in time. "Denied" is a lie to a nonce that believes, and to one that was held for both
-    before and after. "Unknown" excludes nothing but the second belief.
+    A nonce holds at most one term, and is not chosen for a later one. It may have been chosen for an earlier one, if
+    that grant did not arrive in time. "Denied" is wrong if the nonce holds the lease, or was reported as chosen both
+    before and after the denial. "Unknown" rules out nothing except holding a second term.
 
     Args:
-        may_be_late: A nonce may be chosen for a later term all the same. A node that was cut off from a candidate does
-            not know that another node has served it since; nobody believes such a grant, and it expires.
+        may_be_late: Allow a nonce to be chosen for a later term. A node that was disconnected from a candidate does not
+            know that another node has since served it. No client uses such a grant, and it expires.
 
     Raises:
-        Violation: One of these.
+        Violation: One of these rules is broken.
     """
     history = list(history)
     for event in [] if may_be_late else late_grants(history):

@@ -1,4 +1,4 @@
-"""Tokens and durability: terms only rise, each belongs to one nonce, and none that was acknowledged is forgotten."""
+"""Tokens and durability: terms only increase, each belongs to one nonce, and no acknowledged term is lost."""
 
 from collections.abc import Iterable, Mapping, Sequence
 
@@ -6,10 +6,10 @@ from support.checkers.history import Event, Kind, Violation, by_lease
 
 
 def check_tokens(history: Iterable[Event]) -> None:
-    """Refuse terms that do not rise strictly in the order of the grants, and one term of two nonces.
+    """Check that terms strictly increase in grant order, and that each is granted to only one nonce.
 
     Raises:
-        Violation: Either.
+        Violation: A term is out of order or was granted twice.
     """
     for lease, events in by_lease(history, Kind.BELIEVE).items():
         owners: dict[int, str] = {}
@@ -24,10 +24,10 @@ def check_tokens(history: Iterable[Event]) -> None:
 
 
 def check_fence(history: Iterable[Event]) -> None:
-    """Refuse a resource that took an older write after a newer one, and writes of two nonces under one term.
+    """Check that the resource accepted writes in term order, and from only one nonce per term.
 
     Raises:
-        Violation: Either.
+        Violation: A write is out of order, or two nonces wrote under one term.
     """
     for lease, events in by_lease(history, Kind.WRITE).items():
         writers: dict[int, str] = {}
@@ -44,14 +44,14 @@ def check_fence(history: Iterable[Event]) -> None:
 
 
 def check_durability(history: Iterable[Event], disks: Sequence[Mapping[str, int]]) -> None:
-    """Refuse disks that lack a term which was acknowledged to its holder.
+    """Check that every term acknowledged to a holder, or a later term, is stored on a majority of disks.
 
     Args:
-        history: Of the run.
-        disks: What each member's disk holds afterwards: lease -> term. A term, or a later one, must be on a majority.
+        history: The events of the run.
+        disks: The contents of each member's disk after the run: lease -> term.
 
     Raises:
-        Violation: A majority does not have it.
+        Violation: Too few disks have the term.
     """
     majority = len(disks) // 2 + 1
     for lease, events in by_lease(history, Kind.BELIEVE).items():

@@ -30,7 +30,7 @@ def with_leases(count: int) -> tuple[Cluster, Client]:
 
 
 def longest_turn(cluster: Cluster, begin: Callable[[], object]) -> int:
-    """Return the steps of the longest callback, among ``begin`` and all that follows from it at once."""
+    """Return the step count of the longest callback among ``begin`` and the callbacks that it schedules."""
     steps = [steps_of(begin)]
     while cluster.soon:
         steps.append(steps_of(cluster.soon.popleft()))
@@ -47,7 +47,7 @@ WORK: dict[str, Callable[[Cluster, Client], object]] = {
 
 
 @pytest.mark.parametrize("work", WORK)
-def test_s10_the_longest_turn_does_not_grow_with_the_leases(work: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_work_per_callback_does_not_grow_with_number_of_leases(work: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("leaderlease.paxos.table.COUNTED_MAX", 100)
 
     def turn_with(count: int) -> int:
@@ -57,7 +57,7 @@ def test_s10_the_longest_turn_does_not_grow_with_the_leases(work: str, monkeypat
     assert turn_with(MANY) < 1.2 * turn_with(FEW)
 
 
-def test_a_prefix_watch_gets_every_lease_at_the_pace_of_its_client() -> None:
+def test_prefix_watch_pauses_for_slow_client_and_delivers_every_lease() -> None:
     cluster, _ = with_leases(FEW)
     watcher, is_behind = cluster[1].client(), [False]
     watcher.session = cluster[1].sessions.open(watcher, "watcher", is_congested=lambda: is_behind[0])
@@ -71,7 +71,7 @@ def test_a_prefix_watch_gets_every_lease_at_the_pace_of_its_client() -> None:
     assert [one.name for one in watcher.inbox if one.kind == "state"] == [f"shop/{n:05}" for n in range(FEW)]
 
 
-def test_a_watch_that_ends_or_is_replaced_gets_nothing_more() -> None:
+def test_canceled_or_replaced_watch_receives_no_further_events() -> None:
     cluster, _ = with_leases(FEW)
     watcher = cluster[1].client()
     for _ in range(2):
@@ -82,7 +82,7 @@ def test_a_watch_that_ends_or_is_replaced_gets_nothing_more() -> None:
     assert len(watcher.inbox) == 2 * STEP_ITEMS
 
 
-def test_s10_a_transition_costs_nothing_for_the_watches_of_other_leases() -> None:
+def test_release_cost_does_not_depend_on_watches_of_other_leases() -> None:
     def steps_with(watches: int) -> int:
         cluster = Cluster(1)
         alice = holding(cluster)
@@ -93,7 +93,7 @@ def test_s10_a_transition_costs_nothing_for_the_watches_of_other_leases() -> Non
     assert steps_with(200) == steps_with(2)
 
 
-def test_lists_follow_the_names_that_come_and_go_after_the_first_page(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_listings_reflect_leases_added_and_removed_after_first_request(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("leaderlease.node.engine.grants.declarations.PAGE_ITEMS_MAX", 2)
     cluster = Cluster(1)
     declarations = cluster[1].sessions.declarations
@@ -107,7 +107,7 @@ def test_lists_follow_the_names_that_come_and_go_after_the_first_page(monkeypatc
     assert [info.name[-1] for info in cluster[1].sessions.queries.local_view()] == list("abcd")
 
 
-def test_s10_ballots_that_time_out_together_end_in_steps() -> None:
+def test_simultaneous_ballot_timeouts_are_processed_in_batches() -> None:
     cluster, ended = Cluster(), []
     cluster.loses = lambda source, target, message: True
     for number in range(FEW):
@@ -119,7 +119,7 @@ def test_s10_ballots_that_time_out_together_end_in_steps() -> None:
     assert len(ended) == FEW
 
 
-def test_s10_superseded_changes_are_pruned_in_steps() -> None:
+def test_superseded_changes_are_pruned_in_batches() -> None:
     changes, keys = Changes(0), [str(number) for number in range(2 * PRUNED_MAX)]
     sizes = []
     for key in keys * 6:
@@ -130,7 +130,7 @@ def test_s10_superseded_changes_are_pruned_in_steps() -> None:
     assert list(changes.after(0)) == list(zip(keys, range(5 * len(keys) + 1, changes.last + 1), strict=True))
 
 
-def test_s10_held_leases_add_no_objects_that_the_garbage_collector_visits() -> None:
+def test_held_leases_add_no_per_lease_objects_tracked_by_garbage_collector() -> None:
     gc.collect()
     before = len(gc.get_objects())
     cluster, client = with_leases(MANY)
@@ -139,7 +139,7 @@ def test_s10_held_leases_add_no_objects_that_the_garbage_collector_visits() -> N
     assert len(gc.get_objects()) - before < MANY // 2, cluster
 
 
-def test_a_client_is_asked_once_for_all_leases_whose_turn_has_come() -> None:
+def test_waiting_client_gets_one_liveness_check_when_several_leases_become_free() -> None:
     cluster, holder = with_leases(5)
     waiter = cluster[1].client()
     for number in range(5):

@@ -1,4 +1,4 @@
-"""What a node has heard of, and tells those who watch (``node/engine/core/chosen.py``), each once."""
+"""Tests for the chosen values that a node stores and the events it sends to watchers."""
 
 from leaderlease.node.engine.core.chosen import HISTORY_MAX, ChosenValues, Watch
 from leaderlease.node.engine.core.stats import Stats
@@ -10,7 +10,7 @@ from support.nodes import NAME
 
 
 class Watched:
-    """Chosen values, and the transitions that a watch on one lease receives."""
+    """A ``ChosenValues`` store with a watch that collects the transitions of one lease."""
 
     def __init__(self) -> None:
         self.stats = Stats()
@@ -20,16 +20,15 @@ class Watched:
         self.values.subscribe(Watch(1, NAME, True, self.seen.append), 0)
 
     def chosen(self, counter: int, term: int, holder: Holder | None = ALICE, reason: str = "acquired") -> None:
-        """Hear that something was chosen."""
+        """Record a chosen value."""
         self.values.record(NAME, Ballot(counter, "1", 1), Value(term, holder, 1_000), reason)
 
     def told(self) -> list[tuple[str, int]]:
-        """Return kinds and terms."""
+        """Return the kind and term of each event received."""
         return [(transition.kind, transition.term) for transition in self.seen]
 
 
-def test_h21_a_hint_of_an_older_ballot_is_no_news() -> None:
-    """It comes late: the term that it names is over."""
+def test_h21_chosen_value_with_older_ballot_is_ignored() -> None:
     watched = Watched()
     watched.chosen(5, 2, BOB)
     watched.chosen(3, 1, ALICE)
@@ -38,8 +37,8 @@ def test_h21_a_hint_of_an_older_ballot_is_no_news() -> None:
     assert watched.values.views[NAME].holder == BOB
 
 
-def test_who_goes_on_under_a_higher_ballot_is_no_new_holder() -> None:
-    """A take-over keeps the term: nobody is told, and no change is counted."""
+def test_same_holder_with_higher_ballot_is_not_a_leader_change() -> None:
+    """The term is unchanged when a holder gets a new ballot, so no event is sent and no leader change is counted."""
     watched = Watched()
     watched.chosen(1, 1)
     watched.chosen(1, 1)
@@ -50,8 +49,8 @@ def test_who_goes_on_under_a_higher_ballot_is_no_new_holder() -> None:
     assert watched.values.views[NAME].ballot == Ballot(9, "1", 1)
 
 
-def test_an_end_is_told_once() -> None:
-    """By the release that was heard, by the timer, and by the durable write: whichever comes first."""
+def test_end_of_term_is_reported_once() -> None:
+    """A release message, the expiry timer and a durable write can each end a term. Only the first is reported."""
     watched = Watched()
     watched.chosen(1, 1)
     watched.values.ended(NAME, 1, "released")
@@ -61,8 +60,8 @@ def test_an_end_is_told_once() -> None:
     assert watched.stats.expired == 0
 
 
-def test_the_end_of_another_term_ends_nothing() -> None:
-    """H21: a timer or a release of term 1 says nothing about term 2."""
+def test_expiry_of_earlier_term_does_not_affect_current_term() -> None:
+    """Covers rule H21."""
     watched = Watched()
     watched.chosen(1, 1)
     watched.chosen(2, 2, BOB)
@@ -71,15 +70,14 @@ def test_the_end_of_another_term_ends_nothing() -> None:
     assert not watched.values.views[NAME].ended
 
 
-def test_the_first_that_is_heard_of_a_lease_is_no_gap() -> None:
-    """A node that never heard of it before tells its end as such: nothing is missing that anybody was told."""
+def test_release_of_unknown_lease_in_term_1_does_not_trigger_resync() -> None:
     watched = Watched()
     watched.chosen(1, 1, None, "released")
     assert watched.told() == [("released", 1)]
 
 
-def test_the_first_that_is_heard_of_a_later_term_is_a_gap() -> None:
-    """Who saw term 1 elsewhere and watches on here was told of no beginning of term 2: it has to look again."""
+def test_unknown_lease_with_term_above_1_triggers_resync() -> None:
+    """A watcher that saw term 1 on another node has missed the start of term 2 and must reread the lease."""
     for holder, reason in ((None, "revoked"), (BOB, "acquired")):
         watched = Watched()
         watched.values.subscribe(Watch(2, NAME, True, watched.seen.append), 1)
@@ -87,8 +85,8 @@ def test_the_first_that_is_heard_of_a_later_term_is_a_gap() -> None:
         assert {kind for kind, _ in watched.told()} == {"resync"}
 
 
-def test_what_a_lease_was_without_a_holder_is_counted_between_two_holders_only() -> None:
-    """Neither a take-over nor a repeat makes a failover."""
+def test_leaderless_time_counts_only_the_gap_between_holders() -> None:
+    """Choosing the same holder again with a higher ballot does not count as a failover."""
     watched = Watched()
     watched.chosen(1, 1)
     watched.now_ms = 500
@@ -99,8 +97,7 @@ def test_what_a_lease_was_without_a_holder_is_counted_between_two_holders_only()
     assert watched.stats.leaderless_ms == 200
 
 
-def test_history_is_bounded_and_who_asks_for_older_is_told_to_look_again() -> None:
-    """So many transitions of one lease are kept, and a gap is never told as if nothing were missing."""
+def test_watch_from_term_older_than_retained_history_gets_resync() -> None:
     watched = Watched()
     for term in range(1, HISTORY_MAX + 10):
         watched.chosen(term, term, ALICE if term % 2 else BOB)
@@ -112,8 +109,8 @@ def test_history_is_bounded_and_who_asks_for_older_is_told_to_look_again() -> No
     assert [transition.kind for transition in late] == ["resync"]
 
 
-def test_who_goes_on_watching_hears_how_the_term_that_it_saw_has_ended() -> None:
-    """It saw term 1 begin, and was away when that ended."""
+def test_resumed_watch_reports_end_of_last_seen_term() -> None:
+    """The watcher saw term 1 begin but was disconnected when it ended."""
     watched = Watched()
     watched.chosen(1, 1)
     watched.values.ended(NAME, 1, "released")
@@ -123,8 +120,8 @@ def test_who_goes_on_watching_hears_how_the_term_that_it_saw_has_ended() -> None
     assert [(transition.kind, transition.term) for transition in late] == [("released", 1), ("acquired", 2)]
 
 
-def test_what_the_disk_held_is_a_state_and_no_event() -> None:
-    """A value that nobody holds is vacant from the start on; its holder is known by nonce, and by no other (H19)."""
+def test_restoring_value_from_disk_emits_no_event() -> None:
+    """A restored value without a holder counts as released. A restored holder is identified by nonce only (H19)."""
     watched = Watched()
     watched.values.restore(NAME, Ballot(1, "1", 1), Value(4, ALICE, 1_000))
     assert watched.told() == []

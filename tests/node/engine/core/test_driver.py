@@ -1,4 +1,4 @@
-"""What the driver adds to the core: what it gives it at a start, and what it carries out in which order."""
+"""The driver around the Paxos core: how it initializes the core, and the order in which it executes effects."""
 
 from typing import Any
 
@@ -37,14 +37,14 @@ VALUE = Value(1, ALICE, 1_000)
 
 
 def _replies(cluster: Cluster, member: str) -> list[Any]:
-    """Return a list that fills with what this member sends, none of which arrives."""
+    """Drop all messages that this member sends, and return a list that collects them."""
     sent: list[Any] = []
     cluster.loses = lambda source, target, message: source == member and (sent.append(message) or True)
     return sent
 
 
-def test_h5_a_restarted_node_counts_every_ballot_up_to_its_durable_ceiling_as_promised() -> None:
-    """R5: the promise for 6 was below the ceiling and on no disk; a lower ballot must not be promised after it."""
+def test_restarted_node_rejects_prepare_below_persisted_ballot_ceiling() -> None:
+    """Promises below the persisted ballot ceiling are not written to disk, but must survive a restart (H5, R5)."""
     cluster = Cluster()
     for counter in (5, 6):
         cluster[2].driver.on_message("1", Prepare(1, OTHER, Ballot(counter, "1", 1), ALICE.nonce))
@@ -57,8 +57,8 @@ def test_h5_a_restarted_node_counts_every_ballot_up_to_its_durable_ceiling_as_pr
     assert [type(reply) for reply in sent if isinstance(reply, Nack | Promise)] == [Nack]
 
 
-def test_h6_a_restarted_node_guards_from_the_moment_of_its_start_on() -> None:
-    """R5: timers run for the whole duration from the clock's reading at the start, not from some other time."""
+def test_restarted_node_protects_lease_for_full_duration_from_startup() -> None:
+    """After a restart, the lease timer counts from the clock reading at startup (H6, R5)."""
     cluster = Cluster()
     alice = cluster[1].client("alice")
     alice.acquire(ALICE)
@@ -71,8 +71,8 @@ def test_h6_a_restarted_node_guards_from_the_moment_of_its_start_on() -> None:
     assert not cluster[2].is_live()
 
 
-def test_a_restarted_node_asks_under_ballots_above_all_that_its_disk_has_promised_r3() -> None:
-    """R3: it has seen its own disk; a first ballot below that would be refused by itself."""
+def test_restarted_node_proposes_above_its_persisted_ballot_ceiling() -> None:
+    """The node's own acceptor would reject any lower ballot (R3)."""
     cluster = Cluster()
     cluster[1].driver.on_message("2", Prepare(1, OTHER, Ballot(900, "2", 1), ALICE.nonce))
     cluster.run()
@@ -80,8 +80,8 @@ def test_a_restarted_node_asks_under_ballots_above_all_that_its_disk_has_promise
     assert cluster[1].driver.proposer.next_ballot().counter > cluster[1].disk.ceiling
 
 
-def test_what_follows_the_proof_of_a_bug_is_not_answered_r9() -> None:
-    """R9: it waited behind the same record, and would have been refused in the same breath."""
+def test_halted_node_does_not_answer_queued_requests() -> None:
+    """The Prepare waits for the same disk write as the conflicting Accept that halts the node (R9)."""
     cluster = Cluster()
     sent = _replies(cluster, "2")
     ballot, driver = Ballot(5, "1", 1), cluster[2].driver
@@ -93,8 +93,8 @@ def test_what_follows_the_proof_of_a_bug_is_not_answered_r9() -> None:
     assert [type(reply) for reply in sent] == [Accepted]
 
 
-def test_what_a_node_that_stops_has_told_itself_is_not_heard_any_more_r9() -> None:
-    """R9: the first of its own messages is the proof of a bug; the second must not be promised."""
+def test_halted_node_discards_pending_messages_to_itself() -> None:
+    """The conflicting Accept halts the node, so the Prepare queued after it must not be processed (R9)."""
     cluster = Cluster()
     ballot, driver = Ballot(5, "1", 1), cluster[2].driver
     driver.on_message("1", Accept(1, KEY, ballot, VALUE))
@@ -106,14 +106,14 @@ def test_what_a_node_that_stops_has_told_itself_is_not_heard_any_more_r9() -> No
     assert OTHER not in driver.acceptor.registers
 
 
-def test_what_no_member_sends_ends_its_connection() -> None:
-    """R8: a message of another vocabulary is an error of the peer, never skipped."""
+def test_client_message_from_peer_raises_protocol_error() -> None:
+    """An unexpected message type from a peer must never be silently ignored (R8)."""
     with pytest.raises(RemoteProtocolError):
         Cluster()[1].driver.on_message("2", KeepAlive(1))
 
 
-def test_h18_who_goes_on_with_a_term_that_has_ended_hears_it_at_once_where_phase_1_was_done_in_advance() -> None:
-    """R6: the prepared attempt fails when it is asked to propose, and nobody waits for its time to run out."""
+def test_resuming_invalid_term_is_denied_immediately_when_ballot_is_prepared() -> None:
+    """The prepared ballot fails as soon as it tries to propose, so the client waits for no timeout (H18, R6)."""
     cluster = Cluster()
     client = cluster[1].client()
     client.acquire(ALICE)
@@ -126,8 +126,8 @@ def test_h18_who_goes_on_with_a_term_that_has_ended_hears_it_at_once_where_phase
     assert [answer.name for answer in client.got(Denied)] == [NAME]
 
 
-def test_h16_answers_that_come_after_an_attempt_has_run_out_of_time_decide_nothing() -> None:
-    """R6: Bob's acceptances arrive when his attempt has been given up and the next one runs: they are not for that."""
+def test_late_replies_to_timed_out_ballot_do_not_grant_lease() -> None:
+    """The Accepted replies arrive while the next ballot is running, and must not count toward it (H16, R6)."""
     cluster = Cluster()
     bob = cluster[1].client("bob")
     cluster.holds = lambda source, target, message: isinstance(message, Accepted) and target == "1"
@@ -144,8 +144,8 @@ def test_h16_answers_that_come_after_an_attempt_has_run_out_of_time_decide_nothi
     assert not bob.got(Granted)
 
 
-def test_a_message_to_itself_waits_until_the_present_handler_has_returned() -> None:
-    """Also if that handler passes on another message, as catch-up does."""
+def test_message_to_self_is_handled_after_current_handler_returns() -> None:
+    """Messages are handled in order even if a handler dispatches another message, as the catch-up code does."""
     cluster = Cluster(1)
     driver = cluster[1].driver
     handled: list[int] = []
@@ -160,16 +160,16 @@ def test_a_message_to_itself_waits_until_the_present_handler_has_returned() -> N
     assert handled == [1, 2]
 
 
-def test_messages_to_itself_share_one_turn_of_the_event_loop() -> None:
-    """A turn for each would cost throughput."""
+def test_messages_to_self_are_batched_into_one_event_loop_callback() -> None:
+    """A separate callback for each message would reduce throughput."""
     cluster = Cluster(1)
     for request in range(3):
         cluster[1].driver.send("1", Ping(request, 0))
     assert len(cluster.soon) == 1
 
 
-def test_members_get_answers_and_other_nodes_get_the_list_of_members() -> None:
-    """K8: node 9 is not a member."""
+def test_members_get_replies_and_non_members_get_member_list() -> None:
+    """Node 9 is not a member, so it receives the current configuration instead of a reply (K8)."""
     cluster = Cluster()
     driver, sent = cluster[1].driver, _replies(cluster, "1")
     driver.on_message("2", Renew(1, 7, "2", 1, ()))
@@ -178,8 +178,8 @@ def test_members_get_answers_and_other_nodes_get_the_list_of_members() -> None:
     assert sent == [Renewed(7), DigestReply(8, 1, driver.acceptor.digest), Moved(cluster.configuration)]
 
 
-def test_only_reachable_members_count_as_connected_in_a_new_epoch() -> None:
-    """Ballots and reads wait for all that are connected."""
+def test_only_reachable_members_count_as_connected_in_new_epoch() -> None:
+    """The set of connected members must be accurate, because ballots and reads wait for every connected member."""
     cluster = Cluster()
     cluster.crash(3)
     cluster.add_learner(4)
@@ -187,8 +187,8 @@ def test_only_reachable_members_count_as_connected_in_a_new_epoch() -> None:
     assert (cluster[1].driver.connected, cluster[1].driver.stats.peer("3").disconnects) == ({"1", "2"}, 1)
 
 
-def test_a_peer_can_decode_the_background_messages() -> None:
-    """A wrong type ends the connection, even in a field that nobody reads."""
+def test_peer_can_decode_all_background_messages() -> None:
+    """A value of the wrong type makes the peer close the connection, even if the field is unused."""
     cluster = Cluster(2)
     sent = Traffic(cluster, of_kind(object))
     cluster[1].sessions.readiness.report(("uid-1",))

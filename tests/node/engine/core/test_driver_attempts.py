@@ -1,4 +1,4 @@
-"""How the driver runs ballots: their timeouts, repeats, callbacks and statistics."""
+"""How the driver runs ballots: timeouts, retries, callbacks and statistics."""
 
 import pytest
 
@@ -15,7 +15,7 @@ WRITE = Write(b"body")
 
 
 class Started:
-    """A ballot of node 1, with the times at which it reached phase 2 and ended."""
+    """Starts a ballot on node 1, and records when the ballot reaches phase 2 and when it finishes."""
 
     def __init__(self, cluster: Cluster, key: str = FIRST, intent: Intent | None = WRITE) -> None:
         self._cluster, self._began_ms = cluster, cluster.now_ms
@@ -25,7 +25,7 @@ class Started:
         cluster.run()
 
     def resume(self) -> None:
-        """Continue after phase 1."""
+        """Resume the prepared ballot by starting phase 2."""
         self.ends.clear()
         self._cluster[1].driver.resume(self.attempt, WRITE, self._on_end, self._on_accept)
         self._cluster.run()
@@ -54,8 +54,8 @@ def _promise_more(cluster: Cluster, member: int, key: str = FIRST) -> None:
 
 
 @pytest.mark.parametrize("intent", [WRITE, None])
-def test_the_timeout_of_a_register_doubles_until_a_ballot_is_answered(intent: Intent | None) -> None:
-    """Otherwise members with slow disks could never answer in time."""
+def test_ballot_timeout_doubles_per_register_until_ballot_succeeds(intent: Intent | None) -> None:
+    """With a fixed timeout, members with slow disks might never reply in time."""
     cluster = Cluster()
     assert [_timeout_ms(cluster) for _ in range(6)] == [500, 1_000, 2_000, 4_000, ATTEMPT_MAX_MS, ATTEMPT_MAX_MS]
     assert _timeout_ms(cluster, SECOND) == ATTEMPT_TIMEOUT_MS
@@ -63,15 +63,14 @@ def test_the_timeout_of_a_register_doubles_until_a_ballot_is_answered(intent: In
     assert _timeout_ms(cluster) == ATTEMPT_TIMEOUT_MS
 
 
-def test_timeouts_are_remembered_for_a_bounded_number_of_registers(monkeypatch: pytest.MonkeyPatch) -> None:
-    """One more register resets them."""
+def test_timeout_backoff_is_reset_when_too_many_registers_are_tracked(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("leaderlease.node.engine.core.driver.FAILURES_MAX", 2)
     cluster = Cluster()
     assert {_timeout_ms(cluster, key) for key in (FIRST, SECOND, THIRD, FIRST)} == {ATTEMPT_TIMEOUT_MS}
 
 
-def test_the_timeout_follows_the_slowest_round_trip() -> None:
-    """Distant members get time to answer the first ballot."""
+def test_ballot_timeout_scales_with_slowest_round_trip() -> None:
+    """Distant members need enough time to reply to the first ballot."""
     cluster = Cluster()
     cluster.holds = of_kind(Pong, source="3")
     cluster[1].ping()
@@ -81,8 +80,8 @@ def test_the_timeout_follows_the_slowest_round_trip() -> None:
     assert _timeout_ms(cluster) == ROUND_TRIPS_MAX * 300
 
 
-def test_each_ballot_times_out_at_its_own_time() -> None:
-    """They share one timer."""
+def test_each_ballot_times_out_at_its_own_deadline() -> None:
+    """All ballots share a single timer."""
     cluster = Cluster()
     cluster.loses = of_kind(Prepare)
     ballots = []
@@ -93,8 +92,8 @@ def test_each_ballot_times_out_at_its_own_time() -> None:
     assert [started.ends for started in ballots] == [[(ATTEMPT_TIMEOUT_MS, None)]] * 3
 
 
-def test_a_ballot_that_is_abandoned_as_another_times_out_reports_no_end() -> None:
-    """Both are due at the same time."""
+def test_ballot_abandoned_by_another_timeout_callback_reports_no_outcome() -> None:
+    """Both ballots have the same deadline."""
     cluster = Cluster()
     cluster.loses = of_kind(Prepare)
     driver = cluster[1].driver
@@ -106,8 +105,8 @@ def test_a_ballot_that_is_abandoned_as_another_times_out_reports_no_end() -> Non
 
 
 @pytest.mark.parametrize("is_prepared", [False, True])
-def test_the_same_accept_is_repeated_for_a_bounded_time(is_prepared: bool) -> None:
-    """R3: a slow disk is not a refusal. In the end, the outcome is unknown."""
+def test_unanswered_accept_is_resent_unchanged_until_deadline(is_prepared: bool) -> None:
+    """A missing reply may only mean a slow disk, not a rejection (R3). At the deadline, the outcome is unknown."""
     cluster = Cluster()
     sent = Traffic(cluster, of_kind(Accept, target="2"), lost=of_kind(Accepted))
     started = Started(cluster, intent=None if is_prepared else WRITE)
@@ -119,8 +118,8 @@ def test_the_same_accept_is_repeated_for_a_bounded_time(is_prepared: bool) -> No
     assert (started.accepts_ms, started.ends) == ([0], [(ATTEMPT_MAX_MS, None)])
 
 
-def test_an_accept_is_not_repeated_without_a_connected_majority() -> None:
-    """The clients can try another node sooner."""
+def test_accept_is_not_resent_without_connected_majority() -> None:
+    """Failing early lets clients try another node sooner."""
     cluster = Cluster()
     cluster.loses = of_kind(Accepted)
     ballots = [Started(cluster, key) for key in (FIRST, SECOND)]
@@ -132,8 +131,8 @@ def test_an_accept_is_not_repeated_without_a_connected_majority() -> None:
 
 
 @pytest.mark.parametrize("is_prepared", [False, True])
-def test_a_refused_ballot_does_not_wait_for_a_member_that_is_down(is_prepared: bool) -> None:
-    """It ends at once, in either phase, and the next ballot is high enough."""
+def test_rejected_ballot_does_not_wait_for_member_that_is_down(is_prepared: bool) -> None:
+    """The ballot fails immediately in either phase, and the next ballot is high enough to succeed."""
     cluster = Cluster()
     if is_prepared:
         started = Started(cluster, intent=None)
@@ -147,8 +146,8 @@ def test_a_refused_ballot_does_not_wait_for_a_member_that_is_down(is_prepared: b
     assert Started(cluster).ends == [(0, Outcome.CHOSEN)]
 
 
-def test_a_ballot_waits_a_bounded_time_for_the_next_epoch() -> None:
-    """Nobody can answer between two epochs. If the next one does not open, the node reports no quorum."""
+def test_ballot_times_out_if_next_epoch_does_not_start() -> None:
+    """Members cannot reply between epochs. If the next epoch does not start in time, the node reports no quorum."""
     cluster = Cluster()
     cluster.loses = of_kind(Prepare)
     started = Started(cluster)
@@ -162,8 +161,8 @@ def test_a_ballot_waits_a_bounded_time_for_the_next_epoch() -> None:
     assert started.ends == [(MOVE_MAX_MS + ATTEMPT_TIMEOUT_MS, None)]
 
 
-def test_each_phase_is_measured_once() -> None:
-    """Promises take 20 ms here, and acceptances 30 ms."""
+def test_latency_of_each_ballot_phase_is_recorded_once() -> None:
+    """The test delays Promise replies by 20 ms and Accepted replies by 30 ms."""
     cluster = Cluster()
     cluster.holds = of_kind(Promise, Accepted)
     ballots = [Started(cluster, key) for key in (FIRST, SECOND)]
@@ -175,8 +174,8 @@ def test_each_phase_is_measured_once() -> None:
     assert (stats.ballots_started, stats.proposals_committed, stats.proposals_failed) == (2, 2, 0)
 
 
-def test_refusals_are_counted_by_reason() -> None:
-    """Two members refuse each of these ballots."""
+def test_ballot_rejections_are_counted_by_reason() -> None:
+    """Each of the three ballots is rejected by two members."""
     cluster = Cluster()
     holding(cluster, 2)
     Started(cluster, KEY, Acquire(BOB, 1_000))
@@ -189,7 +188,7 @@ def test_refusals_are_counted_by_reason() -> None:
     assert cluster[1].driver.stats.ballots_rejected == {"live": 2, "promised": 2, "epoch": 2}
 
 
-def test_the_long_timeout_of_one_register_does_not_delay_another() -> None:
+def test_long_timeout_of_one_register_does_not_delay_timeout_of_another() -> None:
     """The shared timer is already set when the second ballot starts."""
     cluster = Cluster()
     for _ in range(4):
@@ -200,8 +199,8 @@ def test_the_long_timeout_of_one_register_does_not_delay_another() -> None:
     assert _timeout_ms(cluster, SECOND) == ATTEMPT_TIMEOUT_MS
 
 
-def test_the_round_trip_of_a_member_that_is_down_does_not_count() -> None:
-    """Its last answer was slow, and no later one will correct that."""
+def test_ballot_timeout_ignores_round_trip_time_of_disconnected_member() -> None:
+    """The member's last round trip was slow, and no new measurement can replace it while the member is down."""
     cluster = Cluster()
     cluster.holds = of_kind(Pong, source="3")
     cluster[1].ping()

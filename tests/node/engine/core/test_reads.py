@@ -1,4 +1,4 @@
-"""H21, H34: what a quorum read counts (``node/engine/core/reads.py``), and what a set of answers amounts to."""
+"""Tests for how quorum reads collect and evaluate replies (``node/engine/core/reads.py``; H21, H34)."""
 
 import pytest
 
@@ -22,15 +22,15 @@ def _peeked(number: int, value: Value | None, remaining_ms: int | None = 500, *,
 
 
 def _read(cluster: Cluster, member: int = 1) -> tuple[int, list[Reading]]:
-    """Begin a read that nobody answers; return its number, and a list that gets the reading."""
+    """Start a read that no peer answers. Return its request ID and a list that will receive the result."""
     peeks = Traffic(cluster, of_kind(Peek), lost=of_kind(Peek)).messages
     readings: list[Reading] = []
     cluster[member].sessions.reads.read(KEY, readings.append)
     return peeks[0].request, readings
 
 
-def test_h34_an_answer_of_no_member_counts_for_no_read() -> None:
-    """Nor does one that names another register, or another read: with its own, node 1 has one answer of three."""
+def test_h34_read_ignores_replies_with_wrong_sender_key_or_request_id() -> None:
+    """Only node 1's own reply counts, and one reply is not a majority."""
     cluster = Cluster()
     number, readings = _read(cluster)
     answer = _peeked(13, VALUE, request=number)
@@ -45,8 +45,7 @@ def test_h34_an_answer_of_no_member_counts_for_no_read() -> None:
     assert [(reading.state, reading.answered) for reading in readings] == [(ReadState.UNAVAILABLE, frozenset("1"))]
 
 
-def test_h21_a_read_that_not_all_answer_ends_with_what_it_has() -> None:
-    """Two of three say the same, and the third hangs: that is a majority; one alone is none, when its time is up."""
+def test_h21_read_times_out_as_unavailable_and_ignores_late_replies() -> None:
     cluster = Cluster()
     number, readings = _read(cluster)
     cluster.run(READ_MAX_MS - 1)
@@ -55,11 +54,11 @@ def test_h21_a_read_that_not_all_answer_ends_with_what_it_has() -> None:
     assert [reading.state for reading in readings] == [ReadState.UNAVAILABLE]
     cluster[1].driver.on_message("2", _peeked(13, VALUE, request=number))
     cluster[1].driver.on_message("3", _peeked(13, VALUE, request=number))
-    assert len(readings) == 1, "what comes later is for nobody"
+    assert len(readings) == 1, "late replies must be ignored"
 
 
-def test_s6_members_that_have_not_answered_are_asked_again() -> None:
-    """All are connected, and were busy with the leases of somebody else: that is no "1 of 3 nodes answer"."""
+def test_s6_read_retries_members_that_have_not_replied() -> None:
+    """Connected members may just be busy with other leases, so one timeout must not cause a quorum error."""
     cluster = Cluster()
     _, readings = _read(cluster)
     cluster.run(READ_TIMEOUT_MS - 1)
@@ -69,8 +68,7 @@ def test_s6_members_that_have_not_answered_are_asked_again() -> None:
     assert [reading.state for reading in readings] == [ReadState.CHOSEN]
 
 
-def test_s6_where_no_majority_is_connected_nobody_waits_for_it() -> None:
-    """A node that was cut off says so within one time limit."""
+def test_s6_read_fails_at_first_timeout_if_no_majority_is_connected() -> None:
     cluster = Cluster()
     cluster.crash(2)
     cluster.crash(3)
@@ -79,8 +77,8 @@ def test_s6_where_no_majority_is_connected_nobody_waits_for_it() -> None:
     assert [reading.state for reading in readings] == [ReadState.UNAVAILABLE]
 
 
-def test_h16_answers_to_reads_of_an_earlier_life_are_for_no_read_of_the_next() -> None:
-    """Numbers differ between two lives of a node, as attempts do."""
+def test_h16_read_request_ids_are_not_reused_after_restart() -> None:
+    """Otherwise, a reply from before the restart could count toward a new read."""
     cluster = Cluster()
     first, _ = _read(cluster)
     cluster.restart(1)
@@ -88,44 +86,42 @@ def test_h16_answers_to_reads_of_an_earlier_life_are_for_no_read_of_the_next() -
     assert first != second
 
 
-def test_a_proposer_counts_on_from_what_a_read_has_shown_r3() -> None:
-    """R3: the next ballot is above the promise that some member reported, so it is not refused there."""
+def test_r3_next_ballot_exceeds_promise_seen_in_read() -> None:
+    """Otherwise, the member that reported the promise would reject the ballot."""
     cluster = Cluster()
     number, _ = _read(cluster)
     cluster[1].driver.on_message("2", Peeked(KEY, number, Ballot(70, "3", 1), ZERO, None, 0))
     assert cluster[1].driver.proposer.next_ballot().counter > 70
 
 
-def test_h21_one_ballot_with_two_values_is_not_chosen() -> None:
-    """It is proof of a bug, and no reading."""
+def test_h21_ballot_with_two_different_values_is_not_reported_as_chosen() -> None:
+    """Two values under one ballot indicate a bug."""
     answers = {"1": _peeked(13, VALUE), "2": _peeked(13, Value(1, BOB, 1_000))}
     assert evaluate(answers, quorum_of("123")).state is ReadState.IN_TRANSITION
 
 
-def test_h21_in_transition_the_highest_one_is_shown() -> None:
-    """In whatever order the answers came."""
+def test_h21_read_returns_value_with_highest_ballot_when_members_disagree() -> None:
+    """The order of the replies does not matter."""
     low, high = _peeked(13, VALUE), _peeked(24, Value(2, BOB, 1_000))
     for answers in ({"1": low, "2": high}, {"1": high, "2": low}):
         assert evaluate(answers, quorum_of("123")).value == Value(2, BOB, 1_000)
 
 
 @pytest.mark.parametrize("remaining_ms", [None, 0])
-def test_a_lock_without_an_end_is_vacant_only_when_it_was_released(remaining_ms: int | None) -> None:
-    """H21: no time ends it, so nothing remaining is known; that is not nothing remaining."""
+def test_permanent_lock_is_vacant_only_after_release(remaining_ms: int | None) -> None:
+    """A held permanent lock has ``remaining_ms=None``, which must not be treated as zero (H21)."""
     answers = {"1": _peeked(13, FOREVER, remaining_ms), "2": _peeked(13, FOREVER, remaining_ms)}
     reading = evaluate(answers, quorum_of("123"))
     assert (reading.is_vacant, reading.remaining_ms) == (remaining_ms == 0, remaining_ms)
 
 
-def test_h21_too_few_answers_make_no_lease_vacant() -> None:
-    """A majority is needed, also for a no."""
+def test_h21_lease_is_not_reported_vacant_without_majority() -> None:
     answers = {member: _peeked(13, VALUE, 0) for member in "12"}
     reading = evaluate(answers, quorum_of("12345"))
     assert (reading.state, reading.is_vacant) == (ReadState.UNAVAILABLE, False)
 
 
-def test_a_reading_has_the_highest_ballot_and_names_who_answered() -> None:
-    """In each of its three states."""
+def test_read_result_includes_highest_ballot_and_responding_members() -> None:
     quorum, both, ballot = quorum_of("123"), frozenset("12"), ballot_of(2)
     old, new = _peeked(1, VALUE), _peeked(2, VALUE)
     assert evaluate({"1": new}, quorum) == Reading(ReadState.UNAVAILABLE, ballot, VALUE, False, None, frozenset("1"))
@@ -133,8 +129,8 @@ def test_a_reading_has_the_highest_ballot_and_names_who_answered() -> None:
     assert evaluate({"1": new, "2": new}, quorum) == Reading(ReadState.CHOSEN, ballot, VALUE, False, 500, both)
 
 
-def test_a_majority_that_disagrees_ends_a_read_at_the_first_timeout() -> None:
-    """The third member is not asked again."""
+def test_read_finishes_at_first_timeout_if_responding_majority_disagrees() -> None:
+    """The node does not retry the third member."""
     cluster = Cluster()
     number, readings = _read(cluster)
     cluster[1].driver.on_message("2", _peeked(1, VALUE, request=number))
@@ -142,8 +138,8 @@ def test_a_majority_that_disagrees_ends_a_read_at_the_first_timeout() -> None:
     assert [reading.state for reading in readings] == [ReadState.IN_TRANSITION]
 
 
-def test_k7_repeated_reads_ignore_earlier_answers_and_each_ends_once() -> None:
-    """Late answers of a majority name the numbers that the two reads had before."""
+def test_k7_restarted_reads_ignore_earlier_replies_and_complete_once() -> None:
+    """A majority replies late, with the request IDs that the reads had before they were restarted."""
     cluster = Cluster()
     reads = [_read(cluster), _read(cluster)]
     cluster[1].sessions.reads.again()
@@ -154,8 +150,8 @@ def test_k7_repeated_reads_ignore_earlier_answers_and_each_ends_once() -> None:
     assert [reading.state for _, readings in reads for reading in readings] == [ReadState.UNAVAILABLE] * 2
 
 
-def test_between_two_epochs_a_read_waits_for_a_bounded_time() -> None:
-    """Afterwards the node counts as cut off."""
+def test_read_times_out_if_next_epoch_does_not_start() -> None:
+    """A node that has waited ``MOVE_MAX_MS`` for the next epoch is treated as partitioned."""
     cluster = Cluster()
     _, readings = _read(cluster)
     seal(cluster)
@@ -165,8 +161,8 @@ def test_between_two_epochs_a_read_waits_for_a_bounded_time() -> None:
     assert [reading.state for reading in readings] == [ReadState.UNAVAILABLE]
 
 
-def test_k7_a_read_that_waits_for_the_next_epoch_ends_once_in_it() -> None:
-    """Its earlier timer is cancelled."""
+def test_k7_read_waiting_for_next_epoch_completes_exactly_once() -> None:
+    """Restarting the read cancels its earlier timer."""
     cluster = Cluster()
     _, readings = _read(cluster)
     seal(cluster)
@@ -177,8 +173,8 @@ def test_k7_a_read_that_waits_for_the_next_epoch_ends_once_in_it() -> None:
     assert [reading.state for reading in readings] == [ReadState.CHOSEN]
 
 
-def test_k7_a_read_never_gets_the_same_number_twice() -> None:
-    """Otherwise an answer from an earlier epoch would count."""
+def test_k7_restarted_reads_get_unique_request_ids() -> None:
+    """Otherwise, a reply from an earlier epoch would be counted."""
     cluster = Cluster()
     cluster.holds = of_kind(Peek, target="2")
     reads = cluster[1].sessions.reads

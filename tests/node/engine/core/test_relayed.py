@@ -1,4 +1,4 @@
-"""Nodes clean the text that they pass on, also if an older client or node has not."""
+"""Tests that nodes sanitize the text they relay, even if an older client or node did not."""
 
 import pytest
 
@@ -19,7 +19,7 @@ NAMES = pytest.mark.parametrize(
 
 
 @NAMES
-def test_the_successor_of_a_request_to_step_down_is_plain(name: str, plain: str) -> None:
+def test_successor_name_in_step_down_request_is_sanitized(name: str, plain: str) -> None:
     cluster = Cluster()
     alice = holding(cluster)
     cluster[2].client().tell(wire.StepDownRequest(1, NAME, name))
@@ -29,14 +29,14 @@ def test_the_successor_of_a_request_to_step_down_is_plain(name: str, plain: str)
 
 
 @NAMES
-def test_the_successor_of_a_release_is_plain(name: str, plain: str) -> None:
+def test_successor_name_in_release_is_sanitized(name: str, plain: str) -> None:
     cluster = Cluster()
     sent = Traffic(cluster, of_kind(Release, target="2"))
     holding(cluster).release(ALICE, name)
     assert [release.successor for release in sent.messages] == [plain]
 
 
-def test_a_preferred_candidate_of_an_older_node_has_a_plain_name() -> None:
+def test_candidate_name_from_older_node_is_sanitized() -> None:
     cluster = Cluster()
     declare(cluster, wire.Spec(60_000, preference="Priority"))
     alice = holding(cluster)
@@ -45,7 +45,7 @@ def test_a_preferred_candidate_of_an_older_node_has_a_plain_name() -> None:
     assert [asked.successor for asked in alice.got(wire.StepDownRequested)] == ["bob\\nFORGED"]
 
 
-def test_a_holder_that_an_older_node_has_admitted_is_shown_plain() -> None:
+def test_holder_name_from_older_node_is_sanitized() -> None:
     cluster = Cluster()
     ballot, value = Ballot(5, "2", 1), Value(1, Holder("a\nb", "c\x1bd", ALICE.nonce), 60_000)
     for member in "123":
@@ -62,7 +62,7 @@ def test_a_holder_that_an_older_node_has_admitted_is_shown_plain() -> None:
     assert client.session.name == "name\\nFORGED"
 
 
-def test_a_refusal_that_quotes_a_long_request_fits_into_a_frame() -> None:
+def test_error_quoting_oversized_request_fits_in_one_frame() -> None:
     client = Cluster()[1].client()
     client.acquire(Holder("\x1b" * 500_000, "", ALICE.nonce))
     [failed] = CLIENT.decoder().feed(NODE.encode(client.inbox))

@@ -1,4 +1,4 @@
-"""What ``ChosenValues`` sends to watches that begin, resume and end, and what it remembers of former holders."""
+"""The events that ``ChosenValues`` sends to new, resumed and cancelled watches, and its record of former holders."""
 
 import pytest
 
@@ -14,7 +14,7 @@ REQUEST, WALL_MS = 7, 1_234
 
 
 class Known:
-    """Chosen values under a clock that the test moves. Each chosen value has a higher ballot."""
+    """A ``ChosenValues`` store with a manually advanced clock. Each call to ``choose`` uses a higher ballot."""
 
     def __init__(self) -> None:
         self.stats, self.now_ms, self._counter = Stats(), 100, 0
@@ -37,8 +37,8 @@ def _told(kind: str, term: int, holder: Holder | None = None, name: str = NAME) 
     return Transition(REQUEST, name, kind, term, holder, WALL_MS)
 
 
-def test_a_watch_gets_the_state_and_then_the_changes_of_its_leases() -> None:
-    """An exact name does not match longer ones."""
+def test_watch_receives_current_state_then_changes_of_matching_leases() -> None:
+    """A watch on an exact name does not match longer names with that prefix."""
     known, longer = Known(), NAME + "-2"
     for name in (longer, "web/lock", NAME):
         known.choose(1, ALICE, name=name)
@@ -50,8 +50,8 @@ def test_a_watch_gets_the_state_and_then_the_changes_of_its_leases() -> None:
     assert prefixed == [*exact, _told("state", 1, ALICE, longer), _told("revoked", 1, None, longer)]
 
 
-def test_a_watch_that_has_ended_gets_nothing() -> None:
-    """Ending it twice is harmless."""
+def test_cancelled_watch_receives_no_events() -> None:
+    """Unsubscribing twice is harmless."""
     known = Known()
     seen: list[Transition] = []
     watch = Watch(REQUEST, NAME, True, seen.append)
@@ -74,8 +74,8 @@ def test_a_watch_that_has_ended_gets_nothing() -> None:
         (7, [_told("state", 6, ALICE)]),
     ],
 )
-def test_a_resumed_watch_gets_all_that_it_missed_or_a_resync(since: int, expected: list[Transition]) -> None:
-    """The first that this node heard of the lease was the end of term 3."""
+def test_resumed_watch_receives_all_missed_events_or_resync(since: int, expected: list[Transition]) -> None:
+    """This node's history of the lease starts at the end of term 3."""
     known = Known()
     known.choose(3, None)
     known.choose(4, ALICE)
@@ -86,16 +86,15 @@ def test_a_resumed_watch_gets_all_that_it_missed_or_a_resync(since: int, expecte
     assert known.stats.leader_changes == {"acquired": 2, "transferred": 1}
 
 
-def test_a_full_history_drops_its_oldest_transition() -> None:
-    """The others are still replayed."""
+def test_full_history_drops_only_its_oldest_transition() -> None:
     known, terms = Known(), list(range(1, HISTORY_MAX + 2))
     for term in terms:
         known.choose(term, ALICE)
     assert [one.term for one in known.watch(1)] == terms[1:]
 
 
-def test_a_dropped_lease_ends_for_present_and_returning_watchers() -> None:
-    """K9: a term above the floor is not dropped."""
+def test_lease_dropped_by_compaction_is_reported_to_active_and_resumed_watches() -> None:
+    """Compaction keeps a lease whose term is higher than the compaction's term threshold, ``floor`` (K9)."""
     known = Known()
     assert known.watch(1) == []
     known.choose(2, ALICE)
@@ -109,10 +108,10 @@ def test_a_dropped_lease_ends_for_present_and_returning_watchers() -> None:
 
 
 @pytest.mark.parametrize(("is_released", "holder", "leaderless_ms"), [(False, ALICE, 0), (True, None, 50)])
-def test_a_restored_lease_is_held_unless_it_was_released(
+def test_restored_lease_is_held_unless_it_was_released(
     is_released: bool, holder: Holder | None, leaderless_ms: int
 ) -> None:
-    """Its time without a holder counts from the start of the node."""
+    """For a released lease, leaderless time is measured from node startup."""
     known = Known()
     known.values.restore(NAME, Ballot(1, "0", 1), Value(4, ALICE, 1_000), is_released)
     assert known.watch() == [_told("state", 4, holder)]
@@ -121,8 +120,8 @@ def test_a_restored_lease_is_held_unless_it_was_released(
     assert known.stats.leaderless_ms == leaderless_ms
 
 
-def test_a_failover_counts_from_the_last_renewal() -> None:
-    """The holder has probably been gone since then."""
+def test_failover_time_is_measured_from_last_renewal() -> None:
+    """The holder has probably been down since its last renewal."""
     known = Known()
     known.choose(1, ALICE)
     for term in (1, 2):
@@ -136,10 +135,10 @@ def test_a_failover_counts_from_the_last_renewal() -> None:
     ("term", "holder", "reason", "has_released"),
     [(4, None, "released", True), (5, BOB, "transferred", True), (4, None, "revoked", False), (5, BOB, "", False)],
 )
-def test_only_a_release_or_a_transfer_shows_that_the_holder_has_stopped(
+def test_has_released_is_true_only_after_release_or_transfer(
     term: int, holder: Holder | None, reason: str, has_released: bool
 ) -> None:
-    """H18: after any other end of term 4, Alice may still ask for the lease."""
+    """If Alice's term ends without a release or a transfer, she may still request the lease (H18)."""
     known = Known()
     known.choose(4, ALICE)
     known.choose(term, holder, reason)
@@ -147,8 +146,7 @@ def test_only_a_release_or_a_transfer_shows_that_the_holder_has_stopped(
     assert released_term(Value(term, holder, 1_000), reason) == (4 if has_released else None)
 
 
-def test_a_resumed_prefix_watch_continues_with_every_lease() -> None:
-    """Each has its own history."""
+def test_resumed_prefix_watch_replays_history_of_every_matching_lease() -> None:
     known, leases = Known(), ("shop/a", "shop/b")
     for name in leases:
         known.choose(1, ALICE, name=name)

@@ -1,4 +1,4 @@
-"""What may be declared, in which bytes it is kept, and what of it goes with a grant."""
+"""Lease declarations: their validation, their encoding, and the settings that are sent with a grant."""
 
 import msgspec
 import pytest
@@ -14,27 +14,27 @@ from support.refusals import refused
 
 ALICE = Holder("alice", "", "a" * 32)
 BEFORE = bytes.fromhex("97cd03e81991a5616c696365a650617573656491a762696c6c696e6791a57569642d31aa6b756265726e65746573")
-"""A declaration as it was written before it had a deadline, a period and a preference."""
+"""A declaration in the old format, which has no deadline, period or preference."""
 
 
-def test_older_declaration_is_read() -> None:
-    """What lies on the disks of nodes from before decodes, with what was the rule then."""
+def test_old_declaration_format_decodes_with_default_values() -> None:
+    """The defaults of the missing fields match the behavior of the version that wrote the declaration."""
     found = msgspec.msgpack.decode(BEFORE, type=wire.Spec)
     assert found == wire.Spec(1_000, 25, ("alice",), "Paused", ("billing",), ("uid-1",), "kubernetes")
     later = (found.renew_deadline_ms, found.retry_period_ms, found.preference, found.no_failback_ms)
     assert later == (0, 0, "None", 0)
 
 
-def test_declaration_keeps_its_place_in_the_bytes() -> None:
-    """New fields come last, so an older node reads of a newer declaration what it knows."""
+def test_declaration_encoding_keeps_positions_of_existing_fields() -> None:
+    """New fields are appended, so an older node can still read the fields that it knows."""
     spec = wire.Spec(1_000, 25, ("alice",), "Paused", ("billing",), ("uid-1",), "kubernetes", 600, 150, "Ordinal", 5)
     written = msgspec.msgpack.encode(spec)
     assert written[1 : len(BEFORE)] == BEFORE[1:]
     assert written == b"\x9b" + BEFORE[1:] + bytes.fromhex("cd0258cc96a74f7264696e616c05")
 
 
-def test_declaration_of_another_version_admits_nobody_and_stops_nothing() -> None:
-    """A node that cannot read one starts all the same, pauses that lease alone, and takes the next declaration."""
+def test_undecodable_declaration_pauses_lease_until_it_is_redeclared() -> None:
+    """A declaration from an incompatible version must not prevent the node from starting."""
     cluster = Cluster()
     done: list[str] = []
     cluster[1].sessions.declarations.write(
@@ -58,8 +58,7 @@ def test_declaration_of_another_version_admits_nobody_and_stops_nothing() -> Non
     assert alice.got(wire.Granted)[0].term == 1
 
 
-def test_older_messages_are_read() -> None:
-    """Answers and requests of an older partner lack what was added last."""
+def test_messages_from_older_versions_decode_without_newer_fields() -> None:
     granted = msgspec.msgpack.encode(["G", 1, NAME, ALICE.nonce, 7, 3_000, 2, 1])
     assert msgspec.msgpack.decode(granted, type=wire.Granted) == wire.Granted(1, NAME, ALICE.nonce, 7, 3_000, 2, 1)
     asked = msgspec.msgpack.encode(["acq", 1, 2, NAME, ["alice", "", ALICE.nonce], 0, True, 7])
@@ -85,8 +84,8 @@ def test_older_messages_are_read() -> None:
         (wire.Spec(3_000, preference="Ordinal", no_failback_ms=-1), ("no_failback", "-1", "from 0 to 87600h")),
     ],
 )
-def test_nonsense_is_refused_by_name(spec: wire.Spec, what: str | tuple[str, ...]) -> None:
-    """A declaration that cannot work is refused with the field, the value and what is allowed."""
+def test_invalid_declaration_is_rejected_with_field_name(spec: wire.Spec, what: str | tuple[str, ...]) -> None:
+    """The error also states the invalid value and the allowed values."""
     with pytest.raises(ConfigError) as caught:
         check_spec(spec)
     refused(caught.value, "invalid", what)
@@ -105,13 +104,13 @@ def test_nonsense_is_refused_by_name(spec: wire.Spec, what: str | tuple[str, ...
         wire.Spec(3_000, preference="Priority", no_failback_ms=NO_FAILBACK.most_ms),
     ],
 )
-def test_sense_is_taken(spec: wire.Spec) -> None:
-    """What the schema of LeaderLeases allows, nodes allow, too."""
+def test_valid_declaration_is_accepted(spec: wire.Spec) -> None:
+    """Nodes must accept every value that the LeaderLease schema allows."""
     check_spec(spec)
 
 
-def test_deadline_and_period_go_with_the_grant() -> None:
-    """A client hears what is declared when it is granted the lease, not before."""
+def test_grant_includes_declared_renew_deadline_and_retry_period() -> None:
+    """A client does not know the declared settings until it is granted the lease."""
     cluster = Cluster()
     cluster[1].sessions.declarations.declare(
         NAME, wire.Spec(3_000, renew_deadline_ms=2_000, retry_period_ms=500), lambda *end: None
@@ -132,7 +131,7 @@ def test_deadline_and_period_go_with_the_grant() -> None:
     ],
     ids=["line end", "control characters"],
 )
-def test_identity_of_an_earlier_client_is_stored_without_control_characters(sent: Holder, stored: Holder) -> None:
+def test_identity_from_older_client_is_stored_without_control_characters(sent: Holder, stored: Holder) -> None:
     cluster = Cluster()
     client = cluster[1].client()
     client.acquire(sent)
@@ -142,7 +141,7 @@ def test_identity_of_an_earlier_client_is_stored_without_control_characters(sent
 
 
 @pytest.mark.parametrize(("identity", "is_admitted"), [("host-1\n", True), ("host-1", True), ("host-2\n", False)])
-def test_identity_that_an_earlier_client_declared_with_a_line_end_is_admitted(identity: str, is_admitted: bool) -> None:
+def test_trailing_newline_in_declared_identity_is_ignored_for_admission(identity: str, is_admitted: bool) -> None:
     cluster = Cluster()
     client = cluster[1].client()
     client.tell(wire.DeclareRequest(99, NAME, wire.Spec(3_000, identities=("host-1\n",))))
@@ -154,7 +153,7 @@ def test_identity_that_an_earlier_client_declared_with_a_line_end_is_admitted(id
     assert ["\n" in failed.text for failed in client.got(wire.Failed)] == ([] if is_admitted else [False])
 
 
-def test_successor_of_an_earlier_client_reaches_the_holder_without_its_line_end() -> None:
+def test_trailing_newline_is_stripped_from_successor_in_step_down_request() -> None:
     cluster = Cluster()
     holder = holding(cluster, who=ALICE)
     cluster[2].client().tell(wire.StepDownRequest(1, NAME, "host-1\n"))
@@ -162,8 +161,8 @@ def test_successor_of_an_earlier_client_reaches_the_holder_without_its_line_end(
     assert [asked.successor for asked in holder.got(wire.StepDownRequested)] == ["host-1"]
 
 
-def test_s4_a_pause_does_not_refuse_a_holder_that_resumes_by_its_nonce() -> None:
-    """A restarted sidecar names no term."""
+def test_holder_can_resume_by_nonce_when_lease_is_paused() -> None:
+    """A restarted sidecar sends its nonce but no term (S4)."""
     cluster = Cluster()
     holding(cluster, who=ALICE).cut()
     cluster.holds = of_kind(Prepare, source="2")

@@ -1,4 +1,4 @@
-"""How nodes write, find and list declarations, also when messages are lost or writers compete."""
+"""How nodes write, look up and list declarations, including with lost messages and concurrent writers."""
 
 import msgspec
 import pytest
@@ -38,8 +38,8 @@ def _failed(ends: list[End], code: str, *what: str) -> None:
     names(ends[0][2], *what)
 
 
-def test_the_generation_rises_through_a_withdrawal_and_a_restart() -> None:
-    """R7: a withdrawn declaration leaves a tombstone."""
+def test_generation_keeps_increasing_across_withdrawal_and_restart() -> None:
+    """A withdrawn declaration leaves a tombstone that keeps its generation (R7)."""
     cluster = Cluster()
     assert cluster[1].sessions.declarations.generation(NAME) == 0
     assert _declare(cluster, OLD) + _declare(cluster, None) == [(1, "", ""), (2, "", "")]
@@ -51,8 +51,8 @@ def test_the_generation_rises_through_a_withdrawal_and_a_restart() -> None:
 
 
 @pytest.mark.parametrize(("spec", "after"), [(NEW, 0), (NEW, 5), (OLD, 5)])
-def test_a_write_that_names_another_generation_is_refused(spec: Spec, after: int) -> None:
-    """The error names both generations, and the declaration stays."""
+def test_write_with_wrong_expected_generation_is_rejected(spec: Spec, after: int) -> None:
+    """The error names both generations, and the stored declaration is unchanged."""
     cluster = Cluster()
     _failed(_declare(cluster, spec, 5), "refused", NAME, "generation 0", "replaces 5")
     _declare(cluster, OLD)
@@ -60,14 +60,14 @@ def test_a_write_that_names_another_generation_is_refused(spec: Spec, after: int
     assert _look_up(cluster) == [(OLD, "")]
 
 
-def test_a_write_that_is_repeated_at_another_node_succeeds_once() -> None:
-    """It finds its own bytes in place."""
+def test_write_retried_at_another_node_is_applied_only_once() -> None:
+    """The retry succeeds because it finds an identical declaration already stored."""
     cluster = Cluster()
     assert _declare(cluster, OLD, 0) == _declare(cluster, OLD, 0, at=2) == [(1, "", "")]
 
 
-def test_a_delayed_write_does_not_replace_a_later_declaration() -> None:
-    """It replaces only the generation that it has read."""
+def test_delayed_write_does_not_overwrite_newer_declaration() -> None:
+    """A write may replace only the generation that it read."""
     cluster = Cluster()
     cluster.loses = of_kind(Prepare, source="1")
     delayed = _declare(cluster, OLD)
@@ -78,8 +78,8 @@ def test_a_delayed_write_does_not_replace_a_later_declaration() -> None:
     assert _look_up(cluster) == [(NEW, "")]
 
 
-def test_a_bounded_number_of_equal_requests_share_one_write() -> None:
-    """Other requests are told to try again."""
+def test_identical_concurrent_requests_share_one_write_up_to_limit() -> None:
+    """Conflicting requests and requests over the limit get a retryable error."""
     cluster = Cluster()
     cluster.holds = of_kind(Prepare)
     equal = [_declare(cluster, OLD, 0)]
@@ -91,8 +91,8 @@ def test_a_bounded_number_of_equal_requests_share_one_write() -> None:
     assert equal == [[(1, "", "")]] * ASKED_MAX
 
 
-def test_a_write_without_a_majority_fails_before_it_proposes() -> None:
-    """First the other members are silent, then they are disconnected."""
+def test_write_without_majority_fails_before_starting_ballot() -> None:
+    """The test covers both unresponsive and disconnected members."""
     cluster = Cluster()
     sent = Traffic(cluster, of_kind(Prepare), lost=of_kind(Peek))
     ends = _declare(cluster, OLD)
@@ -105,8 +105,7 @@ def test_a_write_without_a_majority_fails_before_it_proposes() -> None:
 
 
 @pytest.mark.parametrize("lost", [of_kind(Prepare), of_kind(Accept)], ids=["prepare", "accept"])
-def test_a_write_is_retried_for_a_bounded_time(lost: Filter) -> None:
-    """Then its outcome is unknown."""
+def test_write_reports_unknown_outcome_after_retry_deadline(lost: Filter) -> None:
     cluster = Cluster()
     cluster.loses = lost
     ends = _declare(cluster, OLD)
@@ -116,8 +115,8 @@ def test_a_write_is_retried_for_a_bounded_time(lost: Filter) -> None:
     _failed(ends, "unknown", NAME, "1 of 3")
 
 
-def test_a_write_pauses_between_its_ballots() -> None:
-    """The pause is random, so that two writers stop preempting each other."""
+def test_write_backs_off_between_ballots() -> None:
+    """The backoff is random so that two writers stop preempting each other."""
     cluster = Cluster()
     sent = Traffic(cluster, of_kind(Prepare, target="2"), lost=of_kind(Prepare))
     _declare(cluster, OLD)
@@ -125,8 +124,8 @@ def test_a_write_pauses_between_its_ballots() -> None:
     assert sent.times_ms == [0, ATTEMPT_TIMEOUT_MS + 1 + declarations.WRITE_BACKOFF_MS // 2]
 
 
-def test_a_node_knows_its_own_write_even_if_its_acceptor_refused_it() -> None:
-    """The other two members are the majority."""
+def test_node_applies_its_own_write_even_if_local_acceptor_rejected_it() -> None:
+    """The write succeeds because the other two members form a majority."""
     cluster = Cluster()
     cluster.holds = of_kind(Prepare)
     ends = _declare(cluster, OLD)
@@ -136,8 +135,8 @@ def test_a_node_knows_its_own_write_even_if_its_acceptor_refused_it() -> None:
 
 
 @pytest.mark.parametrize("undeclared", [None, AUTOMATIC])
-def test_a_node_that_missed_a_declaration_finds_it_when_its_cache_expires(undeclared: Spec | None) -> None:
-    """From then on it uses its copy, unless the caller asks for a majority."""
+def test_node_finds_missed_declaration_after_negative_cache_expires(undeclared: Spec | None) -> None:
+    """Later lookups use the local copy, unless the caller requests a majority read."""
     cluster = Cluster()
     cluster[3].sessions.declarations.is_automatic = undeclared is not None
     cluster.loses = of_kind(Accept, target="3")
@@ -151,8 +150,8 @@ def test_a_node_that_missed_a_declaration_finds_it_when_its_cache_expires(undecl
     assert _look_up(cluster) + _look_up(cluster, is_sure=True) == [(OLD, ""), (NEW, "")]
 
 
-def test_a_declaration_clears_the_cached_answer() -> None:
-    """After its withdrawal, the node asks a majority again."""
+def test_declaration_invalidates_negative_cache_entry() -> None:
+    """After the declaration is withdrawn, the next lookup reads from a majority again."""
     cluster = Cluster()
     _look_up(cluster)
     _declare(cluster, OLD)
@@ -162,8 +161,7 @@ def test_a_declaration_clears_the_cached_answer() -> None:
     assert _look_up(cluster) == [(NEW, "")]
 
 
-def test_the_cache_of_undeclared_names_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    """One more name clears it."""
+def test_cache_of_undeclared_names_is_cleared_when_full(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(declarations, "UNDECLARED_MAX", 2)
     cluster = Cluster()
     sent = Traffic(cluster, of_kind(Peek, target="1"))
@@ -172,8 +170,8 @@ def test_the_cache_of_undeclared_names_is_bounded(monkeypatch: pytest.MonkeyPatc
     assert [peek.key for peek in sent.messages] == [SPEC + name for name in "abca"]
 
 
-def test_a_failed_read_does_not_mean_undeclared() -> None:
-    """The automatic declaration would admit candidates that the real one excludes."""
+def test_failed_read_is_not_treated_as_undeclared_lease() -> None:
+    """Falling back to the automatic declaration would admit candidates that the real declaration excludes."""
     cluster = Cluster()
     cluster.loses = of_kind(Peek)
     found = _look_up(cluster)
@@ -182,8 +180,8 @@ def test_a_failed_read_does_not_mean_undeclared() -> None:
     names(found[0][1], "1 of 3")
 
 
-def test_a_slow_read_does_not_bring_an_old_declaration_back() -> None:
-    """H21: the newer one arrives while the answers are in transit."""
+def test_slow_read_does_not_restore_outdated_declaration() -> None:
+    """The newer declaration arrives while the replies to the read are in transit (H21)."""
     cluster = Cluster()
     _declare(cluster, OLD)
     cluster.holds = of_kind(Peeked, target="3")
@@ -193,8 +191,8 @@ def test_a_slow_read_does_not_bring_an_old_declaration_back() -> None:
     assert found == [(NEW, "")]
 
 
-def test_only_a_different_declaration_is_announced() -> None:
-    """Each announcement checks all candidates of the lease again."""
+def test_change_callback_fires_only_when_declaration_differs() -> None:
+    """Each callback makes the node recheck all candidates of the lease."""
     cluster = Cluster()
     known = cluster[2].sessions.declarations
     announced: list[Spec | None] = []
@@ -205,8 +203,10 @@ def test_only_a_different_declaration_is_announced() -> None:
 
 
 @pytest.mark.parametrize(("room", "pages"), [(0, "a b c d"), (2, "ab cd"), (3, "abc d"), (4, "abcd")])
-def test_pages_list_each_declaration_once(monkeypatch: pytest.MonkeyPatch, room: int, pages: str) -> None:
-    """They are in name order, and each has at least one entry."""
+def test_pagination_lists_each_declaration_once_in_name_order(
+    monkeypatch: pytest.MonkeyPatch, room: int, pages: str
+) -> None:
+    """Each page contains at least one entry, even if that entry exceeds the page size."""
     monkeypatch.setattr(declarations, "PAGE_BYTES_MAX", room * len(b"shop/a" + msgspec.msgpack.encode(OLD)))
     cluster = Cluster(1)
     for name in ("shop/d", "shop/b", "web/a", "shop/a", "shop/c"):
@@ -218,8 +218,7 @@ def test_pages_list_each_declaration_once(monkeypatch: pytest.MonkeyPatch, room:
     assert after == ""
 
 
-def test_an_unreadable_declaration_is_logged(caplog: pytest.LogCaptureFixture) -> None:
-    """The line names the lease and the decoder's reason."""
+def test_undecodable_declaration_is_logged_with_lease_name_and_cause(caplog: pytest.LogCaptureFixture) -> None:
     cluster = Cluster(1)
     cluster[1].sessions.declarations.write(SPEC + NAME, msgspec.msgpack.encode(7), lambda *end: None)
     cluster.run()

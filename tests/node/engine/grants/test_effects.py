@@ -1,4 +1,4 @@
-"""What a node passes to the state machine of a lease, and how it carries out the effects (``engine/grants/leases.py``)."""
+"""The events that a node passes to a lease's state machine, and how it applies the effects (``grants/leases.py``)."""
 
 from typing import Any
 
@@ -29,7 +29,7 @@ def _held_back(cluster: Cluster, kind: type) -> list[Any]:
     return [message for _, target, message in cluster.held if target == "2" and isinstance(message, kind)]
 
 
-def test_answers_name_their_request_and_lease() -> None:
+def test_replies_identify_their_request_and_lease() -> None:
     cluster = Cluster()
     alice, bob = holding(cluster), cluster[1].client()
     assert alice.inbox == [wire.Granted(1, NAME, ALICE.nonce, 1, 60_000, 1, 1, lock_delay_ms=0)]
@@ -48,7 +48,7 @@ def test_answers_name_their_request_and_lease() -> None:
 
 
 @pytest.mark.parametrize("lost", [Promise, Accepted, Renewed, Peeked])
-def test_a_request_without_a_majority_says_how_many_nodes_answered(lost: type) -> None:
+def test_request_without_majority_reports_how_many_nodes_replied(lost: type) -> None:
     cluster = _declared(5)
     if lost in (Renewed, Peeked):
         holding(cluster, 2)
@@ -64,15 +64,15 @@ def test_a_request_without_a_majority_says_how_many_nodes_answered(lost: type) -
 @pytest.mark.parametrize(
     ("duration_ms", "late", "count"), [(1_000, Accepted, 2), (1_000, Promise, 1), (None, Accepted, 0)]
 )
-def test_s7_a_release_covers_a_new_ballot_that_members_may_have_accepted(
+def test_release_is_also_sent_for_in_flight_ballot_that_may_have_been_accepted(
     duration_ms: int | None, late: type, count: int
 ) -> None:
-    """A permanent lock is ended by a write instead."""
+    """A permanent lock is released by a write, so it needs no Release messages (S7)."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=duration_ms)
     cluster.holds = of_kind(late, Release)
     reacquire(cluster)
-    # Stop before the disk of node 1 has the new ballot: only the attempt knows it.
+    # Stop before node 1 has stored the new ballot, so that only the running attempt knows it.
     while cluster.soon and cluster[1].driver.attempts[KEY].attempt.phase is not Phase.ACCEPTING:
         cluster.soon.popleft()()
     alice.release(ALICE)
@@ -83,7 +83,7 @@ def test_s7_a_release_covers_a_new_ballot_that_members_may_have_accepted(
     assert not cluster[2].is_live()
 
 
-def test_an_event_that_an_effect_causes_waits_for_the_other_effects() -> None:
+def test_event_triggered_by_effect_is_handled_after_remaining_effects() -> None:
     cluster = _declared()
     client = cluster[1].client()
     cluster[1].leases.on_granted = lambda key: client.release(ALICE)
@@ -93,7 +93,7 @@ def test_an_event_that_an_effect_causes_waits_for_the_other_effects() -> None:
     assert [type(message) for message in client.inbox] == [wire.Granted, wire.Denied, wire.Lost, wire.Done]
 
 
-def test_a_prepared_ballot_is_kept_until_another_ballot_replaces_it() -> None:
+def test_prepared_ballot_is_kept_until_another_ballot_supersedes_it() -> None:
     cluster = Cluster()
     prepared = cluster[1].leases.prepared
     holding(cluster).release(ALICE)
@@ -103,10 +103,10 @@ def test_a_prepared_ballot_is_kept_until_another_ballot_replaces_it() -> None:
     holding(cluster, 2, who=BOB)
     assert prepared.prepared == {}
     prepared.want(KEY)
-    assert prepared.preparing == set(), "a held lease gives up its turn"
+    assert prepared.preparing == set(), "a held lease must not be prepared"
 
 
-def test_a_holder_that_asks_again_discards_a_prepared_ballot() -> None:
+def test_prepared_ballot_is_discarded_when_previous_holder_tries_to_resume() -> None:
     cluster = Cluster()
     holding(cluster, duration_ms=1_000).cut()
     cluster.run(1_100)
@@ -116,7 +116,7 @@ def test_a_holder_that_asks_again_discards_a_prepared_ballot() -> None:
 
 
 @pytest.mark.parametrize(("member", "place"), [(1, 1), (2, 2), (3, 0)])
-def test_after_an_expiry_nodes_take_turns_in_an_order_that_the_term_rotates(member: int, place: int) -> None:
+def test_nodes_start_elections_at_staggered_times_after_lease_expires(member: int, place: int) -> None:
     cluster = Cluster()
     holding(cluster, duration_ms=1_000).cut()
     bob = cluster[member].client()
@@ -127,7 +127,7 @@ def test_after_an_expiry_nodes_take_turns_in_an_order_that_the_term_rotates(memb
 
 @pytest.mark.parametrize(("wants_list", "limit_ms"), [(False, SILENT_MS), (None, GONE_MS)], ids=["asked", "old client"])
 @pytest.mark.parametrize("is_in_time", [True, False])
-def test_s5_a_candidate_that_was_silent_for_too_long_must_speak_first(
+def test_idle_candidate_must_send_keepalive_before_it_is_granted_lease_s5(
     wants_list: bool | None, limit_ms: int, is_in_time: bool
 ) -> None:
     cluster = Cluster()
@@ -145,7 +145,7 @@ def test_s5_a_candidate_that_was_silent_for_too_long_must_speak_first(
     assert bob.got(wire.Granted)
 
 
-def test_s10_a_closed_session_is_forgotten_a_few_leases_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_leases_of_closed_session_are_cleaned_up_in_batches_s10(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("leaderlease.node.engine.core.background.STEP_ITEMS", 1)
     cluster = Cluster()
     alice, leases = holding(cluster), cluster[1].leases
@@ -159,8 +159,8 @@ def test_s10_a_closed_session_is_forgotten_a_few_leases_at_a_time(monkeypatch: p
     assert leases.sessions == {}, "closing it twice is harmless"
 
 
-def test_a_session_that_is_still_being_closed_gets_no_lease(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Its last requests are won or denied before their turn to be closed."""
+def test_closing_session_is_not_granted_any_lease(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The session is cleaned up in batches, so some of its ballots finish before the cleanup reaches them."""
     monkeypatch.setattr("leaderlease.node.engine.core.background.STEP_ITEMS", 1)
     cluster, granted = Cluster(), []
     client = cluster[1].client()
@@ -184,7 +184,7 @@ def test_a_session_that_is_still_being_closed_gets_no_lease(monkeypatch: pytest.
         ("transferred", Value(1, ALICE, None), False),
     ],
 )
-def test_h18_a_request_ends_when_its_nonce_releases_at_another_node(
+def test_pending_request_fails_when_same_holder_releases_at_another_node_h18(
     reason: str, value: Value, is_refused: bool
 ) -> None:
     cluster = Cluster()
@@ -197,7 +197,7 @@ def test_h18_a_request_ends_when_its_nonce_releases_at_another_node(
 
 
 @pytest.mark.parametrize("member", [1, 2])
-def test_watchers_at_every_node_learn_why_a_lease_has_ended(member: int) -> None:
+def test_watchers_on_local_and_remote_nodes_are_notified_of_revocation(member: int) -> None:
     cluster = Cluster()
     alice, watcher = holding(cluster, duration_ms=None), cluster[member].client()
     watcher.tell(wire.WatchRequest(1, NAME))
@@ -206,7 +206,7 @@ def test_watchers_at_every_node_learn_why_a_lease_has_ended(member: int) -> None
     assert watcher.inbox[-1].kind == "revoked"
 
 
-def test_finished_and_running_preparations_share_one_bound(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_prepared_ballot_limit_counts_both_completed_and_in_flight_prepares(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("leaderlease.node.engine.grants.prepared.PREPARED_MAX", 2)
     begun: list[str] = []
     leases, promises = PreparedLeases(begun.append), Prepared(Ballot(1, "1", 1), frozenset("12"), ZERO, None)
@@ -217,7 +217,7 @@ def test_finished_and_running_preparations_share_one_bound(monkeypatch: pytest.M
     assert (begun, leases.take("a")) == (["a", "b"], promises)
 
 
-def test_a_single_node_hands_a_lease_over() -> None:
+def test_single_node_grants_released_lease_to_waiting_candidate() -> None:
     cluster = Cluster(1)
     alice, bob = holding(cluster), cluster[1].client()
     bob.acquire(BOB)
@@ -227,7 +227,7 @@ def test_a_single_node_hands_a_lease_over() -> None:
     assert [granted.term for granted in bob.got(wire.Granted)] == [2]
 
 
-def test_a_release_that_nobody_awaits_answers_no_other_caller() -> None:
+def test_internal_release_does_not_invoke_callback_of_unrelated_request() -> None:
     cluster, ends = Cluster(), []
     alice = holding(cluster)
     cluster[1].leases.caller(lambda *end: ends.append(end))
@@ -235,13 +235,13 @@ def test_a_release_that_nobody_awaits_answers_no_other_caller() -> None:
     assert (len(alice.got(wire.Lost)), ends) == (1, [])
 
 
-def test_h19_a_client_that_is_no_administrator_sees_a_holder_without_its_nonce() -> None:
+def test_holder_nonce_is_hidden_from_non_admin_clients_h19() -> None:
     node = Cluster()[1]
     session = node.sessions.open(node.client(), "reader", Principal(is_admin=False))
     assert session.shown(Holder("alice", "uid", ALICE.nonce)) == Holder("alice", "uid", "")
 
 
-def test_a_node_that_is_no_member_denies_a_term_that_nobody_holds() -> None:
+def test_learner_does_not_grant_request_to_resume_nonexistent_term() -> None:
     cluster = Cluster()
     client = cluster.add_learner(4).client()
     request = client.acquire(ALICE, held_term=1, is_waiting=False)
@@ -250,7 +250,7 @@ def test_a_node_that_is_no_member_denies_a_term_that_nobody_holds() -> None:
     assert not client.got(wire.Granted)
 
 
-def test_a_lease_in_a_loop_is_not_prepared_beyond_the_bound(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_repeatedly_acquired_lease_respects_limit_on_prepared_ballots(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("leaderlease.node.engine.grants.prepared.PREPARED_MAX", 0)
     cluster = Cluster()
     for who in (ALICE, BOB):
@@ -259,7 +259,7 @@ def test_a_lease_in_a_loop_is_not_prepared_beyond_the_bound(monkeypatch: pytest.
     assert cluster[1].leases.prepared.prepared == {}
 
 
-def test_a_candidate_keeps_waiting_at_a_node_that_hears_of_no_chosen_ballot() -> None:
+def test_waiting_candidate_acquires_lease_even_if_chosen_messages_are_lost() -> None:
     cluster = Cluster()
     cluster.loses = of_kind(Chosen)
     alice, bob = holding(cluster, 2), cluster[1].client()
@@ -274,8 +274,8 @@ def test_a_candidate_keeps_waiting_at_a_node_that_hears_of_no_chosen_ballot() ->
 
 
 @pytest.mark.parametrize(("duration_ms", "releases"), [(60_000, 1), (None, 0)])
-def test_s7_a_late_ballot_of_a_released_nonce_has_its_timers_stopped(duration_ms: int | None, releases: int) -> None:
-    """A permanent lock has no timers: only a write ends it."""
+def test_release_is_resent_when_late_ballot_is_chosen_for_former_holder(duration_ms: int | None, releases: int) -> None:
+    """A permanent lock has no timers to stop, so only a write can release it (S7)."""
     cluster = Cluster()
     holding(cluster).release(ALICE)
     cluster.run()

@@ -1,4 +1,4 @@
-"""A member's own timers (``node/engine/grants/expiry.py``): each end is noticed once, and in time."""
+"""Tests that a node's expiry timers (``node/engine/grants/expiry.py``) detect each expiry once and on time."""
 
 from leaderlease.node.engine.core.chosen import Watch
 from leaderlease.paxos.ballot import Ballot
@@ -19,8 +19,8 @@ def _kinds(seen: list[Transition]) -> list[str]:
     return [transition.kind for transition in seen if transition.kind != "state"]
 
 
-def test_h6_a_node_that_was_restarted_notices_the_end_of_what_its_disk_held() -> None:
-    """R5: the timer that was armed at the start ends without a message of anybody."""
+def test_h6_restarted_node_detects_expiry_of_lease_loaded_from_disk() -> None:
+    """The timer is armed at startup, so the expiry does not depend on any message (R5)."""
     cluster = Cluster()
     holding(cluster, duration_ms=1_000).cut()
     cluster.restart(3)
@@ -35,8 +35,8 @@ def _accepted(cluster: Cluster, member: int) -> tuple:  # type: ignore[type-arg]
     return register.accepted, register.value
 
 
-def test_a_node_without_a_majority_does_not_tell_its_isolation_for_an_end() -> None:
-    """H21: Alice is renewed by the others all the time; with a majority again, an end is told when there is one."""
+def test_isolated_node_reports_no_expiry_until_it_reaches_a_majority() -> None:
+    """While node 3 is isolated, Alice keeps renewing her lease through the other two nodes (H21)."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     seen = _watching(cluster, 3)
@@ -55,8 +55,8 @@ def test_a_node_without_a_majority_does_not_tell_its_isolation_for_an_end() -> N
     assert _kinds(seen) == ["expired"]
 
 
-def test_a_renewed_lease_has_not_ended() -> None:
-    """H21: the timer that was set at the grant comes up, and the lease lives on; nobody is woken."""
+def test_renewed_lease_is_not_reported_as_expired() -> None:
+    """The timer that was set at the grant still fires, but must not notify watchers (H21)."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     seen = _watching(cluster, 2)
@@ -67,8 +67,8 @@ def test_a_renewed_lease_has_not_ended() -> None:
     assert _kinds(seen) == []
 
 
-def test_a_holder_that_is_gone_is_missed_since_its_last_renewal() -> None:
-    """Its work stands still from then on: while the lease runs out, and until a node has a majority to tell that."""
+def test_leaderless_time_counts_from_last_renewal_of_disconnected_holder() -> None:
+    """Leaderless time includes the wait for the lease to expire and for the node to regain a majority."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     cluster.run(300)
@@ -88,8 +88,8 @@ def test_a_holder_that_is_gone_is_missed_since_its_last_renewal() -> None:
         assert node.driver.stats.leaderless_ms == cluster.now_ms - renewed_ms
 
 
-def test_a_short_lease_is_noticed_before_a_long_one_that_was_there_before() -> None:
-    """The one timer of the event loop goes by the first end, not by the first lease."""
+def test_short_lease_expires_on_time_when_granted_after_a_long_one() -> None:
+    """All leases share one event loop timer, which must be set to the earliest expiry."""
     cluster = Cluster()
     holding(cluster, name="shop/long", duration_ms=60_000)
     holding(cluster, duration_ms=1_000)
@@ -98,8 +98,7 @@ def test_a_short_lease_is_noticed_before_a_long_one_that_was_there_before() -> N
     assert _kinds(seen) == ["expired"]
 
 
-def test_a_register_has_one_entry_however_often_it_changes_hands() -> None:
-    """Memory goes by leases, not by grants; and what ends is told once."""
+def test_repeated_grants_of_one_lease_do_not_grow_the_expiry_heap() -> None:
     cluster = Cluster()
     client = cluster[1].client()
     for _ in range(10):
@@ -111,8 +110,8 @@ def test_a_register_has_one_entry_however_often_it_changes_hands() -> None:
     assert len(cluster[1].expiries._heap) <= 1
 
 
-def test_a_released_lease_does_not_expire_as_well() -> None:
-    """H21: it ended when it was released."""
+def test_released_lease_is_not_also_reported_as_expired() -> None:
+    """Covers rule H21."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     seen = _watching(cluster, 2)
@@ -121,8 +120,8 @@ def test_a_released_lease_does_not_expire_as_well() -> None:
     assert _kinds(seen) == ["released"]
 
 
-def test_candidates_are_woken_by_the_end_at_their_own_node() -> None:
-    """H8: they wait for no message: the one that would tell them may be lost with the holder."""
+def test_local_expiry_timer_wakes_waiting_candidate() -> None:
+    """A candidate must not depend on a notification, which could be lost when the holder fails (H8)."""
     cluster = Cluster()
     holding(cluster, duration_ms=1_000).cut()
     bob = cluster[2].client("bob")
@@ -132,8 +131,8 @@ def test_candidates_are_woken_by_the_end_at_their_own_node() -> None:
     assert [granted.term for granted in bob.got(Granted)] == [2]
 
 
-def test_each_term_of_a_lease_expires_beside_a_longer_lease() -> None:
-    """A timer that has fired leaves the others running, and its lease can be watched again."""
+def test_successive_terms_expire_while_a_longer_lease_is_held() -> None:
+    """When one timer fires, the others keep running, and the expired lease can get a new timer."""
     cluster = Cluster()
     holding(cluster, name="shop/long", duration_ms=5_000)
     seen, long = _watching(cluster, 3), _watching(cluster, 3, "shop/long")
@@ -145,8 +144,8 @@ def test_each_term_of_a_lease_expires_beside_a_longer_lease() -> None:
     assert "expired" in _kinds(long)
 
 
-def test_a_lease_expires_without_any_later_grant() -> None:
-    """Only the timer of the shorter lease can start that of the longer one."""
+def test_longer_lease_expires_after_shorter_one_without_further_grants() -> None:
+    """The timer must be rearmed for the longer lease when the shorter lease expires."""
     cluster = Cluster()
     holding(cluster, name="shop/short", duration_ms=500)
     holding(cluster, duration_ms=1_000)
@@ -155,8 +154,8 @@ def test_a_lease_expires_without_any_later_grant() -> None:
     assert "expired" in _kinds(seen)
 
 
-def test_a_short_term_after_a_released_long_one_expires_in_time() -> None:
-    """The entry of the long term is still in the heap."""
+def test_short_term_expires_on_time_after_long_term_is_released() -> None:
+    """The expiry heap still contains the entry for the released term."""
     cluster = Cluster()
     holding(cluster, duration_ms=60_000).release(ALICE)
     cluster[1].client().acquire(BOB)
@@ -168,8 +167,8 @@ def test_a_short_term_after_a_released_long_one_expires_in_time() -> None:
     assert (_kinds(seen).count("expired"), cluster[3].expiries._heap) == (1, [])
 
 
-def test_only_terms_with_a_running_timer_are_in_the_heap_and_each_lease_once() -> None:
-    """Two terms share an entry, which ends when it finds a permanent lock."""
+def test_expiry_heap_has_one_entry_per_lease_and_none_for_permanent_locks() -> None:
+    """Two terms share a heap entry. The entry is removed at its deadline, because the lease has become permanent."""
     cluster = Cluster()
     client = holding(cluster, duration_ms=1_000)
     for before, who, duration_ms in ((ALICE, BOB, 1_000), (BOB, Holder("carol", "", "c" * 32), None)):
@@ -183,8 +182,8 @@ def test_only_terms_with_a_running_timer_are_in_the_heap_and_each_lease_once() -
     assert cluster[3].expiries._heap == []
 
 
-def test_a_node_without_a_majority_stops_watching_a_released_lease() -> None:
-    """Only an expiry needs a majority to be reported."""
+def test_node_without_majority_removes_released_lease_from_expiry_heap() -> None:
+    """A node needs a majority to report an expiry, but not a release."""
     cluster = Cluster()
     holding(cluster, duration_ms=1_000).release(ALICE)
     cluster.run()
@@ -194,8 +193,8 @@ def test_a_node_without_a_majority_stops_watching_a_released_lease() -> None:
     assert cluster[3].expiries._heap == []
 
 
-def test_a_released_lease_whose_nonce_asks_again_has_no_timer_to_watch() -> None:
-    """The promise removes the note of the release, and starts no timer."""
+def test_prepare_with_released_nonce_leaves_no_expiry_timer() -> None:
+    """Promising a ballot clears the register's released flag, but must not start an expiry timer."""
     cluster = Cluster()
     holding(cluster, duration_ms=1_000).release(ALICE)
     cluster.run()

@@ -1,4 +1,4 @@
-"""What a node keeps of leases that nobody holds or wants (S10): objects are counted, so every machine agrees."""
+"""Tests for the memory use of idle leases (S10). Objects are counted so that results are the same on any machine."""
 
 import gc
 from collections import Counter
@@ -15,7 +15,7 @@ NO_DATA = (type, FunctionType, BuiltinFunctionType, CodeType, ModuleType)
 
 
 def _kept(root: Any) -> Counter[str]:
-    """Count the objects that can be reached, by type."""
+    """Count the objects reachable from ``root``, by type."""
     seen: dict[int, Any] = {}
     more = [root]
     while more:
@@ -25,13 +25,13 @@ def _kept(root: Any) -> Counter[str]:
         seen[id(one)] = one
         more += gc.get_referents(one)
         if isinstance(one, Struct):
-            # Those that the collector does not know have no referents for it.
+            # The garbage collector reports no referents for structs that it does not track.
             more += [getattr(one, field) for field in one.__struct_fields__]
     return Counter(type(one).__name__ for one in seen.values())
 
 
-def test_s10_a_lease_without_holder_and_candidates_costs_a_few_plain_objects() -> None:
-    """Each name was held, released, and prepared for whoever comes next; no ballot, queue or session is left of it."""
+def test_s10_idle_lease_retains_only_a_few_small_objects() -> None:
+    """Each lease is acquired and released, and its next ballot is prepared. No attempt, queue or session may remain."""
     cluster = Cluster()
     client = cluster[1].client()
 
@@ -50,7 +50,8 @@ def test_s10_a_lease_without_holder_and_candidates_costs_a_few_plain_objects() -
     assert len(cluster[1].leases.prepared.prepared) == NAMES
     more = use(NAMES) - before
     each = {kind: count / NAMES for kind, count in more.items() if count >= NAMES}
-    # Three nodes with their disks: a register and what watchers may ask for; the one that served it is prepared.
+    # Each of the three nodes keeps a register, its disk record and the watch history. The serving node also keeps a
+    # prepared ballot.
     assert set(each) <= {
         "Register",
         "Record",

@@ -1,4 +1,4 @@
-"""Whose turn it is at a node, and what wakes it (``node/engine/``, ``preferences``, ``prepared``)."""
+"""Tests for how a node schedules and wakes candidates (``node/engine/``, ``preferences``, ``prepared``)."""
 
 from typing import Any
 
@@ -34,8 +34,8 @@ def _prefer(cluster: Cluster, duration_ms: int = 60_000) -> None:
     assert ends
 
 
-def test_what_waits_for_a_ballot_goes_on_one_at_a_time_r3() -> None:
-    """R3: two ends that have to be written, and a candidate: each waits for the ballot before it."""
+def test_r3_node_runs_one_ballot_at_a_time_per_lease() -> None:
+    """Two releases and one acquisition are queued. Each waits for the previous ballot to finish."""
     cluster = Cluster()
     done: list[str] = []
     for reason in ("first", "second"):
@@ -48,11 +48,11 @@ def test_what_waits_for_a_ballot_goes_on_one_at_a_time_r3() -> None:
     assert done == ["first", "second"]
     assert [granted.term for granted in alice.got(Granted)] == [1]
     alice.cut()
-    assert cluster[1].leases.states == {}, "and then nothing is kept"
+    assert cluster[1].leases.states == {}, "no lease state should remain"
 
 
-def test_without_a_majority_no_ballot_is_started_for_a_declared_lease_either() -> None:
-    """R6: its declaration is known here, so nobody has to be asked for that; nobody could win."""
+def test_no_ballot_starts_for_declared_lease_without_majority() -> None:
+    """The node already has the declaration, but a ballot could not succeed (R6)."""
     cluster = Cluster()
     _prefer(cluster)
     for member in "23":
@@ -67,8 +67,8 @@ def test_without_a_majority_no_ballot_is_started_for_a_declared_lease_either() -
     assert [[answer.code for answer in one.got(Failed)] for one in (bob, alice)] == [["quorum"], ["quorum"]]
 
 
-def test_h35_a_restarted_node_knows_the_holder_by_its_disk() -> None:
-    """R1: nobody has told it of Alice since; she asks there after Bob, and her own guard does not hold her up."""
+def test_h35_restarted_node_recognizes_holder_from_disk() -> None:
+    """Alice reconnects after Bob has joined the queue. She must not have to wait for her own lease to expire (R1)."""
     cluster = Cluster()
     holding(cluster).cut()
     cluster.restart(2)
@@ -81,8 +81,8 @@ def test_h35_a_restarted_node_knows_the_holder_by_its_disk() -> None:
     assert [granted.term for granted in again.got(Granted)] == [1]
 
 
-def test_the_holder_among_the_candidates_goes_first_when_a_read_names_it_r1() -> None:
-    """R1: where a preference is declared a majority is asked first; it names Alice, and she waits here."""
+def test_r1_candidate_skips_queue_when_quorum_read_shows_it_is_the_holder() -> None:
+    """With a preference declared, the node first reads from a majority and finds that Alice holds the lease."""
     cluster = Cluster()
     _prefer(cluster)
     cluster.loses = of_kind(Accept, Chosen, target="2")
@@ -94,11 +94,11 @@ def test_the_holder_among_the_candidates_goes_first_when_a_read_names_it_r1() ->
     before = _ballots(cluster)
     cluster.run(300)
     assert [granted.term for granted in again.got(Granted)] == [1]
-    assert _ballots(cluster) == before + 1, "and none for Bob"
+    assert _ballots(cluster) == before + 1, "no ballot should start for Bob"
 
 
-def test_a_candidate_that_leaves_while_others_are_heard_is_not_asked_for() -> None:
-    """Its place goes to the next one, and no term goes by."""
+def test_candidate_that_cancels_during_quorum_read_is_skipped() -> None:
+    """The next candidate gets the lease, and no term number is wasted."""
     cluster = Cluster()
     _prefer(cluster)
     cluster.holds = of_kind(Peeked)
@@ -112,8 +112,7 @@ def test_a_candidate_that_leaves_while_others_are_heard_is_not_asked_for() -> No
     assert [granted.term for granted in charlie.got(Granted)] == [1]
 
 
-def test_a_candidate_that_leaves_while_another_is_asked_for_is_not_the_next() -> None:
-    """Alice's attempt was under way when Bob cancelled."""
+def test_candidate_that_cancels_during_another_candidates_ballot_is_skipped() -> None:
     cluster = Cluster()
     alice, bob, charlie = (cluster[1].client(name) for name in ("alice", "bob", "charlie"))
     cluster.holds = of_kind(Accept)
@@ -130,8 +129,8 @@ def test_a_candidate_that_leaves_while_another_is_asked_for_is_not_the_next() ->
     assert [granted.term for granted in charlie.got(Granted)] == [2]
 
 
-def test_a_node_whose_holder_went_elsewhere_takes_nothing_back_by_itself_r6() -> None:
-    """R6: its take-over was to be tried again; then node 2 serves Alice, and only a keepalive of hers here matters."""
+def test_r6_node_stops_reacquiring_lease_after_holder_moves_to_another_node() -> None:
+    """After Alice moves to node 2, node 1 may start another ballot for her only if she sends node 1 a keepalive."""
     cluster = Cluster()
     alice = holding(cluster)
     register = cluster[1].register()
@@ -150,8 +149,8 @@ def test_a_node_whose_holder_went_elsewhere_takes_nothing_back_by_itself_r6() ->
     assert not alice.got(Lost)
 
 
-def test_a_take_over_that_has_succeeded_is_not_repeated_r6() -> None:
-    """R6: whatever wakes the node afterwards; and the others hear of the new ballot."""
+def test_r6_node_starts_no_further_ballots_after_reacquiring_lease_for_holder() -> None:
+    """The peers are notified of the new ballot, and later wakeups do not start another one."""
     cluster = Cluster()
     alice = holding(cluster)
     told = Traffic(cluster, of_kind(Chosen)).messages
@@ -172,8 +171,8 @@ def _held_ballot(cluster: Cluster) -> Ballot:
     return tenure.ballot
 
 
-def test_the_end_of_a_lock_without_an_end_wakes_candidates_at_other_nodes() -> None:
-    """It is released by a value that nobody holds, and Bob's node hears that it was chosen."""
+def test_releasing_permanent_lock_wakes_candidates_on_other_nodes() -> None:
+    """The release writes a value without a holder, and Bob's node is notified that this value was chosen."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=None)
     bob = cluster[3].client("bob")
@@ -184,8 +183,8 @@ def test_the_end_of_a_lock_without_an_end_wakes_candidates_at_other_nodes() -> N
     assert [granted.term for granted in bob.got(Granted)] == [2]
 
 
-def test_a_lock_without_an_end_is_asked_for_from_time_to_time() -> None:
-    """H21: Bob's node heard nothing of the release, and has no timer: it asks a majority."""
+def test_node_polls_permanent_lock_to_detect_missed_release() -> None:
+    """A permanent lock has no expiry timer, so Bob's node must query a majority periodically (H21)."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=None)
     bob = cluster[3].client("bob")
@@ -197,8 +196,8 @@ def test_a_lock_without_an_end_is_asked_for_from_time_to_time() -> None:
     assert [granted.term for granted in bob.got(Granted)] == [2]
 
 
-def test_candidates_of_every_node_have_their_turn() -> None:
-    """A node with a long queue stands back for the others after some grants in a row."""
+def test_busy_node_does_not_starve_candidates_on_other_nodes() -> None:
+    """A node with a long queue yields to the others after ``CONSECUTIVE_GRANTS_MAX`` grants in a row."""
     cluster = Cluster()
     busy = cluster[1].client("busy")
     names = [Holder("busy", "", f"{number:032x}") for number in range(1, 20)]
@@ -214,8 +213,8 @@ def test_candidates_of_every_node_have_their_turn() -> None:
     assert [granted.term for granted in bob.got(Granted)] == [CONSECUTIVE_GRANTS_MAX + 1]
 
 
-def test_one_node_prepares_a_vacancy() -> None:
-    """The one whose ballot it was; a ballot of each would preempt those of the others."""
+def test_only_one_node_prepares_a_ballot_for_an_expired_lease() -> None:
+    """Only the node that proposed the last ballot runs phase 1. Otherwise, the nodes would preempt each other."""
     cluster = Cluster()
     holding(cluster, duration_ms=1_000).cut()
     before = _ballots(cluster)
@@ -223,8 +222,10 @@ def test_one_node_prepares_a_vacancy() -> None:
     assert _ballots(cluster) == before + 1
 
 
-def test_vacancies_are_prepared_a_few_at_a_time_and_not_without_a_bound(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Thousands may become free at once; those who ask go first, and what is prepared takes memory."""
+def test_ballots_prepared_in_advance_are_limited_in_concurrency_and_total_count(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Thousands of leases can become free at once. Client requests take priority, and prepared ballots use memory."""
     for bound, value in (("PREPARING_MAX", 2), ("PREPARED_MAX", 3)):
         monkeypatch.setattr(prepared_leases, bound, value)
     cluster = Cluster()
@@ -250,8 +251,8 @@ def test_vacancies_are_prepared_a_few_at_a_time_and_not_without_a_bound(monkeypa
 
 
 @pytest.mark.parametrize("why", ["held", "waited for", "busy", "prepared", "guarded"])
-def test_a_lease_that_is_not_vacant_is_not_prepared(why: str) -> None:
-    """R1: a ballot in advance is for nobody; it must not disturb who holds or is being asked for."""
+def test_lease_in_use_or_already_prepared_is_not_prepared_in_advance(why: str) -> None:
+    """Running phase 1 in advance must not disturb a holder or an acquisition in progress (R1)."""
     cluster = Cluster()
     node = cluster[1]
     alice = holding(cluster, 2 if why == "guarded" else 1)
@@ -268,8 +269,8 @@ def test_a_lease_that_is_not_vacant_is_not_prepared(why: str) -> None:
     assert node.driver.stats.ballots_started == before
 
 
-def test_a_phase_1_in_advance_that_was_refused_is_not_kept() -> None:
-    """R3: what is resumed later must have its promises."""
+def test_ballot_prepared_in_advance_is_discarded_if_rejected() -> None:
+    """A ballot can be resumed later only if a majority has promised it (R3)."""
     cluster = Cluster()
     for member in (2, 3):
         cluster[member].driver.on_message("3", Prepare(1, KEY, Ballot(50, "3", 1), ""))
@@ -289,8 +290,11 @@ def _refused_by(*remaining: int | None) -> Attempt:
     return attempt
 
 
-def test_who_was_refused_waits_until_enough_guards_have_ended_and_no_longer() -> None:
-    """R1: three of five must have released it: with five guards the third to end counts, with three the first."""
+def test_retry_is_delayed_until_lease_has_expired_on_majority_of_acceptors() -> None:
+    """The current holder's lease timer must have expired on three of the five acceptors (R1).
+
+    If five timers are running, the retry waits for the third to expire. If three are running, it waits for the first.
+    """
     assert _free_in_ms(_refused_by(500, 100, 300, 200, 400)) == 300
     assert _free_in_ms(_refused_by(300, 100, 200)) == 100
     assert _free_in_ms(_refused_by(None, 100, None, 200, None)) is None
@@ -302,8 +306,10 @@ def test_who_was_refused_waits_until_enough_guards_have_ended_and_no_longer() ->
 
 @pytest.mark.parametrize("reason", ["released", "transferred"])
 @pytest.mark.parametrize(("term", "is_refused"), [(3, False), (5, True), (7, False)])
-def test_only_the_end_of_its_own_term_ends_a_nonce(reason: str, term: int, is_refused: bool) -> None:
-    """S4: Alice has term 5 and asks at node 2, which then hears of the end of an earlier, that, or a later term."""
+def test_reconnecting_holder_is_rejected_only_if_its_own_term_has_ended(
+    reason: str, term: int, is_refused: bool
+) -> None:
+    """Alice holds term 5 and reconnects to node 2, which then learns that term 3, 5 or 7 has ended (S4)."""
     cluster = Cluster()
     declare(cluster, Spec(60_000))
     driver, alice = cluster[2].driver, cluster[2].client()
@@ -317,8 +323,8 @@ def test_only_the_end_of_its_own_term_ends_a_nonce(reason: str, term: int, is_re
 
 
 @pytest.mark.parametrize("spec", [Spec(60_000, mode="Paused"), Spec(60_000, identities=("charlie",))])
-def test_a_new_declaration_does_not_refuse_a_holder_that_is_moving(spec: Spec) -> None:
-    """S4: node 2 has missed the grant, so only a majority can tell whether Alice holds. Bob is refused."""
+def test_new_declaration_does_not_reject_holder_that_is_switching_nodes(spec: Spec) -> None:
+    """Node 2 missed the grant, so it needs a majority to confirm that Alice is the holder. Bob is rejected (S4)."""
     cluster = Cluster()
     cluster.loses = of_kind(Accept, Chosen, target="2")
     holding(cluster).cut()

@@ -23,7 +23,7 @@ LONG_MS = 30_000
 
 
 def recovered(*, is_held: bool = False) -> Cluster:
-    """Return a cluster in era 1. With ``is_held``, the surviving disk showed Alice as holder of a permanent lock."""
+    """Return a recovered cluster (era 1). If ``is_held``, Alice held a permanent lock before the recovery."""
     cluster = Cluster()
     if is_held:
         holding(cluster, duration_ms=None)
@@ -46,7 +46,7 @@ def locks_wait(cluster: Cluster) -> list[bool]:
     return [node.sessions.status().locks_wait for node in cluster.nodes.values()]
 
 
-def test_first_era_needs_no_confirmation() -> None:
+def test_cluster_that_was_never_recovered_grants_locks_without_confirm_locks() -> None:
     cluster = Cluster()
     assert ask(cluster, is_waiting=False).got(wire.Granted)
     assert confirm(cluster, era=0) == DONE
@@ -54,7 +54,7 @@ def test_first_era_needs_no_confirmation() -> None:
     assert LOCKS_KEY not in cluster[1].disk.records
 
 
-def test_waiting_candidate_learns_the_command_and_gets_the_lock_after_the_confirmation() -> None:
+def test_waiting_candidate_receives_hint_and_acquires_lock_after_confirm_locks() -> None:
     cluster = recovered()
     bob = ask(cluster)
     cluster.run(LONG_MS)
@@ -68,7 +68,7 @@ def test_waiting_candidate_learns_the_command_and_gets_the_lock_after_the_confir
     assert locks_wait(cluster) == [False] * 3
 
 
-def test_client_of_an_earlier_level_waits_without_a_message() -> None:
+def test_older_client_waits_for_confirm_locks_without_being_notified() -> None:
     cluster = recovered()
     bob = client_at(cluster, 2, level=wire.LOCKS_LEVEL - 1)
     bob.acquire(BOB, duration_ms=None)
@@ -78,7 +78,7 @@ def test_client_of_an_earlier_level_waits_without_a_message() -> None:
     assert [type(one) for one in bob.inbox] == [wire.KeptAlive, wire.Granted]
 
 
-def test_candidate_that_has_gone_silent_does_not_get_the_lock_at_the_confirmation() -> None:
+def test_unresponsive_candidate_is_not_granted_lock_after_confirm_locks() -> None:
     cluster = recovered()
     bob = ask(cluster)
     cluster.run(LONG_MS)
@@ -89,12 +89,12 @@ def test_candidate_that_has_gone_silent_does_not_get_the_lock_at_the_confirmatio
     assert bob.got(wire.Granted)
 
 
-def test_candidate_that_does_not_wait_is_refused_with_the_command() -> None:
+def test_nonblocking_acquire_is_rejected_with_confirm_locks_hint() -> None:
     (failed,) = ask(recovered(), is_waiting=False).inbox
     assert (failed.code, COMMAND in failed.text, NAME in failed.text) == ("refused", True, True)
 
 
-def test_refusal_needs_a_majority() -> None:
+def test_acquire_fails_with_quorum_error_if_confirm_locks_record_is_unreadable() -> None:
     cluster = recovered()
     cluster.loses = about(LOCKS_KEY, Peek)
     bob = ask(cluster, is_waiting=False)
@@ -102,7 +102,7 @@ def test_refusal_needs_a_majority() -> None:
     assert [failed.code for failed in bob.inbox] == ["quorum"]
 
 
-def test_timed_lease_does_not_wait_behind_a_barred_candidate() -> None:
+def test_timed_lease_is_not_blocked_by_candidate_waiting_for_confirm_locks() -> None:
     cluster = recovered()
     bob = ask(cluster, 1)
     holding(cluster, 1, duration_ms=1_000)
@@ -111,7 +111,9 @@ def test_timed_lease_does_not_wait_behind_a_barred_candidate() -> None:
 
 @pytest.mark.parametrize("successor", ["", BOB.name], ids=["standby", "transfer"])
 @pytest.mark.parametrize("member", [1, 2])
-def test_handover_grants_no_permanent_lock(member: int, successor: str) -> None:
+def test_handover_after_recovery_does_not_grant_permanent_lock_before_confirm_locks(
+    member: int, successor: str
+) -> None:
     cluster = recovered()
     for node in cluster.nodes.values():
         node.ping()
@@ -123,7 +125,7 @@ def test_handover_grants_no_permanent_lock(member: int, successor: str) -> None:
     assert cluster[1].holder() == ALICE.name
 
 
-def test_former_holder_is_not_chosen_as_successor_while_it_presents_its_term() -> None:
+def test_holder_resuming_pre_recovery_term_is_not_chosen_as_successor() -> None:
     cluster = recovered()
     alice = holding(cluster, 1)
     cluster.loses = about(KEY, Prepare)
@@ -137,7 +139,7 @@ def test_former_holder_is_not_chosen_as_successor_while_it_presents_its_term() -
     assert [type(one) for one in bob.inbox] == [wire.Denied]
 
 
-def test_candidate_is_barred_when_its_lease_is_declared_as_a_permanent_lock() -> None:
+def test_candidate_waits_for_confirm_locks_when_lease_is_redeclared_as_permanent() -> None:
     cluster = recovered()
     alice, bob = holding(cluster, 1), ask(cluster, duration_ms=1_000)
     declare(cluster, wire.Spec(None))
@@ -149,7 +151,7 @@ def test_candidate_is_barred_when_its_lease_is_declared_as_a_permanent_lock() ->
     assert [grant.duration_ms for grant in bob.got(wire.Granted)] == [1_000]
 
 
-def test_candidate_that_does_not_wait_is_refused_when_the_declaration_bars_it() -> None:
+def test_nonblocking_acquire_is_rejected_when_lease_is_redeclared_as_permanent() -> None:
     cluster = recovered()
     cluster.loses = about(KEY, Prepare)
     bob = ask(cluster, duration_ms=1_000, is_waiting=False)
@@ -157,7 +159,7 @@ def test_candidate_that_does_not_wait_is_refused_when_the_declaration_bars_it() 
     assert [COMMAND in failed.text for failed in bob.inbox] == [True]
 
 
-def test_holder_of_a_timed_lease_can_move_after_it_is_declared_as_a_permanent_lock() -> None:
+def test_holder_can_switch_nodes_after_timed_lease_is_redeclared_as_permanent() -> None:
     cluster = recovered()
     holding(cluster, 1).cut()
     declare(cluster, wire.Spec(None))
@@ -167,7 +169,7 @@ def test_holder_of_a_timed_lease_can_move_after_it_is_declared_as_a_permanent_lo
     assert [grant.duration_ms for grant in alice.inbox] == [60_000]
 
 
-def test_holder_is_not_asked_to_step_down_for_a_barred_candidate() -> None:
+def test_holder_is_not_asked_to_step_down_for_candidate_waiting_for_confirm_locks() -> None:
     cluster = recovered()
     alice = holding(cluster, 1)
     declare(cluster, wire.Spec(None, preference="Priority"))
@@ -181,7 +183,9 @@ def test_holder_is_not_asked_to_step_down_for_a_barred_candidate() -> None:
 
 @pytest.mark.parametrize("without_records", ["2", "23"])
 @pytest.mark.parametrize("is_waiting", [True, False])
-def test_member_that_lacks_the_register_grants_no_permanent_lock(without_records: str, is_waiting: bool) -> None:
+def test_node_without_confirm_locks_record_does_not_grant_permanent_lock(
+    without_records: str, is_waiting: bool
+) -> None:
     cluster = Cluster()
     cluster.loses = of_kind(SyncPage)
     recover(cluster, without_records=without_records)
@@ -191,7 +195,7 @@ def test_member_that_lacks_the_register_grants_no_permanent_lock(without_records
     assert [COMMAND in one.text for one in bob.inbox] == [True]
 
 
-def test_member_that_lacks_the_register_waits_until_it_has_read_it() -> None:
+def test_node_without_confirm_locks_record_waits_for_quorum_read_before_replying() -> None:
     cluster = Cluster()
     cluster.loses = lambda at, to, message: isinstance(message, SyncPage) or about(LOCKS_KEY, Peek)(at, to, message)
     recover(cluster, without_records="2")
@@ -200,21 +204,21 @@ def test_member_that_lacks_the_register_waits_until_it_has_read_it() -> None:
     assert bob.inbox == []
 
 
-def test_era_that_an_earlier_release_began_counts_as_confirmed() -> None:
+def test_cluster_recovered_by_older_version_does_not_require_confirm_locks() -> None:
     cluster = Cluster()
     recover(cluster, without_records="123")
     assert ask(cluster, is_waiting=False).got(wire.Granted)
     assert locks_wait(cluster) == [False] * 3
 
 
-def test_member_that_missed_the_confirmation_grants_at_once() -> None:
+def test_node_that_missed_confirm_locks_write_grants_lock_without_delay() -> None:
     cluster = recovered()
     cluster.loses = about(LOCKS_KEY, Accept, target="2")
     assert confirm(cluster) == DONE
     assert ask(cluster, is_waiting=False).got(wire.Granted)
 
 
-def test_waiting_candidate_gets_the_lock_at_a_member_that_missed_the_confirmation() -> None:
+def test_waiting_candidate_acquires_lock_on_node_that_missed_confirm_locks_write() -> None:
     cluster = recovered()
     bob = ask(cluster)
     cluster.loses = about(LOCKS_KEY, Accept, target="2")
@@ -223,7 +227,7 @@ def test_waiting_candidate_gets_the_lock_at_a_member_that_missed_the_confirmatio
 
 
 @pytest.mark.parametrize("era", [0, 2, -1])
-def test_confirmation_of_another_era_changes_nothing(era: int) -> None:
+def test_confirm_locks_with_wrong_era_is_rejected_and_changes_nothing(era: int) -> None:
     cluster = recovered(is_held=True)
     before = dict(cluster[1].disk.records)
     (failed,) = confirm(cluster, era=era, run_ms=LONG_MS)
@@ -231,7 +235,7 @@ def test_confirmation_of_another_era_changes_nothing(era: int) -> None:
     assert cluster[1].disk.records == before
 
 
-def test_confirmation_without_a_majority_is_not_applied_later() -> None:
+def test_confirm_locks_fails_without_majority_and_is_not_applied_later() -> None:
     cluster = recovered()
     cluster.crash(2)
     cluster.crash(3)
@@ -242,7 +246,7 @@ def test_confirmation_without_a_majority_is_not_applied_later() -> None:
     assert locks_wait(cluster) == [True] * 3
 
 
-def test_number_of_waiting_confirmations_is_bounded() -> None:
+def test_number_of_pending_confirm_locks_requests_is_limited() -> None:
     cluster = recovered()
     client = client_at(cluster, 1)
     for request in range(CALLERS_MAX + 1):
@@ -254,7 +258,7 @@ def test_number_of_waiting_confirmations_is_bounded() -> None:
     )
 
 
-def test_confirmation_at_the_start_waits_for_a_majority() -> None:
+def test_confirm_locks_at_startup_waits_for_majority() -> None:
     cluster = recovered(is_held=True)
     cluster.crash(2)
     cluster.crash(3)
@@ -266,7 +270,7 @@ def test_confirmation_at_the_start_waits_for_a_majority() -> None:
     assert ask(cluster, is_waiting=False).got(wire.Granted)
 
 
-def test_all_members_can_confirm_at_the_same_time() -> None:
+def test_concurrent_confirm_locks_requests_succeed_on_all_members() -> None:
     cluster = recovered(is_held=True)
     clients = [client_at(cluster, member) for member in (1, 2, 3)]
     for client in clients:
@@ -276,10 +280,10 @@ def test_all_members_can_confirm_at_the_same_time() -> None:
     assert [node.holder() for node in cluster.nodes.values()] == [""] * 3
 
 
-# --- carried locks ---------------------------------------------------------------------------------------------------
+# --- locks carried over by a recovery ---
 
 
-def test_name_of_a_carried_lock_is_not_granted_as_a_timed_lease() -> None:
+def test_recovered_lock_cannot_be_acquired_as_timed_lease_before_confirm_locks() -> None:
     cluster = recovered(is_held=True)
     (denied,) = ask(cluster, 3, duration_ms=1_000, is_waiting=False).inbox
     assert (denied.holder.name, denied.retry_after_ms) == (f"{ALICE.name} (era 0)", None)
@@ -293,7 +297,7 @@ def test_name_of_a_carried_lock_is_not_granted_as_a_timed_lease() -> None:
 
 @pytest.mark.parametrize("is_confirmed", [False, True])
 @pytest.mark.parametrize("is_held", [False, True], ids=["forgotten", "carried"])
-def test_former_holder_cannot_continue_and_its_term_is_not_current(is_held: bool, is_confirmed: bool) -> None:
+def test_pre_recovery_holder_cannot_resume_or_verify_its_term(is_held: bool, is_confirmed: bool) -> None:
     cluster = recovered(is_held=is_held)
     if is_confirmed:
         confirm(cluster)
@@ -306,7 +310,7 @@ def test_former_holder_cannot_continue_and_its_term_is_not_current(is_held: bool
     assert (type(denied), verified.is_current) == (wire.Denied, False)
 
 
-def test_nonce_of_carried_locks_cannot_acquire() -> None:
+def test_acquire_rejects_nonce_reserved_for_recovered_locks() -> None:
     cluster = recovered(is_held=True)
     client = client_at(cluster, 1)
     client.acquire(Holder("eve", "", CARRIED_NONCE), held_term=FLOOR)
@@ -314,7 +318,7 @@ def test_nonce_of_carried_locks_cannot_acquire() -> None:
     assert [type(one) for one in client.inbox] == [wire.Failed]
 
 
-def test_revoking_a_carried_lock_does_not_confirm_the_era() -> None:
+def test_confirm_locks_is_still_required_after_recovered_lock_is_revoked() -> None:
     cluster = recovered(is_held=True)
     admin = client_at(cluster, 1)
     admin.tell(wire.RevokeRequest(1, NAME, FLOOR))
@@ -324,7 +328,7 @@ def test_revoking_a_carried_lock_does_not_confirm_the_era() -> None:
     assert ask(cluster, duration_ms=1_000, is_waiting=False).got(wire.Granted)
 
 
-def test_confirmation_is_answered_when_all_carried_locks_have_ended() -> None:
+def test_confirm_locks_returns_after_all_recovered_locks_are_released() -> None:
     cluster = Cluster()
     alice = cluster[1].client()
     for number in range(2 * ENDING_MAX + 1):
@@ -337,7 +341,7 @@ def test_confirmation_is_answered_when_all_carried_locks_have_ended() -> None:
     assert [info.name for info in cluster[2].sessions.queries.local_view() if info.state == "held"] == [NAME]
 
 
-def test_confirmation_reports_a_carried_lock_that_could_not_be_ended() -> None:
+def test_confirm_locks_reports_unknown_outcome_if_recovered_lock_cannot_be_released() -> None:
     cluster = recovered(is_held=True)
     cluster.loses = about(KEY, Peek)
     assert [failed.code for failed in confirm(cluster, run_ms=CHECK_MS)] == ["unknown"]
@@ -347,7 +351,7 @@ def test_confirmation_reports_a_carried_lock_that_could_not_be_ended() -> None:
 
 
 @pytest.mark.parametrize("member", [1, 3], ids=["same node", "node that missed the end"])
-def test_repeated_confirmation_keeps_a_lock_of_the_new_era(member: int) -> None:
+def test_repeating_confirm_locks_preserves_lock_granted_after_recovery(member: int) -> None:
     cluster = recovered(is_held=True)
     cluster.loses = lambda at, to, message: to == "3"
     confirm(cluster, run_ms=CHECK_MS)
@@ -359,7 +363,7 @@ def test_repeated_confirmation_keeps_a_lock_of_the_new_era(member: int) -> None:
     assert (cluster[1].holder(), cluster[2].holder()) == (BOB.name, BOB.name)
 
 
-def test_late_end_of_a_carried_lock_keeps_a_lock_of_the_new_era() -> None:
+def test_delayed_cleanup_of_recovered_lock_preserves_new_grant() -> None:
     cluster = recovered(is_held=True)
     cluster.holds = lambda at, to, message: at == "3" and about(KEY, Prepare)(at, to, message)
     confirm(cluster, 3, run_ms=0)
@@ -374,7 +378,7 @@ def test_late_end_of_a_carried_lock_keeps_a_lock_of_the_new_era() -> None:
 
 @pytest.mark.parametrize("restarts", [False, True])
 @pytest.mark.parametrize("messages", range(26))
-def test_confirmation_is_all_or_nothing_wherever_its_node_crashes(messages: int, restarts: bool) -> None:
+def test_confirm_locks_is_atomic_when_node_crashes_at_any_point(messages: int, restarts: bool) -> None:
     cluster = recovered(is_held=True)
     sent = iter(range(10**6))
     cluster.loses = lambda at, to, message: "1" in (at, to) and next(sent) >= messages
@@ -395,7 +399,7 @@ def test_confirmation_is_all_or_nothing_wherever_its_node_crashes(messages: int,
 
 
 @pytest.mark.parametrize("is_confirmed", [False, True])
-def test_state_survives_restarts_a_compaction_and_the_replacement_of_every_member(is_confirmed: bool) -> None:
+def test_confirm_locks_state_survives_restarts_compaction_and_member_replacement(is_confirmed: bool) -> None:
     cluster = Cluster()
     holding(cluster, duration_ms=None)
     declare(cluster, wire.Spec(None))
@@ -420,7 +424,7 @@ def test_state_survives_restarts_a_compaction_and_the_replacement_of_every_membe
     assert bob.got(wire.Granted)
 
 
-def test_confirmation_does_not_count_for_the_next_era() -> None:
+def test_second_recovery_requires_running_confirm_locks_again() -> None:
     cluster = recovered()
     confirm(cluster)
     recover(cluster, "123")
@@ -428,7 +432,7 @@ def test_confirmation_does_not_count_for_the_next_era() -> None:
     assert "confirm-locks 2" in failed.text
 
 
-def test_declaration_is_listed_as_carried_until_it_is_declared_again() -> None:
+def test_declaration_is_marked_as_carried_over_from_recovery_until_redeclared() -> None:
     cluster, spec = Cluster(), wire.Spec(2_000, identities=(ALICE.name,))
     declare(cluster, spec)
     recover(cluster)
@@ -447,7 +451,7 @@ def test_declaration_is_listed_as_carried_until_it_is_declared_again() -> None:
     assert [node.sessions.status().carried for node in cluster.nodes.values()] == [0] * 3
 
 
-def test_carried_withdrawal_keeps_its_generation_and_is_not_counted() -> None:
+def test_recovery_preserves_generation_of_withdrawn_declaration_without_restoring_it() -> None:
     cluster = Cluster()
     declare(cluster, wire.Spec(2_000))
     declare(cluster, None)
@@ -455,8 +459,8 @@ def test_carried_withdrawal_keeps_its_generation_and_is_not_counted() -> None:
     assert (cluster[2].sessions.declarations.generation(NAME), cluster[2].sessions.status().carried) == (2, 0)
 
 
-def test_new_members_that_have_not_copied_yet_do_not_take_each_others_word_that_locks_are_free() -> None:
-    """K4: two of them are a majority of the next members, and both lack the register."""
+def test_new_members_do_not_grant_locks_before_copying_data() -> None:
+    """The two new members form a majority of the next configuration, but lack the ``confirm-locks`` record (K4)."""
     cluster = recovered()
     for name in "123":
         cluster.crash(name)

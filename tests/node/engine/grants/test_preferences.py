@@ -1,4 +1,4 @@
-"""Leases that prefer some candidates: who gets a vacancy, and which holder is asked to make room."""
+"""Tests for lease preferences: which candidate is elected, and when a holder is asked to step down."""
 
 from typing import Any
 
@@ -22,12 +22,12 @@ NONCES = {name: digit * 32 for name, digit in zip(("pod-0", "pod-1", "pod-2", "p
 
 @pytest.fixture
 def cluster() -> Cluster:
-    """Three members, connected, blank."""
+    """Return an empty, connected three-node cluster."""
     return Cluster()
 
 
 def ask(client: Client, name: str, priority: int = 0, since_ms: int = 0) -> Holder:
-    """Campaign with what a candidate says of itself."""
+    """Request the lease as a candidate with the given name, priority and start time."""
     who = Holder(name, "", NONCES.get(name) or f"{abs(hash(name)):032x}"[:32])
     request = 1 + len(client.session.waits) + len(client.inbox)
     client.tell(wire.AcquireRequest(request, 1, NAME, who, 0, True, 0, priority, since_ms))
@@ -60,8 +60,10 @@ def ask(client: Client, name: str, priority: int = 0, since_ms: int = 0) -> Hold
         ("None", [CandidateInfo("a", 1), CandidateInfo("b", 5)], ["a", "b"]),
     ],
 )
-def test_rank_follows_what_is_declared(preference: str, candidates: list[CandidateInfo], order: list[str]) -> None:
-    """Each policy puts candidates in its order, and leaves equal ones in theirs."""
+def test_candidates_are_ranked_by_declared_preference(
+    preference: str, candidates: list[CandidateInfo], order: list[str]
+) -> None:
+    """Candidates of equal rank keep their original order."""
     assert [info.name for info in sorted(candidates, key=ranking(preference, candidates))] == order
 
 
@@ -83,16 +85,16 @@ def test_rank_follows_what_is_declared(preference: str, candidates: list[Candida
         ("None", CandidateInfo("a", 0), [CandidateInfo("b", 9)], None),
     ],
 )
-def test_equal_candidates_never_replace_each_other(
+def test_only_strictly_better_candidate_replaces_holder(
     preference: str, present: CandidateInfo, others: list[CandidateInfo], better: str | None
 ) -> None:
-    """Only one that ranks before the holder by what is declared is better, not by the tie-break of the queue."""
+    """The tie-breaker that orders the queue does not make a candidate better than the holder."""
     found = better_than(preference, present, others)
     assert (found.name if found is not None else None) == better
 
 
-def test_best_of_one_queue_is_next(cluster: Cluster) -> None:
-    """A released lease goes to the candidate with the highest priority, not to the one that waited longest."""
+def test_released_lease_goes_to_highest_priority_candidate(cluster: Cluster) -> None:
+    """The candidate with the lower priority has waited longer."""
     declare(cluster, wire.Spec(DURATION_MS, preference="Priority"))
     first, second, third = (cluster[1].client() for _ in range(3))
     holder = ask(first, "pod-0", 9)
@@ -108,8 +110,7 @@ def test_best_of_one_queue_is_next(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("best_at", [1, 2, 3])
-def test_best_of_all_nodes_is_next(cluster: Cluster, best_at: int) -> None:
-    """Wherever the best candidate waits, the other nodes leave the vacancy to it."""
+def test_best_candidate_on_any_node_gets_released_lease(cluster: Cluster, best_at: int) -> None:
     declare(cluster, wire.Spec(DURATION_MS, preference="Ordinal"))
     holding = cluster[1].client()
     holder = ask(holding, "pod-0")
@@ -124,8 +125,7 @@ def test_best_of_all_nodes_is_next(cluster: Cluster, best_at: int) -> None:
 
 
 @pytest.mark.parametrize(("low_at", "high_at"), [(1, 3), (3, 1), (1, 2)])
-def test_best_of_all_nodes_follows_a_crash(cluster: Cluster, low_at: int, high_at: int) -> None:
-    """A holder that is not heard of any more is followed by the best candidate, within a moment."""
+def test_best_candidate_on_any_node_gets_expired_lease(cluster: Cluster, low_at: int, high_at: int) -> None:
     declare(cluster, wire.Spec(DURATION_MS, preference="Priority"))
     ask(cluster[2].client(), "pod-0", 9)
     cluster.run(10)
@@ -137,8 +137,8 @@ def test_best_of_all_nodes_follows_a_crash(cluster: Cluster, low_at: int, high_a
     assert not low.got(wire.Granted)
 
 
-def test_better_one_that_does_not_come_is_not_waited_for(cluster: Cluster) -> None:
-    """A node stands back once: when the better candidate has not taken the lease, the next one does."""
+def test_next_candidate_gets_lease_if_preferred_one_fails_to_acquire_it(cluster: Cluster) -> None:
+    """A node defers to a better candidate only once, for ``DEFER_MS``."""
     declare(cluster, wire.Spec(DURATION_MS, preference="Priority"))
     holding = cluster[1].client()
     holder = ask(holding, "pod-0", 9)
@@ -147,7 +147,7 @@ def test_better_one_that_does_not_come_is_not_waited_for(cluster: Cluster) -> No
     ask(low, "pod-1", 1)
     ask(high, "pod-2", 2)
     cluster.run(10)
-    # It is heard of, but reaches nobody with its own ballots.
+    # Node 3 reports its candidate, but its Prepare messages are lost.
     cluster.loses = lambda source, target, message: source == "3" and type(message).__name__ == "Prepare"
     holding.release(holder)
     cluster.run(DEFER_MS // 2)
@@ -156,8 +156,7 @@ def test_better_one_that_does_not_come_is_not_waited_for(cluster: Cluster) -> No
     assert low.got(wire.Granted)
 
 
-def test_named_successor_comes_before_rank(cluster: Cluster) -> None:
-    """Whoever the holder names is next, at this node or another, though a better one waits."""
+def test_named_successor_takes_precedence_over_higher_priority_candidate(cluster: Cluster) -> None:
     declare(cluster, wire.Spec(DURATION_MS, preference="Priority"))
     holding = cluster[1].client()
     holder = ask(holding, "pod-0", 9)
@@ -172,8 +171,7 @@ def test_named_successor_comes_before_rank(cluster: Cluster) -> None:
     assert not best.got(wire.Granted)
 
 
-def test_without_a_preference_nobody_is_asked(cluster: Cluster) -> None:
-    """A lease that prefers nobody costs no read."""
+def test_lease_without_preference_causes_no_periodic_reads(cluster: Cluster) -> None:
     declare(cluster, wire.Spec(DURATION_MS))
     holding = cluster[1].client()
     ask(holding, "pod-0")
@@ -185,15 +183,15 @@ def test_without_a_preference_nobody_is_asked(cluster: Cluster) -> None:
     assert not reads
 
 
-def test_better_candidate_is_named_to_the_holder(cluster: Cluster) -> None:
-    """A holder is asked to step down in favour of a better one of another node; once, not with each look."""
+def test_holder_is_asked_to_step_down_for_better_candidate(cluster: Cluster) -> None:
+    """The better candidate is on another node. The step-down request is resent only after ``ASK_AGAIN_MS``."""
     declare(cluster, wire.Spec(DURATION_MS, preference="Priority"))
     holding = cluster[1].client()
     holder = ask(holding, "pod-0", 1)
     cluster.run(10)
     ask(cluster[2].client(), "pod-1", 1)
     renew_for(cluster, holding, 3 * FAILBACK_CHECK_MS, period_ms=100)
-    assert not holding.got(wire.StepDownRequested), "an equal one is no reason"
+    assert not holding.got(wire.StepDownRequested), "an equal candidate must not cause a step-down"
     better = cluster[3].client()
     ask(better, "pod-2", 2)
     renew_for(cluster, holding, 3 * FAILBACK_CHECK_MS, period_ms=100)
@@ -204,8 +202,7 @@ def test_better_candidate_is_named_to_the_holder(cluster: Cluster) -> None:
     assert len(holding.got(wire.StepDownRequested)) == 2
 
 
-def test_holder_is_left_alone_for_the_declared_time(cluster: Cluster) -> None:
-    """With noFailback a better candidate waits until the holder has led for so long."""
+def test_holder_is_not_asked_to_step_down_during_no_failback_period(cluster: Cluster) -> None:
     declare(cluster, wire.Spec(DURATION_MS, preference="Ordinal", no_failback_ms=10_000))
     holding = cluster[1].client()
     ask(holding, "pod-1")
@@ -217,8 +214,7 @@ def test_holder_is_left_alone_for_the_declared_time(cluster: Cluster) -> None:
     assert holding.got(wire.StepDownRequested)
 
 
-def test_preference_that_is_declared_later_counts(cluster: Cluster) -> None:
-    """A holder and a queue that were there before the preference follow it, too."""
+def test_new_preference_applies_to_existing_holder_and_queue(cluster: Cluster) -> None:
     declare(cluster, wire.Spec(DURATION_MS))
     holding = cluster[1].client()
     ask(holding, "pod-0", 1)
@@ -232,16 +228,15 @@ def test_preference_that_is_declared_later_counts(cluster: Cluster) -> None:
     assert [asked.successor for asked in holding.got(wire.StepDownRequested)] == ["pod-2"]
 
 
-def test_priority_out_of_bounds_is_refused_by_name(cluster: Cluster) -> None:
-    """A priority that no annotation allows is refused with its bounds."""
+def test_out_of_range_priority_is_rejected_with_allowed_range(cluster: Cluster) -> None:
     client = cluster[1].client()
     ask(client, "pod-0", 1_000_001)
     (failed,) = client.got(wire.Failed)
     assert failed.text == "priority: 1000001 must be from -1000000 to 1000000"
 
 
-def test_names_are_read_from_their_end() -> None:
-    """A workload's name may have hyphens, and a number of ten digits is not an ordinal."""
+def test_ordinal_and_replica_set_are_parsed_from_end_of_pod_name() -> None:
+    """A workload name can contain hyphens, and a ten-digit number is not an ordinal."""
     rank = ranking("Ordinal", [])
     low, high, long, none = (rank(CandidateInfo(f"my-db-{tail}")) for tail in ("1", "2", "1000000000", "x"))
     assert low < high < long == none
@@ -251,13 +246,13 @@ def test_names_are_read_from_their_end() -> None:
     assert [-rank(info)[1] for info in infos] == [10, 10, 10, 20, 30, 0, 0]
 
 
-def test_an_unready_holder_is_not_replaced_by_an_equal_candidate() -> None:
+def test_unready_holder_is_not_replaced_by_equal_candidate() -> None:
     """The operator decides how long a holder may be unready."""
     assert better_than("Priority", CandidateInfo("a", 1, is_unready=True), [CandidateInfo("b", 1)]) is None
 
 
-def test_a_node_reports_only_its_best_candidates(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    """This bounds the answer to a peek."""
+def test_node_reports_only_its_best_candidates(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Reporting only the best candidates limits the size of the reply to a ``Peek``."""
     monkeypatch.setattr("leaderlease.node.engine.grants.presence.WAITING_MAX", 2)
     declare(cluster, wire.Spec(DURATION_MS, preference="Ordinal"))
     for name in ("pod-0", "pod-3", "pod-2", "pod-1"):
@@ -266,8 +261,8 @@ def test_a_node_reports_only_its_best_candidates(cluster: Cluster, monkeypatch: 
     assert [info.name for info in cluster[1].driver.hooks.waiting(Peek(1, KEY, 0))] == ["pod-1", "pod-2"]
 
 
-def test_leases_are_checked_in_turn_while_they_are_held(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Each check reads a bounded number of them."""
+def test_failback_checks_rotate_through_held_leases(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each check reads at most ``FAILBACK_LEASES_MAX`` leases."""
     monkeypatch.setattr("leaderlease.node.engine.grants.preferences.FAILBACK_LEASES_MAX", 1)
     client, names = cluster[1].client(), ("shop/a", "shop/b")
     for name in names:
@@ -284,8 +279,8 @@ def test_leases_are_checked_in_turn_while_they_are_held(cluster: Cluster, monkey
 
 
 @pytest.mark.parametrize("event", ["none", "release", "disconnect", "expiry", "successor", "dropped"])
-def test_a_holder_that_has_gone_during_the_check_is_not_asked_to_step_down(cluster: Cluster, event: str) -> None:
-    """The answers that name the better candidate arrive late."""
+def test_holder_that_leaves_during_failback_check_is_not_asked_to_step_down(cluster: Cluster, event: str) -> None:
+    """The replies that report a better candidate are delayed until the parametrized ``event`` has occurred."""
     declare(cluster, wire.Spec(DURATION_MS, preference="Ordinal"))
     client = cluster[1].client()
     holder = ask(client, "pod-1")

@@ -1,4 +1,4 @@
-"""A holder is asked to step down only for a candidate that has just answered, and only in the term that was meant."""
+"""Tests that a step-down requires a responsive successor and applies only to the intended term."""
 
 from typing import Any
 
@@ -18,7 +18,7 @@ HOUR_MS = 3_600_000
 
 
 class Waiter(Client):
-    """A candidate that answers the node's questions, after ``delay_ms``; None is a frozen process."""
+    """A candidate that answers liveness probes after ``delay_ms``. If that is None, the candidate acts as if frozen."""
 
     def __init__(self, node: Node, who: Holder, priority: int = 0, delay_ms: int | None = 1) -> None:
         super().__init__(node, who.name)
@@ -49,7 +49,7 @@ def successors(holder: Client) -> list[str]:
 
 
 @pytest.mark.parametrize("member", [1, 2])
-def test_s13_a_frozen_candidate_deposes_nobody_until_it_answers(member: int) -> None:
+def test_s13_frozen_candidate_causes_no_step_down_until_it_responds(member: int) -> None:
     cluster, alice = preferring()
     cluster.run(990)
     bob = Waiter(cluster[member], BOB, 9, delay_ms=None)
@@ -63,7 +63,7 @@ def test_s13_a_frozen_candidate_deposes_nobody_until_it_answers(member: int) -> 
 
 
 @pytest.mark.parametrize(("delay_ms", "named"), [(None, CAROL.name), (SEARCH_MAX_MS // 2, BOB.name)])
-def test_the_best_candidate_that_answers_is_named(delay_ms: int | None, named: str) -> None:
+def test_best_responsive_candidate_is_named_as_successor(delay_ms: int | None, named: str) -> None:
     cluster, alice = preferring()
     Waiter(cluster[2], BOB, 9, delay_ms)
     Waiter(cluster[3], CAROL, 5)
@@ -71,7 +71,7 @@ def test_the_best_candidate_that_answers_is_named(delay_ms: int | None, named: s
     assert successors(alice) == [named]
 
 
-def test_the_candidates_of_a_member_that_cannot_ask_them_still_count() -> None:
+def test_candidates_remain_eligible_on_node_that_cannot_probe_them() -> None:
     cluster, alice = preferring()
     driver = cluster[2].driver
     waiting = driver.hooks.waiting
@@ -83,7 +83,7 @@ def test_the_candidates_of_a_member_that_cannot_ask_them_still_count() -> None:
 
 @pytest.mark.parametrize("member", [1, 2, 3])
 @pytest.mark.parametrize("delay_ms", [None, 50])
-def test_s13_a_transfer_needs_an_answer_of_the_named_successor(member: int, delay_ms: int | None) -> None:
+def test_s13_transfer_requires_response_from_named_successor(member: int, delay_ms: int | None) -> None:
     cluster = Cluster()
     alice, operator = holding(cluster), cluster[2].client()
     for number in range(20):
@@ -99,7 +99,7 @@ def test_s13_a_transfer_needs_an_answer_of_the_named_successor(member: int, dela
 
 
 @pytest.mark.parametrize("delay_ms", [None, 50])
-def test_s5_a_release_does_not_hand_the_lease_to_a_frozen_successor(delay_ms: int | None) -> None:
+def test_s5_release_does_not_transfer_lease_to_frozen_successor(delay_ms: int | None) -> None:
     cluster = Cluster()
     alice = holding(cluster)
     carol, bob = Waiter(cluster[1], CAROL), Waiter(cluster[1], BOB, delay_ms=delay_ms)
@@ -112,7 +112,7 @@ def test_s5_a_release_does_not_hand_the_lease_to_a_frozen_successor(delay_ms: in
 
 @pytest.mark.parametrize("member", [1, 2])
 @pytest.mark.parametrize("successor", ["", CAROL.name])
-def test_s13_a_request_for_an_earlier_term_deposes_nobody(member: int, successor: str) -> None:
+def test_s13_step_down_request_for_earlier_term_is_rejected(member: int, successor: str) -> None:
     cluster = Cluster()
     holding(cluster).release(ALICE)
     cluster.run(100)
@@ -127,7 +127,7 @@ def test_s13_a_request_for_an_earlier_term_deposes_nobody(member: int, successor
     assert (operator.inbox[-1], successors(bob)) == (wire.Done(1, 2), [successor])
 
 
-def test_s13_a_request_that_waits_for_a_lost_holder_does_not_reach_the_next_one() -> None:
+def test_s13_step_down_for_disconnected_holder_is_not_sent_to_next_holder() -> None:
     cluster = Cluster()
     holding(cluster, duration_ms=1_000).cut()
     bob, operator = Waiter(cluster[1], BOB), cluster[2].client()

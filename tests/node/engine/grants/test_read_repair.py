@@ -1,4 +1,7 @@
-"""R5, H21: a restarted member must refuse late copies (its ceiling), and still has to know declarations and keys."""
+"""Tests for read repair of declarations and token verification keys (R5, H21).
+
+A restarted node rejects Accept messages below its ballot ceiling, so it has to read these values from a majority.
+"""
 
 import json
 from typing import Any
@@ -22,8 +25,8 @@ JWKS = json.dumps({"keys": [{**PUBLIC, "kid": "k1"}]}).encode()
 OLD, NEW = Spec(60_000), Spec(60_000, identities=("alice",))
 
 
-def test_a_node_that_was_away_admits_by_what_was_declared_meanwhile() -> None:
-    """It refuses the copy, because it may have promised more. It reads a majority, and refuses Bob by that."""
+def test_restarted_node_enforces_declaration_made_while_it_was_down() -> None:
+    """A restarted node may have promised a higher ballot, so it rejects a peer's value and reads from a majority."""
     cluster = Cluster()
     declare(cluster, OLD)
     cluster.crash(3)
@@ -49,8 +52,8 @@ def _bring(cluster: Cluster, issuer: str) -> None:
     assert ends == [""]
 
 
-def test_a_node_that_was_away_verifies_with_the_keys_that_were_brought_meanwhile() -> None:
-    """R5: as with declarations."""
+def test_restarted_node_loads_keys_published_while_it_was_down() -> None:
+    """Keys are repaired by a quorum read, in the same way as declarations (R5)."""
     cluster = Cluster()
     _bring(cluster, "the old issuer")
     cluster.crash(3)
@@ -64,8 +67,8 @@ def test_a_node_that_was_away_verifies_with_the_keys_that_were_brought_meanwhile
     assert cluster[3].register(KEYS_KEY).accepted == cluster[1].register(KEYS_KEY).accepted
 
 
-def test_what_a_node_has_read_applies_before_it_is_stored() -> None:
-    """The acceptor stores nothing while another write of the register is pending."""
+def test_repaired_value_takes_effect_before_it_is_stored() -> None:
+    """The acceptor does not store the value while another write to the register is pending."""
     cluster = Cluster()
     declare(cluster, OLD)
     _bring(cluster, "the old issuer")
@@ -80,8 +83,8 @@ def test_what_a_node_has_read_applies_before_it_is_stored() -> None:
     assert cluster[3].authenticator._keys.issuer == "the new issuer"
 
 
-def test_a_read_that_began_before_newer_keys_came_brings_the_old_ones_not_back() -> None:
-    """H21: a key that was taken away admits nobody again, whatever a read says that was under way meanwhile."""
+def test_stale_read_does_not_restore_replaced_keys() -> None:
+    """A removed key must never authenticate a client again, even if a read was in flight during its removal (H21)."""
     cluster = Cluster()
     _bring(cluster, "the old issuer")
     register = cluster[3].register(KEYS_KEY)
@@ -95,8 +98,11 @@ def test_a_read_that_began_before_newer_keys_came_brings_the_old_ones_not_back()
     assert authenticator._keys.issuer == "the new issuer"
 
 
-def test_a_declaration_that_a_restarted_node_refuses_is_known_there_all_the_same() -> None:
-    """It is there when it is written, and its ceiling is above the ballot: candidates that wait there are told."""
+def test_restarted_node_learns_declaration_whose_accept_it_rejected() -> None:
+    """The restarted node rejects the Accept because the ballot is below its ballot ceiling.
+
+    Once read repair has fetched the new declaration, the node rejects Bob, who is no longer an allowed candidate.
+    """
     cluster = Cluster()
     declare(cluster, OLD)
     cluster[2].client("alice").acquire(ALICE, duration_ms=60_000)
@@ -114,7 +120,7 @@ def test_a_declaration_that_a_restarted_node_refuses_is_known_there_all_the_same
     assert [answer.code for answer in bob.got(Failed)] == ["refused"]
 
 
-def test_what_was_refused_and_never_chosen_is_looked_for_some_times_only() -> None:
+def test_read_repair_retries_are_limited_for_value_that_was_never_chosen() -> None:
     cluster = Cluster()
     cluster.restart(3)
     asked: list[str] = []
@@ -134,8 +140,8 @@ def test_what_was_refused_and_never_chosen_is_looked_for_some_times_only() -> No
     assert asked == ["s/" + NAME, KEY] * READS_MAX
 
 
-def test_a_read_without_a_majority_is_repeated_even_if_it_saw_the_value() -> None:
-    """Of five members only one other answers at first. The node must not keep admitting by the old declaration."""
+def test_read_without_majority_is_retried_even_if_it_returned_the_value() -> None:
+    """At first, only one of four peers responds. The node must not keep enforcing the old declaration."""
     cluster = Cluster(5)
     declare(cluster, OLD)
     cluster.crash(5)
@@ -149,8 +155,8 @@ def test_a_read_without_a_majority_is_repeated_even_if_it_saw_the_value() -> Non
     assert sent.times_ms == [2 * READ_AFTER_MS]
 
 
-def test_reads_continue_until_they_find_the_newest_refused_value() -> None:
-    """It is chosen only after the first read. A late copy of the older value does not end the reads."""
+def test_read_repair_continues_until_newest_rejected_value_is_found() -> None:
+    """The new value is chosen after the first read. A delayed Accept for the old value must not stop the retries."""
     cluster = Cluster()
     declare(cluster, OLD)
     old = cluster[1].register("s/" + NAME)

@@ -1,4 +1,4 @@
-"""Candidates whose pods are not ready go last: how nodes hear of them, and what that changes."""
+"""Tests for how nodes learn of unready pods and rank those candidates last."""
 
 import pytest
 
@@ -15,17 +15,17 @@ DURATION_MS = 1_000
 
 @pytest.fixture
 def cluster() -> Cluster:
-    """Three members, connected, blank."""
+    """Return an empty, connected three-node cluster."""
     return Cluster()
 
 
 def pod(number: int) -> Holder:
-    """Return a candidate with a pod."""
+    """Return a holder identity with a pod name and UID."""
     return Holder(f"db-{number}", f"uid-{number}", str(number) * 32)
 
 
 def report(cluster: Cluster, *numbers: int, at: int = 1) -> Client:
-    """Tell one node, as an operator does, which pods are not ready."""
+    """Report the unready pods to one node, as the operator does."""
     operator = cluster[at].client("operator")
     operator.tell(wire.StatusRequest(1, tuple(f"uid-{number}" for number in numbers)))
     cluster.run(10)
@@ -33,15 +33,15 @@ def report(cluster: Cluster, *numbers: int, at: int = 1) -> Client:
 
 
 def ask(cluster: Cluster, number: int, at: int, *, is_unready: bool = False) -> Client:
-    """Let a pod wait for the lease at a node."""
+    """Request the lease for a pod on the given node."""
     client = cluster[at].client(f"db-{number}")
     client.acquire(pod(number), is_unready=is_unready)
     cluster.run(10)
     return client
 
 
-def test_a_report_reaches_every_node_and_ends(cluster: Cluster) -> None:
-    """One node is told, all know it, and say how many; without another report everybody counts as ready."""
+def test_readiness_report_reaches_every_node_and_expires(cluster: Cluster) -> None:
+    """The node status shows the number of unready pods. After the report expires, all pods count as ready."""
     report(cluster, 1, 2, at=2)
     assert [cluster[n].sessions.readiness.unready for n in (1, 2, 3)] == [frozenset({"uid-1", "uid-2"})] * 3
     looking = cluster[3].client()
@@ -57,8 +57,10 @@ def test_a_report_reaches_every_node_and_ends(cluster: Cluster) -> None:
 
 @pytest.mark.parametrize("preference", ["None", "Ordinal", "Priority", "NewestReplicaSet"])
 @pytest.mark.parametrize("ready_at", [1, 2, 3])
-def test_a_ready_candidate_is_next(cluster: Cluster, preference: str, ready_at: int) -> None:
-    """It came last, ranks last, and may wait at another node: it gets the lease all the same."""
+def test_released_lease_goes_to_ready_candidate_before_unready_ones(
+    cluster: Cluster, preference: str, ready_at: int
+) -> None:
+    """The ready candidate wins even if it arrived last, ranks last and waits on another node."""
     declare(cluster, wire.Spec(DURATION_MS, preference=preference))
     holding = ask(cluster, 0, at=1)
     report(cluster, 1, 2)
@@ -71,8 +73,7 @@ def test_a_ready_candidate_is_next(cluster: Cluster, preference: str, ready_at: 
 
 
 @pytest.mark.parametrize("preference", ["None", "Ordinal"])
-def test_a_ready_candidate_follows_a_crash(cluster: Cluster, preference: str) -> None:
-    """Also where nobody released the lease."""
+def test_expired_lease_goes_to_ready_candidate_before_unready_one(cluster: Cluster, preference: str) -> None:
     declare(cluster, wire.Spec(DURATION_MS, preference=preference))
     ask(cluster, 0, at=2)
     report(cluster, 1)
@@ -82,8 +83,8 @@ def test_a_ready_candidate_follows_a_crash(cluster: Cluster, preference: str) ->
     assert not unready.got(wire.Granted)
 
 
-def test_where_nobody_is_ready_somebody_leads(cluster: Cluster) -> None:
-    """At once: some applications are ready only as leader. The preference decides among them."""
+def test_unready_candidate_is_elected_immediately_if_none_is_ready(cluster: Cluster) -> None:
+    """Some applications become ready only as leader. The preference decides among the unready candidates."""
     declare(cluster, wire.Spec(DURATION_MS, preference="Ordinal"))
     holding = ask(cluster, 3, at=1)
     report(cluster, 1, 2, 3)
@@ -94,8 +95,8 @@ def test_where_nobody_is_ready_somebody_leads(cluster: Cluster) -> None:
     assert not second.got(wire.Granted)
 
 
-def test_queues_follow_the_reports(cluster: Cluster) -> None:
-    """Who becomes ready while it waits goes before those that are not, in the order in which they came."""
+def test_queue_is_reordered_when_readiness_changes(cluster: Cluster) -> None:
+    """A candidate that becomes ready moves ahead of the unready ones, which keep their relative order."""
     ask(cluster, 0, at=1)
     report(cluster, 1, 2)
     for number in (1, 2, 3):
@@ -107,8 +108,7 @@ def test_queues_follow_the_reports(cluster: Cluster) -> None:
     assert not any(who.info.is_unready for who in cluster[1].leases.states[KEY].queue)
 
 
-def test_a_preferred_one_takes_nothing_before_it_is_ready(cluster: Cluster) -> None:
-    """A holder is asked to make room for a lower ordinal when that one can serve, and not before."""
+def test_holder_is_asked_to_step_down_only_after_preferred_candidate_becomes_ready(cluster: Cluster) -> None:
     declare(cluster, wire.Spec(DURATION_MS, preference="Ordinal"))
     holding = ask(cluster, 1, at=1)
     report(cluster, 0)
@@ -120,8 +120,8 @@ def test_a_preferred_one_takes_nothing_before_it_is_ready(cluster: Cluster) -> N
     assert [asked.successor for asked in holding.got(wire.StepDownRequested)] == ["db-0"]
 
 
-def test_an_unready_holder_is_not_asked_by_nodes(cluster: Cluster) -> None:
-    """It has its time, which the operator counts: a node names only those that are preferred."""
+def test_node_does_not_ask_holder_to_step_down_for_being_unready(cluster: Cluster) -> None:
+    """The operator tracks an unready holder's grace period. Nodes request step-downs only for preferences."""
     declare(cluster, wire.Spec(DURATION_MS, preference="Ordinal"))
     holding = ask(cluster, 1, at=1)
     report(cluster, 1)
@@ -130,8 +130,8 @@ def test_an_unready_holder_is_not_asked_by_nodes(cluster: Cluster) -> None:
     assert not holding.got(wire.StepDownRequested)
 
 
-def test_earlier_versions_take_part(cluster: Cluster) -> None:
-    """A member that says nothing of pods that are not ready, and one that hears nothing, are as before."""
+def test_lease_is_granted_when_one_member_has_no_readiness_data(cluster: Cluster) -> None:
+    """Older versions neither receive readiness reports nor include readiness in their status."""
     cluster.loses = lambda source, target, message: isinstance(message, Ping) and target == "3"
     report(cluster, 1)
     assert not cluster[3].sessions.readiness.unready
@@ -141,8 +141,8 @@ def test_earlier_versions_take_part(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("pods", [("",), ("x" * 65,), ("u",) * (wire.UNREADY_MAX + 1)], ids=["empty", "long", "many"])
-def test_a_report_that_is_none_is_refused(cluster: Cluster, pods: tuple[str, ...]) -> None:
-    """With the field, and what is allowed."""
+def test_invalid_readiness_report_is_rejected(cluster: Cluster, pods: tuple[str, ...]) -> None:
+    """The error names the field and its limits."""
     operator = cluster[1].client("operator")
     operator.tell(wire.StatusRequest(1, pods))
     (failed,) = operator.got(wire.Failed)
@@ -150,8 +150,8 @@ def test_a_report_that_is_none_is_refused(cluster: Cluster, pods: tuple[str, ...
     assert not cluster[1].sessions.readiness.unready
 
 
-def test_a_new_declaration_keeps_a_candidate_unready(cluster: Cluster) -> None:
-    """Its description is made again."""
+def test_candidate_stays_unready_after_new_declaration(cluster: Cluster) -> None:
+    """A new declaration rebuilds each candidate's ``CandidateInfo``."""
     report(cluster, 1)
     ask(cluster, 0, at=1)
     ask(cluster, 1, at=1)
@@ -159,8 +159,7 @@ def test_a_new_declaration_keeps_a_candidate_unready(cluster: Cluster) -> None:
     assert [who.info.is_unready for who in cluster[1].leases.states[KEY].queue] == [True]
 
 
-def test_the_largest_report_reaches_every_node(cluster: Cluster) -> None:
-    """The limits are inclusive."""
+def test_report_of_maximum_size_reaches_every_node(cluster: Cluster) -> None:
     pods = ("x" * 64, *map(str, range(wire.UNREADY_MAX - 1)))
     cluster[1].client("operator").tell(wire.StatusRequest(1, pods))
     cluster.run()
@@ -170,7 +169,7 @@ def test_the_largest_report_reaches_every_node(cluster: Cluster) -> None:
 @pytest.mark.parametrize("preference", ["None", "Ordinal"])
 @pytest.mark.parametrize("ready_at", [1, 2, 3])
 @pytest.mark.parametrize("end", ["release", "expiry"])
-def test_a_candidate_that_says_it_is_unready_goes_last_without_any_report(
+def test_self_reported_unready_candidate_ranks_last_without_operator_report(
     cluster: Cluster, preference: str, ready_at: int, end: str
 ) -> None:
     declare(cluster, wire.Spec(DURATION_MS, preference=preference))
@@ -184,7 +183,7 @@ def test_a_candidate_that_says_it_is_unready_goes_last_without_any_report(
     assert not any(client.got(wire.Granted) for client in unready)
 
 
-def test_no_report_and_no_declaration_makes_ready_who_says_it_is_not(cluster: Cluster) -> None:
+def test_self_reported_unready_state_survives_operator_reports_and_redeclaration(cluster: Cluster) -> None:
     ask(cluster, 0, at=1)
     ask(cluster, 1, at=1, is_unready=True)
     report(cluster, 1)
@@ -193,7 +192,7 @@ def test_no_report_and_no_declaration_makes_ready_who_says_it_is_not(cluster: Cl
     assert [who.info.is_unready for who in cluster[1].leases.states[KEY].queue] == [True]
 
 
-def test_a_preferred_candidate_that_says_it_is_unready_replaces_no_holder(cluster: Cluster) -> None:
+def test_preferred_candidate_that_reports_itself_unready_does_not_replace_holder(cluster: Cluster) -> None:
     declare(cluster, wire.Spec(DURATION_MS, preference="Ordinal"))
     holding = ask(cluster, 1, at=1)
     ask(cluster, 0, at=2, is_unready=True)

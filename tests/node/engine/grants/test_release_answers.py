@@ -1,4 +1,4 @@
-"""Releases and revocations at a node that does not serve the holder: what they answer, send and write."""
+"""Tests for releases and revocations on a node that does not serve the holder: replies, messages and writes."""
 
 from typing import Any
 
@@ -35,7 +35,7 @@ def _revoke(cluster: Cluster, term: int) -> list[Any]:
 
 
 @pytest.mark.parametrize("is_holder", [True, False])
-def test_a_lease_with_a_duration_is_released_without_a_ballot(is_holder: bool) -> None:
+def test_timed_lease_is_released_without_a_ballot(is_holder: bool) -> None:
     cluster = Cluster()
     holding(cluster)
     register = cluster[1].register()
@@ -45,7 +45,7 @@ def test_a_lease_with_a_duration_is_released_without_a_ballot(is_holder: bool) -
     assert cluster.held == [("2", "1", stop_timers if is_holder else StepDown(KEY, "", 1, ALICE.nonce))]
 
 
-def test_a_holder_that_arrives_while_somebody_else_releases_its_lease_loses_it() -> None:
+def test_holder_reconnecting_during_third_party_release_loses_lease() -> None:
     cluster = Cluster()
     holding(cluster).cut()
     cluster.holds = of_kind(Peeked)
@@ -58,7 +58,7 @@ def test_a_holder_that_arrives_while_somebody_else_releases_its_lease_loses_it()
 
 
 @pytest.mark.parametrize("is_holder", [True, False])
-def test_a_permanent_lock_is_released_by_a_ballot(is_holder: bool) -> None:
+def test_releasing_permanent_lock_requires_a_ballot(is_holder: bool) -> None:
     cluster = Cluster()
     holding(cluster, duration_ms=None)
     cluster.holds = of_kind(Prepare)
@@ -74,7 +74,9 @@ def test_a_permanent_lock_is_released_by_a_ballot(is_holder: bool) -> None:
 @pytest.mark.parametrize(
     ("nonce", "is_holder", "ballots"), [(BOB.nonce, True, 1), (BOB.nonce, False, 0), ("x", True, 0)]
 )
-def test_only_its_owner_gets_a_ballot_for_a_nonce_that_no_read_finds(nonce: str, is_holder: bool, ballots: int) -> None:
+def test_release_of_unknown_nonce_starts_ballot_only_if_sent_by_its_owner(
+    nonce: str, is_holder: bool, ballots: int
+) -> None:
     cluster = Cluster()
     holding(cluster)
     assert _release(cluster, nonce, is_holder=is_holder) == [NOT_HOLDER]
@@ -82,7 +84,7 @@ def test_only_its_owner_gets_a_ballot_for_a_nonce_that_no_read_finds(nonce: str,
 
 
 @pytest.mark.parametrize("is_holder", [True, False])
-def test_without_a_majority_the_node_keeps_trying_only_for_the_holder(is_holder: bool) -> None:
+def test_release_without_majority_is_retried_only_if_sent_by_holder(is_holder: bool) -> None:
     cluster = Cluster()
     holding(cluster)
     cluster.loses = of_kind(Peek, Prepare)
@@ -94,7 +96,7 @@ def test_without_a_majority_the_node_keeps_trying_only_for_the_holder(is_holder:
     )
 
 
-def test_a_revocation_needs_the_term_of_a_permanent_lock() -> None:
+def test_revoke_requires_current_term_of_a_permanent_lock() -> None:
     cluster = Cluster()
     (never_held,) = _revoke(cluster, 1)
     holding(cluster)
@@ -106,7 +108,7 @@ def test_a_revocation_needs_the_term_of_a_permanent_lock() -> None:
 
 
 @pytest.mark.parametrize("is_stopping", [False, True])
-def test_s7_every_release_reaches_the_disk(is_stopping: bool) -> None:
+def test_s7_every_release_is_written_to_disk(is_stopping: bool) -> None:
     cluster = Cluster()
     client = cluster[1].client()
     for batch in ("abcd", "ef"):

@@ -1,4 +1,4 @@
-"""Letting go through whole nodes (``node/engine/grants/releases.py``): who may, and what is answered."""
+"""Tests for releases and revocations on complete nodes: permissions and replies."""
 
 from typing import Any
 
@@ -20,7 +20,7 @@ DURATIONS = pytest.mark.parametrize("duration_ms", [60_000, None], ids=["ends", 
 
 
 def _holders(cluster: Cluster) -> list[str]:
-    """Return who is guarded, by member; empty where nobody is."""
+    """Return the name of the active holder on each member, or an empty string if there is none."""
     return [cluster[n].holder() if cluster[n].is_live() else "" for n in (1, 2, 3)]
 
 
@@ -30,8 +30,8 @@ def _codes(client: Client) -> list[str]:
 
 @DURATIONS
 @pytest.mark.parametrize("member", [1, 2], ids=["its own node", "another node"])
-def test_h19_nobody_lets_go_of_the_lease_of_another(member: int, duration_ms: int | None) -> None:
-    """R7: by nonce alone: Bob may be told of Alice's lease, and cannot release it, at her node or another."""
+def test_h19_release_with_wrong_nonce_is_rejected(member: int, duration_ms: int | None) -> None:
+    """Only the nonce identifies a holder, so Bob cannot release Alice's lease on any node (R7)."""
     cluster = Cluster()
     holding(cluster, duration_ms=duration_ms)
     bob = cluster[member].client("bob")
@@ -43,8 +43,8 @@ def test_h19_nobody_lets_go_of_the_lease_of_another(member: int, duration_ms: in
 
 
 @DURATIONS
-def test_h23_a_release_at_another_node_lets_go(duration_ms: int | None) -> None:
-    """R2: its own node may be gone; a lock without an end is released durably there, too."""
+def test_h23_holder_can_release_through_another_node(duration_ms: int | None) -> None:
+    """The holder's original node may be down. The release of a permanent lock must also survive restarts (R2)."""
     cluster = Cluster()
     holding(cluster, duration_ms=duration_ms)
     other = cluster[2].client("alice, elsewhere")
@@ -58,8 +58,8 @@ def test_h23_a_release_at_another_node_lets_go(duration_ms: int | None) -> None:
 
 
 @DURATIONS
-def test_h23_what_was_released_is_not_renewed(duration_ms: int | None) -> None:
-    """R2: a keepalive that follows the release restarts no timer."""
+def test_h23_released_lease_is_not_renewed(duration_ms: int | None) -> None:
+    """A keepalive after the release must not restart any timer (R2)."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=duration_ms)
     alice.release(ALICE)
@@ -73,8 +73,8 @@ def test_h23_what_was_released_is_not_renewed(duration_ms: int | None) -> None:
 
 
 @pytest.mark.parametrize("ask", ["release", "revoke"])
-def test_h21_without_a_majority_nobody_knows_whether_it_was_released(ask: str) -> None:
-    """R6: one node's own register is no answer: neither "not yours" nor "done"."""
+def test_h21_release_and_revoke_fail_with_quorum_error_without_majority(ask: str) -> None:
+    """A node must not report success or ``not_holder`` based on its local register alone (R6)."""
     cluster = Cluster()
     holding(cluster, duration_ms=None)
     cluster.crash(1)
@@ -86,8 +86,8 @@ def test_h21_without_a_majority_nobody_knows_whether_it_was_released(ask: str) -
     assert cluster[2].is_live()
 
 
-def test_a_revoke_names_the_term_that_it_ends_r7() -> None:
-    """R7: a command that comes late does not end the lock of the next holder."""
+def test_r7_revoke_with_wrong_term_is_rejected() -> None:
+    """Checking the term prevents a delayed revoke request from revoking the next holder's lock."""
     cluster = Cluster()
     holding(cluster, duration_ms=None)
     operator = cluster[2].client("operator")
@@ -97,8 +97,8 @@ def test_a_revoke_names_the_term_that_it_ends_r7() -> None:
     assert _holders(cluster) == ["alice"] * 3
 
 
-def test_a_lease_that_ends_by_itself_is_not_revoked_h23() -> None:
-    """R6: its holder believes until its time has run out, and no command can tell it."""
+def test_h23_timed_lease_cannot_be_revoked() -> None:
+    """The holder relies on the lease until its deadline, and a notification might not reach it (R6)."""
     cluster = Cluster()
     alice = holding(cluster)
     operator = cluster[2].client("operator")
@@ -109,8 +109,8 @@ def test_a_lease_that_ends_by_itself_is_not_revoked_h23() -> None:
     assert not alice.got(Lost)
 
 
-def test_a_holder_whose_lock_was_revoked_at_its_node_hears_so() -> None:
-    """R6: it has no clock that would tell it; the command came to the very node that serves it."""
+def test_holder_is_notified_when_its_lock_is_revoked_on_its_own_node() -> None:
+    """A permanent lock has no deadline, so the holder depends on this notification (R6)."""
     cluster = Cluster()
     alice, operator = holding(cluster, duration_ms=None), cluster[1].client("operator")
     operator.tell(RevokeRequest(1, NAME, 1))
@@ -124,8 +124,8 @@ def test_a_holder_whose_lock_was_revoked_at_its_node_hears_so() -> None:
 
 
 @DURATIONS
-def test_h13_a_successor_is_granted_only_what_a_majority_has_accepted(duration_ms: int | None) -> None:
-    """R6, R7: the hand-over's Accepts reach nobody: Bob hears nothing of it, and gets the lease in the usual way."""
+def test_h13_successor_is_not_granted_lease_until_majority_accepts(duration_ms: int | None) -> None:
+    """The Accept messages for the handover are lost. Bob gets the lease later through a normal election (R6, R7)."""
     cluster = Cluster()
     alice, bob = holding(cluster, duration_ms=duration_ms), cluster[1].client("bob")
     bob.acquire(BOB, duration_ms=duration_ms)
@@ -143,8 +143,8 @@ def test_h13_a_successor_is_granted_only_what_a_majority_has_accepted(duration_m
     assert _holders(cluster) == ["bob"] * 3
 
 
-def test_a_lock_without_an_end_whose_hand_over_failed_is_released_durably_r2() -> None:
-    """R2: the successor has gone meanwhile, and "done" means that nobody is guarded, also after a restart of all."""
+def test_r2_permanent_lock_is_released_durably_after_failed_handover() -> None:
+    """The successor disconnects during the handover. The lock must still be free after all nodes restart."""
     cluster = Cluster()
     alice, bob = holding(cluster, duration_ms=None), cluster[1].client("bob")
     bob.acquire(BOB, duration_ms=None)
@@ -163,8 +163,8 @@ def test_a_lock_without_an_end_whose_hand_over_failed_is_released_durably_r2() -
     assert _holders(cluster) == [""] * 3
 
 
-def test_a_release_that_no_majority_answers_is_unknown_after_some_ballots() -> None:
-    """R6: it is not tried for ever, and not called done."""
+def test_release_without_majority_reports_unknown_outcome_after_limited_retries() -> None:
+    """The node must neither retry forever nor report success (R6)."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=None)
     before = cluster[1].driver.stats.ballots_started
@@ -175,8 +175,8 @@ def test_a_release_that_no_majority_answers_is_unknown_after_some_ballots() -> N
     assert cluster[1].driver.stats.ballots_started - before == VACATE_RETRIES_MAX + 1
 
 
-def test_a_release_whose_first_ballot_was_preempted_is_tried_again() -> None:
-    """R2: somebody prepared; the release of a lock without an end still goes through."""
+def test_release_of_permanent_lock_is_retried_when_preempted() -> None:
+    """Two members have promised a higher ballot, so the first attempt fails (R2)."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=None)
     for member in ("2", "3"):
@@ -190,8 +190,8 @@ def test_a_release_whose_first_ballot_was_preempted_is_tried_again() -> None:
     assert _holders(cluster) == [""] * 3
 
 
-def test_a_release_that_cannot_even_wait_is_unknown(monkeypatch: pytest.MonkeyPatch) -> None:
-    """R6: too much waits for this lease at this node; whoever asked hears that it may ask again."""
+def test_release_reports_unknown_outcome_when_queue_is_full(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The ``unknown`` error code indicates that the client may retry (R6)."""
     monkeypatch.setattr(releases, "PENDING_RELEASES_MAX", 0)
     cluster = Cluster()
     alice = holding(cluster, duration_ms=None)
@@ -199,8 +199,8 @@ def test_a_release_that_cannot_even_wait_is_unknown(monkeypatch: pytest.MonkeyPa
     assert _codes(alice) == ["unknown"]
 
 
-def test_h23_a_release_reaches_what_a_take_over_left_behind() -> None:
-    """R2: her node's last ballot was accepted, and nobody heard so; the release names that one."""
+def test_h23_release_frees_lease_when_holders_new_ballot_was_not_acknowledged() -> None:
+    """The members accepted a new ballot for Alice, but their replies were lost. The release must cover it too (R2)."""
     cluster = Cluster()
     alice = holding(cluster)
     cluster.loses = of_kind(Accepted)
@@ -215,8 +215,8 @@ def test_h23_a_release_reaches_what_a_take_over_left_behind() -> None:
     assert _holders(cluster) == [""] * 3
 
 
-def test_a_successor_that_waits_elsewhere_is_left_a_moment() -> None:
-    """Rule 3: Charlie, who waits at the holder's node, stands back for the one that was named."""
+def test_named_successor_on_another_node_takes_precedence_over_local_candidate() -> None:
+    """Charlie waits on the holder's node, which gives Bob a grace period to acquire the lease (rule 3)."""
     cluster = Cluster()
     alice = holding(cluster)
     bob, charlie = cluster[2].client("bob"), cluster[1].client("charlie")
@@ -229,8 +229,8 @@ def test_a_successor_that_waits_elsewhere_is_left_a_moment() -> None:
     assert not charlie.got(Granted)
 
 
-def test_a_successor_that_does_not_come_holds_nobody_up() -> None:
-    """Rule 3: after the grace the lease is anybody's."""
+def test_next_candidate_gets_lease_after_grace_period_for_absent_successor() -> None:
+    """The lease is reserved for a named successor only for ``SUCCESSOR_GRACE_MS`` (rule 3)."""
     cluster = Cluster()
     alice, charlie = holding(cluster), cluster[1].client("charlie")
     charlie.acquire(CHARLIE)
@@ -242,8 +242,8 @@ def test_a_successor_that_does_not_come_holds_nobody_up() -> None:
     assert [granted.term for granted in charlie.got(Granted)] == [2]
 
 
-def test_a_release_is_told_to_those_who_watch_and_to_those_who_wait() -> None:
-    """H21: at every node, and once."""
+def test_release_notifies_watchers_and_wakes_candidates() -> None:
+    """The watchers on every node are notified exactly once (H21)."""
     cluster = Cluster()
     alice, bob = holding(cluster), cluster[3].client("bob")
     bob.acquire(BOB)
@@ -258,8 +258,8 @@ def test_a_release_is_told_to_those_who_watch_and_to_those_who_wait() -> None:
     assert bob.got(Granted)
 
 
-def test_a_late_copy_of_a_release_wakes_and_tells_nobody() -> None:
-    """H23: Bob holds; the release of Alice's value that was repeated on the network stops nothing."""
+def test_delayed_duplicate_release_is_ignored() -> None:
+    """The network redelivers Alice's release after Bob has acquired the lease (H23)."""
     cluster = Cluster()
     copies = Traffic(cluster, of_kind(Release)).messages
     alice = holding(cluster)
@@ -274,8 +274,8 @@ def test_a_late_copy_of_a_release_wakes_and_tells_nobody() -> None:
     assert told == []
 
 
-def test_h23_somebody_else_ends_no_timer_while_the_members_disagree() -> None:
-    """R2: one member has missed Bob's grant and one does not answer, so nothing is chosen yet by what is read."""
+def test_h23_third_party_release_leaves_timers_running_when_members_disagree() -> None:
+    """One member missed Bob's grant and another does not reply, so the read finds no chosen value (R2)."""
     cluster = Cluster()
     cluster.loses = of_kind(Accept, target="1")
     bob = cluster[3].client("bob")
@@ -292,8 +292,8 @@ def test_h23_somebody_else_ends_no_timer_while_the_members_disagree() -> None:
 
 
 @pytest.mark.parametrize("kind", [Renewed, Promise, Accepted])
-def test_h23_somebody_else_ends_no_timer_while_a_holder_changes_its_node(kind: type[Any]) -> None:
-    """R2: it believes on until it is told, whatever its new node is doing for it just now."""
+def test_h23_third_party_release_leaves_timers_running_while_holder_switches_nodes(kind: type[Any]) -> None:
+    """A holder that is switching nodes keeps relying on its lease until it is notified of the loss (R2)."""
     cluster = Cluster()
     holding(cluster, duration_ms=60_000)
     if kind is not Renewed:
@@ -302,7 +302,7 @@ def test_h23_somebody_else_ends_no_timer_while_a_holder_changes_its_node(kind: t
     cluster.holds = of_kind(kind)
     moved.acquire(ALICE, held_term=1)
     cluster.run(10)
-    assert cluster.held, "it is under way"
+    assert cluster.held, "the switch should be in progress"
     other = cluster[2].client("somebody")
     other.tell(ReleaseRequest(1, NAME, ALICE.nonce, is_holder=False))
     cluster.run(10)

@@ -1,4 +1,4 @@
-"""What a node makes of the answers to its renewals (``node/engine/grants/renewals.py``): who is told what."""
+"""Tests for how a node handles renewal replies and reports them to clients (``node/engine/grants/renewals.py``)."""
 
 import pytest
 
@@ -27,8 +27,8 @@ def _held(cluster: Cluster, member: int = 1) -> Tenure:
     return held
 
 
-def test_h34_a_lease_whose_ballot_is_about_to_change_is_not_said_to_be_renewed() -> None:
-    """R6: its take-over is under way, so no Renew carried it; the answer to the keepalive must not cover it."""
+def test_h34_lease_is_not_reported_as_renewed_while_it_is_being_reacquired() -> None:
+    """No Renew message included the lease, so the keepalive reply must list it as failed (R6)."""
     cluster = Cluster()
     alice = _holding(cluster)
     refuse_renewals_at(cluster, 2, 3)
@@ -42,10 +42,8 @@ def test_h34_a_lease_whose_ballot_is_about_to_change_is_not_said_to_be_renewed()
 
 
 @pytest.mark.parametrize("lost", [0, 1, 2])
-def test_h34_a_keepalive_that_needs_several_messages_is_answered_when_all_have_ended(
-    monkeypatch: pytest.MonkeyPatch, lost: int
-) -> None:
-    """R6: five leases, two in a message; one of the three messages is lost: what it carried is named."""
+def test_h34_keepalive_is_answered_after_all_renewal_batches_finish(monkeypatch: pytest.MonkeyPatch, lost: int) -> None:
+    """Five leases are renewed in three batches. One batch is lost, and the reply lists its leases as failed (R6)."""
     monkeypatch.setattr(renewals, "RENEW_ITEMS_MAX", 2)
     cluster = Cluster()
     alice = _holding(cluster, *NAMES)
@@ -66,8 +64,8 @@ def test_h34_a_keepalive_that_needs_several_messages_is_answered_when_all_have_e
     assert answers(alice) == [(seq, 5, tuple(NAMES[2 * lost : 2 * lost + 2]))]
 
 
-def test_what_a_majority_refuses_is_taken_over_however_much_it_is_r5(monkeypatch: pytest.MonkeyPatch) -> None:
-    """R5: two of three were restarted: every lease needs a new ballot now, and the bound is for favours alone."""
+def test_r5_reacquisition_is_not_throttled_when_majority_rejects_renewal(monkeypatch: pytest.MonkeyPatch) -> None:
+    """After two of three nodes restart, every lease urgently needs a new ballot, so ``REACQUIRES_MAX`` is ignored."""
     monkeypatch.setattr(renewals, "REACQUIRES_MAX", 0)
     cluster = Cluster()
     alice = _holding(cluster)
@@ -78,8 +76,8 @@ def test_what_a_majority_refuses_is_taken_over_however_much_it_is_r5(monkeypatch
     assert cluster[2].register().accepted == cluster[2].register().promised == _held(cluster).ballot
 
 
-def test_what_one_member_refuses_is_taken_over_a_few_at_a_time_r5(monkeypatch: pytest.MonkeyPatch) -> None:
-    """R5: one of three was restarted, and refuses all; nobody is in need, so nobody is held up."""
+def test_r5_reacquisition_is_throttled_when_only_one_member_rejects_renewals(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A restarted member rejects all renewals, but a majority still accepts them, so new ballots are not urgent."""
     monkeypatch.setattr(renewals, "REACQUIRES_MAX", 2)
     cluster = Cluster()
     alice = _holding(cluster, *NAMES)
@@ -97,8 +95,8 @@ def test_what_one_member_refuses_is_taken_over_a_few_at_a_time_r5(monkeypatch: p
     assert {answer.failed for answer in alice.got(KeptAlive)} == {()}
 
 
-def test_a_member_that_lacks_values_is_sent_a_few_at_a_time_r2(monkeypatch: pytest.MonkeyPatch) -> None:
-    """R2: it gets the rest with the next keepalives, and nobody starts a ballot for it."""
+def test_r2_member_with_missing_values_is_repaired_in_batches(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each keepalive makes the node resend one batch of missing values, without starting a ballot."""
     monkeypatch.setattr(renewals, "REPAIRS_MAX", 2)
     cluster = Cluster()
     cluster.loses = lambda source, target, message: target == "3" and isinstance(message, Accept | Chosen)
@@ -112,8 +110,8 @@ def test_a_member_that_lacks_values_is_sent_a_few_at_a_time_r2(monkeypatch: pyte
     assert cluster[1].driver.stats.ballots_started == before
 
 
-def test_an_answer_about_the_holder_before_prolongs_nobody_r6() -> None:
-    """R6: node 2 refused Alice's renewal; when that arrives Bob holds, silent: nothing is done in his name."""
+def test_r6_late_renewal_reply_for_previous_holder_does_not_extend_lease() -> None:
+    """The rejection of Alice's renewal arrives when Bob is the holder. Bob has not sent a keepalive."""
     cluster = Cluster()
     alice, bob = _holding(cluster), cluster[1].client("bob")
     bob.acquire(BOB)
@@ -133,8 +131,8 @@ def test_an_answer_about_the_holder_before_prolongs_nobody_r6() -> None:
     assert cluster[2].register().expires_ms == cluster[3].register().expires_ms == expires_ms
 
 
-def test_positions_that_a_renewal_did_not_have_are_no_harm() -> None:
-    """R2: what a peer answers is not trusted: the renewal counts where it was acknowledged, and the node goes on."""
+def test_out_of_range_indexes_in_renewal_reply_are_ignored() -> None:
+    """A malformed reply from one peer must not crash the node or fail the renewal (R2)."""
     cluster = Cluster()
     alice = _holding(cluster)
     cluster.loses = lambda source, target, message: isinstance(message, Renew)
@@ -147,8 +145,8 @@ def test_positions_that_a_renewal_did_not_have_are_no_harm() -> None:
     assert answers(alice) == [(seq, 1, ())]
 
 
-def test_a_renewal_that_nobody_answered_takes_nothing_over_r6() -> None:
-    """R6: without a majority no ballot could win either: the answer names the lease, and no ballot is started."""
+def test_r6_unanswered_renewal_does_not_start_new_ballot() -> None:
+    """Without a majority, a new ballot would fail just like the renewal. The keepalive reply reports the failure."""
     cluster = Cluster()
     alice = _holding(cluster)
     cluster.loses = lambda source, target, message: isinstance(message, Renew)
@@ -160,8 +158,8 @@ def test_a_renewal_that_nobody_answered_takes_nothing_over_r6() -> None:
     assert not alice.got(Lost)
 
 
-def test_a_renewal_does_not_wait_for_a_member_that_has_gone() -> None:
-    """R6: node 2 refuses, node 3 hangs and then loses its connection: there is nobody left to wait for."""
+def test_renewal_does_not_wait_for_disconnected_member() -> None:
+    """Node 2 rejects the renewal, and node 3 hangs and then disconnects, so no reply is outstanding (R6)."""
     cluster = Cluster()
     alice = _holding(cluster)
     refuse_renewals_at(cluster, 2)
@@ -174,8 +172,8 @@ def test_a_renewal_does_not_wait_for_a_member_that_has_gone() -> None:
     assert [answer.failed for answer in alice.got(KeptAlive)] == [(NAME,)]
 
 
-def test_an_ended_renewal_leaves_nothing_behind() -> None:
-    """R6: what comes for it later has no attempt to count for, and no memory is kept for it."""
+def test_finished_renewal_leaves_no_state_behind() -> None:
+    """A finished round is discarded, so it uses no memory and late replies cannot count toward it (R6)."""
     cluster = Cluster()
     alice = _holding(cluster)
     cluster.loses = lambda source, target, message: source == "3" and isinstance(message, Renewed)
@@ -186,8 +184,8 @@ def test_an_ended_renewal_leaves_nothing_behind() -> None:
     assert cluster[1].sessions.renewals._rounds == {}
 
 
-def test_a_lock_without_an_end_is_not_renewed() -> None:
-    """R2: nothing of it runs out, so a keepalive of its holder sends nothing to anybody."""
+def test_permanent_lock_is_not_renewed() -> None:
+    """A permanent lock never expires, so a keepalive causes no Renew message (R2)."""
     cluster = Cluster()
     alice = cluster[1].client("alice")
     alice.acquire(ALICE, duration_ms=None)
@@ -200,8 +198,8 @@ def test_a_lock_without_an_end_is_not_renewed() -> None:
     assert renewed == []
 
 
-def test_h16_a_take_over_counts_from_the_message_before_it() -> None:
-    """R6: a keepalive that comes while it runs has its own clock reading, which no acceptance followed."""
+def test_h16_reacquisition_acknowledges_only_keepalive_received_before_it_started() -> None:
+    """The second keepalive is sent after the members accepted the new ballot, so it must not be acknowledged (R6)."""
     cluster = Cluster()
     alice = _holding(cluster)
     refuse_renewals_at(cluster, 2, 3)
@@ -215,8 +213,8 @@ def test_h16_a_take_over_counts_from_the_message_before_it() -> None:
     assert [answer.seq for answer in alice.got(LeaseConfirmed)] == [first]
 
 
-def test_s10_the_leases_of_one_session_keep_nobody_else_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
-    """One Renew leaves in a turn of the event loop, and first the one of who has to hear soonest."""
+def test_s10_session_with_many_leases_does_not_delay_other_renewals(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The node sends one Renew message per event loop iteration, starting with the most urgent."""
     monkeypatch.setattr(renewals, "RENEW_ITEMS_MAX", 2)
     cluster = Cluster()
     many = cluster[1].client("many")
@@ -242,8 +240,8 @@ def test_s10_the_leases_of_one_session_keep_nobody_else_waiting(monkeypatch: pyt
     assert [len(client.got(KeptAlive)) for client in (many, one)] == [1, 1]
 
 
-def test_a_holder_that_moves_does_not_wait_for_a_silent_member_when_the_others_disagree() -> None:
-    """R2: its first node hangs, and one of the others has restarted: what is left of its time is for a new ballot."""
+def test_holder_switching_nodes_does_not_wait_for_hung_member_when_others_disagree() -> None:
+    """The holder's node hangs and another node rejects renewals. A new ballot must finish before expiry (R2)."""
     cluster = Cluster()
     _holding(cluster)
     refuse_renewals_at(cluster, 3)

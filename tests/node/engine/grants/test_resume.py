@@ -1,4 +1,4 @@
-"""What any node does for a holder that names its leases (S11)."""
+"""Tests for resume requests, which let a holder renew its leases through any node (S11)."""
 
 import pytest
 
@@ -21,7 +21,7 @@ def _resume(cluster: Cluster, request: ResumeRequest = REQUEST, pod: Principal |
     return client
 
 
-def test_it_restarts_the_timers_and_keeps_nothing() -> None:
+def test_resume_restarts_lease_timers_without_storing_state() -> None:
     cluster = Cluster()
     holding(cluster, duration_ms=3_000)
     cluster.run(2_000)
@@ -34,7 +34,7 @@ def test_it_restarts_the_timers_and_keeps_nothing() -> None:
 
 
 @pytest.mark.parametrize("lease", [(NAME, BOB.nonce, 1), (NAME, ALICE.nonce, 2), ("shop/other", ALICE.nonce, 1)])
-def test_it_renews_only_the_nonce_and_term_that_hold(lease: tuple[str, str, int]) -> None:
+def test_resume_does_not_renew_with_wrong_name_nonce_or_term(lease: tuple[str, str, int]) -> None:
     cluster = Cluster()
     holding(cluster, duration_ms=3_000)
     cluster.run(2_000)
@@ -43,7 +43,7 @@ def test_it_renews_only_the_nonce_and_term_that_hold(lease: tuple[str, str, int]
 
 
 @pytest.mark.parametrize("end", ["expired", "released", "promised to another"])
-def test_it_brings_no_lease_back(end: str) -> None:
+def test_resume_does_not_revive_expired_released_or_preempted_lease(end: str) -> None:
     cluster = Cluster()
     alice = holding(cluster, duration_ms=3_000)
     if end == "released":
@@ -57,7 +57,7 @@ def test_it_brings_no_lease_back(end: str) -> None:
 
 
 @pytest.mark.parametrize("request_", [REQUEST, ResumeRequest(7, (("shop/other", ALICE.nonce, 1),))])
-def test_a_node_without_a_majority_says_so_at_once(request_: ResumeRequest) -> None:
+def test_resume_fails_immediately_without_majority(request_: ResumeRequest) -> None:
     cluster = Cluster()
     holding(cluster)
     cluster.crash(1)
@@ -65,7 +65,7 @@ def test_a_node_without_a_majority_says_so_at_once(request_: ResumeRequest) -> N
     assert _resume(cluster, request_).inbox == [Resumed(7, False, (request_.leases[0][0],))]
 
 
-def test_a_node_that_has_not_noticed_the_cut_answers_within_a_third_of_the_duration() -> None:
+def test_resume_during_undetected_partition_fails_within_a_third_of_lease_duration() -> None:
     cluster = Cluster()
     holding(cluster, duration_ms=3_000)
     cluster.loses = of_kind(Renew)
@@ -74,7 +74,7 @@ def test_a_node_that_has_not_noticed_the_cut_answers_within_a_third_of_the_durat
     assert client.inbox == [Resumed(7, False, (NAME,))]
 
 
-def test_a_pod_resumes_only_its_own_leases() -> None:
+def test_pod_can_resume_only_its_own_leases() -> None:
     cluster = Cluster()
     holding(cluster, who=Holder("alice", "uid-1", ALICE.nonce))
     assert _resume(cluster, pod=Principal(False, "shop", pod_uid="uid-1")).inbox == [Resumed(7, True)]
@@ -83,7 +83,7 @@ def test_a_pod_resumes_only_its_own_leases() -> None:
     assert refusal.code == "refused"
 
 
-def test_the_open_requests_of_a_session_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_pending_resume_requests_are_limited_per_session(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(renewals, "RESUMES_MAX", 1)
     cluster = Cluster()
     holding(cluster)

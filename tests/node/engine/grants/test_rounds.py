@@ -1,4 +1,4 @@
-"""How a renewal round counts. The Renew messages of node 1 are held back, and each test answers for the others."""
+"""Tests for how a renewal round counts replies. Each test intercepts node 1's Renew messages and fakes the replies."""
 
 from typing import Any
 
@@ -16,12 +16,12 @@ from support.core import ALICE, BOB
 from support.nodes import KEY, NAME, Client, Cluster, holding, of_kind, seal
 
 ANSWER_MS = 300
-"""When a keepalive for a lease of one second is answered at the latest."""
+"""The deadline for answering a keepalive for a one-second lease."""
 OTHER = "shop/other"
 
 
 def _renewing(size: int = 3) -> tuple[Cluster, Client]:
-    """Return a quorum in which Alice has sent a keepalive for two leases."""
+    """Return a cluster and Alice's client, which has sent a keepalive for two leases."""
     cluster = Cluster(size)
     alice = holding(cluster, duration_ms=1_000)
     alice.acquire(BOB, name=OTHER)
@@ -33,7 +33,7 @@ def _renewing(size: int = 3) -> tuple[Cluster, Client]:
 
 
 def _confirming(size: int = 3) -> tuple[Cluster, list[tuple[bool, str, str]]]:
-    """Return a quorum in which node 1 confirms a value of node 2, and the results of that."""
+    """Return a cluster in which node 1 is confirming a grant by node 2, and a list that receives the result."""
     cluster, results = Cluster(size), []
     holding(cluster, 2)
     cluster.holds = of_kind(Renew)
@@ -71,7 +71,7 @@ def test_each_lease_may_be_renewed_by_a_different_majority() -> None:
     assert _counts(cluster) == (2, 0, 0)
 
 
-def test_a_refusal_by_a_majority_is_answered_without_the_last_member() -> None:
+def test_rejection_by_majority_is_reported_without_waiting_for_last_member() -> None:
     cluster, alice = _renewing(5)
     _answer(cluster, "23", nacked=(1,))
     assert _failed(alice) == []
@@ -81,7 +81,7 @@ def test_a_refusal_by_a_majority_is_answered_without_the_last_member() -> None:
     assert _counts(cluster) == (1, 1, 0)
 
 
-def test_answers_of_another_epoch_or_of_no_member_do_not_count() -> None:
+def test_replies_from_other_epochs_or_non_members_are_ignored() -> None:
     cluster, alice = _renewing()
     _answer(cluster, "2", epoch=-1)
     _answer(cluster, "9", nacked=(0,))
@@ -90,7 +90,7 @@ def test_answers_of_another_epoch_or_of_no_member_do_not_count() -> None:
     assert _sent(cluster, Prepare) == []
 
 
-def test_sessions_share_a_round_and_each_is_answered_at_its_own_limit() -> None:
+def test_sessions_in_same_renewal_round_time_out_at_their_own_deadlines() -> None:
     cluster = Cluster()
     slow, quick = holding(cluster, duration_ms=2_000), cluster[1].client()
     quick.acquire(BOB, name=OTHER)
@@ -108,7 +108,7 @@ def test_sessions_share_a_round_and_each_is_answered_at_its_own_limit() -> None:
 
 
 @pytest.mark.parametrize(("limit", "expected"), [(2, (2, (NAME, OTHER))), (1, (0, ()))])
-def test_an_answer_that_cannot_name_all_failures_renews_nothing(
+def test_keepalive_reply_confirms_no_leases_when_failure_list_exceeds_limit(
     monkeypatch: pytest.MonkeyPatch, limit: int, expected: tuple[int, tuple[str, ...]]
 ) -> None:
     monkeypatch.setattr("leaderlease.node.engine.grants.renewals.FAILED_MAX", limit)
@@ -117,7 +117,7 @@ def test_an_answer_that_cannot_name_all_failures_renews_nothing(
     assert [(kept.ordinal, kept.failed) for kept in alice.got(wire.KeptAlive)] == [expected]
 
 
-def test_an_answer_has_the_mark_of_its_leases_and_lists_them_on_request() -> None:
+def test_keepalive_reply_includes_lease_checksum_and_lists_leases_on_request() -> None:
     cluster, alice = _renewing()
     cluster.let_through()
     alice.tell(wire.KeepAlive(9, wants_list=True))
@@ -133,7 +133,7 @@ def test_an_answer_has_the_mark_of_its_leases_and_lists_them_on_request() -> Non
     assert alice.got(wire.KeptAlive)[-1] == wire.KeptAlive(4, 3, (), second)
 
 
-def test_k7_a_repeated_round_counts_only_new_answers_and_gets_its_full_time() -> None:
+def test_k7_restarted_renewal_round_ignores_old_replies_and_resets_timeout() -> None:
     cluster, alice = _renewing(5)
     _answer(cluster, "2")
     cluster.run(ANSWER_MS - 1)
@@ -146,14 +146,14 @@ def test_k7_a_repeated_round_counts_only_new_answers_and_gets_its_full_time() ->
     assert _failed(alice) == [(NAME, OTHER)]
 
 
-def test_k7_a_round_that_was_answered_is_not_repeated() -> None:
+def test_k7_completed_renewal_round_is_not_restarted() -> None:
     cluster, _ = _renewing()
     _answer(cluster, "2")
     cluster[1].sessions.renewals.again()
     assert len(_sent(cluster, Renew)) == 1
 
 
-def test_k5_a_new_epoch_refuses_a_confirmation_and_repeats_the_other_rounds() -> None:
+def test_k5_epoch_change_aborts_pending_grant_confirmation_and_restarts_renewals() -> None:
     cluster, results = _confirming()
     bob = cluster[1].client()
     bob.acquire(BOB, name=OTHER)
@@ -165,7 +165,7 @@ def test_k5_a_new_epoch_refuses_a_confirmation_and_repeats_the_other_rounds() ->
     assert (results, _failed(bob)) == ([(False, Rejections.TOO_MANY, "")], [()])
 
 
-def test_between_two_epochs_a_round_waits_for_a_bounded_time() -> None:
+def test_renewal_round_times_out_if_next_epoch_does_not_start() -> None:
     cluster, alice = _renewing()
     seal(cluster)
     cluster.run(MOVE_MAX_MS - 1)
@@ -185,7 +185,7 @@ def test_between_two_epochs_a_round_waits_for_a_bounded_time() -> None:
         ("", "2", CONFIRM_TIMEOUT_MS, False, Rejections.NONE),
     ],
 )
-def test_a_confirmation_reports_once_how_five_members_answered(
+def test_grant_confirmation_reports_its_outcome_exactly_once(
     refusing: str, agreeing: str, after_ms: int, is_renewed: bool, refused: Rejections
 ) -> None:
     cluster, results = _confirming(5)
@@ -203,7 +203,7 @@ def test_a_confirmation_reports_once_how_five_members_answered(
     assert _counts(cluster) == (7 + is_renewed, 0, 0)
 
 
-def test_a_member_is_sent_the_values_that_it_lacks_and_that_are_still_held() -> None:
+def test_member_is_sent_missing_values_only_for_leases_still_held() -> None:
     cluster, alice = _renewing()
     alice.release(ALICE)
     _answer(cluster, "2", unknown=(0, 2, 1))
@@ -211,7 +211,7 @@ def test_a_member_is_sent_the_values_that_it_lacks_and_that_are_still_held() -> 
     assert _sent(cluster, Accept) == [Accept(1, LEASE + OTHER, register.accepted, register.value)]
 
 
-def test_k6_a_value_of_an_earlier_epoch_reaches_a_member_under_a_new_ballot() -> None:
+def test_k6_repairing_value_from_earlier_epoch_uses_new_ballot() -> None:
     cluster = Cluster()
     alice = holding(cluster)
     cluster.compact()
@@ -222,7 +222,7 @@ def test_k6_a_value_of_an_earlier_epoch_reaches_a_member_under_a_new_ballot() ->
     assert ([prepare.key for prepare in _sent(cluster, Prepare)], _sent(cluster, Accept)) == ([KEY], [])
 
 
-def test_a_permanent_lock_joins_one_round_in_each_period() -> None:
+def test_permanent_lock_is_included_in_one_renewal_round_per_period() -> None:
     cluster = Cluster()
     alice = holding(cluster, duration_ms=None)
     cluster.holds = of_kind(Renew)
@@ -234,7 +234,7 @@ def test_a_permanent_lock_joins_one_round_in_each_period() -> None:
 
 
 @pytest.mark.parametrize("is_refused", [False, True])
-def test_a_session_that_spans_two_rounds_hears_of_exactly_its_own_failures(
+def test_session_split_across_two_rounds_receives_only_its_own_failures(
     monkeypatch: pytest.MonkeyPatch, is_refused: bool
 ) -> None:
     monkeypatch.setattr("leaderlease.node.engine.grants.renewals.RENEW_ITEMS_MAX", 2)
@@ -254,7 +254,7 @@ def test_a_session_that_spans_two_rounds_hears_of_exactly_its_own_failures(
     assert _counts(cluster) == ((0, 3, 0) if is_refused else (3, 0, 0))
 
 
-def test_refusals_of_different_leases_by_a_majority_decide_nothing_yet() -> None:
+def test_rejections_of_different_leases_do_not_add_up_to_a_majority() -> None:
     cluster, alice = _renewing(5)
     _answer(cluster, "23", nacked=(0,))
     _answer(cluster, "4", nacked=(1,))
@@ -263,7 +263,7 @@ def test_refusals_of_different_leases_by_a_majority_decide_nothing_yet() -> None
     assert _failed(alice) == [()]
 
 
-def test_s1_the_mark_follows_repeated_and_replaced_grants() -> None:
+def test_s1_session_checksum_tracks_repeated_replaced_and_dropped_grants() -> None:
     cluster = Cluster()
     session = holding(cluster).session
     tenure = session.tenures[KEY]

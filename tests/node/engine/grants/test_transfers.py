@@ -1,4 +1,4 @@
-"""Requests to step down between nodes: they reach the holder that was meant, and no later one."""
+"""Tests that step-down requests between nodes reach the intended holder and never a later one."""
 
 from leaderlease.paxos.messages import StepDown
 from leaderlease.wire.session import (
@@ -15,14 +15,14 @@ from support.nodes import NAME, Client, Cluster, declare, holding, of_kind
 
 
 def next_holder(cluster: Cluster, before: Client) -> Client:
-    """Let Alice release, and Bob hold at the same node; return his session."""
+    """Release Alice's lease, acquire it for Bob on the same node, and return Bob's client."""
     before.release(ALICE)
     cluster.run(100)
     return holding(cluster, who=BOB)
 
 
-def test_the_node_of_the_holder_passes_a_request_on() -> None:
-    """With the successor, and it answers with the term that will end."""
+def test_step_down_request_is_forwarded_to_holder_from_any_node() -> None:
+    """The holder receives the successor's name, and the caller receives the term that will end."""
     cluster = Cluster()
     bob = next_holder(cluster, holding(cluster))
     for member in (1, 2):
@@ -34,8 +34,8 @@ def test_the_node_of_the_holder_passes_a_request_on() -> None:
         assert operator.got(Done) == [Done(1, 2)]
 
 
-def test_a_holder_is_not_asked_to_step_down_in_favour_of_itself() -> None:
-    """The request was meant for Alice, who has released the lease to Bob meanwhile."""
+def test_holder_is_not_asked_to_step_down_in_favor_of_itself() -> None:
+    """The request was meant for Alice, but Bob has already acquired the lease."""
     cluster = Cluster()
     bob = next_holder(cluster, holding(cluster))
     for member in (1, 2):
@@ -46,8 +46,7 @@ def test_a_holder_is_not_asked_to_step_down_in_favour_of_itself() -> None:
         assert operator.got(Done) == [Done(1, 2)]
 
 
-def test_a_request_that_comes_late_asks_no_later_holder() -> None:
-    """It was meant for Alice, who has released it meanwhile."""
+def test_delayed_step_down_request_does_not_reach_next_holder() -> None:
     cluster = Cluster()
     alice = holding(cluster)
     cluster.holds = of_kind(StepDown)
@@ -61,8 +60,8 @@ def test_a_request_that_comes_late_asks_no_later_holder() -> None:
     assert not bob.got(StepDownRequested)
 
 
-def test_a_release_for_another_that_comes_late_ends_no_later_holder() -> None:
-    """Somebody has released Alice's lease by her nonce; when her node hears of it, Bob holds there."""
+def test_delayed_third_party_release_does_not_affect_next_holder() -> None:
+    """The release uses Alice's nonce, but Bob is the holder by the time it reaches her node."""
     cluster = Cluster()
     alice = holding(cluster)
     cluster.holds = of_kind(StepDown)
@@ -78,8 +77,8 @@ def test_a_release_for_another_that_comes_late_ends_no_later_holder() -> None:
     assert cluster[1].holder() == BOB.name
 
 
-def test_a_step_down_of_a_lease_that_admits_nobody_is_refused() -> None:
-    """Otherwise nobody would lead until somebody is admitted again."""
+def test_step_down_is_rejected_while_lease_is_paused() -> None:
+    """A paused lease accepts no candidates, so a step-down would leave it without a holder."""
     cluster = Cluster()
     declare(cluster, Spec(3_000))
     alice = holding(cluster)
@@ -91,8 +90,8 @@ def test_a_step_down_of_a_lease_that_admits_nobody_is_refused() -> None:
     assert not alice.got(StepDownRequested)
 
 
-def test_a_step_down_reaches_a_holder_that_is_between_two_nodes() -> None:
-    """Its node has just gone: the request waits for the one that it comes to, and is then said to be done."""
+def test_step_down_request_reaches_holder_that_is_switching_nodes() -> None:
+    """The holder's node has crashed. The request stays pending until the holder reconnects to another node."""
     cluster = Cluster()
     alice = holding(cluster)
     alice.cut()
@@ -108,8 +107,8 @@ def test_a_step_down_reaches_a_holder_that_is_between_two_nodes() -> None:
     assert [done.term for done in operator.got(Done)] == [1]
 
 
-def test_a_step_down_that_reaches_nobody_is_unknown_in_the_end() -> None:
-    """The holder's process is gone, and its lease runs on."""
+def test_undeliverable_step_down_request_reports_unknown_outcome() -> None:
+    """The holder has disconnected, but its lease has not expired."""
     cluster = Cluster()
     holding(cluster).cut()
     operator = cluster[2].client("operator")

@@ -1,4 +1,4 @@
-"""What watchers see at a node that has missed an announcement (``engine/grants/views.py``)."""
+"""Tests for watch events on a node that missed a Chosen message (``engine/grants/views.py``)."""
 
 import pytest
 
@@ -19,7 +19,7 @@ def watching(cluster: Cluster) -> Client:
 
 
 def seen(watcher: Client) -> list[str]:
-    """Return the kinds of the transitions that it got."""
+    """Return the kinds of the transitions that the watcher received."""
     return [transition.kind for transition in watcher.got(Transition)]
 
 
@@ -32,7 +32,7 @@ def seen(watcher: Client) -> list[str]:
         (None, True, ["resync"]),
     ],
 )
-def test_watchers_learn_of_a_term_whose_announcement_was_lost(
+def test_watchers_are_notified_even_if_chosen_message_is_lost(
     duration_ms: int | None, releases: bool, expected: list[str]
 ) -> None:
     cluster = Cluster()
@@ -44,7 +44,7 @@ def test_watchers_learn_of_a_term_whose_announcement_was_lost(
     assert seen(watcher) == expected
 
 
-def test_a_release_that_overtakes_the_announcement_is_reported() -> None:
+def test_release_arriving_before_chosen_message_is_still_reported() -> None:
     cluster = Cluster()
     cluster.holds = of_kind(Chosen, target="3")
     watcher = watching(cluster)
@@ -55,7 +55,7 @@ def test_a_release_that_overtakes_the_announcement_is_reported() -> None:
     assert seen(watcher) == ["acquired", "released"]
 
 
-def test_a_value_is_reported_only_when_a_majority_has_it() -> None:
+def test_grant_is_not_reported_to_watchers_without_majority() -> None:
     cluster = Cluster()
     cluster.loses = of_kind(Accept, source="3")
     watcher = watching(cluster)
@@ -65,7 +65,7 @@ def test_a_value_is_reported_only_when_a_majority_has_it() -> None:
 
 
 @pytest.mark.parametrize("duration_ms", [200, 60_000])
-def test_an_unanswered_read_is_repeated(duration_ms: int) -> None:
+def test_unanswered_quorum_read_is_retried(duration_ms: int) -> None:
     cluster = Cluster()
     cluster.loses = of_kind(Chosen)
     watcher = watching(cluster)
@@ -78,7 +78,7 @@ def test_an_unanswered_read_is_repeated(duration_ms: int) -> None:
     assert seen(watcher)[0] == "acquired"
 
 
-def test_an_announced_value_is_not_read() -> None:
+def test_no_quorum_read_is_needed_when_chosen_message_arrives() -> None:
     cluster = Cluster()
     holding(cluster)
     cluster.holds = of_kind(Peek)
@@ -87,7 +87,7 @@ def test_an_announced_value_is_not_read() -> None:
 
 
 @pytest.mark.parametrize("bound", ["KEYS_MAX", "READS_MAX"])
-def test_many_missed_announcements_are_read_in_parts(monkeypatch: pytest.MonkeyPatch, bound: str) -> None:
+def test_missed_grants_are_read_in_batches(monkeypatch: pytest.MonkeyPatch, bound: str) -> None:
     monkeypatch.setattr(views, bound, 2)
     cluster = Cluster()
     cluster.loses = of_kind(Chosen)
@@ -100,7 +100,7 @@ def test_many_missed_announcements_are_read_in_parts(monkeypatch: pytest.MonkeyP
     assert len(seen(watcher)) == 3
 
 
-def test_a_lease_that_keeps_changing_delays_no_other() -> None:
+def test_frequently_changing_lease_does_not_delay_events_for_other_leases() -> None:
     cluster = Cluster()
     cluster.loses = of_kind(Chosen)
     watcher, holder = watching(cluster), holding(cluster)
@@ -112,7 +112,7 @@ def test_a_lease_that_keeps_changing_delays_no_other() -> None:
 
 @pytest.mark.parametrize("releases", [False, True])
 @pytest.mark.parametrize("source", ["disk", "copy"])
-def test_a_new_watch_begins_with_what_was_stored_or_copied(source: str, releases: bool) -> None:
+def test_new_watch_starts_with_state_restored_from_disk_or_peers(source: str, releases: bool) -> None:
     cluster = Cluster()
     if source == "copy":
         cluster.loses = of_kind(Accept, Chosen, target="3")
@@ -131,7 +131,7 @@ def test_a_new_watch_begins_with_what_was_stored_or_copied(source: str, releases
     assert not cluster[3].driver.stats.leader_changes.total()
 
 
-def test_watchers_learn_at_once_of_a_term_that_was_copied() -> None:
+def test_watchers_are_notified_immediately_of_term_copied_from_peers() -> None:
     cluster = Cluster()
     cluster.loses = of_kind(Accept, Chosen, target="3")
     watcher = watching(cluster)
@@ -140,7 +140,7 @@ def test_watchers_learn_at_once_of_a_term_that_was_copied() -> None:
     assert seen(watcher) == ["acquired", "released"]
 
 
-def test_a_compaction_does_not_end_a_copied_term_for_watchers() -> None:
+def test_compaction_does_not_report_copied_lease_as_expired() -> None:
     cluster = Cluster()
     cluster.loses = of_kind(Accept, Chosen, target="3")
     watcher = watching(cluster)

@@ -1,4 +1,4 @@
-"""The queue of a lease keeps its order, and many candidates cost linear time. Steps are counted, not timed."""
+"""A lease's candidate queue stays sorted, and its cost grows linearly (S10). Steps are counted, not timed."""
 
 from typing import Any
 
@@ -29,7 +29,7 @@ def candidate(number: int, name: str = "", **info: Any) -> Candidate:
 
 
 @given(st.lists(st.sets(st.integers(0, 80), max_size=3) | st.sets(st.integers(0, 80)), max_size=40))
-def test_runs_hold_the_same_items_as_a_sorted_set(changes: list[set[int]]) -> None:
+def test_chunked_sorted_sequence_behaves_like_sorted_set(changes: list[set[int]]) -> None:
     runs: ordered.Runs = ()
     model: set[tuple[int]] = set()
     with pytest.MonkeyPatch.context() as patch:
@@ -48,7 +48,7 @@ def test_runs_hold_the_same_items_as_a_sorted_set(changes: list[set[int]]) -> No
 
 @pytest.mark.parametrize("preference", ["", "Priority", "Ordinal", "NewestReplicaSet"])
 @given(st.lists(st.tuples(st.sampled_from(["join", "join", "leave", "turn"]), st.integers(1, 20), st.integers(0, 2))))
-def test_the_queue_is_in_the_order_of_rank_after_every_change(preference: str, changes: list[Any]) -> None:
+def test_queue_stays_sorted_by_rank_after_every_change(preference: str, changes: list[Any]) -> None:
     queue, model = EMPTY_QUEUE, dict[int, Candidate]()
     for change, number, priority in changes:
         if change == "join" and number not in model:
@@ -65,19 +65,19 @@ def test_the_queue_is_in_the_order_of_rank_after_every_change(preference: str, c
         assert set(queue.of_session(1)) == {who for who in model.values() if who.session == 1}
 
 
-def test_a_holder_stays_first_when_another_candidate_is_pinned() -> None:
+def test_holder_is_second_in_queue_when_another_candidate_is_pinned_to_front() -> None:
     moved, stale, ready = replace(candidate(1, is_unready=True), held_term=3), candidate(2), candidate(3)
     queue = EMPTY_QUEUE.joined(ready).led_by(moved).led_by(stale).ranked("", stale.nonce)
     assert list(queue) == [stale, moved, ready]
 
 
-def test_a_candidate_that_is_no_longer_pinned_returns_to_its_rank() -> None:
+def test_unpinned_candidate_returns_to_its_ranked_position() -> None:
     unready, ready = candidate(1, is_unready=True), candidate(2)
     assert list(EMPTY_QUEUE.joined(ready).led_by(unready).ranked("", "")) == [ready, unready]
 
 
 @pytest.mark.parametrize(("replicas", "first"), [(REPLICAS_MAX - 1, "b"), (REPLICAS_MAX, "a")])
-def test_a_late_replica_dates_only_a_small_replica_set(replicas: int, first: str) -> None:
+def test_replicaset_age_ignores_pods_that_join_after_replica_limit_is_reached(replicas: int, first: str) -> None:
     queue = EMPTY_QUEUE.ranked("NewestReplicaSet", "").joined(candidate(100, "app-b-0", since_ms=20))
     for number in range(replicas):
         queue = queue.joined(candidate(number, f"app-a-{number}", since_ms=30))
@@ -86,7 +86,7 @@ def test_a_late_replica_dates_only_a_small_replica_set(replicas: int, first: str
 
 
 class Crowd:
-    """Candidates of one held lease at one node, in one session or each in its own."""
+    """A group of candidates waiting for the same lease on one node, in either a shared session or separate sessions."""
 
     def __init__(self, size: int, preference: str, *, is_shared: bool) -> None:
         self.cluster = Cluster(1)
@@ -98,7 +98,7 @@ class Crowd:
         self.sessions = list(dict.fromkeys(self.clients))
 
     def ask(self) -> None:
-        """Each is older than all before it, which changes the age of its ReplicaSet."""
+        """Enqueue all candidates. Each is older than the previous ones, which changes the age of its ReplicaSet."""
         for number, client in enumerate(self.clients, 1):
             holder = candidate(number).holder
             client.tell(wire.AcquireRequest(number, 1, NAME, holder, 0, True, 0, number % 9, 10**6 - number))
@@ -159,15 +159,15 @@ ACTIONS = ["ask", "cancel", "disconnect", "speak_again", "redeclare", "refuse", 
     ],
 )
 @pytest.mark.parametrize("action", ACTIONS)
-def test_s10_a_candidate_costs_no_more_steps_in_a_long_queue(
+def test_cost_per_candidate_stays_bounded_as_queue_grows(
     action: str, size: int, preference: str, is_shared: bool
 ) -> None:
     few, many = (steps_for_each(count, action, preference, is_shared) for count in (100, size))
-    # Changing single entries takes three times the steps of building a short queue again.
+    # Updating entries one by one takes three times as many steps as rebuilding a short queue.
     assert many < (4 if size == WAITERS_MAX else 1.3) * few
 
 
-def test_s10_a_cancel_costs_no_more_steps_in_a_session_with_many_leases() -> None:
+def test_cancel_cost_does_not_grow_with_number_of_leases_in_session() -> None:
     def steps_with(leases: int) -> int:
         cluster = Cluster(1)
         client: Client = cluster[1].client()
@@ -180,7 +180,7 @@ def test_s10_a_cancel_costs_no_more_steps_in_a_session_with_many_leases() -> Non
     assert steps_with(300) < 1.1 * steps_with(2)
 
 
-def test_a_long_queue_gets_a_new_duration_in_steps_but_is_refused_at_once() -> None:
+def test_duration_change_updates_long_queue_in_batches_but_pausing_empties_it_at_once() -> None:
     crowd = Crowd(3 * STEP_ITEMS, "None", is_shared=True)
     crowd.ask()
     sessions = crowd.cluster[1].sessions

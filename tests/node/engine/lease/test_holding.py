@@ -1,4 +1,4 @@
-"""What a node does for the holder that it serves (``node/engine/lease/holding.py``), and how it learns of a loss."""
+"""Tests for how a node maintains a holder's lease and detects its loss (``node/engine/lease/holding.py``)."""
 
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Value
@@ -19,8 +19,8 @@ from support.nodes import (
 )
 
 
-def test_a_take_over_that_meets_another_holder_is_a_loss_and_said_at_once_h18() -> None:
-    """R6: three guards of Bob: this nonce will not hold again, so its client should not wait for its time to end."""
+def test_h18_loss_is_reported_immediately_when_reacquisition_finds_another_holder() -> None:
+    """Once Bob holds the lease, Alice's term cannot continue, so she is notified before her deadline (R6)."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     cluster.loses = between("12", "13")
@@ -37,8 +37,8 @@ def test_a_take_over_that_meets_another_holder_is_a_loss_and_said_at_once_h18() 
     assert not bob.got(Lost)
 
 
-def test_a_node_learns_from_a_hint_that_its_holder_has_lost() -> None:
-    """R6: another node had Bob chosen; Alice's node says so at once, and serves her no more."""
+def test_holder_loses_lease_when_chosen_message_names_another_holder() -> None:
+    """Another node granted the lease to Bob. Alice's node notifies her immediately and stops renewing (R6)."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     cluster[1].driver.on_message("2", Chosen(1, KEY, Ballot(9, "2", 1), Value(2, BOB, 1_000), "acquired"))
@@ -46,8 +46,8 @@ def test_a_node_learns_from_a_hint_that_its_holder_has_lost() -> None:
     assert lease_at(cluster).tenure is None
 
 
-def test_a_hint_of_an_older_ballot_costs_no_lease() -> None:
-    """R6: it comes late, from before Alice's grant."""
+def test_holder_keeps_lease_when_chosen_message_has_older_ballot() -> None:
+    """The delayed message predates Alice's grant (R6)."""
     cluster = Cluster()
     cluster[1].driver.proposer.observe(Ballot(7, "1", 1))
     alice = holding(cluster, duration_ms=1_000)
@@ -56,31 +56,30 @@ def test_a_hint_of_an_older_ballot_costs_no_lease() -> None:
     assert lease_at(cluster).tenure is not None
 
 
-def test_h18_a_hint_of_another_term_of_the_same_nonce_is_a_loss() -> None:
-    """R6: a nonce has one term that was ever believed."""
+def test_h18_holder_loses_lease_when_chosen_message_has_its_nonce_but_newer_term() -> None:
+    """A client holds at most one term under a given nonce (R6)."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     cluster[1].driver.on_message("2", Chosen(1, KEY, Ballot(9, "2", 1), Value(3, ALICE, 1_000), "acquired"))
     assert [lost.reason for lost in alice.got(Lost)] == [said.TERM_ENDED]
 
 
-def test_hints_about_other_registers_change_no_lease() -> None:
-    """H21: a configuration or a declaration that was chosen is nobody's lease."""
+def test_chosen_message_for_non_lease_register_does_not_affect_leases() -> None:
+    """Configurations and declarations are also chosen values, but they are not leases (H21)."""
     cluster = Cluster()
     cluster[1].driver.on_message("2", Chosen(1, "s/shop/lock", Ballot(9, "2", 1), Value(2, BOB, 1_000), "acquired"))
     assert list(cluster[1].driver.chosen.views) == []
     assert cluster[1].leases.states == {}
 
 
-def test_a_proposer_counts_on_from_a_hint_r3() -> None:
-    """R3: what was chosen is a ballot that was seen."""
+def test_r3_next_ballot_exceeds_ballot_seen_in_chosen_message() -> None:
     cluster = Cluster()
     cluster[1].driver.on_message("2", Chosen(1, KEY, Ballot(70, "2", 1), Value(2, BOB, 1_000), "acquired"))
     assert cluster[1].driver.proposer.next_ballot().counter == 71
 
 
-def test_a_grant_at_a_node_ends_what_it_kept_for_another_holder() -> None:
-    """R6: Alice's timers ended unnoticed by her node, which then had Bob chosen: she is told before he is."""
+def test_previous_holder_is_notified_of_loss_when_its_node_grants_lease_again() -> None:
+    """Alice's lease has expired, but her node still tracks her as the holder when it elects Bob (R6)."""
     cluster = Cluster()
     alice, bob = holding(cluster, duration_ms=1_000), cluster[1].client("bob")
     bob.acquire(BOB)
@@ -90,8 +89,8 @@ def test_a_grant_at_a_node_ends_what_it_kept_for_another_holder() -> None:
     assert alice.session.tenures == {}
 
 
-def test_h23_a_session_that_has_gone_is_renewed_and_taken_over_by_nobody() -> None:
-    """R6: its leases live until they expire; a timer that still runs for one prolongs nothing."""
+def test_h23_lease_is_not_renewed_or_reacquired_after_session_closes() -> None:
+    """The lease remains until it expires. A pending retry timer must not extend it (R6)."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     refuse_renewals_at(cluster, 2, 3)
@@ -107,8 +106,8 @@ def test_h23_a_session_that_has_gone_is_renewed_and_taken_over_by_nobody() -> No
     assert lease_at(cluster).tenure is None
 
 
-def test_a_take_over_is_tried_again_for_one_duration_after_a_keepalive_r6() -> None:
-    """R6: then nobody renews for a holder that says nothing."""
+def test_r6_reacquisition_retries_stop_one_lease_duration_after_keepalive() -> None:
+    """A node must not keep renewing for a holder that has stopped sending keepalives."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     refuse_renewals_at(cluster, 2, 3)
@@ -118,11 +117,11 @@ def test_a_take_over_is_tried_again_for_one_duration_after_a_keepalive_r6() -> N
     before = cluster[1].driver.stats.ballots_started
     cluster.run(5_000)
     assert cluster[1].driver.stats.ballots_started == before
-    assert before > 2, "it was tried again while it could help"
+    assert before > 2, "the takeover should be retried until the deadline"
 
 
-def test_a_keepalive_does_not_extend_the_time_of_a_take_over_that_another_began_r6() -> None:
-    """R6: attempts that follow each other count from the keepalive that asked for the first."""
+def test_r6_retries_do_not_extend_reacquisition_deadline() -> None:
+    """The deadline is measured from the keepalive that triggered the first attempt."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     refuse_renewals_at(cluster, 2, 3)

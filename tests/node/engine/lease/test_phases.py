@@ -81,7 +81,7 @@ def _results_of_attempt(state: Lease) -> Iterator[events.Event]:
 
 
 def _summary(state: Lease) -> Hashable:
-    """The search visits one state for each summary, so it ends although times and counters grow."""
+    """Return a key for ``state`` that omits times and counters, so that the state space search terminates."""
     probe = state.attempt if isinstance(state.attempt, Probing) else None
     return (
         phase_of(state),
@@ -92,7 +92,7 @@ def _summary(state: Lease) -> Hashable:
     )
 
 
-def test_table_equals_the_transitions_that_are_reachable_from_idle() -> None:
+def test_state_table_lists_exactly_the_transitions_reachable_from_idle_state() -> None:
     reached: set[Transition] = set()
     pending, visited = deque([lease()]), {_summary(lease())}
     while pending:

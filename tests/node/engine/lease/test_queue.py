@@ -1,4 +1,4 @@
-"""Grants and the queue of a node (``node/engine/lease/queue.py``): who is told that it holds."""
+"""Tests for a node's candidate queue and the conditions for a grant (``node/engine/lease/queue.py``)."""
 
 import pytest
 
@@ -31,8 +31,8 @@ from support.traffic import Traffic
 
 
 @pytest.mark.parametrize("is_waiting", [True, False])
-def test_h13_nobody_is_granted_what_no_majority_has_accepted(is_waiting: bool) -> None:
-    """R6, R7: the Accepts were sent and one member took them; the time ran out, and that is no yes."""
+def test_h13_lease_is_not_granted_unless_majority_accepts(is_waiting: bool) -> None:
+    """Only one member accepts the value before the attempt times out (R6, R7)."""
     cluster = Cluster()
     alice = cluster[1].client("alice")
     cluster.loses = of_kind(Accept, source="1")
@@ -42,8 +42,8 @@ def test_h13_nobody_is_granted_what_no_majority_has_accepted(is_waiting: bool) -
     assert not alice.got(Granted)
 
 
-def test_h16_a_grant_names_the_message_before_its_round_and_not_a_later_one() -> None:
-    """R6: her keepalive came while the acceptances were under way: no round followed it."""
+def test_h16_grant_uses_last_sequence_number_received_before_its_ballot_started() -> None:
+    """Alice's keepalive arrives while the Accepted replies are in flight, so the grant must not acknowledge it (R6)."""
     cluster = Cluster()
     alice = cluster[1].client("alice")
     cluster.holds = of_kind(Accepted, target="1")
@@ -56,8 +56,8 @@ def test_h16_a_grant_names_the_message_before_its_round_and_not_a_later_one() ->
     assert [granted.seq for granted in alice.got(Granted)] == [1]
 
 
-def test_h16_a_take_over_that_succeeds_at_once_names_the_keepalive_that_it_followed() -> None:
-    """R6: and none that the client never sent."""
+def test_h16_immediate_reacquisition_acknowledges_keepalive_that_triggered_it() -> None:
+    """The confirmation must not carry a sequence number that the client never sent (R6)."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     refuse_renewals_at(cluster, 2, 3)
@@ -67,8 +67,8 @@ def test_h16_a_take_over_that_succeeds_at_once_names_the_keepalive_that_it_follo
     assert [kept.seq for kept in alice.got(LeaseConfirmed)] == [seq]
 
 
-def test_h18_a_node_that_is_asked_to_go_on_with_a_term_grants_no_other() -> None:
-    """R6, R7: Alice believed term 1 until it ran out; whoever asks for her with that term gets no second one."""
+def test_h18_resuming_expired_term_does_not_grant_new_term() -> None:
+    """Alice tries to resume term 1 after it has expired and Bob has held the lease (R6, R7)."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     alice.cut()
@@ -82,11 +82,11 @@ def test_h18_a_node_that_is_asked_to_go_on_with_a_term_grants_no_other() -> None
     late.acquire(ALICE, held_term=1)
     cluster.run(100)
     assert not late.got(Granted)
-    assert late.got(Denied), "and however long it would have waited, it hears so"
+    assert late.got(Denied), "the request is denied even though the client is willing to wait"
 
 
-def test_h18_a_take_over_wins_no_other_term() -> None:
-    """R6, R7: Alice's node was cut off while her term ended and Bob's began and ended; it goes on for nobody."""
+def test_h18_reacquiring_lost_lease_does_not_grant_new_term() -> None:
+    """Alice's node is partitioned while her term expires and Bob acquires and releases the lease (R6, R7)."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     cluster.loses = between("12", "13")
@@ -104,8 +104,8 @@ def test_h18_a_take_over_wins_no_other_term() -> None:
     assert not [accepted for accepted in (cluster[n].holder() for n in (2, 3)) if accepted == "alice"]
 
 
-def test_h35_who_asks_for_its_own_lease_is_not_held_up_by_the_guard_of_its_own_node() -> None:
-    """R1: Alice's connection was cut, and she asks again at the same node: the guard there is her own."""
+def test_h35_holder_reconnecting_to_same_node_regains_lease_without_waiting() -> None:
+    """The lease is still reserved for Alice, so she must not have to wait for it to expire (R1)."""
     cluster = Cluster()
     holding(cluster, duration_ms=1_000).cut()
     cluster[1].client("bob").acquire(BOB)
@@ -115,8 +115,8 @@ def test_h35_who_asks_for_its_own_lease_is_not_held_up_by_the_guard_of_its_own_n
     assert [granted.term for granted in again.got(Granted)] == [1]
 
 
-def test_h35_who_asks_for_its_own_lease_passes_guards_that_its_node_has_only_heard_of() -> None:
-    """R1: node 2 lost the Accept and heard who was chosen; Bob waits there, held off, and Alice need not."""
+def test_h35_holder_regains_lease_without_waiting_on_node_that_missed_accept() -> None:
+    """Node 2 knows the holder only from a Chosen message. Bob must wait there, but Alice need not (R1)."""
     cluster = Cluster()
     cluster.loses = of_kind(Accept, target="2")
     holding(cluster, duration_ms=60_000).cut()
@@ -131,8 +131,8 @@ def test_h35_who_asks_for_its_own_lease_passes_guards_that_its_node_has_only_hea
     assert not bob.got(Granted)
 
 
-def test_the_holder_among_the_candidates_goes_first_when_a_majority_names_it_r1() -> None:
-    """R1: its own node had not even heard of it: Bob's attempt there meets the guards, and names whom to ask for."""
+def test_r1_candidate_skips_queue_when_majority_reports_it_as_holder() -> None:
+    """Node 2 missed the grant. It learns that Alice is the holder when the other nodes reject its ballot for Bob."""
     cluster = Cluster()
     cluster.loses = of_kind(Accept, Chosen, target="2")
     holding(cluster, duration_ms=60_000).cut()
@@ -145,8 +145,8 @@ def test_the_holder_among_the_candidates_goes_first_when_a_majority_names_it_r1(
     assert not bob.got(Granted)
 
 
-def test_one_attempt_of_a_lease_at_a_time_r3() -> None:
-    """R3: a second candidate, a keepalive and a timer while the first attempt is under way start no ballot."""
+def test_r3_only_one_acquire_attempt_runs_per_lease() -> None:
+    """Neither a second candidate nor a wakeup starts a ballot while the first attempt is in progress."""
     cluster = Cluster()
     alice, bob = cluster[1].client("alice"), cluster[1].client("bob")
     cluster.holds = of_kind(Promise, target="1")
@@ -158,8 +158,7 @@ def test_one_attempt_of_a_lease_at_a_time_r3() -> None:
     assert cluster[1].driver.stats.ballots_started == 1
 
 
-def test_one_take_over_of_a_lease_at_a_time_r3() -> None:
-    """R3: the second keepalive finds it under way."""
+def test_r3_only_one_reacquisition_runs_at_a_time_per_lease() -> None:
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     refuse_renewals_at(cluster, 2, 3)
@@ -177,8 +176,8 @@ def test_one_take_over_of_a_lease_at_a_time_r3() -> None:
 # --- the queue ---------------------------------------------------------------------------------------------------
 
 
-def test_h8_a_majority_that_guards_another_is_a_no() -> None:
-    """R1: who takes no for an answer gets it from a majority, and no ballot is spent on it."""
+def test_h8_nonblocking_acquire_of_held_lease_is_denied_without_a_ballot() -> None:
+    """The denial is based on a quorum read (R1)."""
     cluster = Cluster()
     holding(cluster, duration_ms=1_000)
     before = sum(cluster[n].driver.stats.ballots_started for n in (1, 2, 3))
@@ -191,8 +190,8 @@ def test_h8_a_majority_that_guards_another_is_a_no() -> None:
     assert sum(cluster[n].driver.stats.ballots_started for n in (1, 2, 3)) == before
 
 
-def test_a_live_guard_of_the_own_node_spares_ballots() -> None:
-    """H8: a candidate that waits behind a holder starts none; it would only be refused."""
+def test_no_ballot_starts_while_local_acceptor_has_an_active_holder() -> None:
+    """The acceptors would reject the ballot anyway (H8)."""
     cluster = Cluster()
     holding(cluster, duration_ms=60_000)
     cluster[2].client("bob").acquire(BOB)
@@ -200,8 +199,8 @@ def test_a_live_guard_of_the_own_node_spares_ballots() -> None:
     assert cluster[2].driver.stats.ballots_started == 0
 
 
-def test_guards_that_refused_an_attempt_are_waited_for() -> None:
-    """H8: node 2 knew nothing of Alice; after one refusal it starts no ballot before her guards may have ended."""
+def test_ballot_rejected_for_held_lease_is_not_retried_before_expiry() -> None:
+    """Node 2 missed Alice's grant and learns of it from the first rejection (H8)."""
     cluster = Cluster()
     cluster.loses = lambda source, target, message: target == "2"
     holding(cluster, duration_ms=5_000)
@@ -214,8 +213,8 @@ def test_guards_that_refused_an_attempt_are_waited_for() -> None:
     assert bob.got(Granted)
 
 
-def test_a_ballot_that_was_preempted_is_tried_again_after_a_pause() -> None:
-    """R3: another's higher promise is no answer to the candidate, and no reason to ask without a pause."""
+def test_preempted_ballot_is_retried_after_backoff() -> None:
+    """A higher promise must neither fail the candidate's request nor cause an immediate retry (R3)."""
     cluster = Cluster()
     for member in (2, 3):
         cluster[member].driver.on_message("3", Prepare(1, KEY, Ballot(30, "3", 1), ""))
@@ -230,8 +229,8 @@ def test_a_ballot_that_was_preempted_is_tried_again_after_a_pause() -> None:
 
 
 @pytest.mark.parametrize("is_prepared", [True, False])
-def test_a_refused_accept_does_not_wait_for_a_member_that_is_down(is_prepared: bool) -> None:
-    """The next ballot follows after a short pause, and not after the limit for slow disks."""
+def test_rejected_accept_is_retried_without_waiting_for_crashed_member(is_prepared: bool) -> None:
+    """The next ballot starts after a short backoff instead of the long timeout for slow disks."""
     cluster = Cluster()
     if is_prepared:
         holding(cluster, duration_ms=1_000).release(ALICE)
@@ -247,8 +246,8 @@ def test_a_refused_accept_does_not_wait_for_a_member_that_is_down(is_prepared: b
     assert bob.got(Granted)
 
 
-def test_h35_who_does_not_wait_hears_that_the_outcome_is_unknown() -> None:
-    """R6: its Accepts may have been taken: neither yes nor no, and the queue forgets the request."""
+def test_h35_nonblocking_acquire_reports_unknown_outcome_when_replies_are_lost() -> None:
+    """The value may have been accepted, so the node can neither grant nor deny the request and drops it (R6)."""
     cluster = Cluster()
     alice = cluster[1].client("alice")
     cluster.loses = of_kind(Accepted, target="1")
@@ -258,8 +257,8 @@ def test_h35_who_does_not_wait_hears_that_the_outcome_is_unknown() -> None:
     assert alice.session.waits == {}
 
 
-def test_without_a_majority_no_ballot_is_started_and_who_does_not_wait_hears_so() -> None:
-    """R6: nobody could win it."""
+def test_nonblocking_acquire_without_majority_fails_and_starts_no_ballot() -> None:
+    """A ballot could not succeed without a majority (R6)."""
     cluster = Cluster()
     for member in "23":
         cluster[1].driver.peer_changed(member, False)
@@ -270,8 +269,8 @@ def test_without_a_majority_no_ballot_is_started_and_who_does_not_wait_hears_so(
     assert cluster[1].driver.stats.ballots_started == 0
 
 
-def test_a_lock_without_an_end_that_was_completed_is_announced_r7() -> None:
-    """R7: the node that completes another node's grant announces it to all nodes, including that one."""
+def test_r7_node_announces_permanent_lock_grant_it_completed_for_another_node() -> None:
+    """The announcement goes to all peers, including the node that started the grant."""
     cluster = Cluster()
     for member, who in (("1", ALICE), ("3", CHARLIE)):
         ballot = Ballot(int(member), member, 1)
@@ -287,8 +286,8 @@ def test_a_lock_without_an_end_that_was_completed_is_announced_r7() -> None:
     assert cluster[2].driver.chosen.views[NAME].holder == CHARLIE
 
 
-def test_candidates_of_one_lease_and_what_waits_for_its_attempt_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    """R9: a stalled lease costs a bounded queue, and who is one too many hears so."""
+def test_candidates_and_pending_releases_are_limited_per_lease(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A stalled lease must not build up an unbounded queue. Requests over the limit get an error (R9)."""
     monkeypatch.setattr(queue, "WAITERS_MAX", 2)
     monkeypatch.setattr(releases, "PENDING_RELEASES_MAX", 1)
     cluster = Cluster()
@@ -303,12 +302,12 @@ def test_candidates_of_one_lease_and_what_waits_for_its_attempt_are_bounded(monk
     for _ in range(3):
         caller = cluster[1].leases.caller(lambda term, code, text: told.append(code))
         cluster[1].leases.take(KEY, ReleaseQueued(PendingRelease(BOB.nonce, ReleaseKind.RELEASED, caller)))
-    assert told == ["unknown"], "one has its ballot, one waits"
+    assert told == ["unknown"], "one release is running, one is queued, and the third is rejected"
     assert not alice.got(Lost)
 
 
-def test_a_candidate_that_left_is_not_asked_for() -> None:
-    """H8: it cancelled while it waited: the next one gets the lease, and no term goes by."""
+def test_cancelled_candidate_is_removed_from_queue() -> None:
+    """The next candidate gets the lease, and no term number is wasted (H8)."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     bob, charlie = cluster[1].client("bob"), cluster[1].client("charlie")
@@ -321,8 +320,8 @@ def test_a_candidate_that_left_is_not_asked_for() -> None:
     assert [granted.term for granted in charlie.got(Granted)] == [2]
 
 
-def test_a_candidate_whose_connection_is_cut_does_not_wait_any_more() -> None:
-    """H35: nobody would hear of the grant."""
+def test_disconnected_candidate_is_removed_from_queue() -> None:
+    """A grant could not be delivered to a disconnected candidate (H35)."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     bob, charlie = cluster[1].client("bob"), cluster[1].client("charlie")
@@ -334,8 +333,8 @@ def test_a_candidate_whose_connection_is_cut_does_not_wait_any_more() -> None:
     assert [granted.term for granted in charlie.got(Granted)] == [2]
 
 
-def test_a_prepared_vacancy_that_another_ballot_overtook_is_dropped() -> None:
-    """R3: its promises are worth nothing any more."""
+def test_ballot_prepared_in_advance_is_discarded_when_preempted() -> None:
+    """A higher ballot invalidates the promises that the node collected (R3)."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     alice.release(ALICE)
@@ -346,8 +345,8 @@ def test_a_prepared_vacancy_that_another_ballot_overtook_is_dropped() -> None:
     assert lease_at(cluster).prepared is None
 
 
-def test_no_peek_and_no_ballot_follows_an_answer_that_came_too_late() -> None:
-    """H16: a read that was given up counts for nothing when its answers come."""
+def test_replies_to_timed_out_read_are_ignored() -> None:
+    """Covers rule H16."""
     cluster = Cluster()
     holding(cluster, duration_ms=1_000)
     bob = cluster[2].client("bob")
@@ -362,8 +361,8 @@ def test_no_peek_and_no_ballot_follows_an_answer_that_came_too_late() -> None:
     assert sent.messages == []
 
 
-def test_a_candidate_that_is_tried_for_is_answered_by_that_attempt_alone() -> None:
-    """A read that began before the release comes back after it: bob is the successor by then, and is not denied."""
+def test_stale_read_does_not_deny_candidate_whose_ballot_is_in_progress() -> None:
+    """The read starts before Alice's release and finishes after she has named Bob as her successor."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     bob = cluster[1].client("bob")

@@ -1,4 +1,4 @@
-"""The handover in one round trip (``node/engine/lease/standby.py``), counted in messages and in virtual time."""
+"""Tests for the message count and latency of one-round-trip handovers (``node/engine/lease/standby.py``)."""
 
 from collections import Counter
 from typing import Any
@@ -18,12 +18,12 @@ from support.nodes import KEY, NAME, Client, Cluster, answers, declare, lease_at
 HOP_MS = 5
 STEP_MS = RANK_MS + 2 * HOP_MS
 HANDOVER_MS = 3 * HOP_MS
-"""The release reaches the next node, and its Accept is answered."""
+"""One hop for the release to reach the next node, plus one round trip for that node's Accept."""
 SETTLED_MS = 100
 
 
 class Network(Cluster):
-    """Members whose messages take ``HOP_MS`` and are counted, and that have measured their round trips."""
+    """A cluster that counts messages and delays each by ``HOP_MS``. Its nodes already know their round-trip times."""
 
     def __init__(self, size: int = 3) -> None:
         self.sent: Counter[str] = Counter()
@@ -38,7 +38,7 @@ class Network(Cluster):
         self.at(HOP_MS, lambda: Cluster._deliver(self, source, target, message))
 
     def ask(self, who: Holder, at: int, duration_ms: int | None = 60_000) -> Client:
-        """Return a client that has asked a moment ago."""
+        """Request the lease from a new client, let the cluster settle, and return the client."""
         client = self[at].client(who.name)
         client.acquire(who, duration_ms=duration_ms)
         self.run(SETTLED_MS)
@@ -55,8 +55,8 @@ def terms(client: Client) -> list[int]:
 
 
 @pytest.mark.parametrize(("at", "took_ms"), [(1, 2 * HOP_MS), (2, HANDOVER_MS), (3, HANDOVER_MS)])
-def test_a_handover_is_one_accept_and_no_pause(at: int, took_ms: int) -> None:
-    """The candidate may wait at the holder's node or at any other."""
+def test_handover_takes_one_accept_round_without_delay(at: int, took_ms: int) -> None:
+    """The handover needs only one Accept round, whichever node the candidate is connected to."""
     net = Network()
     alice, bob = net.ask(ALICE, 1), net.ask(BOB, at)
     net.sent.clear()
@@ -67,8 +67,8 @@ def test_a_handover_is_one_accept_and_no_pause(at: int, took_ms: int) -> None:
     assert net.sent == {"Release": 2, "Accept": 2, "Accepted": 2, "Chosen": 2}
 
 
-def test_a_standby_costs_one_phase_1_and_only_if_somebody_waits() -> None:
-    """It writes nothing, and the holder is renewed under its ballot."""
+def test_standby_node_runs_phase_1_once_and_only_if_candidate_is_waiting() -> None:
+    """Preparing the next ballot in advance writes nothing to disk, and the holder's renewals keep succeeding."""
     net = Network()
     alice = net.ask(ALICE, 1, 1_000)
     renew_for(net, alice, 3_000)
@@ -84,8 +84,8 @@ def test_a_standby_costs_one_phase_1_and_only_if_somebody_waits() -> None:
 # --- safety ----------------------------------------------------------------------------------------------------------
 
 
-def test_the_end_of_the_own_timer_does_not_let_a_standby_propose() -> None:
-    """S7: node 2 misses the renewals that a majority confirms."""
+def test_standby_does_not_propose_when_only_its_local_timer_expires() -> None:
+    """Node 2 misses the renewals, but a majority still confirms them (S7)."""
     net = Network()
     alice, bob = net.ask(ALICE, 1, 1_000), net.ask(BOB, 2)
     net.loses = of_kind(Renew, target="2")
@@ -93,8 +93,8 @@ def test_the_end_of_the_own_timer_does_not_let_a_standby_propose() -> None:
     assert (terms(bob), alice.got(wire.Lost)) == ([], [])
 
 
-def test_a_release_by_somebody_else_does_not_let_a_standby_propose() -> None:
-    """S7: the holder may still work, so the timers run out."""
+def test_standby_waits_for_expiry_after_third_party_release() -> None:
+    """The holder may still be working, so the lease must run until it expires (S7)."""
     net = Network()
     net.ask(ALICE, 1, 1_000)
     bob = net.ask(BOB, 2)
@@ -106,8 +106,8 @@ def test_a_release_by_somebody_else_does_not_let_a_standby_propose() -> None:
 
 
 @pytest.mark.parametrize("is_early", [True, False])
-def test_the_release_of_an_earlier_ballot_does_not_end_a_later_one(is_early: bool) -> None:
-    """S7: an old client may cancel and then hold with the same nonce. Node 2 knows only the cancelled ballot."""
+def test_release_of_earlier_ballot_does_not_free_lease_held_under_later_one(is_early: bool) -> None:
+    """An older client may cancel and then acquire with the same nonce. Node 2 knows only the first ballot (S7)."""
     net = Network()
     net.ask(ALICE, 1)
     register = net[2].register()
@@ -123,8 +123,8 @@ def test_the_release_of_an_earlier_ballot_does_not_end_a_later_one(is_early: boo
     assert (terms(bob), net[1].holder(), net[3].holder()) == ([], "alice", "alice")
 
 
-def test_the_release_of_a_ballot_that_waits_for_the_disk_does_not_end_the_holder() -> None:
-    """S7: only the release of the awaited ballot counts."""
+def test_standby_node_ignores_release_of_unrelated_unpersisted_ballot() -> None:
+    """A node that has prepared a handover reacts only to the release of the ballot that it is waiting for (S7)."""
     net = Network()
     net.ask(ALICE, 1)
     net.ask(BOB, 2)
@@ -135,8 +135,8 @@ def test_the_release_of_a_ballot_that_waits_for_the_disk_does_not_end_the_holder
     assert not lease_at(net, 2).standby.is_released
 
 
-def test_a_standby_ballot_proposes_once() -> None:
-    """R3: its first candidate cancels in phase 2, and the next one gets another ballot."""
+def test_standby_ballot_is_used_for_only_one_proposal() -> None:
+    """The first candidate cancels during phase 2, so the next candidate needs a new ballot (R3)."""
     net = Network()
     alice, bob, charlie = net.ask(ALICE, 1), net.ask(BOB, 2), net.ask(CHARLIE, 2)
     alice.release(ALICE)
@@ -148,8 +148,8 @@ def test_a_standby_ballot_proposes_once() -> None:
 
 
 @pytest.mark.parametrize("is_released_before", [True, False])
-def test_a_standby_ballot_ends_with_its_epoch(is_released_before: bool) -> None:
-    """K7: its promises bind nobody after a change of members."""
+def test_standby_ballot_is_discarded_when_epoch_changes(is_released_before: bool) -> None:
+    """Promises from the previous epoch are not valid after a membership change (K7)."""
     net = Network()
     alice, bob = net.ask(ALICE, 1), net.ask(BOB, 2)
     net.add_learner(4)
@@ -170,8 +170,8 @@ def test_a_standby_ballot_ends_with_its_epoch(is_released_before: bool) -> None:
     assert (terms(bob), net[2].register().accepted.epoch) == ([2], 2)
 
 
-def test_a_ballot_that_was_prepared_in_advance_keeps_to_the_floor_of_terms() -> None:
-    """R7: like any other ballot."""
+def test_term_granted_by_standby_ballot_exceeds_configured_minimum() -> None:
+    """A ballot prepared in advance follows the same rule for terms as any other ballot (R7)."""
     net = Network()
     alice, bob = net.ask(ALICE, 1), net.ask(BOB, 2)
     net[2].driver.configuration = replace(net[2].driver.configuration, floor=100)
@@ -184,8 +184,11 @@ def test_a_ballot_that_was_prepared_in_advance_keeps_to_the_floor_of_terms() -> 
 
 
 @pytest.mark.parametrize("member", ["old", "down", "far"])
-def test_nobody_stands_by_unless_all_members_can_take_part(member: str) -> None:
-    """S2: a member of version 0.1.0 would refuse the renewals. The handover then takes both phases."""
+def test_no_standby_ballot_is_prepared_if_any_member_is_outdated_down_or_slow(member: str) -> None:
+    """The handover falls back to running both Paxos phases.
+
+    A member running version 0.1.0 would reject the holder's renewals after promising a standby ballot (S2).
+    """
     net = Network()
     alice, now_us = net.ask(ALICE, 1), net.now_ms * 1_000
     if member == "down":
@@ -202,8 +205,8 @@ def test_nobody_stands_by_unless_all_members_can_take_part(member: str) -> None:
     assert terms(bob) == [2]
 
 
-def test_nobody_stands_by_before_the_grant_has_a_majority() -> None:
-    """A higher promise could make that grant fail."""
+def test_standby_ballot_does_not_start_until_current_grant_is_chosen() -> None:
+    """A promise for a higher ballot could make the pending grant fail."""
     net = Network()
     net.holds = of_kind(Accepted)
     net.ask(ALICE, 1)
@@ -214,8 +217,7 @@ def test_nobody_stands_by_before_the_grant_has_a_majority() -> None:
     assert net.ballots(2) == 1
 
 
-def test_a_node_that_stores_the_holder_late_stands_by() -> None:
-    """It hears that Bob was chosen before it has accepted him."""
+def test_standby_ballot_starts_even_if_accept_arrives_after_chosen_message() -> None:
     net = Network()
     alice, bob, charlie = net.ask(ALICE, 1), net.ask(BOB, 2), net.ask(CHARLIE, 3)
     net.holds = of_kind(Accept, Release, target="3")
@@ -229,8 +231,8 @@ def test_a_node_that_stores_the_holder_late_stands_by() -> None:
     assert terms(charlie) == [3]
 
 
-def test_a_holder_does_not_wait_for_an_unanswered_standby() -> None:
-    """S4: it moves to the node that stands by."""
+def test_reconnecting_holder_does_not_wait_for_pending_standby_ballot() -> None:
+    """The holder switches to the node whose standby ballot is still waiting for promises (S4)."""
     net = Network()
     net.ask(ALICE, 1).cut()
     net.loses = of_kind(Promise)
@@ -241,8 +243,8 @@ def test_a_holder_does_not_wait_for_an_unanswered_standby() -> None:
     assert terms(again) == [1]
 
 
-def test_a_new_ballot_of_the_holder_is_followed_by_a_new_standby_after_a_pause() -> None:
-    """The two do not replace each other in a loop."""
+def test_standby_ballot_restarts_after_delay_when_holder_gets_new_ballot() -> None:
+    """Without a delay, the holder's node and the standby node would keep preempting each other's ballots."""
     net = Network()
     alice, bob = net.ask(ALICE, 1), net.ask(BOB, 2)
     reacquire(net)
@@ -254,20 +256,20 @@ def test_a_new_ballot_of_the_holder_is_followed_by_a_new_standby_after_a_pause()
     assert terms(bob) == [2]
 
 
-def test_nobody_stands_by_for_a_permanent_lock() -> None:
-    """Its release is a ballot."""
+def test_no_standby_ballot_is_prepared_for_permanent_lock() -> None:
+    """Releasing a permanent lock requires a ballot of its own."""
     net = Network()
     net.ask(ALICE, 1, None)
     net.ask(BOB, 2)
     assert net.ballots(2) == 0
 
 
-# --- who is next ------------------------------------------------------------------------------------------------------
+# --- choosing the next holder ---
 
 
 @pytest.mark.parametrize(("size", "nodes"), [(3, (1, 2, 3)), (3, (1, 3)), (3, (1,)), (5, (1, 2, 4, 5))])
-def test_the_nodes_with_candidates_take_turns(size: int, nodes: tuple[int, ...]) -> None:
-    """Whoever asked first, and with one ballot for each handover."""
+def test_lease_rotates_among_nodes_with_waiting_candidates(size: int, nodes: tuple[int, ...]) -> None:
+    """The rotation does not depend on the order of arrival, and each handover uses one ballot."""
     net = Network(size)
     client, who = net.ask(ALICE, 1), ALICE
     holders = {(turn, at): Holder("pod", "", f"{turn:016x}{at:016x}") for turn in range(6) for at in nodes}
@@ -285,8 +287,8 @@ def test_the_nodes_with_candidates_take_turns(size: int, nodes: tuple[int, ...])
 
 @pytest.mark.parametrize("how", ["cancels", "disconnects", "loses its node"])
 @pytest.mark.parametrize("at", [1, 3])
-def test_another_node_follows_soon_if_the_candidate_has_left(how: str, at: int) -> None:
-    """No term is spent on the one that left."""
+def test_lease_goes_to_another_node_promptly_if_standby_candidate_leaves(how: str, at: int) -> None:
+    """No term number is wasted on the candidate that left."""
     net = Network()
     alice, bob, charlie = net.ask(ALICE, 1), net.ask(BOB, 2), net.ask(CHARLIE, at)
     if how == "cancels":
@@ -300,8 +302,8 @@ def test_another_node_follows_soon_if_the_candidate_has_left(how: str, at: int) 
     assert (terms(bob), terms(charlie)) == ([], [2])
 
 
-def test_the_ballot_serves_the_next_candidate_if_the_first_has_cancelled() -> None:
-    """It names no candidate before the release."""
+def test_standby_ballot_is_used_for_next_candidate_if_first_cancels() -> None:
+    """A standby ballot is not tied to a candidate until the lease is released."""
     net = Network()
     alice, bob, charlie = net.ask(ALICE, 1), net.ask(BOB, 2), net.ask(CHARLIE, 2)
     bob.tell(wire.CancelRequest(1, is_final=True))
@@ -311,8 +313,8 @@ def test_the_ballot_serves_the_next_candidate_if_the_first_has_cancelled() -> No
 
 
 @pytest.mark.parametrize("is_there", [True, False])
-def test_a_silent_candidate_is_asked_first(is_there: bool) -> None:
-    """S5: its answer is followed by phase 2 alone. Without one, another node's candidate gets the lease."""
+def test_idle_candidate_is_probed_for_liveness_before_grant(is_there: bool) -> None:
+    """If the candidate responds, only phase 2 is needed. Otherwise, a candidate on another node wins (S5)."""
     net = Network()
     alice, bob, charlie = net.ask(ALICE, 1), net.ask(BOB, 2), net.ask(CHARLIE, 3)
     bob.tell(wire.KeepAlive(2, wants_list=False))
@@ -327,8 +329,8 @@ def test_a_silent_candidate_is_asked_first(is_there: bool) -> None:
 
 
 @pytest.mark.parametrize(("at", "took_ms"), [(1, 4 * HOP_MS), (2, HANDOVER_MS), (3, 5 * HOP_MS)])
-def test_a_named_successor_comes_before_the_candidate_of_a_standby(at: int, took_ms: int) -> None:
-    """It takes one round trip at the node that stands by, and two elsewhere."""
+def test_named_successor_takes_precedence_over_standby_candidate(at: int, took_ms: int) -> None:
+    """The handover takes one round trip if the successor waits on the standby node, and two otherwise."""
     net = Network()
     alice, bob, charlie = net.ask(ALICE, 1), net.ask(BOB, 2), net.ask(CHARLIE, at)
     alice.release(ALICE, successor="charlie")
@@ -338,8 +340,8 @@ def test_a_named_successor_comes_before_the_candidate_of_a_standby(at: int, took
 
 @pytest.mark.parametrize("is_known_early", [True, False])
 @pytest.mark.parametrize("reason", ["preference", "readiness"])
-def test_a_better_candidate_comes_before_the_order_of_nodes(reason: str, is_known_early: bool) -> None:
-    """Also if the other's node stands by already."""
+def test_preference_and_readiness_take_precedence_over_node_order(reason: str, is_known_early: bool) -> None:
+    """The better candidate wins even if the other candidate's node has already prepared a standby ballot."""
     net = Network()
 
     def prefer() -> None:

@@ -1,4 +1,4 @@
-"""Single steps that end an attempt for a candidate: grants, denials, timeouts and cancels."""
+"""Tests for the state machine steps that finish an acquire attempt: grants, denials, timeouts and cancellations."""
 
 from typing import Any
 
@@ -77,7 +77,7 @@ RELEASED = (StopTimers(frozenset({BALLOT}), HELD), AnswerRelease(0, TERM))
 FIRST_PAUSE_MS = 1 + BACKOFF_FIRST_MS
 
 
-def test_a_grant_is_announced_then_reported_and_denies_those_that_do_not_wait() -> None:
+def test_grant_notifies_peers_then_holder_then_denies_nonblocking_candidates() -> None:
     turn = {"pinned": ALICE.nonce, "pause": Pause.LEASE_HELD, "failures": 2, "consecutive_grants": 2}
     next_turn = {"pinned": "", "pause": None, "failures": 0, "consecutive_grants": 3}
     assert on(reading(ALICE, BOB, POLLER, attempt=Acquiring(ALICE), **turn), WON) == gives(
@@ -85,7 +85,7 @@ def test_a_grant_is_announced_then_reported_and_denies_those_that_do_not_wait() 
     )
 
 
-def test_a_grant_first_ends_the_tenure_of_another_holder_or_connection() -> None:
+def test_previous_holder_or_connection_is_dropped_before_new_grant_takes_effect() -> None:
     def effects(present: Tenure) -> list[Any]:
         return on(lease(ALICE, attempt=Acquiring(ALICE), tenure=present), WON)[0]
 
@@ -96,14 +96,14 @@ def test_a_grant_first_ends_the_tenure_of_another_holder_or_connection() -> None
     assert effects(earlier)[1].reason != said.OTHER_HOLDER
 
 
-def test_a_slow_grant_is_renewed_before_it_is_reported() -> None:
+def test_slow_grant_is_renewed_before_client_is_notified() -> None:
     before, slow_ms = lease(ALICE, attempt=Acquiring(ALICE), failures=2), DURATION_MS / SLOW_SHARE
     assert on(before, replace(WON, took_ms=slow_ms - 1))[0] == [ANNOUNCE, HOLD]
     expected = gives(ANNOUNCE, StartConfirmation(ALICE.session, BALLOT, HELD), attempt=CONFIRMING, failures=0)
     assert on(before, replace(WON, took_ms=slow_ms)) == expected
 
 
-def test_a_confirmed_value_is_granted_and_gets_a_new_ballot_if_a_member_refused() -> None:
+def test_new_ballot_follows_grant_confirmation_only_if_a_member_rejected_it() -> None:
     before = lease(ALICE, attempt=CONFIRMING)
     assert on(before, ConfirmationFinished(True, Rejections.NONE, SEQ))[0] == [HOLD]
     after, effects = stepped(before, ConfirmationFinished(True, Rejections.SOME, SEQ))
@@ -111,7 +111,7 @@ def test_a_confirmed_value_is_granted_and_gets_a_new_ballot_if_a_member_refused(
     assert isinstance(after.attempt, Reacquiring)
 
 
-def test_a_refused_confirmation_starts_a_ballot_for_the_same_term() -> None:
+def test_ballot_for_same_term_starts_when_grant_confirmation_is_rejected() -> None:
     assert on(lease(ALICE, attempt=CONFIRMING), ConfirmationFinished(False, Rejections.TOO_MANY)) == gives(
         start(MOVED), attempt=Acquiring(ALICE)
     )
@@ -121,7 +121,7 @@ def test_a_refused_confirmation_starts_a_ballot_for_the_same_term() -> None:
 @pytest.mark.parametrize(
     ("failures", "limit_ms"), [(0, 2 * BACKOFF_FIRST_MS), (1, 4 * BACKOFF_FIRST_MS), (99, BACKOFF_MAX_MS)]
 )
-def test_the_pause_after_a_preempted_ballot_doubles_up_to_a_limit(attempt: Any, failures: int, limit_ms: int) -> None:
+def test_backoff_after_preempted_ballot_doubles_up_to_limit(attempt: Any, failures: int, limit_ms: int) -> None:
     expected = waits(Pause.BACKOFF, 1 + limit_ms / 2, attempt=None, failures=failures + 1)
     assert (
         on(lease(BOB, attempt=attempt, failures=failures), BallotFinished(Outcome.PREEMPTED, BALLOT, BOBS)) == expected
@@ -135,21 +135,21 @@ def test_the_pause_after_a_preempted_ballot_doubles_up_to_a_limit(attempt: Any, 
         (CONFIRMING, ConfirmationFinished(False, missing="1 of 3")),
     ],
 )
-def test_after_a_timeout_the_holder_goes_first_unless_the_majority_is_lost(attempt: Any, event: Event) -> None:
+def test_timeout_moves_holder_to_front_of_queue_unless_majority_is_lost(attempt: Any, event: Event) -> None:
     before = lease(BOB, ALICE, POLLER, attempt=attempt)
     after, effects = stepped(before, event)
     assert (tuple(after.queue), after.pause, effects) == ((ALICE, BOB, POLLER), Pause.BACKOFF, [])
     assert on(before, event, is_connected=False)[0] == [FailRequest(POLLER, "quorum", "1 of 3")]
 
 
-def test_a_timeout_is_reported_as_unknown_to_a_candidate_that_does_not_wait() -> None:
+def test_timeout_reports_unknown_outcome_to_nonblocking_candidate() -> None:
     assert on(lease(POLLER, attempt=Acquiring(POLLER)), BallotFinished(None, BALLOT))[0] == [
         FailRequest(POLLER, "unknown", TEXT)
     ]
     assert on(lease(BOB, attempt=Acquiring(POLLER, Cancel.REQUEST_ONLY)), BallotFinished(None, BALLOT))[0] == []
 
 
-def test_a_holder_whose_term_has_ended_is_denied_although_it_would_wait() -> None:
+def test_holder_resuming_expired_term_is_denied_instead_of_queued() -> None:
     before, emptied = lease(MOVED, POLLER, attempt=Acquiring(MOVED)), {"attempt": None, "queue": ()}
     expected = gives(DenyRequest(MOVED, BOBS, None), DenyRequest(POLLER, BOBS, None), **emptied)
     assert on(before, BallotFinished(Outcome.FAILED, BALLOT, seen=BOBS)) == expected
@@ -159,14 +159,14 @@ def test_a_holder_whose_term_has_ended_is_denied_although_it_would_wait() -> Non
     assert on(before, BallotFinished(Outcome.LIVE, BALLOT, seen=BOBS, free_in_ms=600)) == expected
 
 
-def test_the_grant_of_another_candidate_is_announced_only_if_this_ballot_completed_it() -> None:
+def test_node_announces_grant_to_another_candidate_only_if_its_ballot_completed_it() -> None:
     before = lease(BOB, attempt=Acquiring(BOB), failures=2)
     for outcome, effects in ((Outcome.COMPLETED, [ANNOUNCE]), (Outcome.LIVE, [])):
         expected = waits(Pause.LEASE_HELD, 600 + YIELD_MS, *effects, attempt=None, failures=0)
         assert on(before, BallotFinished(outcome, BALLOT, HELD, HELD, 600)) == expected
 
 
-def test_a_ballot_that_finds_the_holder_in_this_queue_denies_nobody() -> None:
+def test_no_candidate_is_denied_when_ballot_finds_holder_in_local_queue() -> None:
     found = BallotFinished(Outcome.LIVE, BALLOT, seen=HELD)
     assert on(lease(BOB, ALICE, attempt=Acquiring(BOB)), found) == tries(ALICE, queue=(ALICE, BOB), pinned=ALICE.nonce)
     assert on(lease(MOVED, attempt=Acquiring(MOVED)), found) == waits(
@@ -182,12 +182,12 @@ def test_a_ballot_that_finds_the_holder_in_this_queue_denies_nobody() -> None:
         (SessionClosed(ALICE.session), Acquiring(ALICE, is_disconnected=True)),
     ],
 )
-def test_a_candidate_that_leaves_marks_only_its_own_attempt(event: Event, marked: Acquiring) -> None:
+def test_departing_candidate_does_not_affect_another_candidates_attempt(event: Event, marked: Acquiring) -> None:
     assert on(lease(ALICE, BOB, attempt=Acquiring(ALICE)), event) == gives(queue=(BOB,), attempt=marked)
     assert on(lease(BOB, ALICE, attempt=Acquiring(BOB)), event) == gives(queue=(BOB,))
 
 
-def test_only_a_final_cancel_of_the_same_request_releases_a_grant() -> None:
+def test_cancel_releases_lease_only_if_marked_final_and_request_id_matches() -> None:
     before, cancel = lease(tenure=tenure()), AcquireCancelled(ALICE.session, ALICE.request, True)
     assert on(before, cancel, value=HELD) == gives(EndTenure(tenure(), TEXT), *RELEASED, tenure=None)
     assert on(before, replace(cancel, is_final=False)) == NOTHING
@@ -202,7 +202,7 @@ def test_only_a_final_cancel_of_the_same_request_releases_a_grant() -> None:
         (lease(attempt=Probing(ALICE, Cancel.FINAL)), BallotFinished(Outcome.PREEMPTED, BALLOT)),
     ],
 )
-def test_a_cancel_releases_a_permanent_lock_that_only_some_members_accepted(before: Lease, event: Event) -> None:
+def test_cancel_releases_partially_accepted_permanent_lock(before: Lease, event: Event) -> None:
     assert stepped(before, event, value=LOCKED)[0].attempt == Vacating(
         PendingRelease(ALICE.nonce, ReleaseKind.RELEASED)
     )
@@ -210,7 +210,7 @@ def test_a_cancel_releases_a_permanent_lock_that_only_some_members_accepted(befo
         assert on(before, event, value=other)[0] == []
 
 
-def test_a_lease_that_is_won_too_late_is_released_only_after_a_final_cancel() -> None:
+def test_lease_acquired_after_candidate_left_is_released_only_if_cancel_was_final() -> None:
     assert on(lease(attempt=Acquiring(ALICE, Cancel.FINAL)), WON) == gives(ANNOUNCE, *RELEASED, attempt=None)
     assert on(lease(attempt=replace(CONFIRMING, cancel=Cancel.FINAL)), ConfirmationFinished(True)) == gives(
         *RELEASED, attempt=None
@@ -219,7 +219,7 @@ def test_a_lease_that_is_won_too_late_is_released_only_after_a_final_cancel() ->
     assert on(lease(attempt=Acquiring(ALICE, is_disconnected=True)), WON) == gives(ANNOUNCE, attempt=None)
 
 
-def test_a_permanent_lock_for_a_closed_connection_is_revoked_only_if_this_ballot_created_it() -> None:
+def test_lock_acquired_for_disconnected_client_is_revoked_only_if_newly_granted() -> None:
     before, won = lease(attempt=Acquiring(ALICE, is_disconnected=True)), replace(WON, value=LOCKED)
     assert stepped(before, won)[0].attempt == Vacating(PendingRelease(ALICE.nonce, ReleaseKind.REVOKED, at_most=BALLOT))
     assert on(before, replace(won, seen=LOCKED)) == gives(AnnounceChosen(BALLOT, LOCKED, "acquired"), attempt=None)
@@ -228,6 +228,6 @@ def test_a_permanent_lock_for_a_closed_connection_is_revoked_only_if_this_ballot
     ) == gives(attempt=None)
 
 
-def test_another_connection_of_the_holder_continues_under_a_ballot_that_was_cancelled() -> None:
+def test_holder_uses_new_ballot_when_its_cancelled_duplicate_request_succeeds() -> None:
     before = lease(attempt=Acquiring(replace(ALICE, session=7), Cancel.FINAL), tenure=tenure(HELD, OLDER))
     assert on(before, WON) == gives(ANNOUNCE, UpdateTenure(tenure()), attempt=None, tenure=tenure())

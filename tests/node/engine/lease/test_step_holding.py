@@ -1,4 +1,4 @@
-"""Single steps of a lease that has a holder: new ballots, releases, and what other nodes report."""
+"""Tests for the state machine steps of a held lease: new ballots, releases and messages from other nodes."""
 
 import pytest
 from msgspec.structs import replace
@@ -95,11 +95,11 @@ PENDING = PendingRelease(ALICE.nonce, ReleaseKind.RELEASED, CALLER)
 DONE = AnswerRelease(CALLER, TERM)
 BALLOTS = frozenset({BALLOT})
 BUSY = Preparing()
-"""While this ballot is in progress, no other starts."""
+"""An attempt in progress, which prevents any other ballot from starting."""
 
 
 @pytest.mark.parametrize(("value", "limit_ms"), [(HELD, DURATION_MS), (LOCKED, RECHECK_MS)])
-def test_a_refused_renewal_starts_a_ballot_for_the_same_value(value: Value, limit_ms: int) -> None:
+def test_rejected_renewal_starts_ballot_for_same_value(value: Value, limit_ms: int) -> None:
     reacquiring = tenure(value, reacquire_ms=NOW, reacquire_until_ms=NOW + limit_ms)
     intent = Acquire(ALICE.holder, value.duration_ms, LOCK_DELAY_MS, value.acquired_at_ms, TERM)
     expected = gives(
@@ -109,11 +109,11 @@ def test_a_refused_renewal_starts_a_ballot_for_the_same_value(value: Value, limi
 
 
 @pytest.mark.parametrize("present", [None, tenure(BOBS), tenure(reacquire_ms=NOW + 1)])
-def test_a_late_or_repeated_refusal_changes_nothing(present: Tenure | None) -> None:
+def test_stale_or_duplicate_renewal_rejection_is_ignored(present: Tenure | None) -> None:
     assert on(lease(tenure=present), RenewalRejected(TENURE)) == NOTHING
 
 
-def test_a_new_ballot_waits_for_a_majority_and_is_given_up_at_its_limit() -> None:
+def test_reacquisition_waits_for_majority_and_is_abandoned_at_deadline() -> None:
     later = replace(REACQUIRING, reacquire_ms=NOW + BACKOFF_MAX_MS)
     assert on(lease(tenure=REACQUIRING), LOOK, is_connected=False) == gives(tenure=later)
     assert on(lease(tenure=tenure(reacquire_ms=NOW, reacquire_until_ms=NOW)), LOOK) == gives(
@@ -121,7 +121,7 @@ def test_a_new_ballot_waits_for_a_majority_and_is_given_up_at_its_limit() -> Non
     )
 
 
-def test_the_holder_is_renewed_under_its_new_ballot_once_that_is_chosen() -> None:
+def test_holder_switches_to_new_ballot_once_it_is_chosen() -> None:
     before = lease(tenure=REACQUIRING, attempt=Reacquiring(REACQUIRING))
     kept = tenure(HELD, NEWER, reacquire_until_ms=REACQUIRING.reacquire_until_ms)
     expected = gives(AnnounceChosen(NEWER, HELD, ""), UpdateTenure(kept, SEQ), tenure=kept, attempt=None)
@@ -129,7 +129,7 @@ def test_the_holder_is_renewed_under_its_new_ballot_once_that_is_chosen() -> Non
 
 
 @pytest.mark.parametrize("present", [None, tenure(BOBS), replace(TENURE, session=7)])
-def test_a_ballot_for_an_earlier_tenure_neither_renews_nor_ends_the_present_one(present: Tenure | None) -> None:
+def test_ballot_for_previous_holder_does_not_affect_current_holder(present: Tenure | None) -> None:
     before = lease(tenure=present, attempt=Reacquiring(REACQUIRING))
     assert on(before, BallotFinished(Outcome.CHOSEN, NEWER, HELD)) == gives(
         AnnounceChosen(NEWER, HELD, ""), attempt=None
@@ -138,7 +138,7 @@ def test_a_ballot_for_an_earlier_tenure_neither_renews_nor_ends_the_present_one(
 
 
 @pytest.mark.parametrize("outcome", [Outcome.CHOSEN, Outcome.LIVE, Outcome.COMPLETED, Outcome.FAILED])
-def test_a_new_ballot_that_ends_with_another_value_ends_the_tenure(outcome: Outcome) -> None:
+def test_holder_loses_lease_if_reacquisition_finds_different_value(outcome: Outcome) -> None:
     before = lease(tenure=REACQUIRING, attempt=Reacquiring(REACQUIRING))
     reason = said.TERM_ENDED if outcome is Outcome.CHOSEN else said.OTHER_HOLDER
     assert on(before, BallotFinished(outcome, NEWER, BOBS)) == gives(
@@ -150,10 +150,10 @@ def test_a_new_ballot_that_ends_with_another_value_ends_the_tenure(outcome: Outc
     ("outcome", "age_ms", "limit_ms"),
     [(None, 0, BACKOFF_MAX_MS), (Outcome.PREEMPTED, 10, 10), (Outcome.PREEMPTED, 900, BACKOFF_MAX_MS)],
 )
-def test_an_undecided_new_ballot_is_repeated_after_a_random_pause(
+def test_timed_out_or_preempted_reacquisition_is_retried_after_random_backoff(
     outcome: Outcome | None, age_ms: int, limit_ms: int
 ) -> None:
-    """After a refusal, the pause is at most as long as the repair has lasted."""
+    """After a preemption, the backoff is capped at the time already spent trying to reacquire the lease."""
     reacquiring = replace(REACQUIRING, reacquire_until_ms=REACQUIRING.reacquire_until_ms - age_ms)
     before = lease(tenure=reacquiring, attempt=Reacquiring(reacquiring))
     later = replace(reacquiring, reacquire_ms=NOW + 1 + limit_ms / 2)
@@ -164,30 +164,30 @@ def test_an_undecided_new_ballot_is_repeated_after_a_random_pause(
     ("value", "reason"),
     [(BOBS, said.OTHER_HOLDER), (VACANT, said.REVOKED), (replace(HELD, term=TERM + 2), said.TERM_ENDED)],
 )
-def test_another_value_ends_the_tenure_only_if_its_ballot_is_higher(value: Value, reason: str) -> None:
+def test_holder_loses_lease_to_different_chosen_value_only_if_ballot_is_higher(value: Value, reason: str) -> None:
     assert on(lease(tenure=TENURE), ValueChosen(NEWER, value)) == gives(EndTenure(TENURE, reason), tenure=None)
     assert on(lease(tenure=TENURE), ValueChosen(OLDER, value)) == NOTHING
 
 
-def test_a_node_does_not_compete_for_a_holder_that_has_moved() -> None:
+def test_reacquisition_is_cancelled_when_holder_moves_to_another_node() -> None:
     before = lease(tenure=tenure(reacquire_ms=NOW + 1), attempt=BUSY)
     assert on(before, ValueChosen(NEWER, HELD)) == gives(tenure=TENURE)
     assert on(before, ValueChosen(BALLOT, HELD)) == NOTHING
 
 
-def test_a_grant_elsewhere_resets_the_turn_and_discards_a_lower_prepared_ballot() -> None:
+def test_grant_on_another_node_resets_grant_count_and_discards_prepared_ballot() -> None:
     before = lease(consecutive_grants=3, pinned=BOB.nonce, prepared=BALLOT)
     assert on(before, ValueChosen(NEWER, HELD)) == gives(consecutive_grants=0, pinned="", prepared=None)
     assert on(before, ValueChosen(OLDER, VACANT)) == gives(consecutive_grants=0)
 
 
 @pytest.mark.parametrize("event", [ValueChosen(NEWER, VACANT, ALICE.nonce), TimersStopped(BALLOT, HELD, False)])
-def test_a_nonce_that_released_elsewhere_leaves_the_queue(event: Event) -> None:
+def test_candidate_is_rejected_when_its_nonce_is_released_on_another_node(event: Event) -> None:
     expected = waits(Pause.YIELDING, SETTLE_MS + YIELD_MS, FailRequest(ALICE, "refused", TEXT), queue=(BOB,))
     assert on(lease(BOB, ALICE), event) == expected
 
 
-def test_only_its_own_session_drops_a_lease_and_the_timers_keep_running() -> None:
+def test_only_holders_session_can_abandon_lease_and_expiry_timers_keep_running() -> None:
     before = lease(tenure=TENURE)
     assert on(before, LeaseAbandoned(ALICE.session, ALICE.nonce)) == gives(EndTenure(TENURE, TEXT), tenure=None)
     assert on(before, SessionClosed(ALICE.session)) == gives(EndTenure(TENURE, ""), tenure=None)
@@ -200,26 +200,26 @@ def test_only_its_own_session_drops_a_lease_and_the_timers_keep_running() -> Non
 
 
 @pytest.mark.parametrize(("copy", "ballots"), [(HELD, BALLOTS | {NEWER}), (BOBS, BALLOTS)])
-def test_a_release_stops_the_timers_of_each_known_ballot_of_its_value(copy: Value, ballots: frozenset[Ballot]) -> None:
+def test_release_stops_timers_for_all_known_ballots_of_its_value(copy: Value, ballots: frozenset[Ballot]) -> None:
     expected = gives(EndTenure(TENURE, TEXT), StopTimers(ballots, HELD), DONE, tenure=None)
     assert on(lease(tenure=TENURE), RELEASE, accepted=NEWER, value=copy) == expected
 
 
-def test_a_release_abandons_the_new_ballot_of_its_holder() -> None:
+def test_release_aborts_reacquisition_in_progress() -> None:
     expected = gives(
         EndTenure(TENURE, TEXT), AbandonBallot(HELD), StopTimers(BALLOTS, HELD), DONE, tenure=None, attempt=None
     )
     assert on(lease(tenure=TENURE, attempt=Reacquiring(TENURE)), RELEASE) == expected
 
 
-def test_a_release_by_somebody_else_stops_no_timer() -> None:
+def test_third_party_release_does_not_stop_expiry_timers() -> None:
     assert on(lease(tenure=TENURE), replace(RELEASE, is_holder=False)) == gives(
         EndTenure(TENURE, TEXT), DONE, tenure=None
     )
 
 
 @pytest.mark.parametrize("is_holder", [True, False])
-def test_the_release_of_a_permanent_lock_is_written_before_it_is_answered(is_holder: bool) -> None:
+def test_release_of_permanent_lock_is_written_before_it_is_acknowledged(is_holder: bool) -> None:
     lock = tenure(LOCKED)
     expected = gives(
         EndTenure(lock, TEXT), StartBallot(ALICE.nonce, Vacate(ALICE.nonce)), tenure=None, attempt=Vacating(PENDING)
@@ -227,7 +227,7 @@ def test_the_release_of_a_permanent_lock_is_written_before_it_is_answered(is_hol
     assert on(lease(tenure=lock), replace(RELEASE, is_holder=is_holder)) == expected
 
 
-def test_a_release_cancels_only_the_ballot_of_its_own_nonce() -> None:
+def test_release_cancels_pending_ballot_only_for_same_nonce() -> None:
     before = lease(ALICE, attempt=Acquiring(ALICE))
     assert on(before, RELEASE) == gives(attempt=Acquiring(ALICE, Cancel.FINAL), pending_releases=(PENDING,))
     assert on(before, replace(RELEASE, is_holder=False)) == gives(
@@ -239,7 +239,7 @@ def test_a_release_cancels_only_the_ballot_of_its_own_nonce() -> None:
     assert on(lease(BOB, attempt=Acquiring(BOB), tenure=tenure(BOBS)), RELEASE) == gives(pending_releases=(PENDING,))
 
 
-def test_a_successor_that_waits_here_gets_the_lease_in_one_ballot() -> None:
+def test_successor_on_same_node_gets_lease_in_one_ballot() -> None:
     assert on(lease(CAROL, BOB, tenure=TENURE), replace(RELEASE, successor="bob")) == gives(
         EndTenure(TENURE, TEXT),
         StartBallot(ALICE.nonce, Transfer(ALICE.nonce, BOB.holder, DURATION_MS, LOCK_DELAY_MS, WALL), BOB.session),
@@ -251,12 +251,12 @@ def test_a_successor_that_waits_here_gets_the_lease_in_one_ballot() -> None:
 
 
 @pytest.mark.parametrize("before", [reading(CAROL, tenure=TENURE), lease(BOB, tenure=TENURE, attempt=BUSY)])
-def test_a_successor_that_cannot_be_served_now_is_named_to_all_members(before: Lease) -> None:
+def test_successor_name_is_broadcast_if_direct_transfer_is_not_possible(before: Lease) -> None:
     expected = gives(EndTenure(TENURE, TEXT), StopTimers(BALLOTS, HELD, "bob"), DONE, tenure=None)
     assert on(before, replace(RELEASE, successor="bob")) == expected
 
 
-def test_a_transfer_grants_the_lease_and_then_answers_the_former_holder() -> None:
+def test_transfer_grants_lease_before_replying_to_former_holder() -> None:
     before = lease(BOB, attempt=Transferring(HELD, BALLOTS, BOB, CALLER))
     effects, _ = on(before, BallotFinished(Outcome.CHOSEN, NEWER, BOBS, seq=SEQ))
     assert effects == [
@@ -266,14 +266,14 @@ def test_a_transfer_grants_the_lease_and_then_answers_the_former_holder() -> Non
     ]
 
 
-def test_a_failed_transfer_becomes_an_ordinary_release() -> None:
+def test_failed_transfer_falls_back_to_ordinary_release() -> None:
     failed = BallotFinished(Outcome.PREEMPTED, NEWER, BOBS)
     timed, permanent = (lease(attempt=Transferring(value, BALLOTS, BOB, CALLER)) for value in (HELD, LOCKED))
     assert on(timed, failed) == gives(StopTimers(BALLOTS, HELD, "bob"), DONE, attempt=None)
     assert on(permanent, failed) == gives(StartBallot(ALICE.nonce, Vacate(ALICE.nonce)), attempt=Vacating(PENDING))
 
 
-def test_the_number_of_waiting_releases_is_bounded() -> None:
+def test_number_of_queued_releases_is_limited() -> None:
     full = (PENDING,) * PENDING_RELEASES_MAX
     assert on(lease(attempt=BUSY, pending_releases=full[1:]), ReleaseQueued(PENDING)) == gives(pending_releases=full)
     assert on(lease(attempt=BUSY, pending_releases=full), ReleaseQueued(PENDING)) == gives(
@@ -281,7 +281,7 @@ def test_the_number_of_waiting_releases_is_bounded() -> None:
     )
 
 
-def test_releases_are_written_in_order_except_that_of_the_holder_in_the_way() -> None:
+def test_queued_releases_run_in_order_unless_blocked_by_current_holder() -> None:
     bobs = PendingRelease(BOB.nonce, ReleaseKind.REVOKED, at_most=BALLOT, due_ms=NOW, is_holder=False)
     before = lease(pending_releases=(PENDING, bobs), attempt=BUSY)
     assert on(before, BallotFinished(Outcome.LIVE, NEWER, seen=BOBS)) == gives(
@@ -295,7 +295,7 @@ def test_releases_are_written_in_order_except_that_of_the_holder_in_the_way() ->
     )
 
 
-def test_a_written_release_ends_only_the_tenure_of_its_nonce() -> None:
+def test_committed_release_drops_holder_only_if_nonce_matches() -> None:
     chosen, effects = BallotFinished(Outcome.CHOSEN, NEWER, VACANT), (AnnounceChosen(NEWER, VACANT, "released"), DONE)
     free = {"attempt": None, "check_ms": NOW + PREPARE_AHEAD_MS}
     own, other = (lease(attempt=Vacating(PENDING), tenure=tenure(value)) for value in (HELD, BOBS))
@@ -317,7 +317,7 @@ def test_a_written_release_ends_only_the_tenure_of_its_nonce() -> None:
         pytest.param(PENDING, Outcome.FAILED, HELD, False, id="continued under a higher ballot"),
     ],
 )
-def test_a_release_that_writes_nothing_answers_by_what_it_found(
+def test_release_that_writes_nothing_succeeds_or_fails_based_on_stored_value(
     release: PendingRelease, outcome: Outcome, seen: Value | None, is_done: bool
 ) -> None:
     answer = DONE if is_done else AnswerRelease(CALLER, 0, "not_holder", TEXT)
@@ -326,7 +326,7 @@ def test_a_release_that_writes_nothing_answers_by_what_it_found(
     )
 
 
-def test_release_that_found_a_tombstone_and_could_not_complete_it_is_repeated() -> None:
+def test_release_is_retried_if_preempted_while_completing_tombstone() -> None:
     again = replace(PENDING, tries=2, due_ms=NOW + 2 + VACATE_PAUSE_MS / 2)
     before = lease(attempt=Vacating(replace(PENDING, tries=1)))
     assert on(before, BallotFinished(Outcome.PREEMPTED, NEWER, seen=VACANT)) == gives(
@@ -334,7 +334,7 @@ def test_release_that_found_a_tombstone_and_could_not_complete_it_is_repeated() 
     )
 
 
-def test_an_undecided_release_goes_last_and_is_repeated_a_bounded_number_of_times() -> None:
+def test_preempted_release_is_requeued_until_retry_limit() -> None:
     preempted, other = BallotFinished(Outcome.PREEMPTED, NEWER, VACANT), PendingRelease(BOB.nonce, ReleaseKind.RELEASED)
     due_ms = NOW + 2 + VACATE_PAUSE_MS / 2
     last = replace(PENDING, tries=VACATE_RETRIES_MAX, due_ms=due_ms)
@@ -345,12 +345,12 @@ def test_an_undecided_release_goes_last_and_is_repeated_a_bounded_number_of_time
     )
 
 
-def test_a_release_through_another_node_ends_only_the_tenure_of_that_value() -> None:
+def test_release_through_another_node_drops_holder_only_if_value_matches() -> None:
     assert on(lease(tenure=TENURE), TimersStopped(NEWER, HELD, False)) == gives(EndTenure(TENURE, TEXT), tenure=None)
     assert on(lease(tenure=tenure(BOBS)), TimersStopped(OLDER, HELD, False)) == NOTHING
 
 
-def test_a_named_successor_goes_at_once_and_other_candidates_wait_for_it() -> None:
+def test_ballot_starts_immediately_for_named_successor_while_others_wait() -> None:
     event = TimersStopped(BALLOT, HELD, False, "bob")
     assert on(lease(CAROL, BOB, pause=Pause.LEASE_HELD), event) == tries(
         BOB, queue=(BOB, CAROL), pinned=BOB.nonce, pause=None
@@ -358,7 +358,7 @@ def test_a_named_successor_goes_at_once_and_other_candidates_wait_for_it() -> No
     assert on(lease(CAROL), event) == waits(Pause.YIELDING, SUCCESSOR_GRACE_MS)
 
 
-def test_the_releasing_node_goes_first_until_it_has_had_its_share_of_grants() -> None:
+def test_releasing_node_has_priority_until_consecutive_grant_limit() -> None:
     mine, others = TimersStopped(BALLOT, HELD, True), TimersStopped(BALLOT, HELD, False)
     assert on(lease(BOB, consecutive_grants=1, pause=Pause.LEASE_HELD), mine) == tries(BOB, pause=None)
     assert on(lease(BOB, consecutive_grants=1), others) == waits(Pause.YIELDING, SETTLE_MS + YIELD_MS)
@@ -366,11 +366,11 @@ def test_the_releasing_node_goes_first_until_it_has_had_its_share_of_grants() ->
     assert on(lease(BOB, consecutive_grants=CONSECUTIVE_GRANTS_MAX), mine, nodes=5) == after_all
 
 
-def test_after_an_expiry_each_node_waits_for_its_turn() -> None:
+def test_node_waits_its_turn_before_starting_ballot_for_expired_lease() -> None:
     assert on(lease(BOB), LeaseExpired(True)) == waits(Pause.YIELDING, SETTLE_MS + YIELD_MS)
 
 
-def test_the_node_of_the_last_holder_prepares_a_vacancy() -> None:
+def test_only_last_holders_node_prepares_ballot_for_vacant_lease() -> None:
     due_ms = NOW + PREPARE_AHEAD_MS
     assert on(lease(), LeaseExpired(False)) == NOTHING
     assert on(lease(), LeaseExpired(True)) == gives(check_ms=due_ms)
@@ -397,12 +397,12 @@ def test_the_node_of_the_last_holder_prepares_a_vacancy() -> None:
         (lease(), 1),
     ],
 )
-def test_a_lease_in_use_is_not_prepared(before: Lease, remaining_ms: int | None) -> None:
+def test_no_ballot_is_prepared_in_advance_for_lease_in_use(before: Lease, remaining_ms: int | None) -> None:
     assert on(before, PrepareAllowed(), remaining_ms=remaining_ms) == NOTHING
     assert on(replace(before, check_ms=NOW), LOOK, remaining_ms=remaining_ms) == gives(check_ms=0)
 
 
-def test_a_lease_is_forgotten_only_when_nothing_is_left_of_it() -> None:
+def test_lease_is_idle_only_without_holder_candidates_or_pending_work() -> None:
     assert lease().is_idle()
     in_use = {"attempt": BUSY, "tenure": TENURE, "prepared": BALLOT, "pending_releases": (PENDING,), "wake_ms": NOW}
     for state in (lease(BOB), reading(), *(lease(**{name: value}) for name, value in in_use.items())):
@@ -421,10 +421,10 @@ def test_a_lease_is_forgotten_only_when_nothing_is_left_of_it() -> None:
         (lease(check_ms=NOW + 5, attempt=Probing(BOB)), NOW + 5),
     ],
 )
-def test_a_lease_is_woken_at_the_earliest_time_at_which_it_can_act(before: Lease, wake_ms: int) -> None:
+def test_wakeup_is_scheduled_for_earliest_possible_action(before: Lease, wake_ms: int) -> None:
     assert stepped(before, LOOK)[0].wake_ms == wake_ms
 
 
-def test_a_release_by_somebody_else_keeps_a_final_cancel() -> None:
+def test_third_party_release_does_not_override_final_cancel() -> None:
     before = lease(attempt=Acquiring(ALICE, Cancel.FINAL))
     assert on(before, replace(RELEASE, is_holder=False)) == gives(pending_releases=(replace(PENDING, is_holder=False),))

@@ -1,4 +1,4 @@
-"""Single steps of a lease's queue: the order of candidates, when a ballot starts, and the standby."""
+"""Tests for the state machine steps of a lease's queue: candidate order, starting ballots, and standby ballots."""
 
 from typing import Any
 
@@ -76,7 +76,7 @@ from support.steps import (
 )
 
 MOVED = replace(ALICE, held_term=TERM)
-"""The holder, after it has come from another node."""
+"""The holder after it has switched over from another node."""
 GUARDED = {"accepted": BALLOT, "value": HELD, "remaining_ms": 600}
 UNREADY = replace(CAROL, info=CandidateInfo("carol", is_unready=True))
 PREFERRED = replace(CAROL, info=CandidateInfo("carol", priority=9))
@@ -87,7 +87,7 @@ PROMISES = Prepared(NEWER, frozenset("12"), BALLOT, HELD)
 READY = Standby(BALLOT, TERM, 0, PROMISES, is_released=True)
 
 
-def test_a_full_queue_and_a_released_nonce_are_refused() -> None:
+def test_acquire_is_rejected_if_queue_is_full_or_nonce_was_released() -> None:
     refused = gives(FailRequest(ALICE, "refused", TEXT))
     assert on(reading(*[BOB] * WAITERS_MAX), AcquireRequested(ALICE)) == refused
     assert on(lease(), AcquireRequested(ALICE, has_released=True)) == refused
@@ -97,26 +97,26 @@ def test_a_full_queue_and_a_released_nonce_are_refused() -> None:
     ("event", "copy"),
     [(AcquireRequested(ALICE), HELD), (AcquireRequested(ALICE, True), None), (AcquireRequested(MOVED), None)],
 )
-def test_a_holder_that_asks_again_goes_first_and_at_once(event: AcquireRequested, copy: Value | None) -> None:
+def test_reconnecting_holder_skips_queue_and_backoff(event: AcquireRequested, copy: Value | None) -> None:
     who = event.candidate
     expected = tries(who, queue=(who, BOB), pinned=who.nonce, pause=None, failures=0)
     assert on(lease(BOB, pause=Pause.BACKOFF, failures=3), event, value=copy) == expected
 
 
-def test_candidates_are_ordered_by_pin_readiness_preference_and_arrival() -> None:
+def test_queue_orders_pinned_candidate_first_then_by_readiness_preference_and_arrival() -> None:
     assert on(reading(BOB), AcquireRequested(PREFERRED)) == gives(queue=(BOB, PREFERRED))
     assert on(reading(BOB), AcquireRequested(PREFERRED), preference="Priority") == gives(queue=(PREFERRED, BOB))
     assert on(reading(BOB, UNREADY), AcquireRequested(ALICE)) == gives(queue=(BOB, ALICE, UNREADY))
     assert on(reading(UNREADY, pinned=UNREADY.nonce), AcquireRequested(BOB)) == gives(queue=(UNREADY, BOB))
 
 
-def test_a_holder_is_delayed_only_by_a_failed_ballot() -> None:
+def test_holder_is_delayed_only_by_backoff_after_failed_ballot() -> None:
     assert on(reading(MOVED, pause=Pause.LEASE_HELD), LOOK, value=BOBS, remaining_ms=600) == tries(MOVED)
     assert on(reading(ALICE, pause=Pause.YIELDING), LOOK, **GUARDED) == tries(ALICE)
     assert on(lease(MOVED, pause=Pause.BACKOFF), LOOK) == NOTHING
 
 
-def test_a_moved_holder_is_confirmed_without_a_disk_only_for_its_own_running_term() -> None:
+def test_reconnecting_holder_skips_ballot_only_if_its_term_is_still_active() -> None:
     confirms = gives(StartConfirmation(ALICE.session, BALLOT, HELD), attempt=Confirming(MOVED, BALLOT, HELD))
     assert on(lease(MOVED), LOOK, **GUARDED, is_stalled=True) == confirms
     for other in ({"remaining_ms": 0}, {"value": replace(HELD, term=TERM - 1)}, {"value": replace(BOBS, term=TERM)}):
@@ -124,18 +124,20 @@ def test_a_moved_holder_is_confirmed_without_a_disk_only_for_its_own_running_ter
 
 
 @pytest.mark.parametrize(("left_ms", "delay_ms"), [(1, 2 + YIELD_MS), (2 * RECHECK_MS, RECHECK_MS), (None, RECHECK_MS)])
-def test_waiting_candidates_start_nothing_while_this_member_guards(left_ms: int | None, delay_ms: int) -> None:
+def test_no_ballot_starts_for_candidate_until_lease_expires_on_local_acceptor(
+    left_ms: int | None, delay_ms: int
+) -> None:
     assert on(lease(BOB), LOOK, value=HELD, remaining_ms=left_ms) == gives(check_ms=NOW + delay_ms)
 
 
-def test_all_members_are_asked_regularly_whether_a_permanent_lock_has_ended() -> None:
+def test_all_members_are_polled_for_release_of_permanent_lock() -> None:
     locked = {"value": LOCKED, "remaining_ms": None}
     assert on(lease(BOB, check_ms=NOW + 1), LOOK, **locked) == NOTHING
     assert on(lease(BOB, check_ms=NOW), LOOK, **locked) == gives(StartRead(True), is_reading=True, check_ms=0)
     assert on(reading(BOB, check_ms=NOW), LOOK, **locked) == gives(check_ms=0)
 
 
-def test_a_candidate_that_does_not_wait_is_denied_only_by_a_majority() -> None:
+def test_nonblocking_candidate_is_not_denied_without_quorum_read() -> None:
     reads = gives(StartRead(False), is_reading=True)
     assert on(lease(BOB, POLLER), LOOK, **GUARDED) == reads
     assert on(lease(BOB, POLLER, pause=Pause.LEASE_HELD), LOOK) == reads
@@ -146,14 +148,14 @@ def test_a_candidate_that_does_not_wait_is_denied_only_by_a_majority() -> None:
 @pytest.mark.parametrize(
     ("left_ms", "delay_ms"), [(0, 1), (600, 600), (2 * RECHECK_MS, RECHECK_MS), (None, RECHECK_MS)]
 )
-def test_a_read_that_finds_a_holder_pauses_the_queue_until_it_may_expire(left_ms: int | None, delay_ms: int) -> None:
+def test_queue_pauses_until_earliest_expiry_when_read_shows_lease_is_held(left_ms: int | None, delay_ms: int) -> None:
     expected = waits(
         Pause.LEASE_HELD, delay_ms + YIELD_MS, DenyRequest(POLLER, HELD, left_ms), queue=(BOB,), is_reading=False
     )
     assert on(reading(BOB, POLLER), ReadFinished(True, HELD, False, left_ms)) == expected
 
 
-def test_a_read_does_not_interfere_with_a_ballot_in_progress() -> None:
+def test_read_does_not_interfere_with_ballot_in_progress() -> None:
     other = replace(POLLER, request=99)
     before = reading(POLLER, other, attempt=Acquiring(POLLER))
     expected = waits(Pause.LEASE_HELD, 600 + YIELD_MS, DenyRequest(other, HELD, 600), queue=(POLLER,), is_reading=False)
@@ -161,12 +163,12 @@ def test_a_read_does_not_interfere_with_a_ballot_in_progress() -> None:
     assert on(before, ReadFinished(True, HELD, True)) == gives(is_reading=False)
 
 
-def test_a_read_that_finds_a_candidate_of_this_queue_serves_it_first() -> None:
+def test_candidate_moves_to_front_when_read_shows_it_is_the_holder() -> None:
     expected = tries(ALICE, queue=(ALICE, BOB), pinned=ALICE.nonce, pause=None, is_reading=False)
     assert on(reading(BOB, ALICE, pause=Pause.LEASE_HELD), ReadFinished(True, HELD)) == expected
 
 
-def test_without_a_majority_only_waiting_candidates_stay() -> None:
+def test_nonblocking_candidates_fail_without_majority_while_others_stay_queued() -> None:
     expected = waits(Pause.BACKOFF, BACKOFF_MAX_MS, FailRequest(POLLER, "quorum", ""), queue=(BOB,))
     assert on(lease(BOB, POLLER), LOOK, is_connected=False) == expected
     expected = waits(
@@ -175,14 +177,14 @@ def test_without_a_majority_only_waiting_candidates_stay() -> None:
     assert on(reading(BOB, POLLER), ReadFinished(False, missing="1 of 3")) == expected
 
 
-def test_a_node_with_a_stalled_disk_starts_a_ballot_only_for_a_holder() -> None:
+def test_node_with_stalled_disk_starts_ballot_only_for_current_holder() -> None:
     assert on(lease(BOB), LOOK, is_stalled=True) == waits(Pause.BACKOFF, BACKOFF_MAX_MS)
     assert on(lease(MOVED), LOOK, is_stalled=True) == on(lease(MOVED), LOOK)
 
 
 @pytest.mark.parametrize(("who", "preference"), [(BOB, "Priority"), (UNREADY, "")])
 @pytest.mark.parametrize(("value", "term"), [(HELD, TERM), (None, 0)])
-def test_a_better_candidate_of_another_node_goes_first_once_in_each_term(
+def test_node_defers_to_better_remote_candidate_once_per_term(
     who: Candidate, preference: str, value: Value | None, term: int
 ) -> None:
     better, equal = (ReadFinished(True, value, True, 0, (info,)) for info in (PREFERRED.info, who.info))
@@ -197,14 +199,14 @@ def test_a_better_candidate_of_another_node_goes_first_once_in_each_term(
     assert on(reading(who), equal, preference=preference) == goes
 
 
-def test_a_new_declaration_updates_sorts_and_refuses_candidates() -> None:
+def test_new_declaration_updates_reorders_and_rejects_candidates() -> None:
     event, failed = CandidatesChanged((PREFERRED,), ((ALICE, "no more"),)), FailRequest(ALICE, "refused", "no more")
     own, other = (lease(ALICE, BOB, CAROL, attempt=Acquiring(who)) for who in (ALICE, BOB))
     assert on(own, event) == gives(failed, queue=(BOB, PREFERRED), attempt=Acquiring(ALICE, Cancel.REQUEST_ONLY))
     assert on(other, event, preference="Priority") == gives(failed, queue=(PREFERRED, BOB))
 
 
-def test_a_quiet_candidate_is_asked_during_phase_1() -> None:
+def test_idle_candidate_is_probed_during_phase_1() -> None:
     ask = AwaitResponse(BOB.session, True)
     assert on(lease(BOB), LOOK, value=HELD, silence=Silence.NEEDS_PROBE) == gives(
         ask, StartBallot("", None), attempt=Probing(BOB)
@@ -214,13 +216,13 @@ def test_a_quiet_candidate_is_asked_during_phase_1() -> None:
     assert on(lease(BOB, standby=READY), LOOK, silence=Silence.NEEDS_PROBE, promised=NEWER) == only_asks
 
 
-def test_a_quiet_holder_is_not_asked() -> None:
+def test_idle_holder_is_not_probed() -> None:
     assert on(lease(ALICE), LOOK, value=HELD, silence=Silence.NEEDS_PROBE) == tries(ALICE)
     assert on(lease(MOVED), LOOK, silence=Silence.NEEDS_PROBE) == tries(MOVED)
     assert on(lease(MOVED), LOOK, silence=Silence.PRESUMED_DEAD) == tries(MOVED)
 
 
-def test_phase_2_needs_the_promises_and_the_answer_in_either_order() -> None:
+def test_phase_2_waits_for_promises_and_probe_reply_in_either_order() -> None:
     promised, spoke = BallotFinished(None, NEWER, is_prepared=True), SessionResponded(BOB.session)
     asking, ready, answered = Probing(BOB), Probing(BOB, is_prepared=True), Probing(BOB, has_responded=True)
     phase_2 = start(BOB, is_prepared=True)
@@ -243,7 +245,7 @@ def test_phase_2_does_not_start_for_a_candidate_that_has_left(left: Probing) -> 
     )
 
 
-def test_a_silent_candidate_keeps_its_place_and_is_skipped_until_it_speaks() -> None:
+def test_unresponsive_candidate_stays_queued_but_is_skipped_until_it_responds() -> None:
     listen = AwaitResponse(BOB.session, False)
     assert on(lease(BOB, CAROL), LOOK, silence=Silence.PRESUMED_DEAD) == waits(
         Pause.YIELDING, 0, listen, queue=(SILENT, CAROL)
@@ -258,14 +260,18 @@ def test_a_silent_candidate_keeps_its_place_and_is_skipped_until_it_speaks() -> 
 @pytest.mark.parametrize(
     ("before", "extra_ms"), [(None, 0), (Standby(OLDER, TERM - 1, 0), 0), (Standby(OLDER, TERM, 0), STAND_BY_AGAIN_MS)]
 )
-def test_a_standby_is_planned_by_the_place_of_the_node(before: Standby | None, extra_ms: int) -> None:
+def test_delay_before_standby_ballot_depends_on_node_position_in_handover_order(
+    before: Standby | None, extra_ms: int
+) -> None:
     planned = Standby(BALLOT, TERM, NOW + extra_ms + ORDER.place * ORDER.step_ms)
     assert on(reading(BOB, standby=before), LOOK, **STEADY) == gives(standby=planned)
     assert stepped(reading(BOB, standby=before), LOOK, **STEADY)[0].wake_ms == planned.due_ms
 
 
 @pytest.mark.parametrize(("promised_place", "starts"), [(0, True), (1, False), (2, True), (3, True)])
-def test_a_standby_starts_once_unless_an_earlier_node_stands_by(promised_place: int, starts: bool) -> None:
+def test_standby_ballot_starts_once_unless_higher_ranked_node_has_prepared_one(
+    promised_place: int, starts: bool
+) -> None:
     context = STEADY | {"order": replace(ORDER, promised_place=promised_place)}
     effects, started = [StartStandby(BALLOT, ALICE.nonce)] if starts else [], Standby(BALLOT, TERM, 0)
     assert on(reading(BOB, standby=Standby(BALLOT, TERM, NOW)), LOOK, **context) == gives(*effects, standby=started)
@@ -286,17 +292,19 @@ def test_a_standby_starts_once_unless_an_earlier_node_stands_by(promised_place: 
         ((BOB,), {"order": replace(ORDER, is_steady=False)}),
     ],
 )
-def test_a_planned_standby_is_dropped_if_it_cannot_help(queue: tuple[Candidate, ...], other: dict[str, Any]) -> None:
+def test_scheduled_standby_ballot_is_cancelled_when_preconditions_no_longer_hold(
+    queue: tuple[Candidate, ...], other: dict[str, Any]
+) -> None:
     assert on(reading(*queue, standby=Standby(BALLOT, TERM, NOW)), LOOK, **STEADY | other) == gives(standby=None)
 
 
-def test_a_tenure_proves_that_its_own_ballot_is_chosen() -> None:
+def test_standby_ballot_is_scheduled_without_chosen_message_if_holder_is_local() -> None:
     context = STEADY | {"chosen": OLDER}
     assert stepped(reading(BOB, tenure=tenure()), LOOK, **context)[0].standby is not None
     assert on(reading(BOB, tenure=tenure(HELD, OLDER)), LOOK, **context) == NOTHING
 
 
-def test_promises_in_advance_are_used_once_and_only_for_a_new_term() -> None:
+def test_promises_collected_in_advance_are_used_once_and_only_for_new_term() -> None:
     used = replace(READY, prepared=None)
     expected = gives(start(BOB, standby=PROMISES), attempt=Acquiring(BOB), standby=used)
     assert on(lease(BOB, standby=READY), LOOK, promised=NEWER) == expected
@@ -305,7 +313,7 @@ def test_promises_in_advance_are_used_once_and_only_for_a_new_term() -> None:
     assert on(lease(MOVED, prepared=NEWER), LOOK) == tries(MOVED, prepared=None)
 
 
-def test_after_a_release_the_node_that_stands_by_goes_first() -> None:
+def test_standby_node_proposes_first_after_release() -> None:
     event, before = TimersStopped(BALLOT, HELD, False), lease(BOB, pause=Pause.LEASE_HELD)
     mine, others = replace(ORDER, promised_place=ORDER.place), replace(ORDER, promised_place=1)
     assert on(before, event, order=mine) == tries(BOB, pause=None)
@@ -314,20 +322,20 @@ def test_after_a_release_the_node_that_stands_by_goes_first() -> None:
     assert on(lease(), event, order=others) == NOTHING
 
 
-def test_places_count_from_the_node_after_the_holders() -> None:
+def test_handover_order_starts_with_next_node_after_holders_node() -> None:
     ranks, removed = {"1": 0, "2": 1, "3": 2}, Ballot(40, "9", 1)
     assert [places(ranks, member, OLDER, OLDER) for member in "312"] == [(1, 0), (2, 0), (3, 0)]
     assert [places(ranks, "3", OLDER, Ballot(40, member, 1))[1] for member in "3129"] == [1, 2, 3, 0]
     assert [places(ranks, member, removed, removed)[0] for member in "2319"] == [1, 2, 3, 3]
 
 
-def test_a_lost_majority_does_not_discard_the_other_effects_of_a_step() -> None:
+def test_losing_majority_does_not_discard_other_effects_of_same_step() -> None:
     effects, _ = on(lease(POLLER, tenure=tenure()), LeaseAbandoned(ALICE.session, ALICE.nonce), is_connected=False)
     assert effects == [EndTenure(tenure(), TEXT), FailRequest(POLLER, "quorum", "")]
 
 
-def test_a_final_cancel_stays_final() -> None:
-    """What the ballot wins is still released at once."""
+def test_final_cancel_is_not_overridden_by_later_events() -> None:
+    """If the cancelled candidate's ballot succeeds, the node must still release the lease immediately."""
     before = lease(attempt=Acquiring(ALICE, Cancel.FINAL))
     assert on(before, CandidatesChanged((), ((ALICE, "no more"),))) == gives(FailRequest(ALICE, "refused", "no more"))
     assert on(before, AcquireCancelled(ALICE.session, ALICE.request, False)) == gives()

@@ -1,4 +1,4 @@
-"""Catch-up (``node/engine/members/catchup.py``): a member that was away copies what the others accepted."""
+"""Catch-up (``node/engine/members/catchup.py``): a member that was down copies the values that the others accepted."""
 
 from itertools import pairwise
 from typing import Any
@@ -19,7 +19,7 @@ NAMES = [f"shop/lease-{number}" for number in range(5)]
 
 
 def _with_leases(cluster: Cluster, away: int = 3) -> None:
-    """Let node 1 hold five leases of which one member never heard, and that member come back."""
+    """Crash one member, then acquire five leases through node 1."""
     cluster.crash(away)
     client = cluster[1].client("alice")
     for number, name in enumerate(NAMES):
@@ -32,8 +32,8 @@ def _known(cluster: Cluster, member: int = 3) -> int:
     return sum(bool(cluster[member].holder(f"l/{name}")) for name in NAMES)
 
 
-def test_pages_are_read_to_the_last_one(monkeypatch: pytest.MonkeyPatch) -> None:
-    """R5: it is caught up when it has read what a majority, itself included, had accepted; not with the first page."""
+def test_member_is_caught_up_only_after_reading_last_page(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A member is caught up once it has read all accepted values from a majority, including itself (R5)."""
     monkeypatch.setattr(catchup, "SYNC_PAGE_MAX", 2)
     cluster = Cluster()
     _with_leases(cluster)
@@ -54,8 +54,8 @@ def test_pages_are_read_to_the_last_one(monkeypatch: pytest.MonkeyPatch) -> None
     assert cluster[3].catchup.is_caught_up()
 
 
-def test_a_page_that_is_lost_is_asked_for_again() -> None:
-    """From who is there; who has gone is asked when it comes back."""
+def test_lost_catchup_page_is_requested_again() -> None:
+    """Only connected peers are retried. A disconnected peer is asked again when it reconnects."""
     cluster = Cluster()
     _with_leases(cluster)
     cluster.loses = of_kind(SyncPage)
@@ -71,8 +71,8 @@ def test_a_page_that_is_lost_is_asked_for_again() -> None:
     assert asked == ["1"]
 
 
-def test_a_page_of_somebody_who_was_not_asked_is_not_taken() -> None:
-    """R8, H16: nor one that was asked of another, nor one under a number that is not asked for any more."""
+def test_unsolicited_catchup_page_is_ignored() -> None:
+    """A catch-up page is accepted only if its sender and request ID match a pending request (R8, H16)."""
     cluster = Cluster()
     cluster.loses = of_kind(SyncRequest, DigestRequest)
     cluster[3].catchup._ask("1", "")
@@ -85,8 +85,8 @@ def test_a_page_of_somebody_who_was_not_asked_is_not_taken() -> None:
     assert not cluster[3].catchup.copied
 
 
-def test_what_is_copied_again_moves_no_timer() -> None:
-    """R2: a page with what this member has already is no renewal: a dead holder is not kept alive by it."""
+def test_copying_known_value_does_not_extend_lease_timer() -> None:
+    """Catch-up must not act as a renewal, or it would keep a dead holder's lease alive (R2)."""
     cluster = Cluster()
     alice = cluster[1].client("alice")
     alice.acquire(ALICE)
@@ -98,8 +98,8 @@ def test_what_is_copied_again_moves_no_timer() -> None:
     assert cluster[3].catchup.copied == 0
 
 
-def test_a_member_that_comes_up_is_copied_from_and_a_stranger_is_not() -> None:
-    """R8: only who votes."""
+def test_catchup_starts_when_member_connects_but_not_when_non_member_does() -> None:
+    """A node copies values only from voting members (R8)."""
     cluster = Cluster()
     asked = Traffic(cluster, of_kind(SyncRequest), lost=of_kind(object)).targets
     cluster[1].driver.peer_changed("2", True)
@@ -107,8 +107,8 @@ def test_a_member_that_comes_up_is_copied_from_and_a_stranger_is_not() -> None:
     assert asked == ["2"]
 
 
-def test_digests_that_differ_for_long_let_the_pages_be_read_again() -> None:
-    """R5: an Accept that was lost long ago arrives in the end, and nothing is copied while digests agree."""
+def test_persistent_digest_mismatch_triggers_catchup() -> None:
+    """The member eventually receives a value whose Accept was lost. Nothing is copied while the digests match (R5)."""
     cluster = Cluster()
     cluster.loses = lambda source, target, message: target == "3" and not isinstance(message, DigestRequest)
     client = cluster[1].client("alice")
@@ -117,7 +117,7 @@ def test_digests_that_differ_for_long_let_the_pages_be_read_again() -> None:
     assert cluster[3].holder() == ""
     cluster.loses = lambda source, target, message: False
     cluster.run(DIGEST_PERIOD_MS)
-    assert cluster[3].holder() == "", "one difference may be traffic"
+    assert cluster[3].holder() == "", "a single mismatch may be caused by writes in flight"
     cluster.run(2 * DIGEST_PERIOD_MS)
     assert cluster[3].holder() == "alice"
     copied = cluster[3].catchup.copied
@@ -127,8 +127,8 @@ def test_digests_that_differ_for_long_let_the_pages_be_read_again() -> None:
     assert cluster[3].catchup._patience == {}
 
 
-def test_a_stopped_node_compares_nothing_r9() -> None:
-    """R9: it answers nothing and asks nothing."""
+def test_stopped_node_does_not_exchange_digests() -> None:
+    """A stopped node must send neither requests nor replies (R9)."""
     cluster = Cluster()
     sent: list[Any] = []
     cluster[1].driver.stop()
@@ -137,8 +137,8 @@ def test_a_stopped_node_compares_nothing_r9() -> None:
     assert sent == []
 
 
-def test_after_a_reconnect_only_the_changes_are_read() -> None:
-    """The first reading has all five leases, the second only the new one."""
+def test_catchup_after_reconnect_reads_only_changed_registers() -> None:
+    """The first catch-up reads all five leases, and the second reads only the new one."""
     cluster = Cluster()
     _with_leases(cluster)
     cluster.restart(3)
@@ -150,8 +150,8 @@ def test_after_a_reconnect_only_the_changes_are_read() -> None:
     assert [entry.key for _, _, page in cluster.held for entry in page.entries] == [KEY]
 
 
-def test_a_member_of_an_earlier_version_is_read_in_key_order(monkeypatch: pytest.MonkeyPatch) -> None:
-    """H36: it does not see the cursor."""
+def test_catchup_from_older_version_falls_back_to_key_order(monkeypatch: pytest.MonkeyPatch) -> None:
+    """An older peer ignores the cursor field of the request (H36)."""
     monkeypatch.setattr(
         catchup, "SyncRequest", lambda epoch, request, after, **_: SyncRequest(epoch, request, after, 2)
     )
@@ -162,8 +162,8 @@ def test_a_member_of_an_earlier_version_is_read_in_key_order(monkeypatch: pytest
     assert (_known(cluster), cluster[3].catchup.is_caught_up()) == (5, True)
 
 
-def test_the_pauses_between_full_reads_double_while_the_digests_differ() -> None:
-    """Under load they never agree. Each read starts with the first register."""
+def test_interval_between_full_reads_doubles_while_digests_differ() -> None:
+    """Under load, the digests never match. Each full read starts at the first register."""
     cluster = Cluster()
     sent = Traffic(cluster, of_kind(SyncRequest))
     for _ in range(14):
@@ -173,8 +173,8 @@ def test_the_pauses_between_full_reads_double_while_the_digests_differ() -> None
     assert {(request.after, request.cursor) for request in sent.messages} == {("", 0)}
 
 
-def test_a_missed_holder_is_copied_with_its_release() -> None:
-    """S7: this member has seen the release of the previous holder only. Each copy is counted."""
+def test_catchup_copies_missed_grant_together_with_its_release() -> None:
+    """When the member copies Bob's grant, the only release that it already knows of is Alice's (S7)."""
     cluster = Cluster()
     cluster.loses = lambda source, target, message: target == "3" and not isinstance(message, SyncPage)
     for copied, who in enumerate((ALICE, BOB), 1):
@@ -185,8 +185,8 @@ def test_a_missed_holder_is_copied_with_its_release() -> None:
         assert (cluster[3].holder(), cluster[3].is_live(), cluster[3].catchup.copied) == (who.name, False, copied)
 
 
-def test_a_member_is_caught_up_with_a_peer_that_keeps_changing() -> None:
-    """The goal is the peer's latest change at its first page. Each peer numbers its own changes."""
+def test_catchup_completes_while_peer_keeps_accepting_writes() -> None:
+    """Catch-up only needs to reach the latest change reported in a peer's first page. Change numbers are per peer."""
     cluster = Cluster()
     sent = Traffic(cluster, of_kind(SyncRequest, source="3"), lost=of_kind(SyncRequest))
     cluster.restart(3)

@@ -1,4 +1,4 @@
-"""Requests to list or change the members: what they mean, how their progress is reported, and how they fail."""
+"""Tests for requests to list or change members: validation, progress reports and failures."""
 
 from typing import Any
 
@@ -40,28 +40,27 @@ def _progress(cluster: Cluster, at: int = 1, **fields: Any) -> tuple[str, int, i
     ("wanted", "uuids"),
     [(Wanted(("a", "c")), "124"), (Wanted(("1", "4"), (FORMER_UUID,)), "124"), (Wanted(("b",), ("b",)), "13")],
 )
-def test_a_change_names_nodes_by_name_or_uuid(wanted: Wanted, uuids: str) -> None:
-    """The parts that are done already are skipped."""
+def test_membership_change_accepts_node_names_and_uuids(wanted: Wanted, uuids: str) -> None:
+    """Additions and removals that have already happened are skipped."""
     target = next_members(KNOWN, LEARNERS, wanted)
     assert target is not None
     assert [member.uuid for member in target.members] == list(uuids)
 
 
 @pytest.mark.parametrize("name", ["a-name-with-four-dashes", "x" * len(FORMER_UUID)])
-def test_a_mistyped_name_is_not_taken_for_a_removed_member(name: str) -> None:
-    """Otherwise its removal would be reported as done."""
+def test_removing_unknown_node_name_is_rejected(name: str) -> None:
+    """If a typo were mistaken for the UUID of a former member, the removal would be reported as complete."""
     with raises(ConfigError, name):
         next_members(KNOWN, LEARNERS, Wanted(remove=(name,)))
 
 
-def test_a_learner_with_the_name_of_a_member_can_only_replace_it() -> None:
-    """The error says so."""
+def test_adding_learner_with_existing_member_name_fails_and_suggests_replace() -> None:
     with raises(ConfigError, "b is", "replace"):
         next_members(KNOWN, LEARNERS, Wanted(("b",)))
 
 
-def test_the_list_shows_each_node_once_with_its_role_and_progress() -> None:
-    """Node 2 has just become a member, and node 4 has not reported yet."""
+def test_member_list_shows_each_node_once_with_role_and_progress() -> None:
+    """Node 2 has just become a member, and node 4 has not reported its progress yet."""
     cluster = Cluster(1)
     holding(cluster)
     for learner in (2, 3):
@@ -79,8 +78,8 @@ def test_the_list_shows_each_node_once_with_its_role_and_progress() -> None:
     assert _ask(cluster) == Members(REQUEST, CLUSTER, 2, nodes, floor=0)
 
 
-def test_the_number_of_learners_is_bounded() -> None:
-    """A known one can still change its address."""
+def test_number_of_learners_is_limited() -> None:
+    """A known learner can still change its address when the limit is reached."""
     cluster = Cluster(1)
     for address in ("old:7401", "new:7401"):
         for number in range(LEARNERS_MAX + 1):
@@ -88,8 +87,7 @@ def test_the_number_of_learners_is_bounded() -> None:
     assert [node.address for node in _ask(cluster).nodes[1:]] == ["new:7401"] * LEARNERS_MAX
 
 
-def test_a_dry_run_accepts_a_learner_that_has_caught_up() -> None:
-    """It changes nothing."""
+def test_dry_run_accepts_caught_up_learner_without_changing_membership() -> None:
     cluster = Cluster(1)
     cluster.add_learner(2)
     cluster.run(WATCH_MS)
@@ -98,8 +96,11 @@ def test_a_dry_run_accepts_a_learner_that_has_caught_up() -> None:
     assert _ask(cluster).epoch == 1
 
 
-def test_a_compaction_reports_each_step(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Other changes are refused meanwhile. A node that was not asked checks the members before it says "done"."""
+def test_compaction_reports_progress_of_each_step(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Other changes are rejected during a compaction.
+
+    A node that did not run the change checks with the members before it reports completion.
+    """
     monkeypatch.setattr("leaderlease.node.engine.members.compaction.DROPS_PER_TURN", 1)
     monkeypatch.setattr("leaderlease.node.engine.members.compaction.REST_MIN_MS", 2 * STEP_MS)
     cluster = Cluster()
@@ -119,8 +120,10 @@ def test_a_compaction_reports_each_step(monkeypatch: pytest.MonkeyPatch) -> None
 @pytest.mark.parametrize(
     ("winner", "what"), [({"compact": 1}, "compacted"), ({"remove": ("3",)}, "changed the members")]
 )
-def test_an_overtaken_change_says_what_has_happened_instead(winner: dict[str, Any], what: str) -> None:
-    """K1: the other one wins between two of its ballots. It is not proposed for the later epoch."""
+def test_superseded_membership_change_fails_with_error_describing_competing_change(
+    winner: dict[str, Any], what: str
+) -> None:
+    """A competing change is chosen before the retry. The original change is not proposed in the new epoch (K1)."""
     cluster = Cluster()
     sent = Traffic(cluster, of_kind(Prepare, source="1", target="2"), lost=of_kind(Prepare, source="1"))
     _ask(cluster, remove=("2",))
@@ -131,8 +134,8 @@ def test_an_overtaken_change_says_what_has_happened_instead(winner: dict[str, An
     assert {prepare.epoch for prepare in sent.messages} == {1}
 
 
-def test_a_member_that_cannot_compact_prevents_a_compaction() -> None:
-    """It would ignore the floor, and grant the terms of dropped leases again."""
+def test_compaction_is_rejected_if_a_member_does_not_support_it() -> None:
+    """A member without compaction support would ignore the minimum term and reuse the terms of deleted leases."""
     cluster = Cluster()
     cluster.holds = of_kind(Following, source="3")
     _ask(cluster, compact=1)
@@ -144,10 +147,10 @@ def test_a_member_that_cannot_compact_prevents_a_compaction() -> None:
     assert _ask(cluster).epoch == 1
 
 
-def test_a_change_waits_a_bounded_time_for_the_slowest_learner(
+def test_membership_change_times_out_waiting_for_slow_learner(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """It reports the progress of that learner, and then its name."""
+    """The change reports the learner's progress while waiting, and the error names the learner."""
     monkeypatch.setattr(changes, "PREPARE_MAX_MS", 4 * STEP_MS)
     monkeypatch.setattr("leaderlease.paxos.reconfiguration.COPY_PAGE_MAX", 1)
     cluster = Cluster(1)
@@ -163,8 +166,8 @@ def test_a_change_waits_a_bounded_time_for_the_slowest_learner(
     assert failed.text in caplog.text
 
 
-def test_a_proposal_is_repeated_for_a_bounded_time(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Its ballots time out after 500 and 1,000 ms, with a random pause in between. Then its outcome is unknown."""
+def test_proposal_is_retried_until_timeout_then_reported_as_unknown(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The two ballots time out after 500 ms and 1,000 ms, with a random delay in between."""
     monkeypatch.setattr(changes, "CHOOSE_MAX_MS", 1_000)
     cluster = Cluster()
     sent = Traffic(cluster, of_kind(Prepare, target="2"), lost=of_kind(Prepare))
@@ -175,14 +178,17 @@ def test_a_proposal_is_repeated_for_a_bounded_time(monkeypatch: pytest.MonkeyPat
     assert second_ms - first_ms == 500 + 1.5 * STEP_MS
 
 
-def test_a_proposal_that_is_chosen_late_is_a_success(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The bound only ends the repeats."""
+def test_proposal_chosen_after_deadline_still_succeeds(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The deadline only stops further retries."""
     monkeypatch.setattr(changes, "CHOOSE_MAX_MS", 0)
     assert Cluster().change(1, remove="3", run_ms=300).step == ""
 
 
-def test_a_change_whose_members_do_not_open_is_never_reported_as_done(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The caller must keep the disks of the removed members. These ask for reports only, which start no copy."""
+def test_membership_change_reports_error_if_new_epoch_never_starts(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The change must not be reported as complete, because the removed members' disks are still needed.
+
+    A removed member only requests progress reports, which does not make other nodes start copying registers.
+    """
     monkeypatch.setattr(changes, "OPEN_MAX_MS", WATCH_MS)
     cluster = Cluster()
     sent = Traffic(cluster, of_kind(FollowRequest, source="3"), lambda _, to, page: getattr(page, "is_sealed", False))
@@ -192,8 +198,8 @@ def test_a_change_whose_members_do_not_open_is_never_reported_as_done(monkeypatc
     assert {request.is_report_only for request in sent.messages} == {True}
 
 
-def test_a_stopped_node_does_not_continue_its_change() -> None:
-    """R9: its timers may still fire."""
+def test_stopped_node_does_not_continue_membership_change() -> None:
+    """A node's timers can still fire after it has stopped (R9)."""
     cluster = Cluster()
     _ask(cluster, remove=("3",))
     cluster[1].driver.stop()
@@ -203,7 +209,7 @@ def test_a_stopped_node_does_not_continue_its_change() -> None:
 
 
 def _with_lost_member(learner_name: str, replacing: str) -> Cluster:
-    """Return five members, of which the last is down, and a learner."""
+    """Return a five-member cluster with member 5 down and one learner."""
     cluster = Cluster(5)
     cluster.crash(5)
     cluster.add_learner(6)
@@ -217,8 +223,10 @@ def _with_lost_member(learner_name: str, replacing: str) -> Cluster:
 @pytest.mark.parametrize(
     ("name", "replacing", "members"), [("5", "1", "12346"), ("5", "234", "12345"), ("6", "1", "12345")]
 )
-def test_only_the_first_member_replaces_a_lost_one_and_only_by_name(name: str, replacing: str, members: str) -> None:
-    """Replacement is off by default. Member 4 has only just failed, and stays."""
+def test_automatic_replacement_runs_only_on_first_member_and_requires_matching_name(
+    name: str, replacing: str, members: str
+) -> None:
+    """Automatic replacement is off by default. Member 4 failed too recently to be replaced."""
     cluster = _with_lost_member(name, replacing)
     cluster.run(WATCH_MS)
     cluster.crash(4)
@@ -226,8 +234,8 @@ def test_only_the_first_member_replaces_a_lost_one_and_only_by_name(name: str, r
     assert cluster[1].driver.quorum.members == frozenset(members)
 
 
-def test_a_refused_replacement_is_logged(caplog: pytest.LogCaptureFixture) -> None:
-    """No client waits for its answer."""
+def test_rejected_automatic_replacement_is_logged(caplog: pytest.LogCaptureFixture) -> None:
+    """An automatic replacement has no client to return the error to."""
     cluster = _with_lost_member("5", "1")
     cluster[1].driver.epochs["2"] = 0
     cluster.run(2 * WATCH_MS)

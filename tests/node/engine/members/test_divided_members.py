@@ -1,4 +1,4 @@
-"""A change of members needs a next majority that can work together (F11), and its caller learns the outcome."""
+"""A membership change requires a connected majority of the new members (F11), and its caller receives the outcome."""
 
 from typing import Any
 
@@ -34,12 +34,14 @@ def set_link(cluster: Cluster, one: str, other: str, *, is_up: bool) -> None:
     ],
     ids=["a majority", "a star", "one direction", "no reports", "only one side reports"],
 )
-def test_a_majority_must_reach_each_other_in_both_directions(reaches: dict[str, str | None], is_divided: bool) -> None:
+def test_membership_change_requires_mutually_reachable_majority(
+    reaches: dict[str, str | None], is_divided: bool
+) -> None:
     target = first_configuration(CLUSTER, {name: (name, f"{name}:7401") for name in "abcde"})
     assert bool(why_divided(target, "abcde", reaches)) == is_divided
 
 
-def test_removing_the_member_that_joins_the_others_is_refused() -> None:
+def test_member_removal_is_rejected_if_remaining_members_cannot_reach_each_other() -> None:
     cluster = Cluster()
     set_link(cluster, "2", "3", is_up=False)
     with pytest.raises(QuorumUnavailable, match="2 cannot reach 3"):
@@ -50,7 +52,7 @@ def test_removing_the_member_that_joins_the_others_is_refused() -> None:
     assert cluster.change(1, remove="3").epoch == 2
 
 
-def test_a_change_waits_for_a_connection_that_returns() -> None:
+def test_membership_change_waits_for_members_to_reconnect() -> None:
     cluster = Cluster()
     set_link(cluster, "2", "3", is_up=False)
     assert cluster.change(1, remove="1", run_ms=RECONNECT_MAX_MS // 2).step == "copying"
@@ -58,7 +60,7 @@ def test_a_change_waits_for_a_connection_that_returns() -> None:
     assert cluster.change(1, remove="1").epoch == 2
 
 
-def test_several_learners_have_time_to_connect_to_each_other() -> None:
+def test_membership_change_waits_limited_time_for_learners_to_reach_each_other() -> None:
     cluster = Cluster(1)
     for name in "23":
         cluster.add_learner(name)
@@ -71,7 +73,9 @@ def test_several_learners_have_time_to_connect_to_each_other() -> None:
         cluster.change(1, add="23", remove="1")
 
 
-def test_members_of_earlier_releases_report_nothing_and_block_no_change(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_older_members_without_reachability_reports_do_not_block_membership_change(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     cluster = Cluster()
     send = cluster.send
 
@@ -83,7 +87,7 @@ def test_members_of_earlier_releases_report_nothing_and_block_no_change(monkeypa
 
 
 def connect(server: Server, level: int = LEVEL) -> Connection:
-    """Return a client's connection without a socket. What the node sends stays in ``_out``."""
+    """Return a client connection without a socket. Messages that the node sends accumulate in ``_out``."""
     connection = server.accept()
     server.on_made(connection)
     server.on_hello(connection, replace(own_hello("client"), level=level))
@@ -94,8 +98,8 @@ def server_of(cluster: Cluster) -> Server:
     return Server(cluster[1].sessions, lambda: own_hello("node"), cluster[1].authenticator)
 
 
-async def test_a_removed_node_keeps_the_caller_until_it_has_the_outcome() -> None:
-    """A caller with a lease leaves at once, because this node renews nothing any more."""
+async def test_removed_node_keeps_requesting_client_connected_until_result_is_sent() -> None:
+    """A client that holds a lease is redirected immediately, because the removed node can no longer renew it."""
     cluster, request = Cluster(), MembersRequest(1, remove=("1",))
     server = server_of(cluster)
     caller, holder, bystander = connect(server), connect(server), connect(server)
@@ -110,7 +114,7 @@ async def test_a_removed_node_keeps_the_caller_until_it_has_the_outcome() -> Non
     assert (outcome.epoch, outcome.step, type(farewell)) == (2, "", GoAway)
 
 
-async def test_clients_get_the_endpoints_if_their_level_knows_them() -> None:
+async def test_endpoints_are_sent_only_to_clients_whose_protocol_supports_them() -> None:
     server, endpoints = server_of(Cluster()), Endpoints((MemberEndpoint("1", "a:7400"),))
     early = [connect(server), connect(server, 2)]
     server.announce(endpoints)

@@ -1,4 +1,4 @@
-"""How a node learns of the next epoch, copies its registers, and opens it (``node/engine/members/epochs.py``)."""
+"""How a node learns of the next epoch, copies the registers and starts voting (``node/engine/members/epochs.py``)."""
 
 from typing import Any
 
@@ -51,8 +51,8 @@ def _with_leases(count: int) -> Cluster:
     return cluster
 
 
-def test_a_proposal_without_a_majority_seals_nobody() -> None:
-    """K1: the other members may still choose a different configuration for that epoch."""
+def test_membership_proposal_without_majority_does_not_end_current_epoch() -> None:
+    """The other members may still choose a different configuration for the next epoch (K1)."""
     cluster = Cluster()
     cluster.loses = of_kind(Accept)
     ends = _propose(cluster)
@@ -61,8 +61,8 @@ def test_a_proposal_without_a_majority_seals_nobody() -> None:
     assert [node.driver.acceptor.next for node in cluster.nodes.values()] == [None] * 3
 
 
-def test_a_node_makes_one_proposal_at_a_time_and_none_once_it_is_sealed() -> None:
-    """The caller of the first one still gets its answer."""
+def test_node_rejects_membership_proposal_while_another_is_pending_or_chosen() -> None:
+    """The caller of the first proposal still receives its result."""
     cluster = Cluster()
     cluster.holds, cluster.loses = of_kind(Prepare), of_kind(CopyPage)
     first, second = _propose(cluster), _propose(cluster)
@@ -71,8 +71,8 @@ def test_a_node_makes_one_proposal_at_a_time_and_none_once_it_is_sealed() -> Non
 
 
 @pytest.mark.parametrize("accepted_by", ["2", "23"])
-def test_the_members_complete_a_change_whose_proposer_has_died(accepted_by: str) -> None:
-    """K2: it was chosen, but nobody knows that."""
+def test_members_complete_membership_change_after_proposer_crashes(accepted_by: str) -> None:
+    """A majority accepted the change, but no member has learned that it was chosen (K2)."""
     cluster = Cluster()
     told: list[Configuration] = []
     cluster[3].membership.on_known.append(told.append)
@@ -87,7 +87,10 @@ def test_the_members_complete_a_change_whose_proposer_has_died(accepted_by: str)
 
 
 def _reading_own_proposal() -> Cluster:
-    """Only node 1 has accepted a proposal, and now reads it. Node 2 is silent; the answer of node 3 is held."""
+    """Return a cluster in which node 1 is reading a proposal that only it has accepted.
+
+    Node 2's reply is lost, and node 3's reply is held back.
+    """
     cluster = Cluster()
     value = Value(2, None, None, body=encode_configuration(_next(cluster)))
     cluster[1].driver.on_message("2", Accept(1, MEMBER_KEY, Ballot(5, "2", 1), value))
@@ -96,8 +99,8 @@ def _reading_own_proposal() -> Cluster:
     return cluster
 
 
-def test_a_half_finished_proposal_is_completed_by_a_majority_that_has_not_seen_it() -> None:
-    """Node 1 cannot store its promise, so the promises of the others report only the old configuration."""
+def test_partially_accepted_proposal_is_completed_by_majority_that_missed_it() -> None:
+    """Node 1 cannot store its promise, and the other nodes' promises report only the old configuration."""
     cluster = _reading_own_proposal()
     cluster[1].storage.fail()
     deliver_held(cluster)
@@ -105,8 +108,8 @@ def test_a_half_finished_proposal_is_completed_by_a_majority_that_has_not_seen_i
     assert cluster[2].driver.configuration == _next(cluster)
 
 
-def test_a_late_read_does_not_propose_the_present_configuration_for_the_next_epoch() -> None:
-    """K1: members can open an epoch with different ballots for its configuration, which then looks half finished."""
+def test_late_read_does_not_repropose_current_configuration() -> None:
+    """Members can store the same configuration under different ballots, so it can look partially accepted (K1)."""
     cluster = _reading_own_proposal()
     assert _propose(cluster) == [_next(cluster)]
     source, target, answer = cluster.held[-1]
@@ -117,8 +120,8 @@ def test_a_late_read_does_not_propose_the_present_configuration_for_the_next_epo
     assert not sent.messages
 
 
-def test_copied_registers_survive_a_restart() -> None:
-    """K4: a new member that forgot a holder could help to elect a second one."""
+def test_registers_copied_by_new_member_survive_restart() -> None:
+    """A new member that forgot a holder could help elect a second one (K4)."""
     cluster = Cluster()
     holding(cluster)
     cluster.add_learner(4)
@@ -128,8 +131,8 @@ def test_copied_registers_survive_a_restart() -> None:
 
 
 @pytest.mark.parametrize("is_restarted", [False, True])
-def test_a_page_for_an_earlier_request_is_ignored(is_restarted: bool) -> None:
-    """K3: pages count only in the order in which this process asked for them."""
+def test_copy_page_for_outdated_request_is_ignored(is_restarted: bool) -> None:
+    """A node applies pages only in the order in which its current process requested them (K3)."""
     cluster = Cluster(1)
     cluster.holds = of_kind(CopyPage)
     cluster.add_learner(2)
@@ -148,8 +151,10 @@ def test_a_page_for_an_earlier_request_is_ignored(is_restarted: bool) -> None:
 
 
 @pytest.mark.parametrize(("epoch", "expected"), [(0, []), (1, [Moved]), (2, []), (3, [CopyRequest])])
-def test_a_node_tells_peers_that_are_behind_and_asks_those_that_are_ahead(epoch: int, expected: list[type]) -> None:
-    """Versions that cannot change members report epoch 0, and understand neither message."""
+def test_node_notifies_peers_in_older_epoch_and_copies_from_peers_in_newer_epoch(
+    epoch: int, expected: list[type]
+) -> None:
+    """Versions without membership changes report epoch 0. Such peers could not decode the messages, so none is sent."""
     cluster = Cluster()
     _propose(cluster)
     sent = Traffic(cluster, of_kind(Moved, CopyRequest, source="1", target="3"))
@@ -161,8 +166,8 @@ def test_a_node_tells_peers_that_are_behind_and_asks_those_that_are_ahead(epoch:
 @pytest.mark.parametrize(
     "outdated", [Peek(1, KEY, 1), Renew(1, 1, "3", 1, ()), CopyRequest(1, 0), FollowRequest(1, is_report_only=True)]
 )
-def test_a_sealed_member_names_the_next_epoch_once_per_connection(outdated: Any) -> None:
-    """K8: the sender may have missed every announcement."""
+def test_member_announces_next_epoch_to_outdated_peer_once_per_connection(outdated: Any) -> None:
+    """The peer may have missed all earlier announcements of the next epoch (K8)."""
     cluster = Cluster()
     cluster.loses = lost = of_kind(Moved, CopyRequest)
     _propose(cluster)
@@ -174,8 +179,8 @@ def test_a_sealed_member_names_the_next_epoch_once_per_connection(outdated: Any)
         cluster[1].driver.peer_changed("3", True)
 
 
-def test_a_member_copies_in_advance_for_a_bounded_time() -> None:
-    """A request for a report starts no copy, and a repeated request does not interrupt one."""
+def test_member_stops_prefetching_registers_after_time_limit() -> None:
+    """A request for a progress report does not start prefetching, and a duplicate request does not restart it."""
     cluster = Cluster(2)
     node = cluster[1].membership
     sent = Traffic(cluster, of_kind(Following, CopyRequest))
@@ -190,8 +195,8 @@ def test_a_member_copies_in_advance_for_a_bounded_time() -> None:
     assert node.progress() == (0, 0), "the copy is freed"
 
 
-def test_a_learner_is_caught_up_only_while_pages_arrive() -> None:
-    """An old copy would make the pause of a change long."""
+def test_learner_is_no_longer_caught_up_when_pages_stop_arriving() -> None:
+    """If the learner's data were stale, a membership change would interrupt the service for longer."""
     cluster = Cluster()
     learner = cluster.add_learner(4).membership
     cluster.loses = of_kind(CopyPage)
@@ -201,8 +206,8 @@ def test_a_learner_is_caught_up_only_while_pages_arrive() -> None:
     assert not learner.is_close()
 
 
-def test_a_stopped_learner_asks_for_nothing() -> None:
-    """R9: its timers may still fire."""
+def test_stopped_learner_sends_no_copy_requests() -> None:
+    """A node's timers can still fire after it has stopped (R9)."""
     cluster = Cluster()
     cluster.add_learner(4).driver.stop()
     sent = Traffic(cluster, of_kind(CopyRequest))
@@ -211,10 +216,10 @@ def test_a_stopped_learner_asks_for_nothing() -> None:
 
 
 @pytest.mark.parametrize(("reader", "rest_ms"), [("4", LEARNER_REST_FACTOR), ("1", 0)])
-def test_a_learner_rests_between_pages_but_a_sealed_member_does_not(
+def test_copying_is_throttled_for_learners_but_not_for_members_changing_epoch(
     monkeypatch: pytest.MonkeyPatch, reader: str, rest_ms: int
 ) -> None:
-    """Nobody can renew until the sealed members have their copies. The first page takes 1 ms here."""
+    """No lease can be renewed until the members finish copying. In this test, the first page takes 1 ms."""
     monkeypatch.setattr("leaderlease.paxos.reconfiguration.COPY_PAGE_MAX", 1)
     cluster = _with_leases(2)
     cluster.holds = of_kind(CopyPage)
@@ -226,8 +231,8 @@ def test_a_learner_rests_between_pages_but_a_sealed_member_does_not(
     assert sent.times_ms == [1 + rest_ms]
 
 
-def test_a_copy_is_compared_over_several_turns(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Keepalives are answered in between."""
+def test_copied_registers_are_compared_in_batches(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Batching lets the node answer keepalives during the comparison."""
     monkeypatch.setattr(epochs, "COMPARED_PER_TURN", 2)
     cluster = _with_leases(2)
     cluster.holds = of_kind(CopyPage)
@@ -237,8 +242,8 @@ def test_a_copy_is_compared_over_several_turns(monkeypatch: pytest.MonkeyPatch) 
         assert cluster[1].membership.is_close() is is_close
 
 
-def test_a_bounded_number_of_early_requests_wait_for_the_epoch(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Each is answered once. Invalid ones are counted, and do not affect the others."""
+def test_requests_for_next_epoch_are_queued_up_to_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each valid request gets one reply. Invalid requests count as protocol errors and do not affect the others."""
     monkeypatch.setattr(epochs, "POSTPONED_MAX", 3)
     cluster = Cluster()
     cluster.holds = of_kind(CopyPage, target="2")
@@ -251,8 +256,8 @@ def test_a_bounded_number_of_early_requests_wait_for_the_epoch(monkeypatch: pyte
     assert cluster[2].driver.stats.protocol_errors == {"peer": 2, "client": 0}
 
 
-def test_a_member_that_restarts_sealed_makes_no_client_wait() -> None:
-    """It may have been down for long, so its clients should try other nodes."""
+def test_member_restarted_between_epochs_reports_no_quorum_immediately() -> None:
+    """The member may have been down for a long time, so its clients should try other nodes instead of waiting."""
     cluster = Cluster()
     cluster.loses = of_kind(CopyPage)
     _propose(cluster)
@@ -261,8 +266,8 @@ def test_a_member_that_restarts_sealed_makes_no_client_wait() -> None:
     assert [cluster[member].driver.is_quorum_connected() for member in (1, 2)] == [False, True]
 
 
-def test_a_member_that_missed_a_compaction_forgets_only_the_dropped_leases() -> None:
-    """K9: it has also missed the holder of another lease."""
+def test_member_that_missed_compaction_removes_only_compacted_leases() -> None:
+    """The member also missed the grant of another lease, which it must keep (K9)."""
     cluster = Cluster()
     cluster[1].client().acquire(ALICE, name="shop/expired")
     cluster.run(2_000)
@@ -275,8 +280,8 @@ def test_a_member_that_missed_a_compaction_forgets_only_the_dropped_leases() -> 
     assert list(cluster[3].driver.chosen.views) == [NAME]
 
 
-def test_a_stopped_node_drops_nothing() -> None:
-    """R9: it has stopped after a compaction opened its epoch."""
+def test_stopped_node_does_not_delete_compacted_registers() -> None:
+    """The node stops after the compaction has started, but before it deletes any register (R9)."""
     cluster = Cluster(1)
     holding(cluster, duration_ms=1_000)
     cluster.run(2_000)
@@ -286,8 +291,8 @@ def test_a_stopped_node_drops_nothing() -> None:
     assert KEY in cluster[1].disk.records
 
 
-def test_a_large_copy_is_freed_over_several_turns(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The last few entries are freed with their container."""
+def test_large_register_copy_is_freed_in_batches(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The last few entries are not freed in a batch, but together with the dictionary that contains them."""
     monkeypatch.setattr(compaction, "FREES_PER_TURN", 2)
     cluster, copy = Cluster(1), dict.fromkeys("abcdef")
     cluster[1].membership.compaction.free([copy])

@@ -1,4 +1,4 @@
-"""Changes of the members that meet lost messages, crashes and nodes that are out of date."""
+"""Tests for membership changes under message loss, crashes and out-of-date nodes."""
 
 import pytest
 
@@ -14,8 +14,8 @@ def _final_pages(source: str, target: str, message: object) -> bool:
     return isinstance(message, CopyPage) and message.is_sealed
 
 
-def test_no_node_calls_a_change_done_before_the_next_members_have_opened() -> None:
-    """Whoever hears that it is done may erase the disks that the copy needs."""
+def test_membership_change_is_not_reported_complete_until_new_epoch_starts() -> None:
+    """Once a change is reported complete, an administrator may erase the disks that the data is copied from."""
     cluster = Cluster()
     cluster.add_learner(4)
     cluster.loses = _final_pages
@@ -24,8 +24,8 @@ def test_no_node_calls_a_change_done_before_the_next_members_have_opened() -> No
     assert cluster.change(2, add="4").step == ""
 
 
-def test_sealed_members_do_not_confirm_that_nothing_is_left_to_do() -> None:
-    """Node 3 has missed its own removal, so adding it only seems to change nothing."""
+def test_stale_node_does_not_report_change_as_already_complete() -> None:
+    """Node 3 missed its own removal, so from its point of view a request to add it is a no-op."""
     cluster = Cluster(5)
     cluster.loses = lambda source, target, message: target == "3"
     assert cluster.change(1, remove="345").step == ""
@@ -33,8 +33,8 @@ def test_sealed_members_do_not_confirm_that_nothing_is_left_to_do() -> None:
     assert cluster.change(3, add="3").step == "opening"
 
 
-def test_a_removed_node_stays_until_the_next_members_have_opened() -> None:
-    """From three to one: without node 2 or 3, node 1 could never open."""
+def test_removed_node_keeps_running_until_new_epoch_starts() -> None:
+    """The cluster shrinks from three nodes to one. Node 1 needs data from node 2 or 3 to start the new epoch."""
     cluster = Cluster()
     cluster.loses = _final_pages
     assert cluster.change(1, remove="23").step == "opening"
@@ -47,8 +47,8 @@ def test_a_removed_node_stays_until_the_next_members_have_opened() -> None:
     assert dismissed == [2]
 
 
-def test_a_change_is_given_up_if_its_majority_disappears_while_it_copies() -> None:
-    """From one to three: sealing the only member for two dead learners would end the service."""
+def test_membership_change_is_aborted_if_new_majority_is_lost_while_copying_data() -> None:
+    """The cluster grows from one node to three. Continuing after both learners crash would cause an outage."""
     cluster = Cluster(1)
     request = MembersRequest(1, ("2", "3"))
     for learner in request.add:
@@ -63,8 +63,8 @@ def test_a_change_is_given_up_if_its_majority_disappears_while_it_copies() -> No
 
 
 @pytest.mark.parametrize("pings", ["3", "4"])
-def test_a_member_that_knows_none_of_the_others_any_more_learns_the_epoch(pings: str) -> None:
-    """Both of its peers were replaced while it was down. A connection in either direction is enough."""
+def test_member_learns_new_epoch_after_all_its_peers_were_replaced(pings: str) -> None:
+    """Both of node 3's peers are replaced while it is down. A ping to or from a new member reveals the new epoch."""
     cluster = Cluster()
     cluster.crash(3)
     for learner in "45":
@@ -78,8 +78,8 @@ def test_a_member_that_knows_none_of_the_others_any_more_learns_the_epoch(pings:
     assert cluster[3].driver.epoch == 2
 
 
-def test_a_learner_that_has_waited_through_a_change_can_be_added() -> None:
-    """It has to catch up with the present members, not with those of its start."""
+def test_learner_can_be_added_after_an_intervening_membership_change() -> None:
+    """The learner must catch up from the current members, not from those it knew at startup."""
     cluster = Cluster()
     cluster.add_learner(4)
     assert cluster.change(1, remove="23").step == ""
@@ -89,8 +89,8 @@ def test_a_learner_that_has_waited_through_a_change_can_be_added() -> None:
     assert cluster.change(1, add="4").step == ""
 
 
-def test_a_watcher_hears_of_a_holder_that_its_node_knows_only_from_the_copy() -> None:
-    """Otherwise it would hear of the end of a term without its beginning."""
+def test_watcher_is_notified_of_grant_copied_during_membership_change() -> None:
+    """Otherwise, the watcher would receive the end of a term without having received its start."""
     cluster = Cluster()
     watcher = cluster[3].client("watcher")
     watcher.tell(WatchRequest(1, NAME))
@@ -100,8 +100,8 @@ def test_a_watcher_hears_of_a_holder_that_its_node_knows_only_from_the_copy() ->
     assert [(one.kind, one.term) for one in watcher.got(Transition) if one.term] == [("acquired", 1)]
 
 
-def test_the_only_member_opens_after_a_crash_behind_its_seal() -> None:
-    """It is its own source, so no page of another node prompts it."""
+def test_single_member_starts_new_epoch_after_crashing_between_epochs() -> None:
+    """The node copies the registers from its own disk, so it must resume without a message from another node."""
     cluster = Cluster(1)
     cluster[1].disk.configuration = cluster.configuration
     cluster[1].driver.hooks.on_sealed = lambda: cluster.crash(1)

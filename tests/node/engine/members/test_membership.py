@@ -1,4 +1,4 @@
-"""Changes of the members at whole nodes: what users see of them, and what a crash leaves behind."""
+"""Tests for membership changes on complete nodes: the effects on clients, and the state after a crash."""
 
 import pytest
 
@@ -14,8 +14,8 @@ from support.nodes import KEY, Cluster, holding, of_kind
 from support.refusals import raises
 
 
-def test_a_learner_takes_the_place_of_a_member_and_holders_go_on() -> None:
-    """K1 to K5: the same ballot, the same term; the next holder gets the next one."""
+def test_holder_keeps_lease_when_learner_replaces_member() -> None:
+    """The holder keeps its ballot and term, and the next holder gets the next term (K1 to K5)."""
     cluster = Cluster()
     alice = holding(cluster, 1, duration_ms=3_000)
     ballot = cluster[1].register().accepted
@@ -41,8 +41,8 @@ def test_a_learner_takes_the_place_of_a_member_and_holders_go_on() -> None:
     assert KEY in cluster[3].driver.acceptor.registers
 
 
-def test_a_change_is_refused_while_a_member_cannot_take_part() -> None:
-    """H36: earlier versions say no epoch in their answers; the message names the one that does not."""
+def test_membership_change_is_rejected_while_a_member_runs_an_older_version() -> None:
+    """Older versions report no epoch in their replies. The error names the affected member (H36)."""
     cluster = Cluster()
     cluster.add_learner(4)
     cluster[1].ping()
@@ -60,8 +60,7 @@ def test_a_change_is_refused_while_a_member_cannot_take_part() -> None:
         ("", "123", "last member"),
     ],
 )
-def test_a_change_that_cannot_work_is_refused_in_one_sentence(add: str, remove: str, text: str) -> None:
-    """Nothing has happened then."""
+def test_invalid_membership_change_is_rejected_with_reason_and_has_no_effect(add: str, remove: str, text: str) -> None:
     cluster = Cluster()
     cluster.add_learner(4)
     with raises(ConfigError, text):
@@ -69,8 +68,8 @@ def test_a_change_that_cannot_work_is_refused_in_one_sentence(add: str, remove: 
     assert cluster[1].membership.known.epoch == 1
 
 
-def test_a_change_after_which_no_majority_would_answer_is_refused() -> None:
-    """Of three members one is down: without another one the two that are left could lose nobody, and one is gone."""
+def test_membership_change_is_rejected_if_it_would_leave_no_reachable_majority() -> None:
+    """Node 3 is down, so removing node 2 would leave only one of two members reachable."""
     cluster = Cluster()
     cluster.crash(3)
     with raises(QuorumUnavailable, "after this change 1 of 2 nodes answers"):
@@ -80,8 +79,7 @@ def test_a_change_after_which_no_majority_would_answer_is_refused() -> None:
         cluster[1].changes.answer(MembersRequest(1, (), ("2",)))
 
 
-def test_a_quorum_grows_from_one_to_three_to_five_and_shrinks_again() -> None:
-    """Alice holds throughout."""
+def test_holder_keeps_lease_while_cluster_grows_to_five_and_shrinks_to_one() -> None:
     cluster = Cluster(1)
     alice = holding(cluster, 1)
     size, epoch = 1, 1
@@ -101,8 +99,8 @@ def test_a_quorum_grows_from_one_to_three_to_five_and_shrinks_again() -> None:
     assert cluster[1].register().value == cluster[1].disk.records[KEY].value
 
 
-def test_a_member_that_slept_for_several_epochs_copies_from_one_that_is_open() -> None:
-    """K3: it was a member in each of them, and has heard of none."""
+def test_member_catches_up_after_being_down_for_several_epochs() -> None:
+    """Node 3 was a member in every epoch that it missed. It copies the registers from an up-to-date member (K3)."""
     cluster = Cluster()
     cluster.crash(3)
     for learner, removed in (("4", "2"), ("5", "4")):
@@ -115,8 +113,8 @@ def test_a_member_that_slept_for_several_epochs_copies_from_one_that_is_open() -
     assert cluster[3].driver.quorum.members == frozenset("135")
 
 
-def test_a_lost_member_is_replaced_by_the_learner_of_its_name() -> None:
-    """By one node alone, and not before its time."""
+def test_lost_member_is_replaced_by_learner_with_same_name() -> None:
+    """Only one node starts the replacement, and only after ``replace_after_ms``."""
     cluster = Cluster()
     for node in "12":
         cluster[node].changes.replace_after_ms = 5_000
@@ -130,8 +128,8 @@ def test_a_lost_member_is_replaced_by_the_learner_of_its_name() -> None:
     assert [cluster[node].driver.quorum.members for node in "124"] == [frozenset("124")] * 3
 
 
-def test_a_grant_that_was_not_told_before_the_change_needs_a_ballot_of_the_new_epoch() -> None:
-    """K5: its timers may have ended, and another ballot may have begun, before the members changed."""
+def test_grant_pending_during_membership_change_requires_ballot_in_new_epoch() -> None:
+    """Before the membership change, the pending grant may have expired and another ballot may have started (K5)."""
     cluster = Cluster()
     cluster.add_learner(4)
     alice = cluster[1].client("alice")
@@ -141,7 +139,7 @@ def test_a_grant_that_was_not_told_before_the_change_needs_a_ballot_of_the_new_e
     cluster.let_through()
     cluster.holds = of_kind(Renewed)
     cluster.run()
-    assert not alice.got(Granted), "it took so long that a renewal has to confirm it"
+    assert not alice.got(Granted), "a slow grant must first be confirmed by a renewal"
     assert cluster.change(1, add="4", remove="3", run_ms=200).step == ""
     cluster.let_through()
     cluster.run(1_000)
@@ -149,8 +147,8 @@ def test_a_grant_that_was_not_told_before_the_change_needs_a_ballot_of_the_new_e
     assert cluster[1].register().accepted.epoch == 2
 
 
-def test_the_same_compaction_at_several_nodes_is_one() -> None:
-    """At the same time, or repeated later at a node that was not asked."""
+def test_compaction_requested_on_several_nodes_runs_once() -> None:
+    """Two nodes receive the request concurrently, and the third receives it later."""
     cluster = Cluster()
     request = MembersRequest(1, compact=1)
     cluster[2].driver.acceptor.term_max = 9
@@ -161,8 +159,8 @@ def test_the_same_compaction_at_several_nodes_is_one() -> None:
     assert {(one.epoch, one.step) for one in (cluster[node].changes.answer(request) for node in "123")} == {(2, "")}
 
 
-def test_a_compaction_that_cannot_work_is_refused() -> None:
-    """With other members, for an epoch that has not begun or has ended, or beside another change."""
+def test_invalid_compaction_is_rejected() -> None:
+    """A compaction request must not change the membership, specify the wrong epoch, or overlap with another change."""
     cluster = Cluster()
     answer = cluster[1].changes.answer
     with raises(ConfigError, "a compaction cannot change the members"):
@@ -177,8 +175,8 @@ def test_a_compaction_that_cannot_work_is_refused() -> None:
         answer(MembersRequest(1, compact=1))
 
 
-def test_a_request_that_arrives_just_before_a_member_opens_is_answered_when_it_does() -> None:
-    """No timeout passes in between."""
+def test_request_received_between_epochs_is_answered_as_soon_as_new_epoch_starts() -> None:
+    """The clock does not advance, so the reply cannot come from a retry after a timeout."""
     cluster = Cluster()
     cluster.crash(3)
     cluster.holds = of_kind(CopyPage, target="2")
@@ -193,8 +191,11 @@ def test_a_request_that_arrives_just_before_a_member_opens_is_answered_when_it_d
     assert bob.got(Granted)
 
 
-def test_a_learner_that_is_behind_or_gone_does_not_become_a_member() -> None:
-    """A dry run says so. The change waits, and fails when the learner dies, although three of four would answer."""
+def test_lagging_or_crashed_learner_does_not_become_member() -> None:
+    """A dry run reports the lag, whereas a real change waits for the learner.
+
+    The change fails when the learner crashes, even though three of four members would be reachable.
+    """
     cluster = Cluster()
     cluster.loses = of_kind(CopyPage, target="4")
     cluster.add_learner(4)
@@ -208,8 +209,8 @@ def test_a_learner_that_is_behind_or_gone_does_not_become_a_member() -> None:
     assert cluster[1].membership.known.epoch == 1
 
 
-def test_a_member_of_an_earlier_version_prevents_changes_also_while_it_is_down() -> None:
-    """Except for its own removal, which may name it twice."""
+def test_member_with_older_version_blocks_compaction_even_while_down() -> None:
+    """The outdated member can still be removed, even by a request that lists it twice."""
     cluster = Cluster()
     cluster[1].driver.epochs["3"] = 0
     cluster.run(1_000)
@@ -220,8 +221,8 @@ def test_a_member_of_an_earlier_version_prevents_changes_also_while_it_is_down()
     assert cluster.change(1, remove="33").epoch == 2
 
 
-def test_a_compaction_in_many_small_steps_drops_everything(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Copying, comparing, dropping and freeing each take several turns."""
+def test_compaction_in_small_batches_drops_all_vacant_leases(monkeypatch: pytest.MonkeyPatch) -> None:
+    """With tiny batch sizes, every stage of the compaction takes several event loop iterations."""
     monkeypatch.setattr("leaderlease.paxos.reconfiguration.COPY_PAGE_MAX", 2)
     for bound in ("epochs.COMPARED_PER_TURN", "compaction.DROPS_PER_TURN", "compaction.FREES_PER_TURN"):
         monkeypatch.setattr(f"leaderlease.node.engine.members.{bound}", 2)
@@ -237,8 +238,8 @@ def test_a_compaction_in_many_small_steps_drops_everything(monkeypatch: pytest.M
         assert [key for key in node.disk.records if key.startswith("l/")] == [KEY]
 
 
-def test_members_rest_between_the_pages_that_they_copy_in_advance(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Pages without a rest kept every node so busy that its clients gave up their connections and their leases."""
+def test_members_pause_between_pages_when_copying_registers_in_background(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Without pauses, the nodes would be so busy that clients would disconnect and lose their leases."""
     monkeypatch.setattr("leaderlease.paxos.reconfiguration.COPY_PAGE_MAX", 1)
     cluster, page_ms = Cluster(), 10
     for number in range(3):
@@ -254,8 +255,8 @@ def test_members_rest_between_the_pages_that_they_copy_in_advance(monkeypatch: p
     assert cluster[1].membership.progress() == (4, 4)
 
 
-def test_a_compaction_rests_between_its_writes(monkeypatch: pytest.MonkeyPatch) -> None:
-    """For the same reason."""
+def test_compaction_pauses_between_writes(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Without pauses, the nodes would be so busy that clients would disconnect and lose their leases."""
     monkeypatch.setattr("leaderlease.node.engine.members.compaction.DROPS_PER_TURN", 1)
     cluster = Cluster(1)
     for number in range(3):

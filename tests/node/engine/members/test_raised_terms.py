@@ -1,4 +1,4 @@
-"""An administrator raises the terms of all leases with a compaction, but never into another era (K9)."""
+"""Tests for increasing the minimum term of all leases by compaction. It must stay within the current era (K9)."""
 
 from typing import Any
 
@@ -31,16 +31,16 @@ def ask(cluster: Cluster, at: int, above: int = 0) -> Any:
 
 
 @pytest.mark.parametrize(("above", "floor"), [(0, 50), (7, 50), (4711, 4711)])
-def test_the_floor_is_the_higher_of_the_requested_and_the_granted_terms(above: int, floor: int) -> None:
+def test_minimum_term_is_set_to_higher_of_requested_term_and_highest_granted_term(above: int, floor: int) -> None:
     assert next_compaction(in_era(0), Wanted(compact=1, above=above), 50).floor == floor
 
 
-def test_a_term_of_an_earlier_era_leaves_the_floor_alone() -> None:
+def test_requesting_term_from_earlier_era_does_not_change_minimum_term() -> None:
     assert next_compaction(in_era(2), Wanted(compact=1, above=(1 << ERA_BITS) + 5), 0).floor == 2 << ERA_BITS
 
 
 @pytest.mark.parametrize("era", [0, 1, ERA_MAX])
-def test_the_highest_floor_keeps_the_era(era: int) -> None:
+def test_largest_allowed_term_increase_does_not_change_era(era: int) -> None:
     assert next_compaction(in_era(era), Wanted(compact=1, above=(era << ERA_BITS) + RAISE_MAX), 0).era == era
 
 
@@ -53,12 +53,12 @@ def test_the_highest_floor_keeps_the_era(era: int) -> None:
         (0, TERM_MAX, "No era"),
     ],
 )
-def test_a_floor_near_or_in_a_later_era_is_refused_with_the_next_step(era: int, above: int, step: str) -> None:
+def test_term_increase_beyond_limit_of_current_era_is_rejected_with_hint(era: int, above: int, step: str) -> None:
     with raises(ConfigError, str(above), step):
         next_compaction(in_era(era), Wanted(compact=1, above=above), 0)
 
 
-def test_a_repeated_request_is_done_only_if_the_floor_is_high_enough() -> None:
+def test_repeated_term_increase_succeeds_only_if_minimum_term_is_already_high_enough() -> None:
     first = in_era(0)
     compacted = first.next(first.members, 50)
     assert next_compaction(compacted, Wanted(compact=1, above=50), 0) == compacted
@@ -66,7 +66,7 @@ def test_a_repeated_request_is_done_only_if_the_floor_is_high_enough() -> None:
         next_compaction(compacted, Wanted(compact=1, above=51), 0)
 
 
-def test_a_raise_fails_if_another_compaction_wins_with_a_lower_floor() -> None:
+def test_term_increase_fails_if_concurrent_compaction_sets_lower_minimum_term() -> None:
     cluster = Cluster()
     Traffic(cluster, of_kind(Prepare, source="1", target="2"), lost=of_kind(Prepare, source="1"))
     ask(cluster, 1, above=4711)
@@ -76,7 +76,7 @@ def test_a_raise_fails_if_another_compaction_wins_with_a_lower_floor() -> None:
     refused(ask(cluster, 1, above=4711), "refused", "compacted")
 
 
-def test_a_node_that_would_ignore_the_floor_is_not_asked() -> None:
+def test_request_to_increase_terms_is_not_sent_to_older_node() -> None:
     old, new = (Hello("node", 1, 1, level=level) for level in (2, 3))
     assert "upgrade" in unsendable(MembersRequest(1, compact=1, above=7), old)
     assert not unsendable(MembersRequest(1, compact=1, above=7), new)

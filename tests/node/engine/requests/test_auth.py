@@ -1,4 +1,4 @@
-"""Who a client is and what it may do: real keys, real tokens, and a quorum that verifies them over TLS."""
+"""Client authentication and authorization, with real keys, real tokens, and a quorum that verifies them over TLS."""
 
 import asyncio
 import base64
@@ -53,7 +53,7 @@ POD = Principal(False, "shop", "billing", "billing-1", "uid-1")
 
 
 def jwks(**keys: Any) -> bytes:
-    """Return a key set with the public halves."""
+    """Return a JWKS that contains the public key for each private key in ``keys``."""
     found = []
     for kid, key in keys.items():
         algorithm = RSAAlgorithm if isinstance(key, rsa.RSAPrivateKey) else ECAlgorithm
@@ -62,7 +62,7 @@ def jwks(**keys: Any) -> bytes:
 
 
 def token(key: Any = KEY, kid: str = "k1", algorithm: str = "RS256", now_s: float = NOW_S, **changes: Any) -> str:
-    """Return a token as the API server projects it into the pod billing-1."""
+    """Return a projected service account token for the pod billing-1."""
     claims: dict[str, Any] = {
         "iss": ISSUER,
         "aud": ["leaderlease"],
@@ -80,7 +80,7 @@ def token(key: Any = KEY, kid: str = "k1", algorithm: str = "RS256", now_s: floa
 
 
 class NoRegisters:
-    """As much of a driver as an authenticator without keys looks at."""
+    """A minimal driver stub for an authenticator without keys."""
 
     def __init__(self) -> None:
         self.acceptor = self
@@ -90,7 +90,7 @@ class NoRegisters:
 
 
 def authenticator(mode: str = "tokens", wall_s: float = NOW_S, **keys: Any) -> Authenticator:
-    """Return one that has these keys."""
+    """Return an authenticator that trusts the given signing keys."""
     made = Authenticator(NoRegisters(), mode, lambda: wall_s)  # type: ignore[arg-type]
     if keys:
         made._store_keys(Ballot(1, "1", 1), leaderlease_value(encode_keys(ISSUER, "leaderlease", jwks(**keys))))
@@ -98,41 +98,41 @@ def authenticator(mode: str = "tokens", wall_s: float = NOW_S, **keys: Any) -> A
 
 
 def leaderlease_value(body: bytes) -> Any:
-    """Return the agreed value with this body."""
+    """Return a register value with this body."""
     from leaderlease.paxos.lease import Value
 
     return Value(1, None, None, body=body)
 
 
 def hello(text: str = "") -> wire.Hello:
-    """Return a client's hello with a token."""
+    """Return a client ``Hello`` message that carries the token ``text``."""
     return wire.Hello("client", 1, 1, token=text)
 
 
-def test_an_open_quorum_takes_everybody_as_administrator() -> None:
-    """The local quorum on a laptop asks for nothing."""
+def test_open_auth_mode_treats_every_client_as_administrator() -> None:
+    """A local development quorum requires no credentials."""
     assert authenticator("open").identify(hello(), False) == ADMIN
 
 
-def test_a_certificate_of_the_authority_makes_an_administrator() -> None:
-    """TLS has verified it already."""
+def test_client_with_trusted_certificate_is_administrator() -> None:
+    """The TLS layer has already verified the certificate."""
     assert authenticator().identify(hello(), True) == ADMIN
 
 
 @pytest.mark.parametrize(("key", "algorithm"), [(KEY, "RS256"), (KEY, "RS512"), (CURVE, "ES256")])
-def test_a_projected_token_names_its_pod(key: Any, algorithm: str) -> None:
-    """Namespace, service account, pod and uid come from the token and from nothing else."""
+def test_projected_token_identifies_its_pod(key: Any, algorithm: str) -> None:
+    """The namespace, service account, pod name and pod UID come only from the token."""
     assert authenticator(k1=key).identify(hello(token(key, algorithm=algorithm)), False) == POD
 
 
-def test_no_token_and_no_keys_are_told_apart() -> None:
-    """The first is the client's fault, the second the operator's."""
+def test_missing_token_and_missing_keys_produce_different_errors() -> None:
+    """The client must supply a missing token, whereas the operator must publish missing verification keys."""
     assert said.WANTS_TOKEN in str(authenticator(k1=KEY).identify(hello(), False))
     assert said.NO_KEYS in str(authenticator().identify(hello(token()), False))
 
 
 NESTED = base64.urlsafe_b64encode(b'{"alg":"RS256","kid":"k1","x":' + b"[" * 12_000).decode().rstrip("=") + ".e30.e30"
-"""A header that no parser follows to its end."""
+"""A token whose header is nested too deeply to parse."""
 
 
 @pytest.mark.parametrize(
@@ -157,21 +157,19 @@ NESTED = base64.urlsafe_b64encode(b'{"alg":"RS256","kid":"k1","x":' + b"[" * 12_
         (token(exp=[NOW_S]), "list"),
     ],
 )  # fmt: skip
-def test_a_token_that_proves_nothing_is_refused_with_its_reason(text: str, why: str) -> None:
-    """Wrong key, time, audience or issuer, no pod, no token at all, or an algorithm that anybody can forge."""
+def test_invalid_token_is_rejected_with_specific_reason(text: str, why: str) -> None:
+    """The cases cover a wrong key, time, audience or issuer, a missing pod, malformed tokens and unsafe algorithms."""
     answer = authenticator(k1=KEY).identify(hello(text), False)
     assert isinstance(answer, str)
     assert answer.startswith("token: ")
     assert why in answer
 
 
-def test_clocks_may_be_off_by_the_leeway() -> None:
-    """A node whose wall clock is a little ahead takes a token that has just expired."""
+def test_recently_expired_token_is_accepted_within_clock_skew_leeway() -> None:
     assert authenticator(k1=KEY).identify(hello(token(exp=NOW_S - 59)), False) == POD
 
 
-def test_rotated_keys_overlap() -> None:
-    """While the set has both, tokens of both are good; when the old one has gone, its tokens are not."""
+def test_old_signing_key_stays_valid_until_removed_from_key_set() -> None:
     both, new = authenticator(k1=KEY, k2=OTHER), authenticator(k2=OTHER)
     old_token, new_token = token(), token(OTHER, kid="k2")
     assert both.identify(hello(old_token), False) == both.identify(hello(new_token), False) == POD
@@ -192,22 +190,21 @@ def test_rotated_keys_overlap() -> None:
         (b" " * (256 * 1024 + 1), "at most 262144"),
     ],
 )
-def test_keys_that_verify_nothing_are_refused(body: bytes, why: str) -> None:
-    """Before they are written, so no node ever has to cope with them."""
+def test_invalid_key_set_is_rejected(body: bytes, why: str) -> None:
+    """Keys are validated before they are stored, so nodes never load an invalid key set."""
     with pytest.raises(ConfigError, match=why):
         encode_keys(ISSUER, "leaderlease", body)
     with pytest.raises(ConfigError, match="issuer"):
         encode_keys("", "leaderlease", jwks(k1=KEY))
 
 
-def test_what_is_written_can_be_read() -> None:
-    """Issuer, audience and keys come back."""
+def test_key_encoding_round_trips_issuer_audience_and_keys() -> None:
     keys = msgspec.json.decode(encode_keys(ISSUER, "leaderlease", jwks(k1=KEY)), type=Keys)
     assert (keys.issuer, keys.audience, [key["kid"] for key in keys.jwks["keys"]]) == (ISSUER, "leaderlease", ["k1"])
 
 
-def test_a_lease_admits_the_service_accounts_and_pods_that_were_declared() -> None:
-    """Empty and None admit all of the namespace; an empty list of pods admits nobody."""
+def test_lease_admits_only_declared_service_accounts_and_pods() -> None:
+    """By default, every pod in the namespace is admitted. An empty list of pods admits only administrators."""
     admits = lambda **spec: admission_refusal(POD, "shop/lock", wire.Spec(3000, **spec)) == ""  # noqa: E731
     assert admits()
     assert admits(service_accounts=("billing", "other"))
@@ -218,7 +215,7 @@ def test_a_lease_admits_the_service_accounts_and_pods_that_were_declared() -> No
 
 
 def after_changes(*issuers: str, key: Any = KEY) -> bytes:
-    """Return the register after the issuer has changed to each of these, one second apart."""
+    """Return the stored key record after changing the issuer to each of ``issuers`` in turn, one second apart."""
     body = encode_keys(ISSUER, "leaderlease", jwks(k1=KEY))
     for second, issuer in enumerate(issuers):
         new = encode_keys(issuer, "leaderlease", jwks(k1=key))
@@ -231,13 +228,13 @@ def after_changes(*issuers: str, key: Any = KEY) -> bytes:
     [(KEY, ISSUER_OVERLAP_S - 1, True), (KEY, ISSUER_OVERLAP_S, False), (OTHER, 0, False)],
     ids=["in time", "too late", "its key was removed"],
 )
-def test_the_previous_issuer_is_accepted_for_a_while(key: Any, later_s: int, is_accepted: bool) -> None:
+def test_previous_issuer_is_accepted_only_during_overlap_period(key: Any, later_s: int, is_accepted: bool) -> None:
     made = authenticator(wall_s=NOW_S + later_s)
     made._store_keys(Ballot(1, "1", 1), leaderlease_value(after_changes(NEW_ISSUER, NEW_ISSUER, key=key)))
     assert (made.identify(hello(token(now_s=NOW_S + later_s)), False) == POD) is is_accepted
 
 
-def test_previous_issuers_are_bounded_and_not_repeated() -> None:
+def test_list_of_previous_issuers_is_bounded_and_has_no_duplicates() -> None:
     def issuers(*changes: str) -> list[str]:
         return msgspec.json.decode(after_changes(*changes), type=Keys).issuers(NOW_S)
 
@@ -245,7 +242,7 @@ def test_previous_issuers_are_bounded_and_not_repeated() -> None:
     assert len(issuers(*"abcdefgh")) == 1 + ISSUERS_MAX
 
 
-def test_the_register_has_no_new_field_while_the_issuer_stays() -> None:
+def test_stored_keys_omit_previous_issuers_when_issuer_is_unchanged() -> None:
     assert json.loads(after_changes(ISSUER)).keys() == {"issuer", "audience", "jwks"}
 
 
@@ -253,7 +250,7 @@ def test_the_register_has_no_new_field_while_the_issuer_stays() -> None:
 
 
 class Secured:
-    """A quorum that verifies tokens, and what an administrator needs."""
+    """A quorum that verifies tokens, and the TLS files for an administrator."""
 
     def __init__(self, directory: Path) -> None:
         self.cert, self.key, self.ca = issue_files(trustme.CA(), directory, "127.0.0.1", "localhost")
@@ -261,11 +258,11 @@ class Secured:
         self.quorum = LocalQuorum(directory / "nodes", 3, auto_declare=False, options=(*files, "--auth", "tokens"))
 
     def admin(self) -> leaderlease.Client:
-        """Return a client with a certificate."""
+        """Return an administrator client that authenticates with a TLS certificate."""
         return leaderlease.connect(self.quorum.endpoints, tls=(str(self.cert), str(self.key), str(self.ca)))
 
     def pod(self, text: str, uid: str = "uid-1") -> leaderlease.Client:
-        """Return a client with a token."""
+        """Return a pod client that authenticates with the token ``text``."""
         return leaderlease.connect(self.quorum.endpoints, tls=(None, None, str(self.ca)), token=text, pod_uid=uid)
 
 
@@ -276,8 +273,8 @@ def secured(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Secured]:
         yield made
 
 
-async def test_pods_hold_what_admits_them_and_nothing_else(secured: Secured) -> None:
-    """From the keys that the operator wrote to a lease that a pod holds, over TLS, with no API server anywhere."""
+async def test_pod_token_can_acquire_only_leases_that_admit_the_pod(secured: Secured) -> None:
+    """Real nodes verify the token over TLS using their stored keys, without an API server."""
     good = token(now_s=time.time())
     with pytest.raises(leaderlease.ConnectionFailed, match=said.NO_KEYS):
         async with secured.pod(good):
@@ -298,7 +295,7 @@ async def test_pods_hold_what_admits_them_and_nothing_else(secured: Secured) -> 
             seen = await pod.get("shop/billing")
             assert seen is not None
             assert seen.holder is not None
-            assert (seen.holder.name, seen.holder.nonce) == ("billing-1", ""), "its nonce is nobody else's business"
+            assert (seen.holder.name, seen.holder.nonce) == ("billing-1", ""), "the nonce must be hidden from pods"
             known = await admin.get("shop/billing")
             assert known is not None
             assert known.holder is not None
@@ -311,7 +308,7 @@ async def test_pods_hold_what_admits_them_and_nothing_else(secured: Secured) -> 
                 pass
 
 
-async def test_guard_of_a_killed_wrapper_releases_with_the_token_of_its_pod(secured: Secured, tmp_path: Path) -> None:
+async def test_watchdog_releases_lease_with_pod_token_when_wrapper_is_killed(secured: Secured, tmp_path: Path) -> None:
     (tmp_path / "token").write_text(token(now_s=time.time()))
     runs = Runs(secured.quorum, "shop/wrapped", tmp_path)
     options = ("--tls-ca", str(secured.ca), "--token-file", str(tmp_path / "token"), "--pod-uid", "uid-1")
@@ -325,8 +322,8 @@ async def test_guard_of_a_killed_wrapper_releases_with_the_token_of_its_pod(secu
             assert (await admin.acquire(runs.lease, "bob", timeout=PATIENCE_S)).term == 2
 
 
-async def test_keys_survive_a_restart_of_every_node(secured: Secured) -> None:
-    """They are in a register like everything else."""
+async def test_token_keys_survive_restart_of_all_nodes(secured: Secured) -> None:
+    """The keys are stored in a replicated register, like all other state."""
     async with secured.admin() as admin:
         await admin.set_keys(ISSUER, "leaderlease", jwks(k1=KEY))
         await admin.declare("shop/again", duration="1s")
@@ -339,7 +336,7 @@ async def test_keys_survive_a_restart_of_every_node(secured: Secured) -> None:
         assert await pod.acquire("shop/again", "billing-1", timeout=10)
 
 
-async def test_tokens_of_both_issuers_work_after_the_issuer_has_changed(secured: Secured) -> None:
+async def test_tokens_from_old_and_new_issuer_are_accepted_after_issuer_change(secured: Secured) -> None:
     async with secured.admin() as admin:
         for issuer in (ISSUER, NEW_ISSUER, NEW_ISSUER):
             await admin.set_keys(issuer, "leaderlease", jwks(k1=KEY))
@@ -348,8 +345,8 @@ async def test_tokens_of_both_issuers_work_after_the_issuer_has_changed(secured:
             assert (await pod.status()).is_quorum_available
 
 
-def test_members_hear_nobody_without_a_certificate(secured: Secured) -> None:
-    """R8: who shows none of the authority gets no answer, where others are told what is wrong with their hello."""
+def test_peer_port_does_not_respond_without_client_certificate(secured: Secured) -> None:
+    """The invalid ``Hello`` gets an error response only if the client presents a trusted certificate (R8)."""
     context = ssl.create_default_context(cafile=secured.ca)
     where = ("127.0.0.1", secured.quorum.nodes[0].peer_port)
 

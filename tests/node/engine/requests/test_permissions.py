@@ -1,4 +1,4 @@
-"""Which client may send which request (``node/engine/requests/permissions.py`` and the table in ``sessions.py``)."""
+"""Tests for request authorization."""
 
 from typing import Any, get_args
 
@@ -51,18 +51,18 @@ CASES = [
     (wire.UnwatchRequest(1), ""),
     (MembersRequest(1), ADMINISTRATOR),
 ]
-"""A request of the pod, and the reason why it is refused; empty if it is allowed."""
+"""Pairs of a pod's request and the expected rejection reason, which is empty if the request is allowed."""
 
 
 class FutureRequest(msgspec.Struct):
-    """A kind of request that somebody forgot to add to the table."""
+    """A request type that is missing from the routing table."""
 
     request: int
     name: str
 
 
 def send(principal: Principal, message: Any) -> tuple[bool, list[wire.Failed]]:
-    """Return whether the request reaches its handler, and the node's own answers."""
+    """Return whether the request reached its handler, and any replies that the node sent."""
     node = Cluster()[1]
     client, handled = node.client(), []
     route = node.sessions.routes[type(message)]
@@ -71,16 +71,16 @@ def send(principal: Principal, message: Any) -> tuple[bool, list[wire.Failed]]:
     return handled == [message], client.inbox
 
 
-def test_table_lists_every_request_that_a_client_can_send() -> None:
+def test_routing_table_covers_every_client_request_type() -> None:
     assert set(Cluster()[1].sessions.routes) == REQUESTS
 
 
-def test_cases_cover_every_kind_of_request() -> None:
+def test_permission_cases_cover_every_request_type() -> None:
     assert {type(message) for message, _ in CASES} == REQUESTS
 
 
 @pytest.mark.parametrize("principal", [POD, ADMIN], ids=["pod", "administrator"])
-def test_request_that_the_table_does_not_list_is_denied(principal: Principal) -> None:
+def test_request_missing_from_routing_table_is_rejected(principal: Principal) -> None:
     node = Cluster()[1]
     with pytest.raises(RemoteProtocolError, match="FutureRequest"):
         node.sessions.receive(node.sessions.open(node.client(), "client", principal), FutureRequest(1, "shop/lock"))

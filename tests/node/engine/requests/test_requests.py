@@ -1,4 +1,4 @@
-"""Exactly how a node answers step-downs, verifications and candidates whose declaration it has to look up."""
+"""Tests for a node's replies to step-downs, verifications, and acquire requests that need a declaration lookup."""
 
 from typing import Any
 
@@ -28,8 +28,8 @@ def _step_down(cluster: Cluster, member: int, successor: str = "bob") -> list[An
 
 
 @pytest.mark.parametrize("member", [1, 3])
-def test_a_step_down_of_a_declared_lease_reaches_its_holder_at_once(member: int) -> None:
-    """Node 3 serves the holder and needs no read. It is the last to answer the read of node 1."""
+def test_step_down_request_for_declared_lease_reaches_holder_immediately(member: int) -> None:
+    """The holder is connected to node 3, which needs no quorum read. If node 1 is asked, node 3 replies to it last."""
     cluster = Cluster()
     declare(cluster, wire.Spec(60_000))
     holding(cluster, 3, who=BOB).release(BOB)
@@ -39,7 +39,7 @@ def test_a_step_down_of_a_declared_lease_reaches_its_holder_at_once(member: int)
     assert alice.inbox[-1] == wire.StepDownRequested(NAME, ALICE.nonce, "")
 
 
-def test_a_step_down_goes_to_all_members_if_one_does_not_say_whom_it_serves() -> None:
+def test_step_down_request_is_broadcast_when_holders_node_is_unknown() -> None:
     cluster = Cluster()
     alice = holding(cluster, 3)
     cluster.holds = of_kind(Peeked)
@@ -50,7 +50,7 @@ def test_a_step_down_goes_to_all_members_if_one_does_not_say_whom_it_serves() ->
     assert (ends, alice.inbox[-1]) == ([(1, "", "")], wire.StepDownRequested(NAME, ALICE.nonce, "bob"))
 
 
-def test_a_step_down_that_fails_has_a_code_and_no_term() -> None:
+def test_failed_step_down_returns_error_code_and_no_term() -> None:
     cluster = Cluster()
     assert _step_down(cluster, 1) == [(0, "not_holder", TEXT)]
     holding(cluster).cut()
@@ -71,7 +71,9 @@ def test_a_step_down_that_fails_has_a_code_and_no_term() -> None:
     [wire.VerifyRequest(7, NAME, 1), wire.RevokeRequest(7, NAME, 1), wire.AcquireRequest(7, 1, NAME, ALICE, 0, False)],
 )
 @pytest.mark.parametrize("spec", [None, PAUSED])
-def test_s4_nothing_is_refused_or_verified_without_a_majority(message: Any, spec: wire.Spec | None) -> None:
+def test_s4_verify_revoke_and_acquire_return_quorum_error_without_majority(
+    message: Any, spec: wire.Spec | None
+) -> None:
     cluster = Cluster()
     if spec is not None:
         declare(cluster, spec)
@@ -82,7 +84,7 @@ def test_s4_nothing_is_refused_or_verified_without_a_majority(message: Any, spec
     assert client.inbox == [wire.Failed(7, "quorum", cluster[1].driver.quorum.missing("1"))]
 
 
-def test_no_term_of_an_unused_lease_is_current_and_an_unknown_cancel_is_ignored() -> None:
+def test_verify_is_false_for_unused_lease_and_unknown_cancel_is_ignored() -> None:
     cluster = Cluster()
     client = cluster[1].client()
     client.tell(wire.CancelRequest(6, is_final=True))
@@ -91,7 +93,7 @@ def test_no_term_of_an_unused_lease_is_current_and_an_unknown_cancel_is_ignored(
     assert client.inbox == [wire.Verified(7, False, 0)]
 
 
-def test_a_lease_in_transition_is_read_a_bounded_number_of_times_and_not_verified() -> None:
+def test_verify_returns_false_after_limited_retries_when_members_disagree() -> None:
     cluster = Cluster()
     alice = holding(cluster)
     cluster.crash(3)
@@ -105,7 +107,7 @@ def test_a_lease_in_transition_is_read_a_bounded_number_of_times_and_not_verifie
     assert alice.got(wire.Verified) == [wire.Verified(7, False, 1)]
 
 
-def test_a_request_without_a_duration_gets_the_default_and_keeps_its_description() -> None:
+def test_acquire_without_duration_uses_default_and_keeps_candidate_info() -> None:
     cluster = Cluster()
     cluster[1].client().tell(wire.AcquireRequest(7, 1, NAME, ALICE, 0, True, priority=4, since_ms=99))
     cluster.run()
@@ -113,7 +115,7 @@ def test_a_request_without_a_duration_gets_the_default_and_keeps_its_description
     assert (tenure.value.duration_ms, tenure.info) == (DURATION_DEFAULT_MS, CandidateInfo(ALICE.name, 4, 99))
 
 
-def test_s4_the_holder_of_a_paused_lease_continues_with_the_declared_settings() -> None:
+def test_s4_holder_of_paused_lease_reconnects_with_declared_settings() -> None:
     cluster = Cluster()
     holding(cluster).cut()
     declare(cluster, PAUSED)
@@ -121,7 +123,7 @@ def test_s4_the_holder_of_a_paused_lease_continues_with_the_declared_settings() 
 
 
 @pytest.mark.parametrize(("spec", "expected"), [(None, (60_000, 0)), (replace(PAUSED, mode="Active"), (1_000, 200))])
-def test_s4_a_node_with_an_old_declaration_grants_by_the_current_one(
+def test_s4_node_with_stale_declaration_uses_current_one_for_grant(
     spec: wire.Spec | None, expected: tuple[int, int]
 ) -> None:
     cluster = Cluster()
@@ -133,7 +135,7 @@ def test_s4_a_node_with_an_old_declaration_grants_by_the_current_one(
     assert (granted.duration_ms, granted.retry_period_ms) == expected
 
 
-def test_a_candidate_whose_ballot_is_in_progress_is_refused_once_by_a_new_declaration() -> None:
+def test_pausing_lease_rejects_candidate_with_ballot_in_progress() -> None:
     cluster = Cluster()
     client = cluster[1].client()
     cluster.holds = lambda source, target, message: isinstance(message, Prepare) and message.key == KEY
@@ -147,7 +149,7 @@ def test_a_candidate_whose_ballot_is_in_progress_is_refused_once_by_a_new_declar
     assert not client.got(wire.Granted)
 
 
-def test_a_candidate_is_refused_by_a_new_declaration_before_its_first_ballot() -> None:
+def test_pausing_lease_rejects_candidate_before_its_first_ballot() -> None:
     cluster = Cluster()
     declare(cluster, wire.Spec(1_000, preference="Priority"))
     cluster.holds = lambda source, target, message: isinstance(message, Peek) and message.key == KEY
@@ -158,7 +160,7 @@ def test_a_candidate_is_refused_by_a_new_declaration_before_its_first_ballot() -
 
 
 @pytest.mark.parametrize("is_stalled", [False, True])
-def test_s6_a_stalled_disk_sends_only_sessions_without_leases_away(
+def test_s6_node_with_stalled_disk_redirects_only_sessions_without_leases(
     monkeypatch: pytest.MonkeyPatch, is_stalled: bool
 ) -> None:
     cluster = Cluster()

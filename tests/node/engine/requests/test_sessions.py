@@ -1,4 +1,4 @@
-"""What clients may ask and are told (``node/engine/requests/sessions.py``, ``node/engine/grants/declarations.py``)."""
+"""Tests for client requests and their replies."""
 
 from typing import Any
 
@@ -45,7 +45,7 @@ def _codes(client: Client) -> list[str]:
 
 
 def _strict(cluster: Cluster) -> None:
-    """Let no node declare by itself."""
+    """Disable automatic declarations on all nodes."""
     for member in (1, 2, 3):
         cluster[member].sessions.declarations.is_automatic = False
 
@@ -60,8 +60,8 @@ def _verify(cluster: Cluster, member: int, term: int) -> list[Any]:
     return asker.inbox
 
 
-def test_h21_a_token_that_only_a_minority_has_accepted_is_not_current() -> None:
-    """R7: Bob's Accept reached one node: his term was proposed, and never chosen; and Alice's is not known to be."""
+def test_h21_term_accepted_only_by_minority_fails_verification() -> None:
+    """Bob's term reached only one node. With node 3 down, no majority confirms Alice's term either (R7)."""
     cluster = Cluster()
     holding(cluster)
     cluster[2].driver.on_message("2", Accept(1, KEY, Ballot(9, "2", 1), Value(2, BOB, 60_000)))
@@ -72,8 +72,8 @@ def test_h21_a_token_that_only_a_minority_has_accepted_is_not_current() -> None:
         assert (type(answer), answer.is_current) == (Verified, False)
 
 
-def test_h21_a_token_is_looked_at_again_while_the_lease_is_in_transition() -> None:
-    """A take-over was half-way at the first look: the answer is that of a majority a moment later."""
+def test_h21_verify_retries_while_members_disagree() -> None:
+    """The first read finds the holder's new ballot only partially accepted, so the reply is based on a later read."""
     cluster = Cluster()
     holding(cluster)
     cluster.holds = of_kind(Accept)
@@ -88,7 +88,7 @@ def test_h21_a_token_is_looked_at_again_while_the_lease_is_in_transition() -> No
     cluster.run(1)
     answers, cluster.held = cluster.held, []
     cluster.holds = nowhere
-    # The first look sees the old ballot at node 3 and the new one at another; then the rest of the Accepts arrive.
+    # The first read sees the old ballot on node 3 and the new one on another node. Then the other Accepts arrive.
     cluster.held = [one for one in answers if one[2].accepted != cluster[3].register().accepted]
     assert cluster.held
     cluster[3].driver.peer_changed({"1": "2", "2": "1"}[cluster.held[0][0]], False)
@@ -101,8 +101,8 @@ def test_h21_a_token_is_looked_at_again_while_the_lease_is_in_transition() -> No
     assert asker.inbox == [Verified(1, True, 1)]
 
 
-def test_h21_a_token_that_nobody_holds_any_more_is_not_current() -> None:
-    """R7: the tombstone of a lock without an end has the term of the one who released it."""
+def test_h21_term_of_released_lock_fails_verification() -> None:
+    """The tombstone of a permanent lock still contains the term of the last holder (R7)."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=None)
     alice.release(ALICE)
@@ -110,8 +110,8 @@ def test_h21_a_token_that_nobody_holds_any_more_is_not_current() -> None:
     assert _verify(cluster, 2, 1) == [Verified(1, False, 1)]
 
 
-def test_h21_without_a_majority_nobody_says_anything_about_a_token_or_a_holder() -> None:
-    """One node's register is no answer."""
+def test_h21_verify_get_and_step_down_fail_without_majority() -> None:
+    """A node must not answer from its local register alone."""
     cluster = Cluster()
     holding(cluster)
     cluster.crash(1)
@@ -124,8 +124,8 @@ def test_h21_without_a_majority_nobody_says_anything_about_a_token_or_a_holder()
     assert _codes(asker) == ["quorum", "quorum"]
 
 
-def test_h21_what_is_read_is_held_in_transition_or_vacant_and_names_no_holder_of_the_past() -> None:
-    """From a majority; a vacant lease has the term and no holder, and nobody can be asked to step down from it."""
+def test_h21_get_reports_held_in_transition_and_vacant_states() -> None:
+    """A vacant lease has a term but no holder, so a step-down request for it fails."""
     cluster = Cluster()
     alice, asker = holding(cluster), cluster[3].client("somebody")
 
@@ -154,8 +154,8 @@ def test_h21_what_is_read_is_held_in_transition_or_vacant_and_names_no_holder_of
     assert _codes(asker) == ["not_holder"]
 
 
-def test_nobody_is_shown_the_nonce_of_another_h19() -> None:
-    """H19: not in an answer, a list or a watch: it is all that tells a holder from a stranger."""
+def test_h19_holder_nonce_is_hidden_from_other_pods() -> None:
+    """The nonce is the only proof of being the holder, so replies, lists and watches must omit it."""
     cluster = Cluster()
     alice = holding(cluster)
     pod = Client(cluster[2], "pod")
@@ -175,11 +175,11 @@ def test_nobody_is_shown_the_nonce_of_another_h19() -> None:
     assert {(holder.name in ("alice", "bob"), holder.nonce) for holder in answers + events + denied} == {(True, "")}
 
 
-# --- who is admitted ---------------------------------------------------------------------------------------------
+# --- admission ---
 
 
-def test_a_lease_that_nobody_declared_is_given_to_nobody() -> None:
-    """Not the first time that it is asked for, and not while that answer is remembered."""
+def test_acquire_of_undeclared_lease_is_rejected() -> None:
+    """The second request is rejected based on the cached result of the first lookup."""
     cluster = Cluster()
     _strict(cluster)
     alice = cluster[1].client("alice")
@@ -190,8 +190,8 @@ def test_a_lease_that_nobody_declared_is_given_to_nobody() -> None:
     assert not alice.got(Granted)
 
 
-def test_a_declaration_counts_when_a_majority_has_accepted_it() -> None:
-    """R6, H21: its Accepts were lost: the node that wrote it does not believe it, and says that it is unknown."""
+def test_declare_reports_unknown_outcome_unless_majority_accepts() -> None:
+    """The Accept messages are lost, so the node must not report success (R6, H21)."""
     cluster = Cluster()
     _strict(cluster)
     cluster.loses = of_kind(Accept)
@@ -203,8 +203,8 @@ def test_a_declaration_counts_when_a_majority_has_accepted_it() -> None:
     assert ends == ["unknown"]
 
 
-def test_a_second_declaration_at_the_same_time_is_turned_away_r3() -> None:
-    """R3: one attempt a register at a time; and without a majority none is begun."""
+def test_r3_concurrent_declaration_of_same_lease_is_rejected() -> None:
+    """A node runs one attempt per register at a time, and starts none without a majority."""
     cluster = Cluster()
     ends: list[tuple[int, str]] = []
     for duration_ms in (1_000, 2_000):
@@ -221,8 +221,8 @@ def test_a_second_declaration_at_the_same_time_is_turned_away_r3() -> None:
     assert _declare(cluster, Spec(2_000)) == [(0, "quorum")]
 
 
-def test_a_withdrawn_declaration_is_withdrawn_everywhere_and_after_a_restart() -> None:
-    """R7: a tombstone: the generation goes on rising, and no disk brings the old one back."""
+def test_withdrawal_of_declaration_reaches_all_nodes_and_survives_restart() -> None:
+    """A withdrawal writes a tombstone, so the generation keeps increasing and the old value cannot return (R7)."""
     cluster = Cluster()
     _strict(cluster)
     assert _declare(cluster, Spec(1_000)) == [(1, "")]
@@ -235,8 +235,8 @@ def test_a_withdrawn_declaration_is_withdrawn_everywhere_and_after_a_restart() -
     assert _declare(cluster, Spec(2_000)) == [(3, "")]
 
 
-def test_what_was_remembered_as_undeclared_is_forgotten_when_it_is_declared(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Also where nothing remembers more than some names."""
+def test_declaring_lease_removes_it_from_cache_of_undeclared_names(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The test also checks that the cache never exceeds ``UNDECLARED_MAX`` entries."""
     monkeypatch.setattr(specs, "UNDECLARED_MAX", 2)
     cluster = Cluster()
     _strict(cluster)
@@ -265,8 +265,8 @@ def test_what_was_remembered_as_undeclared_is_forgotten_when_it_is_declared(monk
         (Spec(1_000, mode="ObserveOnly"), False),
     ],
 )
-def test_who_is_admitted_is_what_was_declared(spec: Spec, is_admitted: bool) -> None:
-    """By name and mode; its duration and delay are the declared ones, whatever was asked for."""
+def test_candidate_is_admitted_according_to_declared_identities_and_mode(spec: Spec, is_admitted: bool) -> None:
+    """The grant uses the declared duration instead of the requested one."""
     cluster = Cluster()
     _declare(cluster, spec)
     bob = cluster[1].client("bob")
@@ -276,8 +276,8 @@ def test_who_is_admitted_is_what_was_declared(spec: Spec, is_admitted: bool) -> 
     assert _codes(bob) == ([] if is_admitted else ["refused"])
 
 
-def test_who_holds_goes_on_whatever_is_declared_meanwhile_h19() -> None:
-    """By nonce: Alice may ask again although nobody new is admitted; another process of her name may not."""
+def test_h19_only_current_holder_can_reacquire_paused_lease() -> None:
+    """The holder is identified by its nonce, so another process with the same name is rejected."""
     cluster = Cluster()
     holding(cluster).cut()
     _declare(cluster, Spec(60_000, mode="Paused"))
@@ -289,8 +289,8 @@ def test_who_holds_goes_on_whatever_is_declared_meanwhile_h19() -> None:
     assert _codes(twin) == ["refused"]
 
 
-def test_who_waits_when_something_else_is_declared_waits_under_that_or_not_any_more() -> None:
-    """Charlie is not admitted any more; Bob's grant has the new duration, and Alice, who holds, is left alone."""
+def test_new_declaration_applies_to_waiting_candidates_but_not_to_holder() -> None:
+    """Charlie is rejected, Bob's grant uses the new duration, and Alice keeps her lease."""
     cluster = Cluster()
     _declare(cluster, Spec(60_000))
     alice = holding(cluster)
@@ -315,8 +315,8 @@ def test_who_waits_when_something_else_is_declared_waits_under_that_or_not_any_m
     assert register.value.lock_delay_ms == 500
 
 
-def test_a_refusal_by_an_old_copy_is_asked_of_a_majority() -> None:
-    """H21: node 3 missed that Bob was admitted: a refusal is final for a client, so a majority makes it."""
+def test_node_checks_declaration_with_majority_before_rejecting_candidate() -> None:
+    """Node 3 missed the declaration that admits Bob. Rejections are final, so they must not use stale data (H21)."""
     cluster = Cluster()
     _declare(cluster, Spec(1_000, identities=("alice",)))
     cluster.loses = lambda source, target, message: target == "3"
@@ -343,8 +343,8 @@ def test_a_refusal_by_an_old_copy_is_asked_of_a_majority() -> None:
         ({"priority": 1 << 40}, "priority"),
     ],
 )
-def test_a_request_that_cannot_work_costs_no_ballot(change: dict[str, Any], says: str) -> None:
-    """R7, H19, H20: it is answered with a sentence about what is wrong, before anything is written."""
+def test_invalid_acquire_request_is_rejected_without_a_ballot(change: dict[str, Any], says: str) -> None:
+    """The error describes the problem and is returned before anything is written (R7, H19, H20)."""
     cluster = Cluster()
     client = cluster[1].client()
     fields = {"request": 1, "seq": 1, "name": NAME, "holder": BOB, "duration_ms": 1_000, "is_waiting": True}
@@ -365,8 +365,8 @@ def test_a_request_that_cannot_work_costs_no_ballot(change: dict[str, Any], says
         Spec(1_000, identities=("",)),
     ],
 )
-def test_a_declaration_that_cannot_work_is_refused(spec: Spec) -> None:
-    """H20: what every grant would be made with is checked when it is written, not when somebody waits for it."""
+def test_invalid_declaration_is_rejected(spec: Spec) -> None:
+    """Settings are validated when they are declared, not when a candidate first needs them (H20)."""
     cluster = Cluster()
     client = cluster[1].client()
     client.tell(DeclareRequest(1, NAME, spec))
@@ -375,8 +375,8 @@ def test_a_declaration_that_cannot_work_is_refused(spec: Spec) -> None:
     assert not client.got(Done)
 
 
-def test_what_one_session_keeps_open_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    """One more is refused, never queued; and a request number that is open already is no second request."""
+def test_pending_acquires_watches_and_page_size_are_limited_per_session(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A request is rejected, not queued, if it exceeds a limit or reuses the ID of a pending request."""
     monkeypatch.setattr(admission, "WAITS_MAX", 2)
     monkeypatch.setattr(queries, "WATCHES_MAX", 1)
     monkeypatch.setattr(queries, "PAGE_MAX", 2)
@@ -402,8 +402,8 @@ def test_what_one_session_keeps_open_is_bounded(monkeypatch: pytest.MonkeyPatch)
     assert [(len(answer.items), answer.after) for answer in other.got(LeasesAnswer)] == [(2, "shop/other-0")]
 
 
-def test_a_request_of_a_connection_that_is_gone_waits_for_nothing() -> None:
-    """H35: it was cut while its declaration was looked up."""
+def test_acquire_is_dropped_if_client_disconnects_during_declaration_lookup() -> None:
+    """Covers rule H35."""
     cluster = Cluster()
     cluster.holds = of_kind(Peeked)
     gone = cluster[1].client("gone")
@@ -416,8 +416,7 @@ def test_a_request_of_a_connection_that_is_gone_waits_for_nothing() -> None:
     assert cluster[1].driver.stats.ballots_started == 0
 
 
-def test_the_watches_of_a_connection_end_with_it() -> None:
-    """Nobody is told through a connection that is gone, and nothing is kept for it."""
+def test_watches_are_removed_when_connection_closes() -> None:
     cluster = Cluster()
     client = cluster[1].client()
     client.tell(WatchRequest(1, NAME, True))
@@ -425,8 +424,8 @@ def test_the_watches_of_a_connection_end_with_it() -> None:
     assert not cluster[1].driver.chosen._watches
 
 
-def test_h16_a_grant_and_a_take_over_count_from_the_last_message_that_the_node_has_read() -> None:
-    """R6: a keepalive moves that on, and it never goes back."""
+def test_h16_grant_uses_highest_sequence_number_received() -> None:
+    """Keepalives and acquire requests advance the session's sequence number, which never decreases (R6)."""
     cluster = Cluster()
     client = cluster[1].client()
     client.tell(KeepAlive(7))
@@ -439,8 +438,8 @@ def test_h16_a_grant_and_a_take_over_count_from_the_last_message_that_the_node_h
     assert client.session.last_seq == 9
 
 
-def test_nothing_is_pushed_to_a_session_that_is_gone_and_a_young_one_is_not_sent_away() -> None:
-    """H35: what it would have heard is lost with its connection."""
+def test_new_session_is_not_redirected_and_closed_session_receives_no_messages() -> None:
+    """Messages for a closed session are discarded (H35)."""
     cluster = Cluster()
     client = cluster[1].client()
     client.session.send_away(cluster.now_ms + 999)

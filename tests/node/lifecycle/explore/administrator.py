@@ -1,6 +1,6 @@
-"""What people, and accidents, do. An action is a verb and its words, such as ``found abc 1``.
+"""Administrator actions and accidents. An action is a verb with arguments, such as ``found abc 1``.
 
-An action that is impossible in a world returns that world.
+If an action is not possible in the given model state (``World``), the state is returned unchanged.
 """
 
 from collections.abc import Callable
@@ -44,7 +44,11 @@ OPTIONS: Final[dict[str, dict[str, Any]]] = {
 
 
 def found(world: World, names: str, era: str, *, bootstrap: bool = True) -> World:
-    """``found abc 1`` restarts these with ``--bootstrap --peers abc --era 1``; ``found c/abc 1`` restarts only c."""
+    """Restart nodes with the options that bootstrap a cluster.
+
+    ``found abc 1`` restarts nodes a, b and c with ``--bootstrap --peers abc --era 1``. ``found c/abc 1`` uses the same
+    options, but restarts only node c.
+    """
     restarted, _, peers = names.partition("/")
     listed = peers_of(peers or names)
     hosts = (host.with_settings(peers=listed, era=int(era), bootstrap=bootstrap) for host in world.named(restarted))
@@ -52,7 +56,7 @@ def found(world: World, names: str, era: str, *, bootstrap: bool = True) -> Worl
 
 
 def join(world: World, names: str, era: str = "0") -> World:
-    """Like ``found``, without ``--bootstrap``. ``join d`` has all hosts in ``--peers``."""
+    """Restart nodes as ``found`` does, but without ``--bootstrap``. By default, ``--peers`` lists all hosts."""
     return found(world, names if "/" in names else f"{names}/{HOSTS}", era, bootstrap=False)
 
 
@@ -68,24 +72,24 @@ def stop(world: World, names: str) -> World:
 
 
 def configure(world: World, names: str, option: str) -> World:
-    """Stop these nodes, and change their settings."""
+    """Stop the named nodes and apply the settings in ``OPTIONS[option]``."""
     return world.put(*(host.stopped().with_settings(**OPTIONS[option]) for host in world.named(names)))
 
 
 def downgrade(world: World, names: str) -> World:
-    """Stop these nodes, and install an earlier release."""
+    """Stop the named nodes and downgrade them to an earlier release."""
     return world.put(*(host.stopped().but(is_earlier=True) for host in world.named(names)))
 
 
 def wait(world: World) -> World:
-    """The usual longest grant passes."""
+    """Advance time by ``GRANT_S``, the default maximum lease duration in the model."""
     return world.put(*(_later(host).but(holder_s=max(0.0, host.holder_s - GRANT_S)) for host in world.hosts))
 
 
 def _later(host: Host) -> Host:
     if host.state != WAITING or host.is_earlier:
         return host
-    # More time changes nothing for the others, and would only multiply the states.
+    # For nodes that are not counting down, more time changes nothing and would only multiply the states.
     facts = host.facts
     is_over = facts.waited_s - facts.quiet_from_s >= GRANT_S if facts.veto else standing(host).is_ready
     is_counting = host.settings.era > facts.latest_era and not is_over
@@ -93,12 +97,12 @@ def _later(host: Host) -> Host:
 
 
 def timeout(world: World) -> World:
-    """``--bootstrap-timeout`` ends the nodes that it applies to, and a supervisor starts them again."""
+    """Restart the nodes to which ``--bootstrap-timeout`` applies, as a supervisor would after they exit."""
     return world.put(*(started(host).but(saw_quorum=host.saw_quorum) for host in world.hosts if host.is_timed))
 
 
 def cut(world: World, some: str = "", others: str = "") -> World:
-    """``cut ab cd`` replaces the previous cut; ``heal`` ends it."""
+    """Partition the network. ``cut ab cd`` replaces the previous partition, and ``heal`` removes it."""
     pairs = frozenset(pair for x in some for y in others for pair in (x + y, y + x))
     return kubernetes.without_deleted_pods(world._replace(cut=pairs))
 
@@ -107,7 +111,7 @@ def cut(world: World, some: str = "", others: str = "") -> World:
 
 
 def wipe(world: World, names: str) -> World:
-    """The whole data directory is lost. ``--known-clusters`` is elsewhere."""
+    """Erase the whole data directory. The ``--known-clusters`` file is stored elsewhere and survives."""
     wiped = (host.stopped().formatted().with_facts(memory=Memory()) for host in world.named(names))
     # A longer grant was known only to the disk, or to the operator.
     known_s = GRANT_S if world.kubernetes is None else LONG_GRANT_S
@@ -115,13 +119,13 @@ def wipe(world: World, names: str) -> World:
 
 
 def damage(world: World, names: str) -> World:
-    """The data becomes unreadable. The mark is in another file."""
+    """Corrupt the named nodes' databases. The highest known era is preserved because it is in a separate file."""
     damaged = (host.stopped().formatted().with_facts(disk=Disk(is_damaged=True)) for host in world.named(names))
     return world.put(*(host.with_truth(has_lock=False, declared=Truth().declared) for host in damaged))
 
 
 def snapshot(world: World) -> World:
-    """All disks are copied. Then each node restarts, and meets the other members."""
+    """Copy all disks, then restart each node and let it contact the other members."""
     boots = {host.member: host.facts.disk.boot.next("second") for host in world.hosts}
 
     def restarted(host: Host) -> Host:
@@ -145,7 +149,7 @@ def restore(world: World, names: str) -> World:
 
 
 def add(world: World, quorum: Quorum, names: str) -> World:
-    """Make learners members. Each replaces a member of its name."""
+    """Promote learners to members. Each replaces any member with the same name."""
     reached = world.reached(quorum.voters[0].name, names)
     new = [host for host in reached if host.state == LEARNING and host.truth.history == quorum.history]
     return _change_members(world, quorum, names, new) if len(new) == len(names) else world
@@ -156,7 +160,7 @@ def remove(world: World, quorum: Quorum, names: str) -> World:
 
 
 def _change_members(world: World, quorum: Quorum, leaving: str, new: list[Host]) -> World:
-    """The voters enter the next epoch, if a majority of it is there. The learners follow by themselves."""
+    """Move the voters to a new epoch if a majority of the new members is available. Learners catch up later."""
     members = [one for one in quorum.configuration.members if name_at(one.address) not in leaving]
     members += [Member(host.member, host.settings.name, address_of(host.name)) for host in new]
     staying = [host for host in quorum.voters if host.name not in leaving]
@@ -168,14 +172,14 @@ def _change_members(world: World, quorum: Quorum, leaving: str, new: list[Host])
 
 
 def lease(world: World, quorum: Quorum) -> World:
-    """A client takes a lease that is longer than the usual ``--longest-grant``."""
+    """Grant a lease that is longer than the default ``--longest-grant``."""
     if world.kubernetes is not None:
         world = kubernetes.changed(world, longest_grant_s=LONG_GRANT_S)
     return world.put(*(host.with_disk(longest_grant_s=LONG_GRANT_S) for host in quorum.voters))
 
 
 def declare(world: World, quorum: Quorum, kind: str = "") -> World:
-    """``declare`` writes a new declaration of one lease, and ``declare nothing`` withdraws it."""
+    """Write a new declaration for the modeled lease. The action ``declare nothing`` withdraws the declaration."""
     number = world.declarations + 1
     body = b"" if kind else msgspec.msgpack.encode(Spec(1_000 + number))
     voters = written(quorum.voters, DECLARATION_KEY, Value(1, None, None, body=body))
@@ -184,7 +188,7 @@ def declare(world: World, quorum: Quorum, kind: str = "") -> World:
 
 
 def lock(world: World, quorum: Quorum) -> World:
-    """A client takes the permanent lock."""
+    """Grant the permanent lock to a client."""
     if world.locked_in > NO_ERA or not is_confirmed(quorum):
         return world
     voters = written(quorum.voters, LOCK_KEY, Value(quorum.configuration.floor + 1, Holder("job", "", "0" * 32), None))
@@ -192,7 +196,10 @@ def lock(world: World, quorum: Quorum) -> World:
 
 
 def confirm(world: World, quorum: Quorum, how: str = "") -> World:
-    """Stop the holder of an earlier era and confirm this one. ``confirm bare`` sets ``--locks-ended`` everywhere."""
+    """Stop the lock holder from an earlier era, and confirm that permanent locks may be granted in the current era.
+
+    The action ``confirm bare`` confirms by setting ``--locks-ended`` on every node.
+    """
     if quorum.era <= max(world.locked_in, 0):
         return world
     if world.kubernetes is not None:

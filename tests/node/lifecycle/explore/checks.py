@@ -1,4 +1,4 @@
-"""What must hold, and the truth that the checks need. Nothing here asks the product for a conclusion."""
+"""The invariants, and the ground truth that they need. Nothing here relies on the production code's conclusions."""
 
 from collections.abc import Iterator
 
@@ -21,11 +21,11 @@ from node.lifecycle.explore.world import (
     require,
 )
 
-# --- the truth -------------------------------------------------------------------------------------------------------
+# --- ground truth ----------------------------------------------------------------------------------------------------
 
 
 def note_hellos(world: World, me: Host, heard: tuple[Host, ...]) -> Host:
-    """Return the node with all that it could have learnt from these hosts."""
+    """Return ``me`` with its ground truth updated to include everything it could have learned from ``heard``."""
     truth, settings, mine = me.truth, me.settings, me.configuration
     met = max([truth.met, *(one.truth.held for one in heard)])
     is_warned = truth.is_warned or (mine is not None and (met > mine.era or _has_witness(world, me, heard)))
@@ -39,7 +39,7 @@ def note_hellos(world: World, me: Host, heard: tuple[Host, ...]) -> Host:
 
 
 def _has_witness(world: World, me: Host, heard: tuple[Host, ...]) -> bool:
-    """Return whether one of these hosts knows that the disk was restored or replaced."""
+    """Return whether any host in ``heard`` knows that the disk of ``me`` was restored or replaced."""
     mine = me.configuration
     for one in heard:
         theirs = one.configuration
@@ -56,13 +56,13 @@ def _has_witness(world: World, me: Host, heard: tuple[Host, ...]) -> bool:
 
 
 def note_copy(me: Host, source: Host) -> Host:
-    """Return the learner after it has copied the registers of a member."""
+    """Return the learner ``me`` with its ground truth updated after copying the registers from ``source``."""
     truth = source.truth
     return me.with_truth(history=truth.history, has_lock=truth.has_lock, declared=truth.declared)
 
 
 def note_entry(me: Host, era: int, sources: list[Host]) -> Host:
-    """Return the node after it has become a member, with the registers of these hosts."""
+    """Return ``me`` with its ground truth updated after becoming a member with the registers from ``sources``."""
     _, number, body = max(one.truth.declared for one in sources)
     return me.with_truth(
         history=sources[0].truth.history,
@@ -85,7 +85,10 @@ def note_holders(world: World) -> World:
 
 
 def check_setting_aside(world: World, me: Host, *, carries: bool) -> None:
-    """Data is given up only if a quorum works without it, or if all founders ask for the next era."""
+    """Check that a node may move its data aside.
+
+    This is allowed only if a quorum is available without the data, or if all founding members request the next era.
+    """
     if not carries:
         require(me.settings.join, "a node without --join sets its data aside")
         is_copy = me.configuration is None and not me.facts.disk.is_damaged
@@ -98,13 +101,16 @@ def check_setting_aside(world: World, me: Host, *, carries: bool) -> None:
 
 
 def _has_majority(world: World, me: Host) -> bool:
-    """Return whether a node reaches a majority of voters. It cannot know whether they reach each other."""
+    """Return whether ``me`` can reach a majority of voters, whether or not those voters can reach each other."""
     voters = [one.configuration for one in world.reached(me.name) if one.state == VOTING]
     return any(theirs and 2 * voters.count(theirs) > len(theirs.members) for theirs in voters)
 
 
 def check_founding(world: World, founders: list[Host], configuration: Configuration) -> None:
-    """No founder ignores evidence that it can reach. The first one is the node that founds."""
+    """Check that a bootstrap is safe, given everything that the founding members could have known.
+
+    ``founders[0]`` is the node that creates the cluster.
+    """
     era, me = configuration.era, founders[0]
     known = [max(one.truth.met, one.facts.listed) for one in founders]
     known += [one.truth.held for one in contacts(world, me)]
@@ -125,7 +131,7 @@ def check_declaration(founder: Host) -> None:
 
 
 def check_step(before: World, after: World) -> None:
-    """No healthy quorum stops. It may pause while its members move to the next epoch."""
+    """Check that a step does not stop a healthy quorum. A pause while members change epochs is allowed."""
     for quorum in quorums(before):
         if _is_healthy(before, quorum):
             stopped = [one for one in quorum.voters if after.host(one.name).state != VOTING]
@@ -139,7 +145,10 @@ def _is_healthy(world: World, quorum: Quorum) -> bool:
 
 
 def check_record(world: World, record: Record) -> None:
-    """The operator begins an era only for a fresh ``give-up`` in an outage, or in a new installation without disks."""
+    """Check that the operator starts a new era only when it is justified.
+
+    The valid reasons are a new ``give-up`` annotation during an outage, and a reinstall after the disks were lost.
+    """
     kubernetes = world.kubernetes
     if not record.is_founding or record.era <= (kubernetes.record or Record()).era:
         return
@@ -168,7 +177,10 @@ def is_majority_visible(world: World, viewer: str) -> bool:
 
 
 def harms(world: World) -> Iterator[str]:
-    """Yield the harm that no node could know of: the cases under "Never" in ``docs/disks.md``. Raise for any other."""
+    """Yield the safety violations that nodes cannot detect, which are listed under "Never" in ``docs/disks.md``.
+
+    Any other violation raises ``Violated``.
+    """
     for quorum in quorums(world):
         for one in quorum.voters:
             has_tried = one.facts.answers is not None or one.is_earlier
@@ -185,7 +197,7 @@ def harms(world: World) -> Iterator[str]:
 
 
 def _harms_to_lock(world: World, quorum: Quorum) -> Iterator[str]:
-    """The holder of a permanent lock of an earlier era still works."""
+    """Yield the violations that arise while a permanent lock's holder from an earlier era is still running."""
     if is_confirmed(quorum):
         flag_era = min(one.truth.flag_era for one in quorum.voters)
         # An operator binds its annotation to one era, so only a bare flag can be left over unnoticed.

@@ -1,6 +1,7 @@
-"""The I/O around the operator's plan, and what people do in Kubernetes.
+"""A model of the I/O around the operator's recovery plan, and of administrator actions in Kubernetes.
 
-The n-th host of ``install abc`` runs the n-th pod, so two installations have the same names on other hosts.
+In ``install abc``, the n-th host runs the n-th pod. Two installations can therefore use the same pod names on different
+hosts.
 """
 
 from pathlib import Path
@@ -52,7 +53,7 @@ def ready_hosts(world: World) -> str:
 
 
 def pod_started(world: World, host: Host) -> Host:
-    """Return the host after its container has started with the present ConfigMap."""
+    """Return the host after its container has started with the current ConfigMap."""
     data = dict(world.kubernetes.data)
     host = host.with_settings(
         era=int(data.get(KEY_ERA, 0)),
@@ -71,7 +72,7 @@ def _listed(kubernetes: Kubernetes) -> int:
 
 
 def step(world: World) -> World:
-    """Return the world after one write of the operator."""
+    """Return the model state after the operator has performed its next write."""
     kubernetes = world.kubernetes
     if not kubernetes.pods:
         return world
@@ -124,7 +125,7 @@ def _plan(kubernetes: Kubernetes, hosts: tuple[tuple[Host, bool, bool], ...], re
 
 
 def _recreated(world: World, host: Host) -> Host:
-    """Return the host with a new pod."""
+    """Return the host after its pod has been deleted and recreated."""
     # Only the uids in the record are ever compared, so two are enough.
     record = world.kubernetes.record or Record()
     return pod_started(world, host.but(pod_uid="1" if (host.settings.name, "0") in record.restart else "0"))
@@ -134,7 +135,7 @@ def _recreated(world: World, host: Host) -> Host:
 
 
 def install(world: World, names: str) -> World:
-    """``helm install``. Disks that are left on these hosts are used again."""
+    """Simulate ``helm install`` on the named hosts, reusing any disks that remain on them."""
     before = world.kubernetes or Kubernetes()
     if before.pods or not set(names) <= set(ready_hosts(world)):
         return world
@@ -149,14 +150,14 @@ def install(world: World, names: str) -> World:
 
 
 def uninstall(world: World) -> World:
-    """Delete the namespace. Only the record stays, and the pods on hosts that are cut off."""
+    """Delete the namespace. Only the quorum record and the pods on partitioned hosts remain."""
     before = world.kubernetes or Kubernetes()
     world = world._replace(kubernetes=Kubernetes(record=before.record, is_forgotten=before.is_forgotten))
     return without_deleted_pods(world)
 
 
 def without_deleted_pods(world: World) -> World:
-    """A host that reaches the API server ends the pod of an earlier installation."""
+    """Stop the pods of an earlier installation on every host that can reach the API server."""
     if world.kubernetes is None:
         return world
     return world.put(*(host.stopped() for host in world.reached(API_SERVER) if host.name not in world.kubernetes.pods))
@@ -168,7 +169,7 @@ def forget(world: World) -> World:
 
 
 def give_up(world: World, suffix: str = "") -> World:
-    """Set the annotation to the value that the status prints, or to the UID with a suffix."""
+    """Set the ``give-up`` annotation to the value suggested in the status, or to the cluster UID plus ``suffix``."""
     record = world.kubernetes.record
     if not world.kubernetes.pods or record is None:
         return world

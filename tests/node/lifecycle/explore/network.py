@@ -1,4 +1,4 @@
-"""Who exchanges hellos with whom, and what a hello says."""
+"""A model of which nodes exchange hello messages, and of their contents."""
 
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -14,12 +14,12 @@ from leaderlease.wire.standing import WAITING, Standing
 from node.lifecycle.explore.world import CLUSTER, DOWN, Host, World, member_on, name_at, peers_of, remembered
 
 _STRANGER: Final = Facts(settings=NodeConfig(name="x", data=Path("/data"), peers=peers_of("x")), disk=Disk())
-"""A node that knows no address."""
+"""The ``Facts`` of a node that knows no peer addresses."""
 
 
 @remembered
 def standing(host: Host) -> Standing:
-    """Return what the others read in a hello of this host."""
+    """Return the lifecycle status (``Standing``) that the host advertises in its hello message."""
     if not host.is_earlier:
         return standing_of(host.facts, host.state)
     settings, configuration = host.settings, host.configuration
@@ -37,17 +37,17 @@ def standing(host: Host) -> Standing:
 
 
 def expected_at(caller: Host, name: str) -> str:
-    """Return the member that a caller means to reach on a host. A node that waits means none."""
+    """Return the member ID that ``caller`` expects on host ``name``, or an empty string if ``caller`` is waiting."""
     return member_on(caller.joined or caller.configuration, name) if caller.state != WAITING else ""
 
 
 class Dialer(NamedTuple):
-    """A running node.
+    """The dialing behavior of a running node.
 
     Attributes:
-        dials: The hosts that it dials by itself.
-        names: The hosts that a searching node dials after it has heard this one.
-        is_searching: It does not vote or learn.
+        dials: The hosts that the node dials on its own initiative.
+        names: The hosts that a node searching for its cluster dials after receiving this node's hello.
+        is_searching: Whether the node is still searching for its cluster, being neither a voter nor a learner.
     """
 
     name: str
@@ -57,7 +57,7 @@ class Dialer(NamedTuple):
 
 
 def contacts(world: World, me: Host, *, has_listened: bool = True) -> tuple[Host, ...]:
-    """Return the hosts that this one dials by itself. After it has listened: all that exchange hellos with it."""
+    """Return the hosts that this node dials or, if ``has_listened``, all hosts that exchange hellos with it."""
     dialed, linked = _links(tuple(_dialer(host) for host in world.hosts if host.state != DOWN), world.cut)[me.name]
     return tuple(world.named(linked if has_listened else dialed))
 
@@ -75,7 +75,7 @@ def _dialer(host: Host) -> Dialer:
 
 @remembered
 def _links(dialers: tuple[Dialer, ...], cut: frozenset[str]) -> dict[str, tuple[str, ...]]:
-    """Return for each node the hosts that it reaches by itself, and all with which it ever exchanges hellos."""
+    """Return, for each node, the hosts that it dials directly and all hosts that it exchanges hellos with."""
     pairs = {(me, one) for me in dialers for one in dialers if one is not me and me.name + one.name not in cut}
     first = {(me, one) for me, one in pairs if one.name in me.dials}
     linked, more = set(), first

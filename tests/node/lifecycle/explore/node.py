@@ -1,4 +1,4 @@
-"""The I/O around the decision: a node exchanges hellos, asks the product what follows, and does that, in one step."""
+"""A model of a node's I/O. In one step, it exchanges hellos, calls the real ``decide``, and executes the decision."""
 
 from msgspec.structs import replace
 
@@ -16,7 +16,7 @@ from node.lifecycle.explore.world import Host, Truth, World, name_at, quorums, r
 
 @remembered
 def started(host: Host) -> Host:
-    """Return the host after a restart. The node decides at once, before it has dialled anybody."""
+    """Return the host after a restart. The node makes its first decision before it dials any peer."""
     host = host.stopped().but(state=WAITING)
     if host.is_earlier:
         return host
@@ -27,10 +27,10 @@ def started(host: Host) -> Host:
 
 
 def step(world: World, me: Host) -> World:
-    """Return the world after one round of a running node."""
+    """Return the model state after the running node ``me`` has exchanged hellos and acted on them once."""
     if me.is_earlier:
         return world.put(_as_earlier_release(world, me))
-    # The first round of a process comes too early for its callers.
+    # In the first round of a process, no incoming connection has arrived yet.
     heard = contacts(world, me, has_listened=me.facts.answers is not None)
     me, decision = _think(me, heard)
     me = checks.note_hellos(world, me, heard)
@@ -55,7 +55,7 @@ def step(world: World, me: Host) -> World:
 
 @remembered
 def _think(me: Host, heard: tuple[Host, ...]) -> tuple[Host, Decision | None]:
-    """Return the node after these hellos, and its decision unless it votes or learns."""
+    """Process the hellos from ``heard``, and return the updated node and its decision (None for a voter or learner)."""
     facts = me.facts
     if me.state == WAITING:
         answers = {address: Answer(address, None, "no answer") for _, address in me.settings.peers}
@@ -72,14 +72,14 @@ def _think(me: Host, heard: tuple[Host, ...]) -> tuple[Host, Decision | None]:
 
 
 def _in_state(me: Host, state: str) -> Host:
-    """Return the node in a state, without what it knew only because it was waiting."""
+    """Return the node in a new state, without the facts that it keeps only while waiting."""
     old = me.facts
     facts = Facts(settings=old.settings, disk=old.disk, memory=old.memory, listed=old.listed, answers=())
     return me.but(facts=facts, state=state, joined=me.joined if state == LEARNING else None, saw_quorum=False)
 
 
 def _take_part(world: World, me: Host, heard: tuple[Host, ...]) -> World:
-    """A voter or learner follows the epochs of its cluster, until it has a reason to decide again."""
+    """Run one step of a voter or learner, which follows membership changes until its data is shown to be stale."""
     known = me.joined or me.configuration
     assert known is not None
     if proof_against(me.facts) or me.facts.latest_era > known.era:
@@ -101,7 +101,7 @@ def _take_part(world: World, me: Host, heard: tuple[Host, ...]) -> World:
 
 
 def entered(me: Host, configuration: Configuration, sources: list[Host]) -> Host:
-    """Return the node after it has stored a configuration that lists it."""
+    """Return ``me`` after it has stored a configuration in which it is a member."""
     me = _listing(me, configuration).with_disk(configuration=configuration, has_registers=bool(me.registers))
     return checks.note_entry(me.but(facts=note_own_disk(me.facts), carried=()), configuration.era, sources)
 
@@ -143,7 +143,11 @@ def _set_aside(me: Host, *, carries: bool) -> Host:
 
 
 def _as_earlier_release(world: World, me: Host) -> Host:
-    """It has no mark, sets its data aside as soon as it is asked for a later era, and lets another node found."""
+    """Run one step of a node from an earlier release.
+
+    Such a node does not record the highest known era. It moves its data aside as soon as a later era is requested, and
+    waits for another node to create the cluster.
+    """
     if me.configuration is not None:
         if me.settings.era > me.configuration.era:
             return me.formatted().but(truth=Truth())

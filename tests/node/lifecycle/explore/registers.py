@@ -1,4 +1,4 @@
-"""The registers that matter to a recovery: one declaration, one permanent lock, and the confirmation (F8, F9)."""
+"""The registers modeled for a recovery: a declaration, a permanent lock and the ``confirm-locks`` record (F8, F9)."""
 
 from typing import Final
 
@@ -14,7 +14,7 @@ DECLARATION_KEY: Final = f"{SPEC}job"
 
 
 def newest(hosts: tuple[Host, ...], key: str) -> Record:
-    """Return what Paxos reads from these acceptors."""
+    """Return the record for ``key`` with the highest accepted ballot among ``hosts``."""
     records = (record for host in hosts for record in host.registers if record.key == key)
     return max(records, key=lambda record: record.accepted, default=Record(key, ZERO, ZERO, None))
 
@@ -35,7 +35,7 @@ def is_confirmed(quorum: Quorum) -> bool:
 
 
 def confirmed(quorum: Quorum) -> tuple[Host, ...]:
-    """Return the voters after a confirmation, which ends a carried lock."""
+    """Return the voters after ``confirm-locks``, which releases any lock preserved from before the recovery."""
     voters = written(quorum.voters, LOCKS_KEY, Value(2, None, None))
     if is_carried_lock(newest(voters, LOCK_KEY).value):
         return written(voters, LOCK_KEY, Value(quorum.configuration.floor))

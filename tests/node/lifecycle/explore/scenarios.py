@@ -1,4 +1,4 @@
-"""Where the sequences begin, and which actions they consist of."""
+"""The scenarios to explore: the initial setup of each, and its possible actions."""
 
 from typing import Final
 

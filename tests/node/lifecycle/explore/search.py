@@ -1,4 +1,4 @@
-"""Breadth first through every sequence of actions, with checks in each state: what fails first is a shortest one."""
+"""Breadth-first search of all action sequences, checking each state. The first counterexample found is the shortest."""
 
 import gc
 from collections.abc import Iterator
@@ -8,17 +8,17 @@ from node.lifecycle.explore import administrator, checks, kubernetes, node
 from node.lifecycle.explore.world import DOWN, HOSTS, Violated, World, quorums, remembered, require
 
 STEPS_MAX: Final = 200
-"""Steps of the nodes and the operator after one action."""
+"""The maximum number of node and operator steps after one action."""
 
 
 class Scenario(NamedTuple):
-    """After ``setup``, any of the ``actions`` can happen. Both are lists with commas.
+    """A ``setup``, after which any of the ``actions`` can happen. Both are comma-separated lists.
 
     Attributes:
-        short: The length of the sequences in every run of the tests.
-        full: Their length in the nightly run.
-        harms: The cases under "Never" to which the full sequences lead.
-        has_races: The nodes take their steps in every order, and an action can come between any two.
+        short: The sequence length in a normal test run.
+        full: The sequence length in the nightly run.
+        harms: The cases under "Never" in ``docs/disks.md`` that the full-length sequences reach.
+        has_races: The nodes take their steps in every order, and an action can occur between any two steps.
     """
 
     setup: str
@@ -30,7 +30,7 @@ class Scenario(NamedTuple):
 
 
 class Explored(NamedTuple):
-    """The number of states, and a shortest sequence for each harm."""
+    """The result of a search: the number of states visited, and a shortest action sequence for each known violation."""
 
     states: int
     harms: dict[str, str]
@@ -65,7 +65,7 @@ def rest(world: World) -> World:
 
 
 def run(actions: str, world: World | None = None) -> World:
-    """Return the world after these actions, with time for all steps between them."""
+    """Apply the comma-separated ``actions``, letting the nodes settle after each, and return the model state."""
     world = world or World()
     for action in actions.split(", "):
         world = rest(act(world, action))
@@ -73,8 +73,11 @@ def run(actions: str, world: World | None = None) -> World:
 
 
 def check_way_back(world: World) -> None:
-    """Repair the network and follow the manual: it must end with a quorum, in the latest era unless that is lost."""
-    # Nodes that restart forget much, so many worlds become the same.
+    """Check that healing the network and following the documented recovery procedure restores a quorum.
+
+    The quorum must be in the latest era, unless the record of that era was deleted together with the CRDs.
+    """
+    # A restart discards in-memory state, so many worlds become identical.
     _follow_manual(act(world if world.kubernetes else act(world, f"stop {HOSTS}"), "heal"))
 
 
@@ -99,7 +102,7 @@ def explore(scenario: Scenario, length: int) -> Explored:
     Raises:
         Violated: With the sequence that breaks a property.
     """
-    gc.disable()  # Nothing here is a cycle.
+    gc.disable()  # There are no reference cycles here.
     try:
         return _explore(scenario, length)
     finally:

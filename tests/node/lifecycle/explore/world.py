@@ -1,4 +1,4 @@
-"""Five hosts, their disks and the cuts between them, as values. A host holds the product's own ``Facts``."""
+"""An immutable model of five hosts, their disks and network partitions. Each host holds the real ``Facts``."""
 
 from functools import lru_cache
 from pathlib import Path
@@ -18,23 +18,23 @@ from leaderlease.wire.standing import NO_ERA, VOTING
 
 HOSTS: Final = "abcde"
 OPERATOR, API_SERVER = "o", "k"
-"""Their ends of a cut. A host that is cut off from the API server is not Ready."""
+"""The names of the operator and API server in partitions. A host that cannot reach the API server is not Ready."""
 CLUSTER: Final = "f840c71a-f244-42b5-9ac0-461d9bdf7afc"
 GRANT_S: Final = 10.0
-"""The usual longest grant, and the time that passes in one ``wait``."""
+"""The default maximum lease duration, which is also the time that one ``wait`` action takes."""
 LONG_GRANT_S: Final = 2 * GRANT_S
 FIRST_BOOT: Final = Boot(1, "first")
 DOWN: Final = "down"
 NEVER: Final = 99
-"""An era that no sequence reaches."""
+"""An era number higher than any that the explored action sequences reach."""
 RESULTS_MAX: Final = 50_000
-"""Results that are kept for each pure function. Many sequences lead through the same steps."""
+"""The cache size for each pure function. Many sequences share the same steps."""
 
 remembered = lru_cache(maxsize=RESULTS_MAX)
 
 
 class Violated(Exception):
-    """A property is broken although the nodes could have known."""
+    """An invariant was violated although the nodes had the information to prevent it."""
 
 
 def require(is_true: object, otherwise: str) -> None:
@@ -43,17 +43,17 @@ def require(is_true: object, otherwise: str) -> None:
 
 
 class Truth(Struct, frozen=True, kw_only=True):
-    """What has really happened to a data directory. The product never sees it.
+    """The ground truth about a node's data directory, which is hidden from the production code.
 
     Attributes:
-        history: The number of the founding from which its data comes.
-        held: The highest era that it has held.
-        met: The highest era that it, or a peer that it has heard, has held.
-        is_restored: Its data comes from the snapshot.
-        is_warned: It has heard evidence against the vote of its data.
-        has_lock: It, or a founder of its era, has stored the permanent lock of a holder that still works.
-        declared: Era, number and body of the newest declaration that it, or a founder of its era, has stored.
-        flag_era: The first era in which it, or a founder of its era, has voted with ``--locks-ended``.
+        history: The index of the bootstrap from which the data originates.
+        held: The highest era that the node has stored.
+        met: The highest era stored by the node or by any peer from which the node has received a hello.
+        is_restored: Whether the data was restored from the snapshot.
+        is_warned: Whether the node has received evidence that it must not vote with this data.
+        has_lock: Whether the node or a founding member of its era stored a permanent lock whose holder still runs.
+        declared: The era, number and body of the newest declaration on the node or a founding member of its era.
+        flag_era: The first era in which the node or a founding member of its era voted with ``--locks-ended``.
     """
 
     history: int = -1
@@ -67,18 +67,18 @@ class Truth(Struct, frozen=True, kw_only=True):
 
 
 class Host(Struct, frozen=True, kw_only=True, cache_hash=True):
-    """One machine with one node.
+    """A modeled machine that runs a single node.
 
     Attributes:
-        state: ``DOWN``, or the state in its standing.
-        joined: The members from which it copies as a learner.
-        is_timed: It exits if it waits for long, and a supervisor starts it again.
-        is_removed: Its disk shows that an epoch has ended its membership (K8).
-        is_earlier: It runs an earlier release.
-        pod_uid: Of its pod, in Kubernetes.
-        formats: How many disk identities it has used.
-        saw_quorum: Truth: it has heard a quorum of other hosts since a person started it.
-        holder_s: Truth: how long a holder may still work, as far as this host could know.
+        state: ``DOWN``, or the lifecycle state that the node reports.
+        joined: The configuration whose members the node copies data from while it is a learner.
+        is_timed: Whether the node exits after the bootstrap timeout and is restarted by a supervisor.
+        is_removed: Whether the disk records that the node was removed from the cluster (K8).
+        is_earlier: Whether the node runs an earlier release.
+        pod_uid: The UID of the node's pod, if it runs in Kubernetes.
+        formats: The number of times that the disk has been given a new identity.
+        saw_quorum: Ground truth: whether the node has met a quorum of other hosts since an administrator started it.
+        holder_s: Ground truth: how long a holder may still be active, as far as this host could know.
     """
 
     name: str
@@ -102,7 +102,7 @@ class Host(Struct, frozen=True, kw_only=True, cache_hash=True):
 
     @property
     def founders(self) -> str:
-        """The hosts in its ``--peers``."""
+        """The names of the hosts listed in the node's ``--peers`` option."""
         return "".join(name_at(address) for _, address in self.settings.peers)
 
     @property
@@ -133,13 +133,13 @@ class Host(Struct, frozen=True, kw_only=True, cache_hash=True):
         return self.but(registers=tuple(records[key] for key in sorted(records)))
 
     def stopped(self) -> "Host":
-        """Return the host without all that only its process knew."""
+        """Return the host with its process stopped and its in-memory state discarded."""
         old = self.facts
         facts = Facts(settings=old.settings, disk=old.disk, memory=old.memory, listed=old.listed)
         return self.but(facts=facts, state=DOWN, joined=None, is_timed=False, saw_quorum=False)
 
     def formatted(self) -> "Host":
-        """Return the host with blank data under a new identity, in the same directory."""
+        """Return the host with an empty database and a new disk identity in the same data directory."""
         formats = self.formats + 1
         blank = self.but(formats=formats, registers=(), carried=(), is_removed=False)
         blank = blank.with_facts(disk=Disk(member=f"{self.name}{formats}", boot=FIRST_BOOT))
@@ -155,7 +155,7 @@ def name_at(address: str) -> str:
 
 
 def member_on(configuration: Configuration | None, name: str) -> str:
-    """Return the identity of the member on a host; empty if there is none."""
+    """Return the UUID of the member on host ``name``, or an empty string if there is none."""
     members = configuration.members if configuration else ()
     return next((member.uuid for member in members if member.address == address_of(name)), "")
 
@@ -179,21 +179,21 @@ def _new_host(name: str) -> Host:
 
 @remembered
 def _one(host: Host) -> Host:
-    """Return the same object for equal hosts, so that comparing two worlds is quick."""
+    """Intern ``host`` so that equal hosts share one object, which speeds up comparing model states."""
     return host
 
 
 class Kubernetes(Struct, frozen=True, kw_only=True, cache_hash=True):
-    """The objects of one installation, and the record that outlives it.
+    """The Kubernetes objects of an installation, and the quorum record, which survives an uninstall.
 
     Attributes:
         pods: The hosts of its pods; empty after an uninstall.
         data: The ConfigMap of the nodes.
-        give_up, locks_ended: The annotations.
-        longest_grant_s: Of the declared leases.
-        is_judged: Truth: the operator has seen this value of ``give_up``.
-        has_worked: Truth: the operator has recorded a working quorum in this installation.
-        is_forgotten: Truth: the CRDs were deleted.
+        give_up, locks_ended: The values of these annotations.
+        longest_grant_s: The longest duration of any declared lease.
+        is_judged: Ground truth: the operator has seen this value of ``give_up``.
+        has_worked: Ground truth: the operator has recorded a working quorum in this installation.
+        is_forgotten: Ground truth: the CRDs were deleted.
     """
 
     pods: str = ""
@@ -209,15 +209,15 @@ class Kubernetes(Struct, frozen=True, kw_only=True, cache_hash=True):
 
 
 class World(NamedTuple):
-    """Everything.
+    """The complete state of the model.
 
     Attributes:
         cut: Pairs of names, in both orders, that cannot reach each other.
         snapshot: The hosts when their disks were copied. Every node has restarted since.
         kubernetes: None outside Kubernetes.
-        founded: Truth: the era of each founding.
-        locked_in: Truth: the era of a permanent holder that still works.
-        declarations: Truth: how many were written.
+        founded: Ground truth: the era of each bootstrap.
+        locked_in: Ground truth: the era of a permanent lock whose holder is still running.
+        declarations: Ground truth: the number of declarations written.
     """
 
     hosts: tuple[Host, ...] = tuple(map(_new_host, HOSTS))
@@ -246,7 +246,7 @@ class World(NamedTuple):
 
 
 class Quorum(NamedTuple):
-    """A majority of voters that one of them reaches. Paxos is assumed: it grants at once."""
+    """A majority of voters, all reachable from one of them. Paxos is not modeled: a quorum grants immediately."""
 
     configuration: Configuration
     voters: tuple[Host, ...]
