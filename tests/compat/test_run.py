@@ -51,6 +51,6 @@ def test_hold_at_least_keeps_the_lease_after_the_command_has_exited(shell: Shell
 
 
 @pytest.mark.parametrize("code", [0, 7])
-def test_run_exits_successfully_when_minimum_hold_time_has_elapsed(shell: Shell, code: int) -> None:
+def test_run_returns_exit_code_of_command_after_minimum_hold_time(shell: Shell, code: int) -> None:
     ran = shell.run("run", "--lease", "run/over", "--hold-at-least", "0.5s", "--", "sh", "-c", f"exit {code}")
     assert ran.code == code, ran.err

@@ -56,7 +56,7 @@ EPOCHS: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     ("keys that nobody chose outlive their epoch", "K3", "_begin_epoch",
      "engine.authenticator.begin()", "pass", (f"{F10}uncommitted_token_keys_are_discarded_in_new_epoch",)),
     ("a holder that nobody chose outlives its epoch", "K3", "ChosenValues.replace",
-     "view.term, view.holder, view.history = term, holder, None", "return",
+     "view.term = term", "return",
      (f"{F10}uncommitted_grant_does_not_hide_next_holder_from_watchers",)),
     ("a missed value is not stored", "R5c", "ReadRepair._found",
      "if reading.state is ReadState.CHOSEN:", "if False:",

@@ -128,7 +128,7 @@ HOLDING_ON: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] =
      "if release.nonce == step.lease.blocked_by", "if False",
      ("rules/test_ends.py::test_revocation_does_not_wait_for_long_queue_of_blocked_releases",)),
     ("an answer says nothing of what was renewed", "S1", "PendingKeepAlive.__init__",
-     "= session.ordinal, session.mark, listed", "= session.ordinal, 0, listed",
+     "= session.mark", "= 0",
      (f"{T_ON}::test_s1_keepalive_reply_identifies_renewed_leases",)),
     # --- holding ------------------------------------------------------------------------------------------------------
     ("a new ballot takes any term", "R6e H18", "start_reacquiring",

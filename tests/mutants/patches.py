@@ -299,9 +299,8 @@ MUTANTS = (
     Mutant("a half-finished classic lock is given to another", "R7a H13", "decide",
            "            if seen is not None and seen.is_permanent:", "            if False:",
 
-
-    ("rules/test_walkthrough.py::test_5_of_three_half_finished_values_the_highest_counts_is_completed_and_told_to_"
-           "everybody",)), Mutant("a continued hold takes a new duration", "R7d H20", "decide", "return "
+           ("rules/test_walkthrough.py::test_5_highest_of_three_partially_accepted_locks_is_completed_and_announced",)),
+    Mutant("a continued hold takes a new duration", "R7d H20", "decide", "return "
            "Decision(seen, True) if held_term",
            "return Decision(Value(term, holder, duration_ms), True) if held_term",
            (f"{R7}::test_acquire_with_same_nonce_keeps_term_and_value",)),

@@ -18,7 +18,7 @@ WITHOUT_A_LINE = {
     "H7": "a budget for disruptions, which is the chart's",
     "H14": "a design that was not chosen",
 }
-"""Protocol pitfalls ("holes" in docs/protocol.md) that are not addressed in code and therefore have no mutant."""
+"""Protocol holes ("holes" in docs/protocol.md) that are not addressed in code and therefore have no mutant."""
 
 
 @cache
@@ -37,14 +37,14 @@ def _missing(names: list[str]) -> list[str]:
     return missing
 
 
-def test_readme_table_lists_every_protocol_rule_and_pitfall() -> None:
+def test_readme_table_lists_every_protocol_rule_and_hole() -> None:
     """Each of R1 to R9 and H1 to H37 must list a test or explain why it has none yet."""
     assert list(ROWS) == [f"R{n}" for n in range(1, 10)] + [f"H{n}" for n in range(1, 38)]
     for name, row in ROWS.items():
         assert "`" in row or LATER in row, f"{name} names no test and no reason"
 
 
-def test_protocol_page_describes_every_rule_and_pitfall() -> None:
+def test_protocol_page_describes_every_rule_and_hole() -> None:
     """Code and tests cite rules by number, so ``docs/protocol.md`` must define each one."""
     page = (TESTS.parent / "docs" / "protocol.md").read_text()
     named = re.findall(r"^\| \**([RSH]\d+)\** \| \S", page, re.MULTILINE)
@@ -72,8 +72,8 @@ def test_mutants_refer_to_existing_tests_and_source_text() -> None:
     assert len({mutant.name for mutant in MUTANTS}) == len(MUTANTS) >= 100
 
 
-def test_every_rule_clause_and_protocol_pitfall_has_mutant() -> None:
-    """Each mutant must also refer to a listed rule clause, one of F1 to F9, or a pitfall that the code prevents."""
+def test_every_rule_clause_and_protocol_hole_has_mutant() -> None:
+    """Each mutant must also refer to a listed rule clause, one of F1 to F9, or a hole that the code prevents."""
     left_out = {word for mutant in MUTANTS for word in mutant.rule.split()} - {BESIDES}
     holes = {name for name in ROWS if name.startswith("H")} - set(WITHOUT_A_LINE)
     rules = {f"{letter}{n}" for letter in "RSK" for n in range(1, 10)}

@@ -37,7 +37,6 @@ REPLACED = (
     "controller/",
     "sidecar/",
     "cli/",
-    "node/bootstrap.py",
     "node/node.py",
 )
 """Code that the simulator replaces or omits. Directed tests and real processes cover its mutants."""

@@ -130,7 +130,8 @@ def _read_export(file: Path) -> dict[str, Spec]:
         what = "--apply: standard input"
         text = decode(sys.stdin.buffer.read(FILE_BYTES_MAX + 1), what, FILE_BYTES_MAX)
     else:
-        what, text = f"--apply: {file}", read_text(file, "--apply:", FILE_BYTES_MAX)
+        what = f"--apply: {file}"
+        text = read_text(file, "--apply:", FILE_BYTES_MAX)
     content = load(text, what)
     if not isinstance(content, dict) or not isinstance(content.get("items"), list):
         raise ConfigError(f"{what} must have a list named items, like the output of `{EXPORT}`")

@@ -38,7 +38,8 @@ ARGUMENT_CHARS_MAX: Final = 128 << 10
 """The length limit for strings with no server-side limit. It ensures that even multibyte text fits in one frame."""
 KEYS_BYTES_MAX: Final = 256 << 10
 
-texts, nonce = parse_texts, parse_nonce
+texts = parse_texts
+nonce = parse_nonce
 
 
 def text(value: object, field: str) -> str:

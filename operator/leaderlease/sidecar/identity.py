@@ -94,7 +94,7 @@ class Record(msgspec.Struct, frozen=True):
         return self.until_boot_ms >= FOREVER_MS or self.work_s > 0
 
     def inherited(self) -> TermInherited:
-        """Return the ``Inherited`` event that starts the state machine from this record."""
+        """Return the ``TermInherited`` event that starts the state machine from this record."""
         work_ms: float | None = None
         if self.is_released:
             # The marks of earlier versions hold the grace period, not the published deadline.

@@ -217,7 +217,8 @@ class Client:
 
         The ``remaining`` callback runs in a separate thread.
         """
-        ticket, worker = Ticket(), Worker("leaderlease remaining", linger_s=0.0)
+        ticket = Ticket()
+        worker = Worker("leaderlease remaining", linger_s=0.0)
         try:
             ask = partial(self._inner._resume, name, identity, nonce, remaining, duration=duration, worker=worker)
             lease = self._request_lease(ticket, ask, on_lost)

@@ -35,7 +35,8 @@ class Lease:
         self._on_lost = on_lost
         self._ticket = ticket
         self._process = os.getpid()
-        self._lost, self._ending = threading.Event(), threading.Event()
+        self._lost = threading.Event()
+        self._ending = threading.Event()
         self.step_down_requested = threading.Event()
 
     def __repr__(self) -> str:

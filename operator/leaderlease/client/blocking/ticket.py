@@ -32,7 +32,9 @@ class Ticket:
 
         If ``void`` is called after the lease is granted, ``release`` is used to release the lease.
         """
-        self._loop, self._task, self._release = asyncio.get_running_loop(), asyncio.current_task(), release
+        self._loop = asyncio.get_running_loop()
+        self._task = asyncio.current_task()
+        self._release = release
         if self._is_void:
             asked.close()
             raise asyncio.CancelledError

@@ -192,7 +192,8 @@ def sidecar_state(pod: Mapping[str, Any]) -> str:
     The status annotation alone does not prove injection, because it may have been copied, or another webhook may have
     removed the container.
     """
-    metadata, spec = pod.get("metadata") or {}, pod.get("spec") or {}
+    metadata = pod.get("metadata") or {}
+    spec = pod.get("spec") or {}
     annotations = metadata.get("annotations") or {}
     if any(container.get("name") == SIDECAR for container in containers_of(spec)):
         return "injected" if annotations.get(ANNOTATION_STATUS) == INJECTED else "own"
@@ -221,9 +222,11 @@ def application_container(pod: Json) -> str:
 
 def pod_of(body: Mapping[str, Any]) -> Pod:
     """Convert a pod manifest to a ``Pod``, keeping only the fields that the operator needs."""
-    metadata, status = body["metadata"], body.get("status") or {}
+    metadata = body["metadata"]
+    status = body.get("status") or {}
     conditions = status.get("conditions") or ()
-    spec, name = body.get("spec") or {}, application_container(dict(body))
+    spec = body.get("spec") or {}
+    name = application_container(dict(body))
     containers = containers_of(spec)
     application: Json = next((one for one in status.get("containerStatuses") or () if one.get("name") == name), {})
     return Pod(
@@ -410,7 +413,8 @@ def declaration(spec: LeaseSpec, pods: Sequence[Pod]) -> Spec:
     delay_ms = LOCK_DELAY.parse(spec.lock_delay, "lockDelay")
     preference = spec.preference
     duration_ms = parse_duration(spec.lease_duration, "leaseDuration") or DURATION_MAX_MS
-    deadline_ms, retry_ms = duration_ms * 2 // 3, duration_ms // 6
+    deadline_ms = duration_ms * 2 // 3
+    retry_ms = duration_ms // 6
     if spec.renew_deadline:
         deadline_ms = RENEW_DEADLINE.parse(spec.renew_deadline, "renewDeadline")
         retry_ms = min(retry_ms, deadline_ms // 4)
@@ -437,7 +441,8 @@ def _default_deadline_ms(duration_ms: int, retry_ms: int) -> int:
 
     Nodes require renewDeadline to be greater than 1.2 times retryPeriod.
     """
-    rounded_down, rounded_up = duration_ms * 2 // 3, (duration_ms * 2 + 2) // 3
+    rounded_down = duration_ms * 2 // 3
+    rounded_up = (duration_ms * 2 + 2) // 3
     for deadline_ms in (rounded_down, rounded_up, LONG_RETRY_DEADLINE_MS):
         if can_retry(period_ms=retry_ms, deadline_ms=deadline_ms) and deadline_ms < duration_ms:
             return deadline_ms

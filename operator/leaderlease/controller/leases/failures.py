@@ -17,7 +17,8 @@ QUOTE_CHARS_MAX: Final = 1_000
 
 def stops_traffic(failure: Failure) -> bool:
     """Return whether this failure may keep traffic from reaching the leader."""
-    verb, kind = failure.target.verb, failure.target.kind
+    verb = failure.target.verb
+    kind = failure.target.kind
     return (verb, kind) == (READ, POD.name) or (kind in (SERVICE.name, ENDPOINT_SLICE.name) and verb != Delete.__name__)
 
 

@@ -148,7 +148,8 @@ def decide(seen: Observed, pods: Iterable[Pod], known: Known, *, now_s: float, u
 
 
 def _decide(seen: Observed, pods: Iterable[Pod], known: Known, now_s: float, unix_s: float) -> Decision:
-    holder, pod = seen.history.holder, seen.holder_pod
+    holder = seen.history.holder
+    pod = seen.holder_pod
     is_active = seen.spec.mode == "Active" and seen.is_quorum_available
     if holder is None or pod is None or pod.is_over or not is_active or (pod.is_terminating and pod.drains):
         return Decision(Known(dismissed=known.dismissed))
@@ -184,14 +185,18 @@ def _decide_unready_holder(pod: Pod, better: str, known: Known, now_s: float) ->
     if not better:
         return Decision(known, FORMER_S)  # or sooner: a pod that becomes ready triggers a reconcile
     if pod.is_terminating:
-        reason, wait_s = "is terminating", 0.0
+        reason = "is terminating"
+        wait_s = 0.0
     elif pod.has_exited or pod.restarts > known.restarts:  # the kubelet may report the exit and the restart as one
-        reason, wait_s = "has an application that exited", 0.0
+        reason = "has an application that exited"
+        wait_s = 0.0
     elif known.was_ready:
-        reason, wait_s = "is not ready", HUNG_S
+        reason = "is not ready"
+        wait_s = HUNG_S
     else:
         together_s = min(pod.probe_period_s + START_SPREAD_S, START_TOGETHER_MAX_S)
-        reason, wait_s = "is still starting", together_s if known.was_alone else STARTING_S
+        reason = "is still starting"
+        wait_s = together_s if known.was_alone else STARTING_S
     if now_s < since_s + wait_s:
         return Decision(known, since_s + wait_s - now_s)
     return _request_step_down(known, reason=reason, better=better, now_s=now_s)
@@ -227,7 +232,8 @@ class Handover:
         Raises:
             LeaderLeaseError: The step-down request failed. The next check retries it.
         """
-        pods, known = self._pods(seen.body["metadata"]["namespace"]), self._known.get(seen.name, Known())
+        pods = self._pods(seen.body["metadata"]["namespace"])
+        known = self._known.get(seen.name, Known())
         decision = decide(seen, pods, known, now_s=time.monotonic(), unix_s=time.time())
         if decision.reason:
             try:

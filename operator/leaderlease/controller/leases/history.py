@@ -60,7 +60,8 @@ def transitions(history: LeaseHistory, status: Json, floor: int) -> int:
     Grants that the operator missed are inferred from gaps in the term numbers. Terms are not counted if they were
     skipped by a jump to the start of a new era, or to ``floor``, the minimum term set by a compaction.
     """
-    before, counted = status.get("term"), int(status.get("transitions", 0))
+    before = status.get("term")
+    counted = int(status.get("transitions", 0))
     if before is None:
         return int(history.holder is not None)
     if is_recreated(history, status.get("history") or []):
@@ -144,12 +145,14 @@ def events(body: Json, history: list[Json], pods: dict[str, Pod], now: str) -> I
     reported.
     """
     status = body.get("status") or {}
-    seen_term, old = status.get("term"), status.get("history") or []
+    seen_term = status.get("term")
+    old = status.get("history") or []
     if seen_term is not None and old:
         seen_term = min(seen_term, max(entry["term"] for entry in old))  # another writer may have raised it
     grants = {entry["term"]: entry.get("grant") for entry in history}
     if any(entry.get("grant") and grants.get(entry["term"], entry["grant"]) != entry["grant"] for entry in old):
-        seen_term, old = 0, []
+        seen_term = 0
+        old = []
     ended = {entry["term"] for entry in old if entry.get("reason")}
     for entry in reversed(history):
         term = entry["term"]
@@ -169,8 +172,11 @@ def _event_key(entry: Json) -> str:
 
 
 def _build_end_event(body: Json, entry: Json, pods: dict[str, Pod], now: str) -> Json:
-    holder, term, reason = entry.get("holder", "somebody"), entry["term"], entry["reason"]
-    pod, key = pods.get(holder), f"{_event_key(entry)}.ended"
+    holder = entry.get("holder", "somebody")
+    term = entry["term"]
+    reason = entry["reason"]
+    pod = pods.get(holder)
+    key = f"{_event_key(entry)}.ended"
     if reason in ("Released", "Transferred"):
         verb = "released" if reason == "Released" else "handed over"
         note = f"{holder} {verb} term {term}"

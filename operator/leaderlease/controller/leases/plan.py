@@ -135,7 +135,8 @@ def _build_removal_patch(found: Json, wanted: Json) -> Json:
 
     Return an empty dict if no patch is needed.
     """
-    owners, (owner,) = found["metadata"].get("ownerReferences") or (), wanted["metadata"]["ownerReferences"]
+    owners = found["metadata"].get("ownerReferences") or ()
+    (owner,) = wanted["metadata"]["ownerReferences"]
     others = [one for one in owners if one["kind"] != LEADER_LEASE.name]
     if any(one["uid"] != owner["uid"] for one in owners if one not in others):
         return {"metadata": {"ownerReferences": [*others, owner]}}
@@ -197,7 +198,8 @@ def _address_family(service: Child, endpoints: Child) -> str:
 
 
 def _build_endpoint_slice(seen: Observed, service: LeaderService) -> Json:
-    pod, family = seen.holder_pod, _address_family(seen.service, seen.endpoints)
+    pod = seen.holder_pod
+    family = _address_family(seen.service, seen.endpoints)
     endpoints = []
     address = pod.address(family) if pod is not None else ""
     if pod is not None and address and not pod.is_over:

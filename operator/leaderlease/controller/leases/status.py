@@ -37,7 +37,8 @@ def plan_status(seen: Observed) -> list[Action]:
 
     The status is written last because it records which changes have already been reported.
     """
-    status, old = _build_status(seen), seen.body.get("status") or {}
+    status = _build_status(seen)
+    old = seen.body.get("status") or {}
     if is_same_status(status, old, ignored="quorum"):
         return []
     pods = {pod.name: pod for pod in (*seen.pods, *((seen.holder_pod,) if seen.holder_pod else ()))}
@@ -91,7 +92,9 @@ def _build_status(seen: Observed) -> Json:
 
 
 def _build_conditions(seen: Observed, is_declared: bool) -> list[Condition]:
-    quorum, elected, stalled = _quorum_condition(seen), _elected_condition(seen), _stalled_condition(seen)
+    quorum = _quorum_condition(seen)
+    elected = _elected_condition(seen)
+    stalled = _stalled_condition(seen)
     if stalled is not None:
         ready = Condition(READY, FALSE, stalled.reason, stalled.message)
     elif quorum.status != TRUE:
@@ -118,7 +121,8 @@ def _build_conditions(seen: Observed, is_declared: bool) -> list[Condition]:
 
 
 def _quorum_condition(seen: Observed) -> Condition:
-    view, name = seen.quorum, seen.spec.quorum
+    view = seen.quorum
+    name = seen.spec.quorum
     if view is None:
         message = f"there is no LeaderQuorum {name!r}, and the operator has no --quorum of this name"
         return Condition(QUORUM_AVAILABLE, FALSE, "QuorumNotFound", message)

@@ -106,7 +106,8 @@ class Leadership:
 
     async def _announce_write_access(self) -> None:
         while True:
-            was_announced, self._is_announced = self._is_announced, self.can_write_status()
+            was_announced = self._is_announced
+            self._is_announced = self.can_write_status()
             if self._is_announced and not was_announced:
                 self._on_change()
             await asyncio.sleep(PERIOD_S)

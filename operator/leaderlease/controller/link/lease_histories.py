@@ -93,7 +93,8 @@ class LeaseHistories:
 
     def take(self, client: Client, transition: Transition) -> None:
         """Apply a lease transition from the watch, or start a majority read if it needs confirming (rules 1 and 2)."""
-        name, before = transition.name, self.get(transition.name)
+        name = transition.name
+        before = self.get(transition.name)
         if transition.kind not in DECISIONS:
             if self._is_irrelevant(name, transition.holder):
                 self._store(name, apply_transition(before, transition))
@@ -117,7 +118,8 @@ class LeaseHistories:
         """
         listed = {info.name: info for info in await client.list()}
         for name in {*listed, *self._histories} - self._doubts.keys():
-            info, history = listed.get(name), self.get(name)
+            info = listed.get(name)
+            history = self.get(name)
             if self._is_irrelevant(name, info.holder if info is not None else None):
                 self._store_listed(name, info)
             elif history.holder is not None if info is None else not _matches_history(history, info.term, info.holder):

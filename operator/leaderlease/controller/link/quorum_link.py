@@ -151,7 +151,8 @@ class QuorumLink:
         hosts = {name: ip for name, ip in pods.items() if ip}
 
         async def ask(endpoint: str) -> Standing | None:
-            ip, tls = pods.get(endpoint.partition(".")[0], ""), self._options.get("tls")
+            ip = pods.get(endpoint.partition(".")[0], "")
+            tls = self._options.get("tls")
             try:
                 return await ask_standing(
                     endpoint, timeout_s=POLL_TIMEOUT_S, tls=tls, permit=permit, ip=ip, hosts=hosts
@@ -172,7 +173,8 @@ class QuorumLink:
 
         ``is_lost`` is None if there is no cluster record.
         """
-        is_changed, self._is_lost = is_lost != self._is_lost, is_lost
+        is_changed = is_lost != self._is_lost
+        self._is_lost = is_lost
         if is_changed and not self.settled_view.is_available and self.view != QuorumView():
             self._update_view(self.view, is_settled=not self.view.is_available)
 
@@ -317,7 +319,9 @@ class QuorumLink:
             self._on_view(self.name)
 
     async def _poll(self, client: Client) -> None:
-        misses, polls, latest = 0, 0, QuorumView()
+        misses = 0
+        polls = 0
+        latest = QuorumView()
         while True:
             try:
                 async with asyncio.timeout(POLL_TIMEOUT_S):

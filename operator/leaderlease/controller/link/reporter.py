@@ -89,7 +89,8 @@ def decide(
     """
     if not is_blind:
         return Standing(), ""
-    claim, report = name + CLAIMS, name + REPORTS
+    claim = name + CLAIMS
+    report = name + REPORTS
     if standing.role is Role.REPORTER and (found == report or found.endswith(CLAIMS)):
         return standing, report
     if standing.role is Role.CLAIMANT and found == claim:
@@ -153,9 +154,11 @@ class Reporter:
         return str(((body or {}).get("metadata", {}).get("annotations") or {}).get(self._annotation, ""))
 
     async def _step(self, *, is_blind: bool) -> None:
-        body, now_s = self._cache.get(LEADER_QUORUM, "", self._quorum), time.monotonic()
+        body = self._cache.get(LEADER_QUORUM, "", self._quorum)
+        now_s = time.monotonic()
         if not is_blind:
-            self._standing, self._unopposed_s = Standing(), math.inf
+            self._standing = Standing()
+            self._unopposed_s = math.inf
         if not self._api.is_reachable:
             self._unanswered_s = now_s
         if body is None:
@@ -170,7 +173,8 @@ class Reporter:
             return
         if standing.role is Role.REPORTER and self._standing.role is not Role.REPORTER:
             logger.warning("quorum %s: no replica reaches a majority, and this one reports that", self._quorum)
-        self._standing, self._unopposed_s = standing, math.inf
+        self._standing = standing
+        self._unopposed_s = math.inf
 
     def _proceed_without_annotation(self, *, is_blind: bool) -> None:
         if is_blind:
@@ -196,6 +200,7 @@ class Reporter:
                 return True
             refusal = "an admission policy changes it"
         logger.warning("quorum %s: the annotation %s cannot be written: %s", self._quorum, self._annotation, refusal)
-        self._is_refused, self._retry_s = True, time.monotonic() + PAUSE_MAX_S
+        self._is_refused = True
+        self._retry_s = time.monotonic() + PAUSE_MAX_S
         self._proceed_without_annotation(is_blind=bool(wanted))
         return False

@@ -266,7 +266,8 @@ def _last_deadline_ms(state: State, context: StepContext) -> float:
 
 
 def _handle_loss(state: State, reason: str, context: StepContext) -> StepResult:
-    term, effects = _term(state), (EraseRecord(), PublishState(Notice.LOST))
+    term = _term(state)
+    effects = (EraseRecord(), PublishState(Notice.LOST))
     if term.is_permanent or term.has_lock_delay or math.isinf(context.remaining_max_ms):
         return _idle(state, reason), effects
     # The published deadlines end long before the lease would expire.

@@ -63,7 +63,9 @@ class ChosenValues:
     def restore(self, name: str, ballot: Ballot, value: Value, is_released: bool = False) -> None:
         """Restore a lease's stored value at startup, without notifying watchers."""
         view = self._view(name)
-        view.ballot, view.term, view.holder = ballot, value.term, value.holder
+        view.ballot = ballot
+        view.term = value.term
+        view.holder = value.holder
         view.ended = "released" if value.holder is None or is_released else ""
         view.ended_at_ms = self._now_ms()
 
@@ -79,7 +81,8 @@ class ChosenValues:
         view = self._view(name)
         if ballot <= view.ballot:
             return
-        before, was_held = view.term, view.holder is not None and not view.ended
+        before = view.term
+        was_held = view.holder is not None and not view.ended
         view.ballot = ballot
         if value.holder is None:
             if was_held or value.term > before:
@@ -88,7 +91,9 @@ class ChosenValues:
                 self._end(name, view, term=value.term, kind=reason or "released", is_missed=is_missed)
         elif value.term > before:
             self._count_gap(view)
-            view.term, view.holder, view.ended = value.term, value.holder, ""
+            view.term = value.term
+            view.holder = value.holder
+            view.ended = ""
             self._stats.leader_changes[reason or "acquired"] += 1
             # This node missed some terms, so watchers learn that they missed something, too.
             kind = "resync" if value.term not in (before + 1, self.floor + 1) else reason or "acquired"
@@ -118,8 +123,11 @@ class ChosenValues:
         term, holder = (value.term, value.holder) if value is not None else (0, None)
         view.ballot = ballot
         if (view.term, view.holder) != (term, holder):
-            view.term, view.holder, view.history = term, holder, None
-            view.ended, view.ended_at_ms = "released" if holder is None else "", self._now_ms()
+            view.term = term
+            view.holder = holder
+            view.history = None
+            view.ended = "released" if holder is None else ""
+            view.ended_at_ms = self._now_ms()
             self._emit(name, view, kind="resync", holder=holder)
         if value is None:
             self._remove(name)
@@ -212,7 +220,8 @@ class ChosenValues:
         self._names.removed(name)
 
     def _end(self, name: str, view: View, term: int, kind: str, *, is_missed: bool = False) -> None:
-        view.term, view.ended = term, kind
+        view.term = term
+        view.ended = kind
         view.ended_at_ms = self._now_ms()
         if kind == "expired":
             self._stats.expired += 1

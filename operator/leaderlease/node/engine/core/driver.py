@@ -311,7 +311,8 @@ class Driver:
             configuration.epoch, planned.copies, now_ms, ends_ms=planned.ends_ms, is_compacting=planned.is_compacting
         )
         self.acceptor.carry_timers(planned.unchanged, now_ms)
-        self.configuration, self.epoch = configuration, configuration.epoch
+        self.configuration = configuration
+        self.epoch = configuration.epoch
         self.quorum = configuration.quorum()
         self.connected = {self.member, *self.reachable & self.quorum.members}
         self.proposer.begin(self.epoch)
@@ -342,7 +343,8 @@ class Driver:
 
     def _with_waiting(self, peek: Peek, effects: list[Effect]) -> list[Effect]:
         """Extend a Peek reply with this node's waiting candidates and whether this node serves the lease holder."""
-        waiting, serves = self.hooks.waiting(peek), self.hooks.serves(peek.key)
+        waiting = self.hooks.waiting(peek)
+        serves = self.hooks.serves(peek.key)
         return [
             Respond(effect.origin, msgspec.structs.replace(effect.reply, waiting=waiting, serves=serves))
             if type(effect) is Respond and type(effect.reply) is Peeked
@@ -363,7 +365,8 @@ class Driver:
         self.reply(origin, DigestReply(message.request, len(acceptor.registers), acceptor.digest))
 
     def _on_ping(self, origin: str, message: Ping) -> None:
-        epoch, reaches = self.acceptor.latest_epoch, tuple(sorted(self.reachable))
+        epoch = self.acceptor.latest_epoch
+        reaches = tuple(sorted(self.reachable))
         pong = Pong(
             request=message.request, sent_us=message.sent_us, clock_us=self.ports.now_us(), epoch=epoch, reaches=reaches
         )
@@ -430,7 +433,8 @@ class Driver:
         slowest_ms = max(self.round_trip_ms.values(), default=0.0)
         limit_ms = max(ATTEMPT_TIMEOUT_MS, ROUND_TRIPS_MAX * slowest_ms)
         limit_ms = doubled(self._failures.get(attempt.key, 0), first=limit_ms, longest=ATTEMPT_MAX_MS)
-        start_us, limit_us = self.ports.now_us(), int(limit_ms * 1_000)
+        start_us = self.ports.now_us()
+        limit_us = int(limit_ms * 1_000)
         running = Running(
             attempt=attempt,
             on_end=on_end,

@@ -117,7 +117,8 @@ class Reads:
         A read never writes a value or starts a lease timer. See ``Peek`` for ``identity`` and ``heard_within_ms``.
         """
         self._next += 1
-        number, driver = self._next, self._driver
+        number = self._next
+        driver = self._driver
         until_ms = driver.ports.now_ms() + READ_MAX_MS
         self._reads[number] = Read(
             key=key,
@@ -146,7 +147,8 @@ class Reads:
 
     def _ask(self, number: int) -> None:
         """Send a Peek to the members that have not replied yet. A slow reply does not count as a rejection (S6)."""
-        read, driver = self._reads[number], self._driver
+        read = self._reads[number]
+        driver = self._driver
         left_ms = read.until_ms - driver.ports.now_ms()
         read.timer = driver.ports.call_later(min(READ_TIMEOUT_MS, left_ms), lambda: self._out_of_time(number))
         for member in driver.quorum.ordered:
@@ -173,7 +175,8 @@ class Reads:
             self._ask(self._next)
 
     def _out_of_time(self, number: int) -> None:
-        read, driver = self._reads[number], self._driver
+        read = self._reads[number]
+        driver = self._driver
         if driver.is_moving():
             # No member answers in this epoch any more; ``again`` repeats the read in the next one.
             read.until_ms = driver.ports.now_ms() + READ_MAX_MS

@@ -44,7 +44,8 @@ class Watches:
         """Remove a watch if it is present."""
         if watch not in self:
             return
-        key, length = (watch.prefix, watch.is_exact), len(watch.prefix)
+        key = (watch.prefix, watch.is_exact)
+        length = len(watch.prefix)
         del self._watches[key][watch]
         if not self._watches[key]:
             del self._watches[key]

@@ -140,19 +140,28 @@ class Leases:
             self._effects[type(effect)](key, effect)
 
     def _context(self, lease: Lease, event: Event) -> StepContext:
-        driver, key = self._driver, lease.key
+        driver = self._driver
+        key = lease.key
         now_ms = driver.ports.now_ms()
         register = driver.acceptor.registers.get(key)
-        accepted, value, term = ZERO, None, 0
+        accepted = ZERO
+        value = None
+        term = 0
         remaining_ms: int | None = 0
-        promised, chosen, order = ZERO, ZERO, None
+        promised = ZERO
+        chosen = ZERO
+        order = None
         if register is not None and register.value is not None:
-            accepted, value, term = register.accepted, register.value, register.value.term
+            accepted = register.accepted
+            value = register.value
+            term = register.value.term
             remaining_ms = register.remaining_ms(now_ms)
             is_awaited = lease.queue.size and lease.queue.has_other_than(value.nonce)
             if is_awaited or (remaining_ms and type(event) is events.AcquireRequested):
                 view = driver.chosen.views.get(key[len(LEASE) :])
-                promised, chosen, order = register.promised, view.ballot if view else ZERO, self._order(register)
+                promised = register.promised
+                chosen = view.ballot if view else ZERO
+                order = self._order(register)
         nodes = len(self._rank_of)
         return StepContext(
             now_ms=now_ms,
@@ -293,12 +302,15 @@ class Leases:
     # --- ballots ---------------------------------------------------------------------------------------------
 
     def _start_ballot(self, key: str, effect: effects.StartBallot) -> None:
-        driver, session = self._driver, self.sessions.get(effect.session)
-        seq, since_ms = 0, driver.ports.now_ms()
+        driver = self._driver
+        session = self.sessions.get(effect.session)
+        seq = 0
+        since_ms = driver.ports.now_ms()
 
         def on_accept() -> None:
             nonlocal seq, since_ms
-            seq, since_ms = session.last_seq if session is not None else 0, driver.ports.now_ms()
+            seq = session.last_seq if session is not None else 0
+            since_ms = driver.ports.now_ms()
 
         def on_end(attempt: Attempt) -> None:
             is_prepared = effect.intent is None and attempt.phase is Phase.PREPARED
@@ -372,12 +384,15 @@ class Leases:
     # --- answers to clients ----------------------------------------------------------------------------------
 
     def _begin_tenure(self, key: str, effect: effects.BeginTenure) -> None:
-        candidate, tenure, session = effect.candidate, effect.tenure, self.sessions.get(effect.tenure.session)
+        candidate = effect.candidate
+        tenure = effect.tenure
+        session = self.sessions.get(effect.tenure.session)
         if session is None or session.is_closed:
             return
         session.waits.pop(candidate.request, None)
         session.hold(key, tenure)
-        value, name = tenure.value, key[len(LEASE) :]
+        value = tenure.value
+        name = key[len(LEASE) :]
         granted = Granted(
             request=candidate.request,
             name=name,
@@ -481,11 +496,13 @@ class Leases:
         driver.proposer.observe(message.ballot)
         if message.epoch != driver.epoch or not message.key.startswith(LEASE):
             return
-        ballot, value = message.ballot, message.value
+        ballot = message.ballot
+        value = message.value
         register = driver.acceptor.registers.get(message.key)
         if register is not None and register.accepted == ballot and register.value == value:
             # Share the register's equal objects: a second copy per lease would take a fifth of a node's memory.
-            ballot, value = register.accepted, register.value
+            ballot = register.accepted
+            value = register.value
         name = message.key[len(LEASE) :]
         view = driver.chosen.views.get(name)
         before = view.holder.nonce if view is not None and view.holder is not None else ""

@@ -87,13 +87,15 @@ class Preferences:
             self._arm()
 
     def _look_at(self, key: str, tenure: Tenure) -> None:
-        name, now_ms = key[len(LEASE) :], self._driver.ports.now_ms()
+        name = key[len(LEASE) :]
+        now_ms = self._driver.ports.now_ms()
         spec = self.spec_of(name)
         if spec is None or now_ms - tenure.since_ms < spec.no_failback_ms or tenure.nonce in self._asked_until_ms:
             return
 
         def better(reading: Reading) -> CandidateInfo | None:
-            lease, value = self._leases.states.get(key), reading.value
+            lease = self._leases.states.get(key)
+            value = reading.value
             is_served = lease is not None and lease.tenure is not None and lease.tenure.nonce == tenure.nonce
             if not is_served or value is None or value.nonce != tenure.nonce or reading.is_vacant:
                 return None
@@ -105,7 +107,8 @@ class Preferences:
                 self._presence.search(key, lambda found: best in found.waiting, on_present)
 
         def on_present(reading: Reading) -> None:
-            best, session = better(reading), self._leases.sessions.get(tenure.session)
+            best = better(reading)
+            session = self._leases.sessions.get(tenure.session)
             if best is not None and session is not None and tenure.nonce not in self._asked_until_ms:
                 self._asked_until_ms[tenure.nonce] = self._driver.ports.now_ms() + ASK_AGAIN_MS
                 session.push(StepDownRequested(name, tenure.nonce, plain_name(best.name)))

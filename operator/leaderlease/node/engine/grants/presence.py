@@ -85,7 +85,8 @@ class Presence:
         began_ms = ports.now_ms()
 
         def check() -> None:
-            lease, took_ms = self._leases.states.get(key), ports.now_ms() - began_ms
+            lease = self._leases.states.get(key)
+            took_ms = ports.now_ms() - began_ms
             who = next(lease.queue.named(successor), None) if lease is not None and successor else None
             if who is None or self._has_spoken(key, who, SILENT_MS + took_ms):
                 on_end(successor)

@@ -37,7 +37,8 @@ class _Missed:
     __slots__ = ("ballot", "is_lasting", "key", "reads")
 
     def __init__(self, refused: Accept) -> None:
-        self.key, self.ballot = refused.key, refused.ballot
+        self.key = refused.key
+        self.ballot = refused.ballot
         self.is_lasting = refused.value.duration_ms is None
         self.reads = 0
 
@@ -89,7 +90,9 @@ class ReadRepair:
         return register is not None and register.accepted >= ballot
 
     def _found(self, missed: _Missed, reading: Reading) -> None:
-        driver, key, value = self._driver, missed.key, reading.value
+        driver = self._driver
+        key = missed.key
+        value = reading.value
         if reading.state is not ReadState.UNAVAILABLE and value is not None:
             for call in driver.hooks.on_learned:
                 call(key, reading.ballot, value)

@@ -66,7 +66,8 @@ class Readiness:
 
     def _set(self, pods: frozenset[str]) -> None:
         """Replace the set of unready pods, and reorder the queues of any affected candidates."""
-        changed, self.unready = self.unready ^ pods, pods
+        changed = self.unready ^ pods
+        self.unready = pods
         self._is_outdated |= bool(changed)
         if changed and not self._is_marking:
             self._driver.background.run(self._mark_all())

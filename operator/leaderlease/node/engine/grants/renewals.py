@@ -69,7 +69,9 @@ class PendingKeepAlive:
         self.session = session
         self.seq = seq
         self.due_ms = due_ms
-        self.ordinal, self.mark, self.listed = session.ordinal, session.mark, listed
+        self.ordinal = session.ordinal
+        self.mark = session.mark
+        self.listed = listed
         self.rounds = 1
         self.failed: list[str] = []
 
@@ -205,10 +207,12 @@ class Renewals:
                 "each"
             )
         driver = self._driver
-        registers, now_ms = driver.acceptor.registers, driver.ports.now_ms()
+        registers = driver.acceptor.registers
+        now_ms = driver.ports.now_ms()
         pod_uid = None if session.principal.is_admin else session.principal.pod_uid
         items: defaultdict[Boot, list[RenewItem]] = defaultdict(list)
-        durations, failed = set(), []
+        durations = set()
+        failed = []
         for name, nonce, term in message.leases:
             register = registers.get(key := LEASE + name)
             duration_ms = (
@@ -438,10 +442,12 @@ class Renewals:
 
     def _count(self, round_: Round, asks: int) -> None:
         """Tally the replies separately for each lease, and report the results to the first ``asks`` keepalives."""
-        driver, stats = self._driver, self._driver.stats
+        driver = self._driver
+        stats = self._driver.stats
         is_answered = driver.quorum.is_met(round_.refused.keys())
         doubtful = _doubtful(round_)
-        answered, round_.asks = round_.asks[:asks], round_.asks[asks:]
+        answered = round_.asks[:asks]
+        round_.asks = round_.asks[asks:]
         round_.is_counted = not round_.asks
         for ask, start, end in answered:
             failed = range(start, end) if not is_answered else sorted(doubtful.intersection(range(start, end)))

@@ -73,7 +73,8 @@ class Transfers:
 
     def _check_successor(self, request: _Request) -> None:
         """Deliver a step-down request, unless the named successor is queued but unresponsive (rule 4)."""
-        key, successor = LEASE + request.name, request.successor
+        key = LEASE + request.name
+        successor = request.successor
 
         def is_there(reading: Reading) -> bool:
             return any(plain_name(info.name) == successor for info in reading.waiting)
@@ -103,7 +104,8 @@ class Transfers:
 
     def _deliver(self, request: _Request) -> None:
         name, successor, term, until_ms, on_end = request
-        driver, key = self._driver, LEASE + name
+        driver = self._driver
+        key = LEASE + name
         if told := self._tell(key, successor, term):
             on_end(told, "", "")
             return

@@ -40,7 +40,8 @@ class Views:
     def on_copied(self, record: Record) -> None:
         """Notify watchers of a value that was copied for a new epoch."""
         if record.key.startswith(LEASE) and record.value is not None:
-            chosen, name = self._driver.chosen, record.key[len(LEASE) :]
+            chosen = self._driver.chosen
+            name = record.key[len(LEASE) :]
             if name in chosen.views or chosen.is_watched(name):
                 if name in chosen.views and chosen.views[name].ballot > record.accepted:
                     chosen.replace(name, record.accepted, record.value)
@@ -53,7 +54,8 @@ class Views:
 
     def on_removed(self, key: str) -> None:
         """Remove a lease that is missing after an epoch change because it was compacted or never chosen."""
-        chosen, name = self._driver.chosen, key[len(LEASE) :]
+        chosen = self._driver.chosen
+        name = key[len(LEASE) :]
         if key.startswith(LEASE):
             chosen.forget(name)
             if name in chosen.views:
@@ -73,7 +75,8 @@ class Views:
         self._driver.ports.call_later(CHECK_MS, self._check)
 
     def _check(self) -> None:
-        driver, reads = self._driver, 0
+        driver = self._driver
+        reads = 0
         for _ in range(min(len(self._due), KEYS_MAX)):
             if reads == READS_MAX:
                 break
@@ -89,12 +92,14 @@ class Views:
                 # The announcement may have arrived after the release.
                 self._end_if_over(key, view.term)
         self._due |= self._recent
-        self._recent, self._is_planned = {}, False
+        self._recent = {}
+        self._is_planned = False
         if self._due and not driver.is_stopped:
             self._plan()
 
     def _found(self, key: str, register: Register, reading: Reading) -> None:
-        driver, value = self._driver, reading.value
+        driver = self._driver
+        value = reading.value
         if key not in driver.acceptor.registers:
             return  # A compaction has dropped it meanwhile.
         if reading.state is ReadState.CHOSEN and value is not None and reading.ballot == register.accepted:

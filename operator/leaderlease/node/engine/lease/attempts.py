@@ -69,7 +69,8 @@ def start_attempt(step: Step, candidate: Candidate) -> None:
 
     Depending on the candidate, the first step is a renewal of its existing term, a liveness probe, or a new ballot.
     """
-    context, value = step.context, step.context.value
+    context = step.context
+    value = step.context.value
     own_value = value if value is not None and value.nonce == candidate.nonce else None
     if not context.is_connected:
         report_no_quorum(step, "")
@@ -147,7 +148,8 @@ def finish_probe_ballot(step: Step, attempt: Probing, event: events.BallotFinish
 
 def on_session_responded(step: Step, event: events.SessionResponded) -> None:
     """Make a session's candidates eligible again once it responds, and resume any attempt that was probing it."""
-    lease, attempt = step.lease, step.lease.attempt
+    lease = step.lease
+    attempt = step.lease.attempt
     skipped = lease.queue.silent(event.session)
     lease.queue = lease.queue.updated(replace(candidate, is_silent=False) for candidate in skipped)
     if not isinstance(attempt, Probing) or attempt.candidate.session != event.session:
@@ -176,7 +178,9 @@ def skip_session(step: Step, session: int) -> None:
 
 def finish_acquiring(step: Step, attempt: Acquiring | Probing, event: events.BallotFinished) -> None:
     """Grant the lease, deny it or schedule a retry, depending on the outcome of the candidate's ballot."""
-    lease, candidate, value = step.lease, attempt.candidate, event.value
+    lease = step.lease
+    candidate = attempt.candidate
+    value = event.value
     if event.outcome is Outcome.CHOSEN and value is not None:
         lease.failures = 0
         _handle_chosen(step, attempt, event, value=value, reason="acquired")
@@ -273,7 +277,8 @@ def _handle_abandoned_grant(
 
 
 def _begin_tenure(step: Step, candidate: Candidate, *, ballot: Ballot, value: Value, seq: int) -> None:
-    lease, previous = step.lease, step.lease.tenure
+    lease = step.lease
+    previous = step.lease.tenure
     if previous is not None and (previous.session, previous.value) != (candidate.session, value):
         is_same_holder = previous.nonce == candidate.nonce
         end_tenure(step, "another connection holds it" if is_same_holder else "another candidate holds it")
@@ -283,7 +288,9 @@ def _begin_tenure(step: Step, candidate: Candidate, *, ballot: Ballot, value: Va
         # tenure away from that same client. A client that still uses the connection repeats its request (S4).
         for other in list(lease.queue.with_nonce(candidate.nonce)):
             _answer_if_queued(step, FailRequest(other, "unknown", ANOTHER_WAS_GRANTED))
-    lease.pinned, lease.pause, lease.failures = "", None, 0
+    lease.pinned = ""
+    lease.pause = None
+    lease.failures = 0
     lease.consecutive_grants += 1
     item = renew_item(lease.key, ballot, value)
     lease.tenure = Tenure(
@@ -327,7 +334,8 @@ def report_no_quorum(step: Step, missing: str) -> None:
 
 def _remove_non_waiting(step: Step) -> list[Candidate]:
     """Remove and return the candidates with non-blocking requests, except one whose attempt is in progress."""
-    lease, attempt = step.lease, step.lease.attempt
+    lease = step.lease
+    attempt = step.lease.attempt
     in_progress = request_key(attempt.candidate) if isinstance(attempt, CandidateAttempt) else None
     removed = [candidate for candidate in lease.queue.non_waiting() if request_key(candidate) != in_progress]
     if removed:
@@ -336,7 +344,8 @@ def _remove_non_waiting(step: Step) -> list[Candidate]:
 
 
 def _answer_if_queued(step: Step, answer: DenyRequest | FailRequest) -> None:
-    lease, candidate = step.lease, answer.candidate
+    lease = step.lease
+    candidate = answer.candidate
     if lease.queue.get(candidate.session, candidate.request) is not None:
         lease.queue = lease.queue.without_one(candidate)
         step.effects.append(answer)

@@ -213,7 +213,8 @@ class Candidates:
             for entry, candidate in self._pair_with_entries(candidates)
             if entry.candidate != candidate
         ]
-        added, count = [], len(found)
+        added = []
+        count = len(found)
         for number, (entry, candidate) in enumerate(found, 1):
             ticket = entry.ticket
             if entry.candidate.info != candidate.info and not entry.is_first:
@@ -242,7 +243,8 @@ class Candidates:
         return queue if first is None or first.is_first else queue.led_by(first.candidate)
 
     def _sorted(self, preference: str) -> "Candidates":
-        queue, entries = Candidates(preference=preference), list(self._entries(_ALL, 0))
+        queue = Candidates(preference=preference)
+        entries = list(self._entries(_ALL, 0))
         groups = [queue._replica_set(entry.candidate) for entry in entries]
         ages: dict[tuple[str, str] | None, int] = {}
         for group, entry in zip(groups, entries, strict=True):
@@ -258,7 +260,8 @@ class Candidates:
         """Return the queue with ages recomputed for the ReplicaSets of the added or removed candidates in ``moved``."""
         if self._preference not in BY_AGE:
             return self
-        removed, added = [], []
+        removed = []
+        added = []
         for group in dict.fromkeys(filter(None, map(self._replica_set, moved))):
             replicas = list(islice(self._entries(_REPLICA, group), REPLICAS_MAX + 1))
             if len(replicas) <= REPLICAS_MAX:

@@ -35,7 +35,9 @@ def on_acquire_requested(step: Step, event: events.AcquireRequested) -> None:
 
     A candidate that already holds the lease goes to the front. Other candidates are ordered by rank, then by arrival.
     """
-    lease, context, candidate = step.lease, step.context, event.candidate
+    lease = step.lease
+    context = step.context
+    candidate = event.candidate
     if lease.queue.size >= WAITERS_MAX:
         text = f"{WAITERS_MAX} candidates are already waiting at this node; use another node"
         step.effects.append(FailRequest(candidate, "refused", text))
@@ -50,7 +52,9 @@ def on_acquire_requested(step: Step, event: events.AcquireRequested) -> None:
     if is_accepted or event.is_last_holder or candidate.held_term:
         # The holder has moved here from another node. The guards block only other candidates.
         lease.queue = lease.queue.led_by(candidate)
-        lease.pinned, lease.pause, lease.failures = candidate.nonce, None, 0
+        lease.pinned = candidate.nonce
+        lease.pause = None
+        lease.failures = 0
     else:
         lease.queue = lease.queue.joined(candidate).ranked(context.preference, lease.pinned)
 
@@ -60,7 +64,9 @@ def on_acquire_cancelled(step: Step, event: events.AcquireCancelled) -> None:
 
     If the cancellation is final, also release any lease that has been or is being granted for the request (rule 2).
     """
-    lease, tenure, attempt = step.lease, step.lease.tenure, step.lease.attempt
+    lease = step.lease
+    tenure = step.lease.tenure
+    attempt = step.lease.attempt
     cancelled = (event.session, event.request)
     candidate = lease.queue.get(event.session, event.request)
     if candidate is not None:
@@ -76,7 +82,8 @@ def on_acquire_cancelled(step: Step, event: events.AcquireCancelled) -> None:
 
 def on_session_closed(step: Step, event: events.SessionClosed) -> None:
     """Remove a closed session's candidates from the queue. If the session holds the lease, let the lease expire."""
-    lease, attempt = step.lease, step.lease.attempt
+    lease = step.lease
+    attempt = step.lease.attempt
     lease.queue = lease.queue.without(lease.queue.of_session(event.session))
     if isinstance(attempt, CandidateAttempt) and attempt.candidate.session == event.session:
         lease.attempt = replace(attempt, is_disconnected=True)
@@ -86,7 +93,8 @@ def on_session_closed(step: Step, event: events.SessionClosed) -> None:
 
 def on_candidates_changed(step: Step, event: events.CandidatesChanged) -> None:
     """Update the waiting candidates, and reject any that are no longer eligible under the lease declaration."""
-    lease, attempt = step.lease, step.lease.attempt
+    lease = step.lease
+    attempt = step.lease.attempt
     refused = [candidate for candidate, _ in event.refused]
     if attempt is None and any(candidate.is_barred for candidate in lease.queue):
         # Another candidate may be next now. Only the context of the next step says whether that one is silent.
@@ -99,7 +107,8 @@ def on_candidates_changed(step: Step, event: events.CandidatesChanged) -> None:
 
 def serve(step: Step, candidate: Candidate) -> None:
     """Start acquiring the lease for the next candidate, unless the candidate must wait or a quorum read is needed."""
-    lease, context = step.lease, step.context
+    lease = step.lease
+    context = step.context
     is_accepted = context.value is not None and context.value.nonce == candidate.nonce
     is_guarded = context.remaining_ms != 0
     if candidate.held_term or is_accepted:

@@ -46,7 +46,9 @@ VACATE_PAUSE_MS: Final = 50
 
 def on_release_requested(step: Step, event: events.ReleaseRequested) -> None:
     """Release the lease held under ``event.nonce``, and cancel any acquisition in progress for that nonce."""
-    lease, tenure, attempt = step.lease, step.lease.tenure, step.lease.attempt
+    lease = step.lease
+    tenure = step.lease.tenure
+    attempt = step.lease.attempt
     if isinstance(attempt, CandidateAttempt) and attempt.candidate.nonce == event.nonce:
         lease.attempt = with_cancel(attempt, is_final=event.is_holder)
         if not event.is_holder:
@@ -146,8 +148,11 @@ def start_vacating(step: Step, release: PendingRelease) -> None:
 
 def finish_vacating(step: Step, release: PendingRelease, event: events.BallotFinished) -> None:
     """Handle the outcome of a release ballot by responding to the caller or scheduling a retry."""
-    lease, tenure = step.lease, step.lease.tenure
-    outcome, seen, value = event.outcome, event.seen, event.value
+    lease = step.lease
+    tenure = step.lease.tenure
+    outcome = event.outcome
+    seen = event.seen
+    value = event.value
     was_written = release.tries > 0 and seen is not None and seen.holder is None
     if release.kind is ReleaseKind.RELEASED and (was_written or outcome is Outcome.CHOSEN):
         reject_released_nonce(step, release.nonce)

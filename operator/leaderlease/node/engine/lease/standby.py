@@ -31,8 +31,12 @@ STAND_BY_AGAIN_MS: Final = 1_000
 
 def plan_or_start(step: Step) -> None:
     """Schedule an early phase 1 for this node's next candidate, or start the scheduled phase 1 if it is due."""
-    lease, context = step.lease, step.context
-    candidate, standby, order, value = lease.queue.next, lease.standby, context.order, context.value
+    lease = step.lease
+    context = step.context
+    candidate = lease.queue.next
+    standby = lease.standby
+    order = context.order
+    value = context.value
     if candidate is None or order is None or value is None or not (order.is_steady and _may_stand_by(step, candidate)):
         if standby is not None and standby.due_ms:
             lease.standby = None
@@ -47,7 +51,8 @@ def plan_or_start(step: Step) -> None:
 
 
 def _may_stand_by(step: Step, candidate: Candidate) -> bool:
-    context, tenure = step.context, step.lease.tenure
+    context = step.context
+    tenure = step.lease.tenure
     # A higher ballot would interrupt a grant that has no majority yet.
     is_chosen = context.chosen == context.accepted or (tenure is not None and tenure.ballot == context.accepted)
     # With a preference or an unready candidate, the ranks of all candidates decide instead of the order of the nodes.

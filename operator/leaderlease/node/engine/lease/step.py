@@ -37,7 +37,8 @@ class Step(Struct):
 def start_ballot(step: Step, attempt: LeaseAttempt, effect: StartBallot) -> None:
     """Start a ballot. It uses or replaces any promises that were collected in advance."""
     lease = step.lease
-    lease.attempt, lease.prepared = attempt, None
+    lease.attempt = attempt
+    lease.prepared = None
     if lease.standby is not None:
         # R3: a ballot proposes once.
         lease.standby = replace(lease.standby, prepared=None)

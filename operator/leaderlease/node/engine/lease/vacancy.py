@@ -68,7 +68,8 @@ def schedule_next_ballot(step: Step, *, is_local: bool) -> None:
     ``is_local`` means that the lease was released through this node. In that case, if no candidate is waiting, phase 1
     is scheduled in advance instead.
     """
-    lease, context = step.lease, step.context
+    lease = step.lease
+    context = step.context
     if not lease.queue.size:
         lease.pause = None
         if is_local:
@@ -92,7 +93,8 @@ def on_lease_expired(step: Step, event: events.LeaseExpired) -> None:
 
 def on_prepare_allowed(step: Step, event: events.PrepareAllowed) -> None:
     """Run phase 1 in advance, if the lease is still vacant and unused."""
-    lease, context = step.lease, step.context
+    lease = step.lease
+    context = step.context
     is_unused = not (lease.attempt or lease.tenure or lease.queue.size or lease.pending_releases or lease.prepared)
     if is_unused and context.remaining_ms == 0 and context.is_connected:
         start_ballot(step, Preparing(), StartBallot(nonce="", intent=None))

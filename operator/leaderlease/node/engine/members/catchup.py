@@ -65,7 +65,8 @@ class CatchUp:
 
     def _ask(self, member: str, after: str) -> None:
         self._request += 1
-        request, driver = self._request, self._driver
+        request = self._request
+        driver = self._driver
         self._waiting[request] = (member, after)
         sync_request = SyncRequest(
             epoch=driver.epoch, request=request, after=after, limit=SYNC_PAGE_MAX, cursor=self._cursors.get(member, 0)

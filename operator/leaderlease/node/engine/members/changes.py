@@ -263,7 +263,8 @@ class MemberChanges:
 
         Only the connected member with the lowest UUID starts the replacement.
         """
-        driver, known = self._driver, self._membership.known
+        driver = self._driver
+        known = self._membership.known
         if self._change is not None or driver.member != min(driver.connected) or not driver.is_quorum_connected():
             return
         for uuid, since_ms in self._missed_since_ms.items():
@@ -293,7 +294,8 @@ class MemberChanges:
             LeaseRefused: A node's software version is too old, or another change is in progress.
             QuorumUnavailable: Too few nodes of the current or the resulting configuration are responding.
         """
-        driver, known = self._driver, self._membership.known
+        driver = self._driver
+        known = self._membership.known
         target = (
             next_compaction(known, wanted, driver.acceptor.term_max)
             if wanted.compact
@@ -312,13 +314,15 @@ class MemberChanges:
 
     def _check_nodes(self, target: Configuration) -> None:
         """Check that all members support changes, and that every new member and a majority of ``target`` respond."""
-        driver, known = self._driver, self._membership.known
+        driver = self._driver
+        known = self._membership.known
         for member in (*target.members, *known.members):
             # An old member that is down can be removed. If it stayed, it could not vote when it returns.
             was_old = member.uuid in self._old and member in target.members
             if driver.epochs.get(member.uuid, 0 if was_old else None) == 0:
                 raise LeaseRefused(f"{member.name} runs a version that cannot change members: upgrade it first")
-        after, alive = target.quorum(), driver.reachable | {driver.member}
+        after = target.quorum()
+        alive = driver.reachable | {driver.member}
         if not after.is_met(alive):
             raise QuorumUnavailable(f"after this change {after.missing(alive)}")
         for member in target.members:
@@ -340,7 +344,8 @@ class MemberChanges:
 
         Learners are assumed to reach each other, because they connect only during a real change.
         """
-        driver, added = self._driver, [one.uuid for one in _added(target)]
+        driver = self._driver
+        added = [one.uuid for one in _added(target)]
         reaches = {
             uuid: (*reached, *added) if reached is not None and uuid in added else reached
             for uuid, reached in driver.reaches.items()
@@ -360,7 +365,8 @@ class MemberChanges:
         Raises:
             LeaderLeaseError: ``check`` rejected the change, or the change has failed since it was first requested.
         """
-        change, now_ms = self._change, self._driver.ports.now_ms()
+        change = self._change
+        now_ms = self._driver.ports.now_ms()
         if change is not None and change.wanted == wanted:
             return change
         ended, self._ended = self._ended, None
@@ -384,11 +390,13 @@ class MemberChanges:
 
     def _step(self) -> None:
         """Advance the change by one step, if possible."""
-        driver, change = self._driver, self._change
+        driver = self._driver
+        change = self._change
         if change is None or driver.is_stopped:
             return
         now_ms = driver.ports.now_ms()
-        known, target = self._membership.known, change.target
+        known = self._membership.known
+        target = change.target
         is_high_enough = known.floor >= change.wanted.above
         if known.epoch >= target.epoch and known.is_compaction and target.is_compaction and is_high_enough:
             # Two compactions are the same change, unless the chosen floor is below the requested one.
@@ -441,7 +449,8 @@ class MemberChanges:
         if self._waits_for_connections(change, now_ms):
             return
         change.is_proposed = True
-        change.step, change.progress = "changing", (0, 0)
+        change.step = "changing"
+        change.progress = (0, 0)
         self._propose(change, now_ms + CHOOSE_MAX_MS)
 
     def _waits_for_connections(self, change: _Change, now_ms: int) -> bool:
@@ -476,7 +485,9 @@ class MemberChanges:
     def _wait_until_open(self, change: _Change, now_ms: int) -> None:
         """Poll the members of the chosen configuration, and proceed once a majority has entered the new epoch."""
         if change.step not in ("opening", "dropping"):
-            change.step, change.since_ms, change.progress = "opening", now_ms, (0, 0)
+            change.step = "opening"
+            change.since_ms = now_ms
+            change.progress = (0, 0)
             change.states.clear()
         for member in change.target.members:
             self._ask(member.uuid, is_report_only=True)
@@ -495,7 +506,8 @@ class MemberChanges:
             self._end(None)
             return
         total = max(left, change.progress[1])
-        change.step, change.progress = "dropping", (total - left, total)
+        change.step = "dropping"
+        change.progress = (total - left, total)
 
     def _end(self, error: LeaderLeaseError | None) -> None:
         change, self._change = self._change, None
@@ -526,7 +538,8 @@ class MemberChanges:
         Raises:
             LeaderLeaseError: The change was rejected or has failed. See ``change``.
         """
-        driver, known = self._driver, self._membership.known
+        driver = self._driver
+        known = self._membership.known
         wanted = Wanted(
             add=tuple(sorted(message.add)),
             remove=tuple(sorted(message.remove)),
@@ -548,7 +561,8 @@ class MemberChanges:
         for learner in self.learners.values():
             if known.member(learner.member.uuid) is not None:
                 continue
-            member, state = learner.member, learner.state
+            member = learner.member
+            state = learner.state
             nodes.append(
                 MemberInfo(
                     name=member.name,

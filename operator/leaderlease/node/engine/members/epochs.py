@@ -231,7 +231,8 @@ class Membership:
             self._follow_until_ms = driver.ports.now_ms() + FOLLOW_MS
             self._follow()
         is_close = self.is_close() and not to_check
-        epoch, reaches = driver.acceptor.epoch, tuple(sorted(driver.reachable))
+        epoch = driver.acceptor.epoch
+        reaches = tuple(sorted(driver.reachable))
         copied, registers = self.progress()
         following = Following(
             request=message.request,
@@ -277,7 +278,8 @@ class Membership:
         if (followed.timer is not None and not is_hasty) or driver.is_stopped:
             return
         self._request += 1
-        followed.request, followed.asked_ms = self._request, driver.ports.now_ms()
+        followed.request = self._request
+        followed.asked_ms = driver.ports.now_ms()
         self._again_in(member, followed, PAGE_TIMEOUT_MS)
         if member in driver.reachable:
             driver.send(member, followed.copy.request(self._request, self.known.epoch if self.is_behind else 0))
@@ -353,7 +355,8 @@ class Membership:
 
     def _try_to_open(self) -> None:
         """If copying is complete, persist the copied registers (K3) and then the new configuration (K4)."""
-        driver, target = self._driver, self.known
+        driver = self._driver
+        target = self.known
         if not self.is_behind or self._opening is not None or not (driver.acceptor.is_sealed or self.is_learner):
             return
         # Skip copies that have not been compared yet: comparing them now would lengthen the pause.
@@ -376,7 +379,8 @@ class Membership:
 
     def _waits_for_more(self, chosen: tuple[str, ...]) -> bool:
         """Return whether to keep waiting for registers from a reachable member that is not in ``chosen`` (rule 6)."""
-        driver, target = self._driver, self.known
+        driver = self._driver
+        target = self.known
         if not any(member.uuid in driver.reachable and member.uuid not in chosen for member in target.before):
             return False
         if self._disputed[0] != target.epoch:

@@ -174,7 +174,8 @@ class Admission:
 
     def admit_again(self, name: str) -> None:
         """Recheck a lease's candidates after its declaration changes, and reject any that are no longer eligible."""
-        lease, spec = self._leases.states.get(LEASE + name), self._declarations.declared.get(name)
+        lease = self._leases.states.get(LEASE + name)
+        spec = self._declarations.declared.get(name)
         if lease is None or (spec is None and self._declarations.is_automatic):
             return
         waiting = {request_key(who): who for who in lease.queue}
@@ -182,7 +183,8 @@ class Admission:
             waiting.setdefault(request_key(lease.attempt.candidate), lease.attempt.candidate)
         # Reject and bar candidates immediately, so that no grant violates the declaration.
         is_barred = spec is not None and spec.duration_ms is None and not self._locks.may_be_granted
-        admitted, refused = [], []
+        admitted = []
+        refused = []
         for who in waiting.values():
             session = self._leases.sessions.get(who.session)
             # S4: a candidate that names a term can only continue it, and this member may have missed its grant.

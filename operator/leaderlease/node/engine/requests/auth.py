@@ -114,7 +114,9 @@ class Authenticator:
         """
         register = self._driver.acceptor.registers.get(KEYS_KEY)
         if register is None or register.value is None:
-            self._ballot, self._keys, self._public = ZERO, None, {}
+            self._ballot = ZERO
+            self._keys = None
+            self._public = {}
         elif register.accepted != self._ballot:
             self._ballot = ZERO
             self._store_keys(register.accepted, register.value)
@@ -151,7 +153,8 @@ class Authenticator:
                     "verify_iat": False,
                 },
             )
-            begins_s, ends_s = float(claims.get("nbf", 0)), float(claims["exp"])
+            begins_s = float(claims.get("nbf", 0))
+            ends_s = float(claims["exp"])
         except (jwt.PyJWTError, TypeError, ValueError, RecursionError) as error:
             # Clients can send anything: an unexpected error of the library is a refusal, too.
             return f"token: {error}"
@@ -217,7 +220,8 @@ def with_previous_issuers(body: bytes, before: Value | None, now_s: float) -> by
     """Return the encoded key set ``body``, extended with the still-valid issuers from ``before`` (rule 6)."""
     if before is None:
         return body
-    keys, old = _decode(body), _decode(before.body)
+    keys = _decode(body)
+    old = _decode(before.body)
     issuers = ((old.issuer, int(now_s) + ISSUER_OVERLAP_S), *old.previous)
     previous = tuple((issuer, until_s) for issuer, until_s in issuers if issuer != keys.issuer and now_s < until_s)
     return _encode(msgspec.structs.replace(keys, previous=previous[:ISSUERS_MAX]))
