@@ -1,14 +1,14 @@
-"""Mutants of raised terms, and of what the commands tell an administrator. The fields are those of ``Mutant``."""
+"""Mutants of raised terms, and of the findings of administrative commands. The fields are those of ``Mutant``."""
 
 from typing import Final
 
-from mutants.around import BESIDES
+from mutants.around import NO_RULE
 
 RAISED = "node/engine/members/test_raised_terms.py"
 FINDINGS = "cli/test_findings.py"
 
 ADMINISTRATION: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
-    ("a raised floor leaves its era", "K9", "next_compaction",
+    ("a floor may be raised beyond its era", "K9", "next_compaction",
      "check_raise(wanted.above, known.era)", "pass",
      (f"{RAISED}::test_term_increase_beyond_limit_of_current_era_is_rejected_with_hint",)),
     ("a requested floor replaces a higher one", "K9", "next_compaction",
@@ -20,22 +20,22 @@ ADMINISTRATION: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...
     ("a concurrent compaction counts as the raise", "K9", "MemberChanges._step",
      "known.floor >= change.wanted.above", "True",
      (f"{RAISED}::test_term_increase_fails_if_concurrent_compaction_sets_lower_minimum_term",)),
-    ("status overlooks an old era", BESIDES, "second_quorum",
+    ("status overlooks an old era", NO_RULE, "second_quorum",
      "if voter.status.era < latest:", "if False:",
      (f"{FINDINGS}::test_status_fails_if_old_era_still_runs_alongside_new_era",)),
-    ("status overlooks two quorums in one epoch", BESIDES, "_are_rivals",
+    ("status overlooks two quorums in one epoch", NO_RULE, "_are_rivals",
      "return earlier.members != later.members", "return False",
      (f"{FINDINGS}::test_status_fails_if_two_quorums_share_a_uuid",)),
-    ("status overlooks two quorums in different epochs", BESIDES, "_are_rivals",
+    ("status overlooks two quorums in different epochs", NO_RULE, "_are_rivals",
      "earlier.members.isdisjoint(later.members | later.before)", "False",
      (f"{FINDINGS}::test_status_fails_if_two_quorums_share_a_uuid",)),
-    ("status reports a move as two quorums", BESIDES, "_are_rivals",
+    ("status reports a move as two quorums", NO_RULE, "_are_rivals",
      "later.members | later.before", "later.members",
      (f"{FINDINGS}::test_nodes_of_one_quorum_are_not_reported_as_two_quorums",)),
-    ("recover guesses the era", BESIDES, "next_era",
+    ("recover guesses the era", NO_RULE, "next_era",
      "if latest == NO_ERA:", "if False:",
      (f"{FINDINGS}::test_next_era_fails_if_no_reachable_node_has_a_recorded_era",)),
-    ("recover takes the lowest mark", BESIDES, "next_era",
+    ("recover takes the lowest mark", NO_RULE, "next_era",
      "max(map(_mark, relatives), default=NO_ERA)", "min(map(_mark, relatives), default=NO_ERA)",
      (f"{FINDINGS}::test_next_era_exceeds_highest_era_recorded_by_any_node",)),
 )  # fmt: skip

@@ -13,7 +13,7 @@ from mutants.patches import MUTANTS  # noqa: E402  (after the path is set)
 
 
 def rendered(text: str) -> str:
-    """Return the page with the mutants of each clause as they are now."""
+    """Return the page with the current mutants of each clause."""
 
     def row(found: re.Match[str]) -> str:
         names = [mutant.name for mutant in MUTANTS if found[2] in mutant.rule.split()]

@@ -1,34 +1,34 @@
-"""Mutants of logs, files, checks and signals that must not hold up a renewal. The fields are those of ``Mutant``."""
+"""Mutants of logs, files, checks and signals that must not delay a renewal. The fields are those of ``Mutant``."""
 
 from typing import Final
 
-from mutants.around import BESIDES
+from mutants.around import NO_RULE
 
 STREAMS, RELAY = "background/test_streams.py::test_", "background/test_relay.py::test_"
 HANGING, WORKER = "sidecar/test_hanging.py::test_", "background/test_worker.py::test_"
-UNDER_WAY = "sidecar/test_view.py::test_h23_deadline_counts_as_published_while_file_write_is_pending"
+IN_PROGRESS = "sidecar/test_view.py::test_h23_deadline_counts_as_published_while_file_write_is_pending"
 
-NOT_WAITING: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
-    ("the queue of the log has no bound", BESIDES, "Backlog.put", "self._weight >= LINES_MAX or ", "",
+BLOCKING: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
+    ("the queue of the log has no bound", NO_RULE, "Backlog.put", "self._weight >= LINES_MAX or ", "",
      (f"{RELAY}records_beyond_backlog_limit_are_dropped_and_counted",)),
-    ("each line waits for a log that hangs", BESIDES, "Worker.wait_briefly", " or self._is_behind", "",
+    ("each line waits for a log that hangs", NO_RULE, "Worker.wait_briefly", " or self._is_behind", "",
      (f"{WORKER}waiting_for_hung_worker_happens_once_and_exhausts_shared_budget",)),
-    ("a name begins a line of the log", BESIDES, "_LogFormat.formatMessage", "printable_line(", "(",
+    ("a name can inject a line into the log", NO_RULE, "_LogFormat.formatMessage", "printable_line(", "(",
      (f"{STREAMS}control_characters_in_message_or_exception_cannot_forge_log_line",)),
-    ("a name begins a line of the application's log", BESIDES, "_divert", "printable_line(text)", "text",
+    ("a name can inject a line into the application's log", NO_RULE, "_divert", "printable_line(text)", "text",
      (f"{RELAY}fast_handler_receives_record_before_log_call_returns",)),
-    ("a reload kills the workers of a command", BESIDES, "_Watchdog._signal", "number in FOR_CMD_ALONE", "False",
+    ("a reload kills the workers of a command", NO_RULE, "_Watchdog._signal", "number in FOR_CMD_ALONE", "False",
      ("run/test_wrapper.py::test_workers_receive_sigterm_but_not_reload_signals",)),
-    ("SIGHUP ends a service", BESIDES, "Commands.resolve_command", "args[0].strip() in SERVICES", "False",
+    ("SIGHUP ends a service", NO_RULE, "Commands.resolve_command", "args[0].strip() in SERVICES", "False",
      ("background/test_hangup.py::test_operator_survives_sighup_but_get_command_does_not",)),
-    ("a daemon outlives its health check", BESIDES, "_execute", " and has_proc()", " and False",
+    ("a daemon outlives its health check", NO_RULE, "_execute", " and has_proc()", " and False",
      ("run/test_check_watchdog.py::test_daemon_started_by_hanging_health_check_is_killed",)),
-    ("a check gets the result of the previous one", BESIDES, "CheckWatchdog.run", "elif self._is_busy:", "elif False:",
+    ("a check gets the result of the previous one", NO_RULE, "CheckWatchdog.run", "elif self._is_busy:", "elif False:",
      ("run/test_check_watchdog.py::test_result_of_cancelled_check_is_not_returned_for_next_check",)),
-    ("a write that is under way is not published", "H23", "LeaderFile._apply", "before + change.claims", "before",
-     (UNDER_WAY,)),
-    ("a write that waits is not published", "H23", "LeaderFile._possible_claims", "self._next.claims", "[]",
-     (UNDER_WAY,)),
+    ("a write in progress does not count as published", "H23", "LeaderFile._apply", "before + change.claims", "before",
+     (IN_PROGRESS,)),
+    ("a queued write does not count as published", "H23", "LeaderFile._possible_claims", "self._next.claims", "[]",
+     (IN_PROGRESS,)),
     ("a release does not wait for leader.json", "H23", "Releases._until_written", "await self._leave_file()", "pass",
      (f"{HANGING}h23_lease_is_not_released_on_shutdown_while_file_still_reports_leadership",)),
     ("a release does not wait for its mark", "H18", "Releases._until_written",

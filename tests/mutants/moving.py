@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from mutants.around import BESIDES
+from mutants.around import NO_RULE
 
 
 def _links(name: str) -> tuple[str, ...]:
@@ -28,9 +28,9 @@ MOVING: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     ("a holder closes a silent connection", "S11", "SessionCore.tick", "if not self.is_holder and (", "if (", PAUSE),
     ("a holder that is sent away closes at once", "S11", "SessionCore._leave_node",
      "if not self.is_holder:", "if True:", SENT_AWAY),
-    ("a renewal withdraws the shutdown of a node", "S11", "Trust.confirmed",
+    ("a renewal makes a client forget its node's shutdown", "S11", "Trust.confirmed",
      "if self.sent_away in (NO_MAJORITY, DISK_STALLED):", "if True:", SENT_AWAY),
-    ("a node that has its majority back is left", "S11", "Trust.confirmed",
+    ("a client leaves a node that has regained its majority", "S11", "Trust.confirmed",
      "if self.sent_away in (NO_MAJORITY, DISK_STALLED):", "if False:", SENT_AWAY),
     ("a holder leaves a node that is only slow", "S11", "Links._choose_replacement",
      "best if core.reason_to_leave(now) or not core.trust.is_confirmed else None", "best", ONE_REQUEST),
@@ -40,30 +40,31 @@ MOVING: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     ("a spare without a majority is kept", "S11", "Links._handle_spare_message",
      '"" if message.has_majority else NO_MAJORITY', '""',
      _links("holder_immediately_skips_node_that_reports_no_majority")),
-    ("a failed keepalive raises no doubt", "S11", "SessionCore._on_kept_alive", "self.trust.is_confirmed = False",
+    ("a node stays trusted after a failed keepalive", "S11", "SessionCore._on_kept_alive",
+     "self.trust.is_confirmed = False",
      "pass",
      _links("holder_switches_nodes_when_renewal_fails_without_goaway")),
-    ("a late keepalive gets the whole time", "S11", "Trust.late_ms",
+    ("a late keepalive gets the full timeout", "S11", "Trust.late_ms",
      "max(waited_ms, elapsed_ms(self._basis, now) - pace.period_ms)", "waited_ms",
      _links("keepalive_sent_late_has_shorter_timeout")),
-    ("head starts ignore the time that is left", "S11", "Dialing.next",
+    ("the delay between dials ignores the remaining validity", "S11", "Dialing.next",
      "_holders(wait_ms)", "100",
      _links("holder_reaches_last_of_many_endpoints_before_losing_lease")),
     ("a load balancer is dialed once", "S11", "Dialing._connection_limit", "SAME_ENDPOINT_MAX if", "1 if",
      _links("load_balancer_is_redialed_while_earlier_connections_hang")),
-    ("a holder's next turn waits for attempts that hang", "S11", "Dialing.next",
+    ("a holder's next round of dials waits for hung attempts", "S11", "Dialing.next",
      " or (is_holder and self._failed)", "", _links("refused_connection_is_retried_while_another_attempt_hangs")),
-    ("a holder starts over at a busy node", "S11", "SessionCore.hello_timeout_ms",
+    ("a holder uses the short hello timeout", "S11", "SessionCore.hello_timeout_ms",
      "HOLDER_HELLO_TIMEOUT_MS if", "HELLO_TIMEOUT_MS if", _links("holder_waits_for_hello_from_busy_node")),
     ("a new node is asked for all leases at once", "S11", "SessionCore._move_more",
      " and len(self._moving) < MOVING_MAX", "", IN_PARTS),
-    ("leases that wait for their turn are resumed once", "S11", "SessionCore.tick",
+    ("leases that wait to move are resumed only once", "S11", "SessionCore.tick",
      "self._resume(now)", "self._resumes.stop()", IN_PARTS),
     ("a lease that needs a ballot waits for its turn", "S11", "SessionCore._on_resumed",
      "self._send_acquire(campaign, now)", "pass", _links("leases_that_need_new_ballot_bypass_the_batch_limit")),
-    ("an earlier node is asked to resume", "S11", "SessionCore._on_hello",
+    ("a node of an earlier release is asked to resume", "S11", "SessionCore._on_hello",
      " if hello.level >= wire.RESUME_LEVEL else {}", "", EARLIER),
-    ("an earlier spare is asked to resume", "S11", "Link.can_resume",
+    ("a spare of an earlier release is asked to resume", "S11", "Link.can_resume",
      " and self.hello.level >= wire.RESUME_LEVEL", "", EARLIER),
     ("a holder dials although it has a reserve", "S11", "Links._search",
      "if asked and not self._is_searching:", "if False:",
@@ -83,6 +84,6 @@ MOVING: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     ("a node resumes another term", "S11", "_duration_held", "value.term == term and ", "", ONLY_THE_HOLDER),
     ("a node resumes an expired lease", "S11", "_duration_held",
      " or not register.is_live(now_ms)", "", _node("resume_does_not_revive_expired_released_or_preempted_lease")),
-    ("a node resumes the lease of another pod", BESIDES, "_duration_held",
+    ("a node resumes the lease of another pod", NO_RULE, "_duration_held",
      " and pod_uid in (None, value.holder.pod_uid)", "", _node("pod_can_resume_only_its_own_leases")),
 )  # fmt: skip

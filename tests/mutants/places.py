@@ -1,6 +1,6 @@
-"""Where a mutant changes the code: the function by its name, and in it the quoted code, token by token.
+"""Find the code that a mutant changes: the function by its name, then the quoted code by its tokens.
 
-So neither another file, nor other line breaks, indentation or comments, move a mutant.
+A mutant therefore still applies after its function is moved to another file or reformatted.
 """
 
 import ast
@@ -20,7 +20,7 @@ Definition = ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef
 
 
 class Token(NamedTuple):
-    """A word or sign of the code, and where it stands in its text."""
+    """A token of the code, with its offsets in the text."""
 
     text: str
     start: int
@@ -32,8 +32,8 @@ class Place(NamedTuple):
 
     Attributes:
         path: The file.
-        start: Its first character.
-        end: The one after its last.
+        start: The offset of its first character.
+        end: The offset after its last character.
     """
 
     path: Path
@@ -42,7 +42,7 @@ class Place(NamedTuple):
 
 
 def tokens(text: str) -> list[Token]:
-    """Return what counts: no comments, and no comma before a closing bracket, which is a matter of format."""
+    """Return the tokens of the code, without comments and trailing commas."""
     found = [Token(one[0], *one.span()) for one in TOKEN.finditer(text) if not one["comment"]]
     after = [*(one.text for one in found[1:]), ""]
     return [one for one, then in zip(found, after, strict=False) if one.text != "," or then not in (")", "]", "}")]
@@ -96,7 +96,7 @@ def occurrences(source: Path, name: str, quoted: str) -> list[Place]:
 
 
 def replaced(place: Place, quoted: str, new: str) -> str:
-    """Return the text of the file with other code at this place, indented as the quoted code is there."""
+    """Return the text of the file with ``new`` at this place, indented to fit."""
     text = place.path.read_text()
     deeper = _indentation(text[text.rfind("\n", 0, place.start) + 1 :]) - _indentation(quoted)
     first, *others = new.strip().split("\n")

@@ -1,14 +1,14 @@
-"""Leave out one rule at a time and see whether the directed tests notice: ``python tests/mutants/run.py [WORD...]``.
+"""Remove one rule at a time and check that its tests fail: ``python tests/mutants/run.py [WORD...]``.
 
-Each mutant of ``patches.py`` is applied to a copy of ``operator/``, and its tests run in a process of their own that
-imports that copy in place of the real one. Words select mutants whose name, rule or place holds one of them. Ends
-with 1 if a mutant survived, could not be applied, or if the tests fail without any.
+Each mutant of ``patches.py`` is applied to a copy of ``operator/``, and its tests run in a separate process that
+imports that copy. Words select the mutants whose name, rule or place contains one of them. Exits with 1 if a mutant
+survives, cannot be applied or is broken (``stale.py``), or if the tests fail without a mutant.
 
-The processes are forked from this one, which has imported what every test needs, and nothing of ``leaderlease``: that
-is four fifths of what a new interpreter would cost for each.
+The processes are forked from this one, which imports the common dependencies but not ``leaderlease``. That saves four
+fifths of the cost of a new interpreter.
 """
 
-import asyncio  # noqa: F401  (for those that are forked, as the next ones)
+import asyncio  # noqa: F401  (the unused imports are preloaded for the forked processes)
 import compileall
 import os
 import shutil
@@ -30,15 +30,15 @@ TESTS = Path(__file__).resolve().parent.parent
 ROOT = TESTS.parent
 WORKERS = 2
 TIMEOUT_S = 120
-"""For the tests of one mutant; one that hangs is killed, too: a loop without an end is noticed by everybody."""
+"""Time limit for the tests of one mutant. A mutant that makes them hang counts as killed."""
 ALL_TIMEOUT_S = 900
-"""For all of these tests together, without a mutant."""
+"""Time limit for running the tests of all mutants on the unchanged code."""
 POLL_S = 0.01
 WRONG_COPY = 90
-"""Exit code: the tests would have run against another package than the mutant."""
+"""Exit code: the tests would have run against a package other than the mutated copy."""
 OPTIONS = (
     *("-q", "-x", "-p", "no:cacheprovider", "--no-header", "--tb=short"),
-    # The plugins were imported before the fork, so their own asserts say less.
+    # The plugins were imported before the fork, so pytest cannot rewrite their asserts.
     *("-W", "ignore::pytest.PytestAssertRewriteWarning"),
 )
 
@@ -51,9 +51,9 @@ class Trial(NamedTuple):
     """Tests that run against one copy of the package.
 
     Attributes:
-        mutant: What was done to it; None: nothing.
-        folder: Where that copy and the output are.
-        until: When it is stopped, monotonic seconds.
+        mutant: The mutant applied to the copy, or None for the unchanged code.
+        folder: Holds the copy and the output.
+        until: The deadline, in monotonic seconds.
     """
 
     mutant: Mutant | None
@@ -62,7 +62,7 @@ class Trial(NamedTuple):
 
 
 def copy_of(base: Path, folder: Path, mutant: Mutant | None) -> str:
-    """Make a copy of the package and change it; return why that cannot be done."""
+    """Copy the package and apply the mutant. Return the error message, or an empty string."""
     shutil.copytree(base, folder)
     if mutant is None:
         return ""
@@ -78,7 +78,7 @@ def copy_of(base: Path, folder: Path, mutant: Mutant | None) -> str:
 
 
 def run_tests(folder: Path, tests: tuple[str, ...]) -> NoReturn:
-    """In a forked process: run tests against the package below ``folder``, and end with pytest's exit code."""
+    """In a forked process: run tests against the package below ``folder``, and exit with pytest's exit code."""
     code = WRONG_COPY
     try:
         os.setsid()
@@ -98,7 +98,7 @@ def run_tests(folder: Path, tests: tuple[str, ...]) -> NoReturn:
 
 
 def start(mutant: Mutant | None, tests: tuple[str, ...], base: Path, folder: Path) -> tuple[int, Trial] | str:
-    """Begin a trial and return its process; or why it cannot be tried."""
+    """Start a trial and return it with its process id, or return why the mutant cannot be applied."""
     if problem := copy_of(base, folder / "operator", mutant):
         return problem
     trial = Trial(mutant, folder, time.monotonic() + (ALL_TIMEOUT_S if mutant is None else TIMEOUT_S))
@@ -120,7 +120,7 @@ def verdict_of(code: int, output: str, *, is_overdue: bool) -> str:
 
 
 def ended(running: dict[int, Trial]) -> tuple[Trial, str]:
-    """Wait for the next trial to end, or its time; return it and what became of it."""
+    """Wait until a trial finishes or times out, and return it with its result."""
     while True:
         process, status = os.waitpid(-1, os.WNOHANG)
         if process:
@@ -135,7 +135,7 @@ def ended(running: dict[int, Trial]) -> tuple[Trial, str]:
 
 
 def verdicts(wanted: list[Mutant | None], scratch: Path) -> dict[Mutant | None, str]:
-    """Try all of these; None stands for the code as it is, with the tests of all."""
+    """Return the result of each mutant. None runs the tests of all mutants on the unchanged code."""
     base = scratch / "base"
     shutil.copytree(ROOT / "operator", base, ignore=shutil.ignore_patterns("__pycache__", "*.pyc"))
     compileall.compile_dir(base, quiet=2)
@@ -164,7 +164,7 @@ def verdicts(wanted: list[Mutant | None], scratch: Path) -> dict[Mutant | None, 
 
 
 def main(words: list[str]) -> int:
-    """Try the mutants that are wanted; print one line for each, and a sum."""
+    """Run the selected mutants, and print each result and a total."""
     wanted = [
         mutant
         for mutant in MUTANTS
@@ -178,7 +178,7 @@ def main(words: list[str]) -> int:
     killed = sum(found[mutant] == "killed" for mutant in wanted)
     print(f"{killed} of {len(wanted)} killed in {time.monotonic() - began:.0f} s")
     if found[None] != "SURVIVED":
-        print("the tests of these mutants fail already without them: see above")
+        print("the tests of these mutants also fail on the unchanged code: see above")
         return 1
     return 0 if killed == len(wanted) else 1
 

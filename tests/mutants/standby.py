@@ -2,35 +2,37 @@
 
 from typing import Final
 
-from mutants.around import BESIDES
+from mutants.around import NO_RULE
 
-T = "node/engine/lease/test_standby.py::test_"
+TEST = "node/engine/lease/test_standby.py::test_"
 
 STANDBY: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     ("a standby proposes without a release", "S7", "usable_promises",
-     " or not standby.is_released", "", (f"{T}standby_does_not_propose_when_only_its_local_timer_expires",)),
+     " or not standby.is_released", "", (f"{TEST}standby_does_not_propose_when_only_its_local_timer_expires",)),
     ("a standby ignores a later ballot of the holder", "S7", "on_standby_prepared",
-     " == event.prepared.accepted", "", (f"{T}release_of_earlier_ballot_does_not_free_lease_held_under_later_one",)),
+     " == event.prepared.accepted", "", (f"{TEST}release_of_earlier_ballot_does_not_free_lease_held_under_later_one",)),
     ("any release lets a standby propose", "S7", "record_release",
      " and standby.accepted == ballot", "",
-     (f"{T}standby_node_ignores_release_of_unrelated_unpersisted_ballot",)),
+     (f"{TEST}standby_node_ignores_release_of_unrelated_unpersisted_ballot",)),
     ("a standby ballot is kept after it has proposed", "H11", "start_ballot",
-     "if lease.standby is not None:", "if False:", (f"{T}standby_ballot_is_used_for_only_one_proposal",)),
+     "if lease.standby is not None:", "if False:", (f"{TEST}standby_ballot_is_used_for_only_one_proposal",)),
     ("a prepared ballot ignores the floor of terms", "H22", "Leases._start_ballot",
-     "driver.configuration.floor", "0", (f"{T}term_granted_by_standby_ballot_exceeds_configured_minimum",)),
-    ("a node stands by beside a member that would stop renewing", "S2", "Leases._order",
-     "driver.epochs.get(peer)", "True", (f"{T}no_standby_ballot_is_prepared_if_any_member_is_outdated_down_or_slow",)),
-    ("a standby interrupts a grant", BESIDES, "_may_stand_by",
-     "is_chosen and ", "", (f"{T}standby_ballot_does_not_start_until_current_grant_is_chosen",)),
-    ("a node stands by for a candidate that may not be the best", BESIDES, "_may_stand_by",
-     "is_in_turn and ", "", (f"{T}preference_and_readiness_take_precedence_over_node_order",)),
-    ("a standby replaces that of an earlier node", BESIDES, "plan_or_start",
-     "not 0 < order.promised_place < order.place", "True", (f"{T}lease_rotates_among_nodes_with_waiting_candidates",)),
-    ("nobody waits for the node that stands by", BESIDES, "_schedule_handover",
-     "STANDBY_GRACE_STEPS * order.step_ms", "0", (f"{T}lease_rotates_among_nodes_with_waiting_candidates",)),
-    ("a node that stores the holder late does not stand by", BESIDES, "Leases.on_accepted",
+     "driver.configuration.floor", "0", (f"{TEST}term_granted_by_standby_ballot_exceeds_configured_minimum",)),
+    ("a node stands by although a member would stop renewing", "S2", "Leases._order",
+     "driver.epochs.get(peer)", "True",
+     (f"{TEST}no_standby_ballot_is_prepared_if_any_member_is_outdated_down_or_slow",)),
+    ("a standby interrupts a grant", NO_RULE, "_may_stand_by",
+     "is_chosen and ", "", (f"{TEST}standby_ballot_does_not_start_until_current_grant_is_chosen",)),
+    ("a node stands by for a candidate that may not be the best", NO_RULE, "_may_stand_by",
+     "is_in_turn and ", "", (f"{TEST}preference_and_readiness_take_precedence_over_node_order",)),
+    ("a standby replaces that of an earlier node", NO_RULE, "plan_or_start",
+     "not 0 < order.promised_place < order.place", "True",
+     (f"{TEST}lease_rotates_among_nodes_with_waiting_candidates",)),
+    ("other nodes do not wait for the node that stands by", NO_RULE, "_schedule_handover",
+     "STANDBY_GRACE_STEPS * order.step_ms", "0", (f"{TEST}lease_rotates_among_nodes_with_waiting_candidates",)),
+    ("a node that stores the holder late does not stand by", NO_RULE, "Leases.on_accepted",
      "view.ballot == record.accepted", "False",
-     (f"{T}standby_ballot_starts_even_if_accept_arrives_after_chosen_message",)),
+     (f"{TEST}standby_ballot_starts_even_if_accept_arrives_after_chosen_message",)),
     ("a refused Accept waits for a member that is down", "S6", "Attempt._end_if_nobody_can_accept",
      "self.awaited <= self.accepted | self.nacks", "False",
      ("node/engine/lease/test_queue.py::test_rejected_accept_is_retried_without_waiting_for_crashed_member",)),

@@ -1,4 +1,4 @@
-"""The mutants as a level of the tests; ``make mutants`` runs the same and shows each as it comes."""
+"""Runs the directed mutants under pytest. ``make mutants`` runs the same script directly."""
 
 import subprocess
 import sys
@@ -13,7 +13,7 @@ RUN = Path(__file__).with_name("run.py")
 
 
 def test_every_mutant_is_killed() -> None:
-    """In a process of its own, for each mutant is forked from one that has not imported the package."""
+    """Uses a subprocess, because mutants must be forked from a process that has not imported the package."""
     done = subprocess.run([sys.executable, str(RUN)], stdout=subprocess.PIPE, text=True, check=False)
     print(done.stdout)
     assert done.returncode == 0

@@ -5,9 +5,10 @@ import re
 from functools import cache
 from pathlib import Path
 
-from mutants.around import BESIDES
+from mutants.around import NO_RULE
 from mutants.clauses import rendered
 from mutants.patches import MUTANTS
+from sim.mutation import NOT_REACHED
 
 TESTS = Path(__file__).parent.parent
 README = (Path(__file__).parent / "README.md").read_text()
@@ -74,7 +75,7 @@ def test_mutants_refer_to_existing_tests_and_source_text() -> None:
 
 def test_every_rule_clause_and_protocol_hole_has_mutant() -> None:
     """Each mutant must also refer to a listed rule clause, one of F1 to F9, or a hole that the code prevents."""
-    left_out = {word for mutant in MUTANTS for word in mutant.rule.split()} - {BESIDES}
+    left_out = {word for mutant in MUTANTS for word in mutant.rule.split()} - {NO_RULE}
     holes = {name for name in ROWS if name.startswith("H")} - set(WITHOUT_A_LINE)
     rules = {f"{letter}{n}" for letter in "RSK" for n in range(1, 10)}
     assert {clause.rstrip("abcdefgh") for clause in CLAUSES} == rules | {"S11", "S12", "S14"}
@@ -84,3 +85,7 @@ def test_every_rule_clause_and_protocol_hole_has_mutant() -> None:
 def test_clause_table_lists_current_mutants() -> None:
     """Run `python tests/mutants/clauses.py` to regenerate the table."""
     assert rendered(README) == README
+
+
+def test_mutants_that_the_simulator_skips_exist() -> None:
+    assert NOT_REACHED.keys() - {mutant.name for mutant in MUTANTS} == set()
