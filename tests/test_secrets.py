@@ -1,4 +1,4 @@
-"""No error, log line or chained exception shows a token, a key or a password, wherever it was given."""
+"""Tests that errors, log lines and chained exceptions never leak tokens, keys or passwords."""
 
 import base64
 import logging
@@ -192,7 +192,7 @@ def test_text_without_secret_is_not_redacted(text: str) -> None:
     assert str(pickle.loads(pickle.dumps(ConfigError(text)))) == text
 
 
-def test_repr_of_a_hello_hides_its_token() -> None:
+def test_repr_of_hello_message_hides_token() -> None:
     text = repr(own_hello("client", name="alice", token=SECRET))
     assert "alice" in text
     assert SECRET not in text

@@ -1,4 +1,4 @@
-"""Package, chart, images and manual have one version, which comes from the package."""
+"""Tests that the chart, images and documentation use the same version as the Python package."""
 
 import re
 import runpy
@@ -12,7 +12,7 @@ ROOT = Path(__file__).parents[1]
 outputs = runpy.run_path(str(ROOT / "hack" / "version.py"))["outputs"]
 
 
-def test_every_copy_of_the_version_is_current() -> None:
+def test_version_strings_in_repository_match_package_version() -> None:
     assert list(outputs()) == [], "run make manifests"
 
 

@@ -77,7 +77,7 @@ def quorum(tmp_path_factory: pytest.TempPathFactory, api: ApiServer) -> Iterator
 
 @pytest.fixture
 def replicas(api: ApiServer, quorum: LocalQuorum, tmp_path: Path) -> Iterator[list[Replica]]:
-    """Operator processes of one test; start more with ``start``."""
+    """The operator processes that a test has started with ``start``. They are stopped after the test."""
     running: list[Replica] = []
     yield running
     for replica in running:
@@ -121,5 +121,5 @@ def client(quorum: LocalQuorum) -> Iterator[Client]:
 
 @pytest.fixture
 def world(api: ApiServer, namespace: str) -> World:
-    """A fresh namespace."""
+    """Helpers for creating and reading Kubernetes objects in a fresh namespace."""
     return World(api, namespace)

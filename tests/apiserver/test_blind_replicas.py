@@ -37,12 +37,15 @@ class Scene:
         self.since = 0
 
     def annotation(self) -> str:
-        """Return the claim or the name of the reporter; empty if there is none."""
+        """Return the LeaderQuorum annotation through which replicas agree on who reports an outage, or "" if unset."""
         annotations = self.api.get(PATH)["metadata"].get("annotations") or {}
         return str(annotations.get("reporter.leaderlease.dev/leaderlease-system", ""))
 
     def writes(self, *replicas: Replica) -> Counter[str]:
-        """Count the successful writes to this scene's objects by path. Claims are counted under ``claim``."""
+        """Count the successful writes to this test's objects, by API path.
+
+        Writes to the LeaderQuorum's reporter annotation are counted under the key ``claim``.
+        """
         paths = [
             path.partition("?")[0]
             for one in replicas or self.replicas
@@ -57,14 +60,14 @@ class Scene:
         return [one for one in self.replicas if "reports that the quorum" in one.http("/readyz?verbose")]
 
     def wait_rejected(self, replica: Replica, claims: int) -> None:
-        """Wait until the given number of the replica's claims have been rejected."""
+        """Wait until the replica has asked ``claims`` times to report an outage and its last request is rejected."""
         until("it has claimed", lambda: self.writes(replica)["claim"] >= claims, poll_s=0.5)
         until("the claim was rejected", lambda: not self.annotation())
 
 
 @contextlib.contextmanager
 def staged(api: ApiServer, namespace: str, home: Path, replicas: int) -> Iterator[Scene]:
-    """Yield a scene whose first replica is active and has no pending writes."""
+    """Start a quorum, operator replicas and a lease holder. The first replica is active and has no pending writes."""
     with contextlib.ExitStack() as stack:
         nodes = stack.enter_context(serving(LocalQuorum(home / "quorum", auto_declare=False), api, QUORUM))
         scene = Scene(api, World(api, namespace, QUORUM), nodes)
@@ -147,7 +150,7 @@ def test_one_of_three_replicas_reports_an_outage_and_another_takes_over(
 
 @pytest.mark.nightly
 @pytest.mark.parametrize("has_object", [True, False], ids=["the annotation is refused", "there is no LeaderQuorum"])
-def test_outage_is_reported_even_if_claim_cannot_be_written(
+def test_outage_is_reported_even_if_reporter_annotation_cannot_be_written(
     api: ApiServer, namespace: str, tmp_path: Path, has_object: bool
 ) -> None:
     world, endpoint = World(api, namespace, namespace), f"127.0.0.1:{free_ports(1)[0]}"

@@ -158,7 +158,7 @@ def test_invalid_lease_spec_is_rejected_with_helpful_message(
 
 @pytest.mark.parametrize(("name", "text"), BAD_NAMES, ids=lambda value: str(value)[:30])
 def test_invalid_lease_name_is_rejected(api: ApiServer, namespace: str, name: str, text: str | tuple[str, ...]) -> None:
-    """The name must also be valid in the quorum and in the names of child objects."""
+    """A LeaderLease's name must also be valid as a lease name in the quorum and as part of its child objects' names."""
     refused(refusal(api, f"{GROUP}/namespaces/{namespace}/leaderleases", lease({}, name)), 422, text)
 
 
@@ -170,7 +170,7 @@ def test_invalid_quorum_spec_is_rejected_with_helpful_message(
 
 
 def test_quorum_name_with_a_dot_is_rejected(api: ApiServer) -> None:
-    """A LeaderLease could not refer to a quorum with such a name."""
+    """A LeaderLease could not refer to a quorum whose name contains a dot."""
     refused(refusal(api, QUORUMS, quorum({"endpoints": ENDPOINTS}, "a.b")), 422, ("metadata.name", '"a.b"'))
 
 
@@ -189,7 +189,7 @@ def changed(api: ApiServer, path: str, body: dict[str, Any], **spec: Any) -> dic
     return dict(found)
 
 
-def test_quorum_of_a_lease_is_immutable(api: ApiServer, namespace: str) -> None:
+def test_lease_quorum_field_is_immutable(api: ApiServer, namespace: str) -> None:
     path = f"{GROUP}/namespaces/{namespace}/leaderleases"
     body = changed(api, path, lease({}), quorum="other")
     with pytest.raises(ApiError, match='"default" to "other"'):

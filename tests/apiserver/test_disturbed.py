@@ -32,7 +32,10 @@ from support.operators import Replica, condition
 from support.waiting import PATIENCE_S, until
 
 WRITES_MAX = 30
-"""The write budget for one fault and recovery: a few each for status, Lease, EndpointSlice, labels and Events."""
+"""The maximum number of API writes for recovering from one fault.
+
+It allows a few writes each for the status, Lease, EndpointSlice, labels and Events.
+"""
 THROTTLED = 20
 """The number of LeaderLeases that need a write while the API server is throttling."""
 PAUSE_S = 2
@@ -52,7 +55,7 @@ def patches(world: World, part: str) -> Any:
 
 
 def written(proxy: ApiProxy, world: World, since: int) -> list[Seen]:
-    """Return the writes in this test's namespace. The operator may also write to those of earlier tests."""
+    """Return the writes in this test's namespace, ignoring any writes to the namespaces of earlier tests."""
     return [one for one in proxy.seen[since:] if one.is_write and f"/{world.namespace}/" in one.path]
 
 
@@ -130,7 +133,7 @@ def test_operator_restarts_watch_after_server_error(
 def test_operator_stays_ready_while_its_watches_wait_for_the_api_server(
     world: World, proxied: Replica, proxy: ApiProxy
 ) -> None:
-    """If it became unready, the webhook would have no endpoints after the outage and pods would miss injection."""
+    """An unready operator would leave the webhook without endpoints after the outage, so pods would get no sidecar."""
     world.apply()
     until("declared", lambda: declared(world))
     refusal = proxy.refuse(FOR_LONG, 503, lambda method, path: method == "GET")
@@ -238,8 +241,8 @@ def test_writes_honor_retry_after_when_throttled(
 ) -> None:
     """Each worker runs at most one reconcile per Retry-After interval, regardless of the backlog.
 
-    Writes fail independently, so a worker finishes its reconcile. Each reconcile writes the mirror Lease once, so the
-    test counts those writes.
+    A failed write does not abort the rest of a reconcile. Each reconcile writes the Kubernetes Lease once, so the test
+    counts Lease writes to count reconciles.
     """
     names = [f"lease-{i}" for i in range(THROTTLED)]
     for name in names:

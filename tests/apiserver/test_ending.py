@@ -13,7 +13,10 @@ from support.waiting import until
 LEASES = 24
 FORBIDDEN = 403
 REFUSALS_MAX = 10
-"""The bound on rejected reconciles per lease in a terminating namespace: deletion, declaration and quorum events."""
+"""The limit on failed reconciles per lease in a terminating namespace.
+
+The deletion, the lease declaration and events from the quorum can each trigger a reconcile.
+"""
 
 pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(300)]
 

@@ -25,7 +25,7 @@ pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(300)]
 
 
 def configuration(port: int, authority: trustme.CA) -> dict[str, Any]:
-    """Return the chart's webhook, for namespaces with the label ``evictions=tested``."""
+    """Return a webhook configuration like the chart's, limited to namespaces labeled ``evictions=tested``."""
     rule = {"apiGroups": [""], "apiVersions": ["v1"], "resources": ["pods", "pods/eviction"], "operations": ["CREATE"]}
     webhook = {
         "name": "inject.leaderlease.dev",
@@ -68,7 +68,7 @@ def webhook(api: ApiServer, tmp_path_factory: pytest.TempPathFactory) -> Iterato
 
 
 class Shop(World):
-    """A namespace that the webhook does not select at first, so that its pods miss their sidecars."""
+    """A namespace that the webhook does not select initially, so its pods are created without a sidecar."""
 
     @property
     def path(self) -> str:
@@ -92,7 +92,7 @@ class Shop(World):
         return dict(self.api.request("POST", self.path + query, body))
 
     def select(self, *, is_selected: bool = True) -> None:
-        """Change whether the webhook selects the namespace, and wait until the API server acts on that."""
+        """Set whether the webhook selects the namespace, and wait until the change takes effect."""
         labels = {"metadata": {"labels": {"evictions": "tested" if is_selected else None}}}
         self.api.request("PATCH", f"/api/v1/namespaces/{self.namespace}", labels, content=MERGE)
         until("the label counts", lambda: self.would_inject() is is_selected)
@@ -106,7 +106,7 @@ class Shop(World):
         return {one["metadata"]["name"] for one in self.api.get(self.path)["items"]}
 
     def notes(self, reason: str) -> dict[str, str]:
-        """Return the latest note of the Events with a reason, by pod."""
+        """Map each pod name to the message of its latest Event with the given reason."""
         found = self.api.get(f"/apis/events.k8s.io/v1/namespaces/{self.namespace}/events")["items"]
         found.sort(key=lambda one: str(one["eventTime"]))
         return {one["regarding"]["name"]: one["note"] for one in found if one["reason"] == reason}
@@ -200,7 +200,7 @@ def test_evictions_continue_as_long_as_replacement_pods_get_a_sidecar(shop: Shop
 
 @pytest.mark.nightly
 def test_evictions_stop_if_replacement_pods_never_get_a_sidecar(shop: Shop) -> None:
-    """The replacements look as if another webhook had removed every trace of the injection."""
+    """The replacement pods look as if another webhook had completely undone the sidecar injection."""
     shop.apply()
     for number in range(4):
         shop.select(is_selected=False)

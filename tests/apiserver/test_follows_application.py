@@ -49,7 +49,10 @@ def test_unready_holder_is_asked_to_hand_over_to_ready_pod(
 def test_holder_is_asked_to_step_down_when_selector_no_longer_matches(
     world: World, operator: Replica, quorum: LocalQuorum, labels: Any, role: str
 ) -> None:
-    """The request is sent even without a successor. The pod then loses its leader label and Service endpoint."""
+    """The holder is asked to step down even if there is no successor.
+
+    After the holder releases the lease, its pod loses the leader label and is removed from the Service.
+    """
     uid = world.pod("billing-0", "10.0.0.10")
     world.apply(candidates=SELECTED, leaderService=SERVICE)
     until("declared", lambda: declared(world))

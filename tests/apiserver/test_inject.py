@@ -1,4 +1,4 @@
-"""The webhook of a real operator, called by a real API server."""
+"""Sidecar injection by a real operator's webhook, called by a real API server."""
 
 import base64
 import copy
@@ -31,7 +31,7 @@ GROUP = "/apis/leaderlease.dev/v1alpha1"
 WEBHOOKS = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations"
 QUORUM = "injectors"
 POD_RESOURCES_SINCE = (1, 34)
-"""Earlier API servers drop ``spec.resources`` of a pod."""
+"""The first Kubernetes version whose API server preserves a pod's ``spec.resources``."""
 TAKEN_S = 30.0
 """The longest wait for the API server to apply new configuration, or for the operator to load a new certificate."""
 
@@ -64,7 +64,7 @@ class Injector:
         return ("--lease-quorum", QUORUM, *listen, *files, "--inject-image", "agent:1", "--resync", "5")
 
     def issue(self, **options: Any) -> bytes:
-        """Issue a certificate from the current CA, replace the files as a Secret update would, and return it."""
+        """Issue and return a certificate from the current CA, replacing the TLS files as a Secret update would."""
         issued = self.authority.issue_cert("127.0.0.1", **options)
         for name, blob in (("tls.crt", issued.cert_chain_pems[0]), ("tls.key", issued.private_key_pem)):
             blob.write_to_path(self.home / f"{name}.new")
@@ -138,7 +138,7 @@ def injector(api: ApiServer, tmp_path_factory: pytest.TempPathFactory) -> Iterat
 
 @pytest.fixture
 def shop(api: ApiServer, injector: Injector) -> str:
-    """A fresh namespace of the Pod Security level `restricted`, in which the API server calls the webhook."""
+    """A fresh namespace that enforces the `restricted` Pod Security level and has sidecar injection enabled."""
     name = f"injected-{next(_numbers)}"
     labels = {"pod-security.kubernetes.io/enforce": "restricted", "injection": "tested"}
     api.apply(
@@ -196,7 +196,7 @@ def declare(api: ApiServer, namespace: str, name: str = "billing", **spec: Any) 
 
 
 def reasons(api: ApiServer, namespace: str) -> dict[str, str]:
-    """Return reason -> note of the Events about pods."""
+    """Map the reason of each pod Event in the namespace to its message."""
     found = api.request("GET", f"/apis/events.k8s.io/v1/namespaces/{namespace}/events")["items"]
     return {event["reason"]: event["note"] for event in found if event["regarding"]["kind"] == "Pod"}
 
@@ -240,7 +240,7 @@ def test_pod_with_valid_sidecar_annotations_is_admitted(api: ApiServer, shop: st
     assert found["spec"]["initContainers"][0]["name"] == "leaderlease"
 
 
-def test_sidecar_inherits_pod_user_when_run_as_user_is_pod(api: ApiServer, shop: str) -> None:
+def test_sidecar_inherits_user_id_when_run_as_user_annotation_is_set_to_pod(api: ApiServer, shop: str) -> None:
     body = pod(run_as_user="pod")
     body["spec"]["securityContext"] = {"runAsUser": 4242}
     first = create(api, shop, body)["spec"]["initContainers"][0]
@@ -256,7 +256,7 @@ def test_sidecar_inherits_pod_user_when_run_as_user_is_pod(api: ApiServer, shop:
         (pod(quorum="nowhere"), ("leaderlease.dev/quorum", "'nowhere'")),
     ],
 )
-def test_invalid_label_or_annotation_rejects_pod_with_one_line_message(
+def test_pod_with_invalid_label_or_annotation_is_rejected_with_one_line_message(
     api: ApiServer, shop: str, body: dict[str, Any], what: str | tuple[str, ...]
 ) -> None:
     """`failurePolicy: Ignore` applies only to webhook failures, so an invalid pod is still rejected."""
@@ -307,7 +307,10 @@ def test_webhook_does_not_reinject_output_of_inject_command(api: ApiServer, shop
     ],
 )
 def test_debug_copy_of_injected_pod_is_admitted(api: ApiServer, shop: str, kept: tuple[str, ...], label: str) -> None:
-    """The sidecar reads the copy's inject label, but gets "false" if the copy kept the label and lost the CA."""
+    """In a copied pod, LEADERLEASE_POD_LABEL normally refers to the pod's inject label.
+
+    The variable is set to "false" if the copy has the label but lacks the annotation with the CA certificate.
+    """
     original = inject(pod(), INJECTION)
     metadata = {"name": "copy", **{part: original["metadata"][part] for part in kept}}
     found = create(api, shop, {**original, "metadata": metadata})
@@ -337,7 +340,7 @@ def sized(app: Any = SIZED, whole: Any = None, **annotations: str) -> dict[str, 
 
 
 def limit_range(api: ApiServer, namespace: str, item: dict[str, Any]) -> None:
-    """Create a LimitRange, and wait until the API server enforces it: it then refuses a huge or a tiny pod."""
+    """Create a LimitRange and wait until the API server rejects a pod that violates it."""
     body = {"metadata": {"name": "limits"}, "spec": {"limits": [{"type": "Container", **item}]}}
     api.request("POST", f"/api/v1/namespaces/{namespace}/limitranges", body)
     odd = sized({"requests": {"cpu": "1m", "memory": "1"}, "limits": {"cpu": "99", "memory": "99Gi"}})
@@ -357,7 +360,7 @@ def quota(api: ApiServer, namespace: str, **spec: Any) -> None:
 
 
 def refusal_of(api: ApiServer, namespace: str, body: dict[str, Any]) -> str:
-    """Return why the API server refuses a pod; empty if it admits it."""
+    """Return the API server's error message for a pod, or an empty string if the pod is admitted."""
     try:
         create(api, namespace, body, "?dryRun=All")
     except ApiError as error:
@@ -460,7 +463,9 @@ def test_low_default_cpu_limit_for_sidecar_causes_warning(api: ApiServer, shop: 
 
 
 @pytest.mark.parametrize(("scopes", "limit"), [([], "100m"), (["NotBestEffort"], "100m"), (["Terminating"], None)])
-def test_sidecar_gets_a_cpu_limit_if_a_quota_demands_it(api: ApiServer, shop: str, scopes: Any, limit: Any) -> None:
+def test_sidecar_gets_cpu_limit_if_resource_quota_requires_one(
+    api: ApiServer, shop: str, scopes: Any, limit: Any
+) -> None:
     quota(api, shop, scopes=scopes)
     assert outcome(create(api, shop, sized()))[0]["limits"].get("cpu") == limit
 

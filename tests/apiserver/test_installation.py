@@ -52,7 +52,7 @@ class Site:
         return str(self.api.apply({**role, "rules": rules}, f"{RBAC}/clusterroles")["metadata"]["uid"])
 
     def wanted(self, **metadata: Any) -> dict[str, Any]:
-        """Return the LeaderQuorum."""
+        """Return the desired LeaderQuorum manifest."""
         body = {"apiVersion": "leaderlease.dev/v1alpha1", "kind": "LeaderQuorum"}
         return {**body, "metadata": {"name": self.name, **metadata}, "spec": {"endpoints": self._endpoints}}
 
@@ -66,7 +66,7 @@ class Site:
         self.replicas.append(Replica(self.api, self._home, self.name, options, kubeconfig))
 
     def make_resizable(self, replicas: int) -> None:
-        """Apply the StatefulSet's replicas and its source of peers, as Helm 4 does."""
+        """Set the StatefulSet's replica count and peers ConfigMap with server-side apply, as Helm 4 does."""
         container = {"name": "node", "envFrom": [{"configMapRef": {"name": "node-peers"}}]}
         spec = {"replicas": replicas, "template": {"spec": {"containers": [container]}}}
         body = {"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "node"}, "spec": spec}
@@ -85,12 +85,12 @@ class Site:
         return self.owner_uid in {one["uid"] for one in owners}
 
     def requests(self, since: int) -> list[tuple[str, str]]:
-        """Return verb and resource of the operator's requests."""
+        """Return the verb and resource of each operator request, starting at audit log entry ``since``."""
         entries = [one for one in self.api.audit()[since:] if one["user"]["username"] == self.name]
         return [(one["verb"], one.get("objectRef", {}).get("resource", "")) for one in entries]
 
     def check_again(self) -> None:
-        """Trigger a check by changing an unrelated annotation, and wait until the check starts."""
+        """Change an unrelated LeaderQuorum annotation and wait until the operator starts to check the nodes again."""
         since = len(self.api.audit())
         self.patch(self.quorum, {"metadata": {"annotations": {"example.com/seen": str(since)}}})
         until("a check has begun", lambda: ("get", "statefulsets") in self.requests(since))
@@ -98,13 +98,13 @@ class Site:
 
 @pytest.fixture(scope="module")
 def members(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
-    """The processes of the nodes."""
+    """A running local quorum that is shared by the tests in this module."""
     with LocalQuorum(tmp_path_factory.mktemp("members"), auto_declare=False) as found:
         yield found
 
 
 def run(site: Site) -> Iterator[Site]:
-    """Run the pods' controller for one test, and stop the operator afterwards."""
+    """Run the fake StatefulSet controller during one test, and stop the operator afterwards."""
     site.controller.start()
     yield site
     for replica in site.replicas:
@@ -248,7 +248,7 @@ def test_give_up_annotation_on_healthy_quorum_is_rejected_and_recorded(api: ApiS
     until("the condition is gone", lambda: not find(api.get(site.quorum)["status"], "GiveUpRefused"))
 
 
-def test_record_update_based_on_stale_version_is_rejected(api: ApiServer, namespace: str) -> None:
+def test_quorum_record_update_with_stale_resource_version_is_rejected(api: ApiServer, namespace: str) -> None:
     """Two operator replicas can write concurrently while the quorum has no majority."""
     names = {"origin": "11111111-2222-4333-8444-555555555555", "quorum": namespace, "nodes": f"{namespace}/node"}
     empty = plan_store(None, Record(), **names)

@@ -24,7 +24,7 @@ pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(400)]
 
 
 class Tenants:
-    """An operator's user with the permissions that ``operator.watchNamespaces`` gives, and its two namespaces."""
+    """Two namespaces, and an operator user with the permissions that ``operator.watchNamespaces`` grants."""
 
     def __init__(self, api: ApiServer, replicas: list[Replica], home: Path, namespace: str) -> None:
         self.api, self._replicas, self._home = api, replicas, home
@@ -54,7 +54,7 @@ class Tenants:
         self.api.request("DELETE", f"{RBAC}/namespaces/{world.namespace}/roles/{self.user}")
 
     def start(self, *worlds: World) -> Replica:
-        """Start an operator that watches these namespaces, or both, and wait until it is active."""
+        """Start an operator that watches the given namespaces (both by default), and wait until it is active."""
         names = ",".join(world.namespace for world in worlds or (self.preview, self.main))
         kubeconfig = self.api.write_kubeconfig(self._home / "tenants.kubeconfig", self.user)
         options = ("--watch-namespace", names, "--resync", "86400")
@@ -63,7 +63,7 @@ class Tenants:
         return replica
 
     def requests(self, world: World, since: int) -> list[str]:
-        """Return the operator's requests in a namespace, from a line of the audit log on."""
+        """Return the URIs of the operator's requests in a namespace, starting at audit log entry ``since``."""
         ours = (one["requestURI"] for one in self.api.audit()[since:] if one["user"]["username"] == self.user)
         return [uri for uri in ours if f"/namespaces/{world.namespace}/" in uri]
 
@@ -92,7 +92,7 @@ def served(world: World, client: Client) -> Iterator[None]:
     until("the release is reported", lambda: not holder(world) and not world.addresses())
 
 
-def test_missing_namespace_does_not_block_others_and_is_served_once_created(
+def test_missing_namespace_does_not_block_others_and_is_reconciled_once_created(
     tenants: Tenants, api: ApiServer, client: Client
 ) -> None:
     operator = tenants.start()
@@ -111,7 +111,7 @@ def test_missing_namespace_does_not_block_others_and_is_served_once_created(
     assert operator.is_running
 
 
-def test_declarations_of_forbidden_namespace_survive_operator_restart(
+def test_lease_declarations_in_forbidden_namespace_survive_operator_restart(
     tenants: Tenants, api: ApiServer, client: Client
 ) -> None:
     """Redeclaring the lease without being able to list pods would exclude every pod, including the leader."""

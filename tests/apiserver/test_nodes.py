@@ -74,7 +74,7 @@ def test_nodes_restart_one_at_a_time_from_highest_ordinal(
 def test_rolling_restart_waits_if_it_would_lose_the_majority(
     api: ApiServer, controller: Controller, nodes: LocalQuorum
 ) -> None:
-    """One member is down although its pod looks healthy. No other node may restart until it is back."""
+    """One member is down although its pod looks healthy. No other node may restart until that member recovers."""
     until("all is told", lambda: updated(api) == ("True", "AsWanted"))
     away = nodes.nodes[0]
     nodes.kill(away)

@@ -55,7 +55,7 @@ def admission(api: ApiServer) -> Iterator[Admission]:
 
 @pytest.fixture(scope="module")
 def operator(api: ApiServer, quorum: LocalQuorum, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Replica]:
-    """One replica shared by all tests, so that lasting effects of a fault are detected."""
+    """An operator replica that all tests share, so that any lasting effects of a fault are detected."""
     for kind in (f"{GROUP}/%sleaderleases", "/api/v1/%spods"):  # those of earlier modules would cause writes
         for space in {one["metadata"]["namespace"] for one in api.get(kind % "")["items"]}:
             api.request("DELETE", kind % f"namespaces/{space}/" + "?gracePeriodSeconds=0")
@@ -70,7 +70,7 @@ def operator(api: ApiServer, quorum: LocalQuorum, tmp_path_factory: pytest.TempP
 
 @pytest.fixture
 def tenant(api: ApiServer, namespace: str, quorum: LocalQuorum, operator: Replica) -> Iterator[Tenant]:
-    """Two pods, and no LeaderLease yet."""
+    """A tenant namespace with two pods and no LeaderLease."""
     with Tenant(api, namespace).running(quorum.endpoints) as found:
         yield found
 
@@ -91,7 +91,10 @@ def writes_of(world: World, *copies: str) -> Callable[[Request], bool]:
 
 
 def until_quoted(tenant: Tenant, copy: str, *words: str) -> None:
-    """Wait until a condition names the object and has these words. A status cannot report its own failure."""
+    """Wait until a status condition reports a failed write to the object ``copy`` and contains all of ``words``.
+
+    A failure to write the LeaderLease's own status is reported on the LeaderQuorum and in an Event instead.
+    """
     if copy == "status":
         path, name = f"{GROUP}/leaderquorums/{QUORUM}", f"status of LeaderLease {tenant.namespace}/billing"
         until(name, lambda: all(word in write_failure(tenant.api.get(path)) for word in (name, *words)))
@@ -104,7 +107,7 @@ def until_quoted(tenant: Tenant, copy: str, *words: str) -> None:
 
 
 def refuses_a_secret(world: World) -> bool:
-    """Return whether a quota refuses a new Secret."""
+    """Return whether a ResourceQuota prevents the creation of a Secret."""
     path = f"/api/v1/namespaces/{world.namespace}/secrets?dryRun=All"
     try:
         world.api.request("POST", path, {"metadata": {"name": "probe"}})
@@ -117,7 +120,7 @@ def refuses_a_secret(world: World) -> bool:
 def test_exhausted_quota_is_reported_and_does_not_block_other_writes(
     tenant: Tenant, operator: Replica, copy: str
 ) -> None:
-    """The test writes the quota's status, as its controller would."""
+    """The test sets the ResourceQuota's status itself, in place of the quota controller."""
     quotas, none = f"/api/v1/namespaces/{tenant.namespace}/resourcequotas", {COUNTED[copy]: "0", "secrets": "0"}
     tenant.api.request("POST", quotas, {"metadata": {"name": "tenant"}, "spec": {"hard": none}})
     tenant.api.request("PATCH", f"{quotas}/tenant/status", {"status": {"hard": none, "used": none}}, content=MERGE)
@@ -167,7 +170,7 @@ def test_field_mutated_by_policy_is_reported_and_later_restored(
 
 @pytest.mark.parametrize("copy", meeting(TENANT, MANAGER))
 def test_field_changed_by_another_manager_is_restored(led: Tenant, operator: Replica, copy: str) -> None:
-    """None of the other manager's values may remain after the lease is released."""
+    """No value written by the other field manager may remain after the lease is released."""
     led.patch(copy, EDITS[copy])
     led.until_followed()
     led.elect()
@@ -266,7 +269,7 @@ def test_fields_added_by_other_managers_are_kept_and_cause_no_writes(
     assert all(owner in led.api.get(led.path(copy))["metadata"]["ownerReferences"] for copy in CHILDREN)
 
 
-def test_manager_that_keeps_undoing_a_write_is_reported(led: Tenant, operator: Replica) -> None:
+def test_field_manager_that_repeatedly_reverts_operator_writes_is_reported(led: Tenant, operator: Replica) -> None:
     """The operator backs off from the contested Lease and keeps updating the other objects."""
 
     def is_reported() -> bool:
@@ -319,8 +322,8 @@ def test_retry_after_from_webhook_does_not_delay_other_writes(led: Tenant, admis
             led.until_followed(without=["mirror"])
 
 
-def test_recreated_namespace_is_served_at_once(led: Tenant, quorum: LocalQuorum, operator: Replica) -> None:
-    """The test does the work of the namespace controller."""
+def test_recreated_namespace_is_reconciled_without_delay(led: Tenant, quorum: LocalQuorum, operator: Replica) -> None:
+    """The test empties and finalizes the deleted namespace itself, in place of the namespace controller."""
     api, path = led.api, f"/api/v1/namespaces/{led.namespace}"
     api.request("DELETE", path)
     led.delete_copy("service")

@@ -1,4 +1,4 @@
-"""The operator's writes for its installation under quotas, policies, competing writers, deletion and restore.
+"""The operator's writes to its own objects under quotas, policies, competing writers, deletion and restore.
 
 Leases must still be reconciled, a status must explain the failure, and all objects must converge afterwards.
 """
@@ -109,7 +109,10 @@ class Scene:
         return self.tenant.problem() if row == "authorities" else write_failure(self.api.get(QUORUM) or {})
 
     def until(self, what: str, look: Callable[[], Any]) -> None:
-        """Wait for a condition. Each poll changes an annotation to skip the 10 s between checks of the nodes."""
+        """Wait until ``look`` returns a true value.
+
+        Each poll changes a LeaderQuorum annotation, so that the operator checks the nodes without its usual 10 s delay.
+        """
 
         def woken() -> Any:
             if not (found := look()) and self.api.get(QUORUM) is not None:
@@ -154,7 +157,7 @@ def admission(api: ApiServer) -> Iterator[Admission]:
 
 @pytest.fixture(scope="module")
 def scene(api: ApiServer, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
-    """One scene for all tests: each leaves it converged."""
+    """An installation that all tests share. Each test must leave every object in its desired state."""
     home, authority = tmp_path_factory.mktemp(NAME), trustme.CA()
     cert, key, ca = issue_files(authority, home)
     tls = ("--tls-cert", str(cert), "--tls-key", str(key), "--tls-ca", str(ca))
@@ -220,7 +223,10 @@ def test_field_changed_by_another_manager_is_restored(scene: Scene, row: str) ->
 
 @pytest.mark.parametrize("row", meeting(INSTALLATION, MUTATION))
 def test_field_mutated_by_policy_is_reported_and_later_restored(scene: Scene, admission: Admission, row: str) -> None:
-    """The operator does not check the response to a scale request, so it reports only that the value keeps changing."""
+    """A mutated replica count is reported only as a value that keeps changing.
+
+    The operator does not check the response to a scale request, so it cannot attribute the change to a policy.
+    """
     path, value = MUTATIONS[row]
     words = "keeps overwriting" if row == "scale" else "an admission policy or webhook changes"
     with admission.applying(change({"op": "add", "path": path, "value": value}), writes_of(row)):
@@ -252,7 +258,7 @@ def test_object_restored_without_owner_reference_is_adopted(scene: Scene, admiss
 
 @pytest.mark.parametrize("row", meeting(INSTALLATION, QUOTA))
 def test_write_blocked_by_quota_is_reported_and_retried(scene: Scene, row: str) -> None:
-    """The test writes the quota's status, as its controller would."""
+    """The test sets the ResourceQuota's status itself, in place of the quota controller."""
     quotas, none = f"/api/v1/namespaces/{NAME}/resourcequotas", {INSTALLATION[row].resource: "0"}
     scene.api.request("POST", quotas, {"metadata": {"name": "platform"}, "spec": {"hard": none}})
     scene.patch(f"{quotas}/platform/status", {"status": {"hard": none, "used": none}})

@@ -27,7 +27,7 @@ from support.refusals import names
 from support.waiting import until
 
 SETTLE, ROUNDS = 10, 60
-"""Renewals that must pass without a write: SETTLE before the measurement, and ROUNDS (about 15 s) during it."""
+"""The number of renewals without an API write before the measurement (SETTLE) and during it (ROUNDS, about 15 s)."""
 LOOKS = 3
 """The minimum number of reconciles per lease in each measured interval."""
 STRETCH_MAX_S = 90.0
@@ -36,7 +36,7 @@ pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(180)]
 
 
 def test_kubernetes_objects_reflect_election_and_release(world: World, operator: Replica, quorum: LocalQuorum) -> None:
-    """This covers the status, the mirror Lease, the Service's EndpointSlice, the role labels and the Events."""
+    """The test checks the LeaderLease status, the Kubernetes Lease, the EndpointSlice, role labels and Events."""
     uids = {name: world.pod(name, ip) for name, ip in (("billing-0", "10.0.0.10"), ("billing-1", "10.0.0.11"))}
     world.apply(leaderService=SERVICE, candidates={"podSelector": {"matchLabels": {"app": "billing"}}})
     until("declared", lambda: declared(world))
@@ -343,7 +343,7 @@ def test_operator_serves_health_and_metrics_endpoints(operator: Replica) -> None
         assert f"leaderlease_{name}" in metrics
 
 
-def test_sigterm_exits_with_code_0_and_standby_takes_over(
+def test_operator_exits_0_on_sigterm_and_standby_takes_over(
     api: ApiServer, operator: Replica, replicas: list[Replica], client: Client, tmp_path: Path
 ) -> None:
     second = start(api, replicas, tmp_path)

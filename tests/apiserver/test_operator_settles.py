@@ -86,7 +86,7 @@ class Server:
             await self._applier.carry_out(action)
 
     async def look(self, seen: Observed) -> Observed:
-        """Reconcile and return the new observation. A new Service needs more than one plan."""
+        """Reconcile a lease and return the newly observed state. Creating a Service takes an extra reconcile."""
         actions = plan(seen)
         await self.run(actions)
         seen = await self.again(seen)
@@ -99,7 +99,7 @@ class Server:
         return found
 
     async def again(self, seen: Observed) -> Observed:
-        """Return an observation with all objects as they are now."""
+        """Return a copy of ``seen`` with its objects reloaded from the API server."""
         namespace, name = seen.name.split("/")
 
         async def child(before: Any, kind: Kind, name: str) -> Any:
@@ -130,7 +130,7 @@ async def server(api: ApiServer) -> AsyncIterator[Server]:
 
 
 def placed(seen: Observed, world: World) -> Observed:
-    """Create the LeaderLease and the pods of an observation, and return it updated with the stored objects."""
+    """Create the LeaderLease and pods that ``seen`` describes, and return ``seen`` updated with the stored objects."""
     body = world.apply(**{"quorum": "default", **seen.body["spec"]})
     pods = tuple(
         msgspec.structs.replace(one, uid=world.pod(one.name, "10.0.0.10"), namespace=world.namespace, version="")
@@ -143,7 +143,7 @@ def placed(seen: Observed, world: World) -> Observed:
 
 @pytest.mark.parametrize("seen", SEEN.values(), ids=SEEN)
 async def test_second_reconcile_of_lease_writes_nothing(server: Server, world: World, seen: Observed) -> None:
-    """If the lease has a holder, the check is repeated after the term ends."""
+    """If the lease has a holder, the test checks idempotence again after the holder's term ends."""
     seen = placed(seen, world)
     seen = await server.look(seen)
     assert [one for one in plan(seen) if not (seen.declare_error and isinstance(one, Declare))] == []
@@ -204,7 +204,7 @@ async def test_second_reconcile_of_operator_managed_quorum_writes_nothing(
 
 
 async def test_manually_added_endpoint_is_removed_from_operator_managed_quorum(server: Server, namespace: str) -> None:
-    """Otherwise, clients would always try the wrong endpoint first."""
+    """If the added endpoint remained, clients would always try the wrong endpoint first."""
     made = {"apiVersion": LEADER_QUORUM.api_version, "kind": LEADER_QUORUM.name, "metadata": {"name": namespace}}
     wanted = {**made, "spec": {"endpoints": ["127.0.0.1:1", "127.0.0.1:2"], "clusterUID": CLUSTER}}
     await server.run(plan_own_quorum(wanted, None, ""))

@@ -1,4 +1,4 @@
-"""kubectl gets a warning about a LeaderLease or a pod in a namespace that the operator does not serve."""
+"""kubectl gets a warning for a LeaderLease or pod in a namespace that the operator does not watch."""
 
 import base64
 import json

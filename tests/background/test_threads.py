@@ -1,4 +1,4 @@
-"""Single calls in daemon threads (``background/threads.py``)."""
+"""Running a function in its own daemon thread (``background/threads.py``)."""
 
 import asyncio
 import threading
@@ -18,7 +18,7 @@ async def test_function_runs_in_a_named_daemon_thread():
     assert (thread.name, thread.daemon) == ("probe", True)
 
 
-async def test_exception_of_the_function_reaches_the_callback():
+async def test_exception_raised_in_thread_is_passed_to_callback():
     assert isinstance(await outcome_of(lambda: 1 / 0), ZeroDivisionError)
 
 

@@ -40,7 +40,7 @@ def test_wait_budget_refills_within_two_seconds(repaid_at_s: float, allowed_s: f
     assert allowance_s(repaid_at_s, 10) == pytest.approx(allowed_s)
 
 
-def test_waiting_for_hung_worker_happens_once_and_exhausts_shared_budget(
+def test_wait_briefly_blocks_only_once_for_hung_worker_and_uses_up_time_budget(
     hung: tuple[Worker, threading.Event], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (worker, _), waits = hung, []

@@ -24,7 +24,7 @@ from support.waiting import until
 BUILT = ROOT / "build" / "cert-manager"
 SPACE = "shop"
 LEASE_S = 30
-"""Longer than any pause on a busy machine, so that only a certificate renewal could cause a lost lease."""
+"""The lease duration. It exceeds any pause on a busy machine, so only certificate renewal could cause a lost lease."""
 CERTIFICATES = f"/apis/cert-manager.io/v1/namespaces/{NAMESPACE}/certificates"
 LEASE = f"/apis/leaderlease.dev/v1alpha1/namespaces/{SPACE}/leaderleases/billing"
 VALUES = {"operator": {"replicas": 1, "logLevel": "debug"}, "tls": {"mode": "certManager"}}
@@ -95,7 +95,7 @@ def cert_manager(api: ApiServer, tmp_path: Path) -> Iterator[CertManager]:
 
 
 def secret(api: ApiServer, name: str, key: str) -> bytes:
-    """Return one entry of a Secret of the release."""
+    """Return the decoded value of a key in one of the release's Secrets."""
     return base64.b64decode(api.get(f"/api/v1/namespaces/{NAMESPACE}/secrets/{name}")["data"][key])
 
 

@@ -74,7 +74,10 @@ def test_pods_pass_restricted_pod_security_level(helm: Helm, api: ApiServer, tit
 
 
 def test_restricted_pod_security_level_rejects_nodes_with_fix_owner(helm: Helm, api: ApiServer) -> None:
-    """fixOwner runs as root, as documented. The rejection also shows that the namespace enforces the level."""
+    """The fixOwner init container runs as root, as documented.
+
+    The rejection also confirms that the test namespace enforces the `restricted` Pod Security level.
+    """
     labels = {"pod-security.kubernetes.io/enforce": "restricted"}
     body = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "restricted", "labels": labels}}
     api.apply(body, "/api/v1/namespaces")

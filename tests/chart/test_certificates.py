@@ -23,7 +23,7 @@ from support.waiting import until
 
 SPACE = "shop"
 LEASE_S = 30
-"""Longer than any pause on a busy machine, so that only the rotation could cause a lost lease."""
+"""The lease duration. It exceeds any pause on a busy machine, so only the CA rotation could cause a lost lease."""
 EXPIRES_SOON = "CertificateExpiresSoon"
 LEAVES = ("node", "operator", "webhook")
 LEASES = f"/apis/leaderlease.dev/v1alpha1/namespaces/{SPACE}/leaderleases"
@@ -71,14 +71,14 @@ class Site:
             self.api.request("PATCH", path, {"data": {"ca.crt": pem}}, content="application/merge-patch+json")
 
     def write(self, leaf: str, spec: dict[str, Any], signer: Authority, *trusted: Authority) -> None:
-        """Write one Secret."""
+        """Issue a certificate from ``signer``, and store it with the ``trusted`` CAs in the Secret for ``leaf``."""
         body = secret(f"corporate-{leaf}", signer.issue(spec), *trusted)
         self.api.apply(body, f"/api/v1/namespaces/{NAMESPACE}/secrets")
 
 
 @contextmanager
 def running(site: Site) -> Iterator[None]:
-    """Run an installation."""
+    """Start the installation's processes, and stop them when the block exits."""
     try:
         site.installation.start()
         yield
@@ -120,7 +120,9 @@ def test_leader_keeps_its_term_during_ca_rotation(helm: Helm, api: ApiServer, tm
         assert "Traceback" not in node.log.read_text()
 
 
-def test_quorum_warns_about_each_certificate_that_was_not_renewed(helm: Helm, api: ApiServer, tmp_path: Path) -> None:
+def test_quorum_status_warns_about_each_certificate_that_expires_soon(
+    helm: Helm, api: ApiServer, tmp_path: Path
+) -> None:
     """The operator must detect the expiring node certificate without access to its file."""
 
     def warning() -> str:

@@ -1,4 +1,4 @@
-"""Helm's conventions: subcharts, null, and the values of earlier releases."""
+"""The chart's support for use as a subchart, null values, and values reused from earlier releases."""
 
 import json
 import shutil
@@ -17,7 +17,7 @@ pytestmark = pytest.mark.chart
 
 DEFAULTS = yaml.safe_load((CHART / "values.yaml").read_text())
 JOB = {"tls": {"mode": "job"}}
-"""The default mode makes new certificates in each rendering."""
+"""Values that make rendering deterministic. The default TLS mode generates new certificates on every render."""
 REMOVED = {
     "podSecurityContext": None,
     "containerSecurityContext": {"seccompProfile": None},
@@ -28,7 +28,7 @@ REMOVED = {
 
 
 def render(helm: Helm, chart: Path, values: dict[str, Any]) -> list[dict[str, Any]]:
-    """Return the objects of a chart."""
+    """Render a chart with the given values and return the resulting objects."""
     done = helm.run("template", "shop", str(chart), "-n", NAMESPACE, "--kube-version", KUBE_VERSION, values=values)
     assert done.returncode == 0, done.stderr
     return read(done.stdout)
@@ -46,7 +46,7 @@ def parent(home: Path, values: dict[str, Any], **dependency: Any) -> Path:
 
 
 def with_defaults(home: Path, values: str) -> Path:
-    """Return our chart with other defaults. This is what `helm upgrade --reuse-values` renders."""
+    """Copy the chart with a different values.yaml, to simulate `helm upgrade --reuse-values`. Return its path."""
     chart = shutil.copytree(CHART, home / "leaderlease")
     (chart / "values.yaml").write_text(values)
     return chart
@@ -66,14 +66,14 @@ def assert_removed(objects: list[dict[str, Any]]) -> None:
     assert "NetworkPolicy" not in {one["kind"] for one in objects}
 
 
-def test_condition_of_a_parent_chart_switches_the_chart_on_and_off(helm: Helm, tmp_path: Path) -> None:
+def test_parent_chart_condition_enables_and_disables_subchart(helm: Helm, tmp_path: Path) -> None:
     values = {"leaderlease": {"enabled": True}, "global": {"region": "north"}}
     chart = parent(tmp_path, values, condition="leaderlease.enabled")
     assert pick(render(helm, chart, {}), "StatefulSet")["metadata"]["name"] == "shop-leaderlease-node"
     assert render(helm, chart, {"leaderlease": {"enabled": False}}) == []
 
 
-def test_tag_of_a_parent_chart_switches_the_chart_on_and_off(helm: Helm, tmp_path: Path) -> None:
+def test_parent_chart_tag_enables_and_disables_subchart(helm: Helm, tmp_path: Path) -> None:
     chart = parent(tmp_path, {"tags": {"leases": False}}, tags=["leases"])
     assert render(helm, chart, {}) == []
     assert pick(render(helm, chart, {"tags": {"leases": True}}), "StatefulSet")
@@ -86,11 +86,11 @@ def test_subchart_alias_is_used_in_object_names(helm: Helm, tmp_path: Path, alia
     assert (nodes["metadata"]["name"], nodes["spec"]["replicas"]) == (f"shop-{name}-node", 5)
 
 
-def test_null_removes_a_value(helm: Helm) -> None:
+def test_setting_a_value_to_null_removes_its_default(helm: Helm) -> None:
     assert_removed(render(helm, CHART, REMOVED))
 
 
-def test_null_removes_a_value_of_a_subchart(helm: Helm, tmp_path: Path) -> None:
+def test_setting_a_subchart_value_to_null_removes_its_default(helm: Helm, tmp_path: Path) -> None:
     assert_removed(render(helm, parent(tmp_path, {}), {"leaderlease": REMOVED}))
 
 
@@ -113,7 +113,7 @@ def test_every_value_can_be_null(helm: Helm) -> None:
 def test_reuse_values_from_earlier_release_gets_defaults_for_new_values(
     helm: Helm, tmp_path: Path, release: Release
 ) -> None:
-    """If this fails for a new value, add it to `$since` in _helpers.tpl."""
+    """If this test fails after you add a chart value, add that value to `$since` in _helpers.tpl."""
     chart = with_defaults(tmp_path, (unpack(release).root / "charts" / "leaderlease" / "values.yaml").read_text())
     assert render(helm, chart, JOB) == render(helm, CHART, JOB)
     objects = render(helm, chart, {"node": {"topologySpread": None}, "webhook": {"port": 10250}})
@@ -123,7 +123,7 @@ def test_reuse_values_from_earlier_release_gets_defaults_for_new_values(
     assert pod["securityContext"] == DEFAULTS["podSecurityContext"]
 
 
-def test_renew_before_of_each_tls_mode_is_passed_to_operator(helm: Helm) -> None:
+def test_renew_before_setting_is_passed_to_operator_in_every_tls_mode(helm: Helm) -> None:
     def seconds(tls: dict[str, Any]) -> int:
         text = pick(render(helm, CHART, {"tls": tls}), "ConfigMap", "-operator")["data"]["quorum.yaml"]
         return int(yaml.safe_load(text)["metadata"]["annotations"]["leaderlease.dev/renew-before"])

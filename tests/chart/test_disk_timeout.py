@@ -1,4 +1,4 @@
-"""The disk timeout reaches the nodes, and nothing in the chart cuts short the wait after a power loss."""
+"""The chart passes the disk timeout to the nodes, and its timeouts allow for their startup delay after a power loss."""
 
 import json
 import re
@@ -13,12 +13,12 @@ pytestmark = pytest.mark.chart
 HELM_TIMEOUT_S = 300
 """The default of ``helm --timeout``."""
 START_S = 60
-"""Allowance for scheduling, the volume and the start of a pod."""
+"""The time allowed for scheduling a pod, attaching its volume and starting it."""
 
 
 @pytest.mark.parametrize("asked_s", [None, int(PROOF_MIN_S), int(PROOF_MAX_S)])
-def test_probes_and_rollout_deadline_allow_for_wait_after_power_loss(helm: Helm, asked_s: int | None) -> None:
-    """``process/test_disk_timeout.py`` checks that ``/livez`` responds during this wait."""
+def test_probes_and_rollout_deadline_tolerate_startup_delay_after_power_loss(helm: Helm, asked_s: int | None) -> None:
+    """``process/test_disk_timeout.py`` checks that ``/livez`` responds while a node waits after a power loss."""
     objects = read(helm.text({"node": {"diskTimeoutSeconds": asked_s}}))
     [node] = pick(objects, "StatefulSet")["spec"]["template"]["spec"]["containers"]
     [timeout_s] = [float(one["value"]) for one in node["env"] if one["name"] == "LEADERLEASE_DISK_TIMEOUT"]
@@ -29,7 +29,7 @@ def test_probes_and_rollout_deadline_allow_for_wait_after_power_loss(helm: Helm,
     assert rollout["spec"]["progressDeadlineSeconds"] > heir_wait_s(timeout_s) + START_S
 
 
-def test_default_and_documented_helm_timeouts_cover_wait_after_power_loss() -> None:
+def test_default_and_documented_helm_timeouts_exceed_startup_delay_after_power_loss() -> None:
     assert heir_wait_s(PROOF_S) + START_S < HELM_TIMEOUT_S
     minutes = re.search(r"helm upgrade .* --timeout (\d+)m", (ROOT / "docs" / "upgrade.md").read_text())
     assert minutes is not None

@@ -44,7 +44,10 @@ def test_ipv6_listen_address_is_accepted_with_or_without_brackets(helm: Helm) ->
 
 
 def test_default_network_policy_allows_any_source_except_on_peer_port(helm: Helm) -> None:
-    """The open rules omit `from`, because a namespace selector excludes host-network pods and external clients."""
+    """Rules that allow any source omit `from`.
+
+    A namespace selector would exclude host-network pods and external clients.
+    """
     for title, is_narrow in (("defaults", False), ("egress", True)):
         policy = pick(helm.objects(title), "NetworkPolicy", "-node")["spec"]
         for port in ("client", "http"):

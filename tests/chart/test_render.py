@@ -21,7 +21,7 @@ render = importlib.util.module_from_spec(_spec)
 _spec.loader.exec_module(render)
 
 CLUSTER_WIDE = re.compile("Cluster.*|CustomResourceDefinition|MutatingWebhookConfiguration")
-"""Kinds of objects without a namespace; their names may have 253 characters."""
+"""Matches the cluster-scoped kinds, whose object names can be up to 253 characters long."""
 EVERY = pytest.mark.parametrize("title", VALUES)
 
 
@@ -109,8 +109,8 @@ def test_default_user_and_group_ids_are_omitted_on_openshift(helm: Helm) -> None
     assert pick(own, "StatefulSet")["spec"]["template"]["spec"]["securityContext"]["runAsUser"] == 1000700000
 
 
-def test_null_removes_resources_constraints_and_delays(helm: Helm) -> None:
-    """Helm merges maps with their defaults, so null is the only way to remove one."""
+def test_null_values_remove_resources_spread_constraints_and_pod_delays(helm: Helm) -> None:
+    """Helm merges user-supplied maps with the defaults, so only null can remove a default map."""
     removed = {"resources": None, "topologySpread": {"host": None, "zone": None}}
     values = {
         "node": {**removed, "preStopSleepSeconds": None, "minReadySeconds": None},
@@ -127,7 +127,7 @@ def test_null_removes_resources_constraints_and_delays(helm: Helm) -> None:
 
 
 def test_object_specific_labels_override_common_labels(helm: Helm) -> None:
-    """Prometheus and Grafana find their objects by these labels."""
+    """Prometheus and Grafana use labels to discover the monitors, alert rules and dashboard."""
     labels = {"release": "prometheus", "app.kubernetes.io/name": "x", "app.kubernetes.io/component": "y"}
     for monitor, kind in (("podMonitor", "PodMonitor"), ("serviceMonitor", "ServiceMonitor")):
         metrics = {key: {"enabled": True, "labels": labels} for key in (monitor, "prometheusRule", "dashboard")}
@@ -273,7 +273,7 @@ def test_nodes_and_leaderquorum_get_the_same_cluster_uid(helm: Helm) -> None:
     ids=["default", "default of 0.1.0", "own"],
 )
 def test_alert_has_runbook_command_and_optional_runbook_url(helm: Helm, url: str, link: str | None) -> None:
-    """The command names this release's operator. The link is added only if runbookURL is an absolute URL."""
+    """The runbook command refers to this release's operator. A link is added only if runbookURL is an absolute URL."""
     values = {
         "fullnameOverride": "elections",
         "metrics": {"prometheusRule": {"enabled": True, "runbookURL": url}},

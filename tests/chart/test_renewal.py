@@ -49,7 +49,7 @@ class Site:
         assert done.returncode == 0, done.stderr
 
     def helm(self, verb: str, *arguments: str) -> str:
-        """Run a command of Helm that takes no values. Return its error, or an empty string."""
+        """Run a Helm command that takes no values. Return its stderr if it fails, or an empty string otherwise."""
         command = ["helm", verb, "leaderlease", *arguments, *self._where, "--no-hooks"]  # no Job controller is running
         environ = {"PATH": os.environ["PATH"], "HOME": str(self._home)}
         done = subprocess.run(command, capture_output=True, text=True, timeout=120, env=environ)
@@ -97,9 +97,10 @@ class Site:
         kubectl(self._api, "annotate", "secret", f"leaderlease-{kind}-ca", "leaderlease.dev/rotate=1", *self._where[:2])
 
     def connect(self, url: str, bundle: bytes) -> None:
-        """Send the reviews of Secrets to a URL. This API server cannot reach a Service.
+        """Send admission requests for Secrets to ``url``, because the test API server cannot reach a Service.
 
-        A copy of the chart's entry is called first. After its patch, the chart's own entry no longer matches.
+        This registers a copy of the chart's webhook, which is called first. Once the copy has patched a request, the
+        chart's own webhook no longer matches that request.
         """
         found = self._api.get(self._webhooks)
         entry = {**found["webhooks"][2], "clientConfig": {"url": url, "caBundle": base64.b64encode(bundle).decode()}}
@@ -135,7 +136,7 @@ def site(helm: Helm, api: ApiServer, tmp_path: Path) -> Site:
 
 @pytest.fixture(scope="module")
 def webhook(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, bytes]]:
-    """The operator's webhook: its URL and its CA."""
+    """Run the operator's webhook, and yield its URL and CA certificate."""
     authority, file = trustme.CA(), tmp_path_factory.mktemp("webhook") / "tls.pem"
     authority.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(file)
     with subprocess.Popen([sys.executable, "-P", lone_webhook.__file__, str(file)], stdout=subprocess.PIPE) as process:

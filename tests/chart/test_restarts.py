@@ -31,7 +31,7 @@ def test_nodes_use_on_delete_strategy_when_operator_is_deployed(
 
 @pytest.mark.parametrize("title", ["defaults", "two namespaces", "a long name"])
 def test_operator_has_permission_to_restart_nodes_and_write_their_configmaps(helm: Helm, title: str) -> None:
-    """The operator needs these permissions in its own namespace, regardless of which namespaces it watches."""
+    """The operator must be able to manage the nodes in its own namespace, whichever namespaces it watches."""
     objects = helm.objects(title)
     nodes, rules = pick(objects, "StatefulSet"), pick(objects, "Role", "-nodes")["rules"]
     rights = {(resource, verb) for rule in rules for resource in rule["resources"] for verb in rule["verbs"]}
@@ -45,7 +45,7 @@ def test_operator_has_permission_to_restart_nodes_and_write_their_configmaps(hel
 
 
 @pytest.mark.parametrize("operators", [0, 1])
-def test_nodes_await_permit_only_when_operator_is_deployed(helm: Helm, operators: int) -> None:
+def test_await_permit_option_is_set_on_nodes_only_when_operator_is_deployed(helm: Helm, operators: int) -> None:
     nodes = pick(read(helm.text({"operator": {"replicas": operators}})), "StatefulSet")
     environ = nodes["spec"]["template"]["spec"]["containers"][0]["env"]
     assert ({"name": "LEADERLEASE_AWAIT_PERMIT", "value": "true"} in environ) == bool(operators)

@@ -1,4 +1,4 @@
-"""The rollout pod that tools wait for during node updates, node placement, and the fix-owner patch."""
+"""Node placement, the fix-owner patch, and the rollout pod that makes deployment tools wait for node updates."""
 
 import runpy
 from typing import Any

@@ -43,7 +43,7 @@ class Release:
         return {leaf: self.certificates(f"{leaf}-tls", "tls.crt")[0] for leaf in ("node", "operator", "webhook")}
 
     def trusted(self, leaf: str) -> list[x509.Certificate]:
-        """Return the trusted CAs in the Secret of a leaf certificate."""
+        """Return the trusted CA certificates that are stored in a leaf certificate's Secret."""
         return self.certificates(f"{leaf}-tls", "ca.crt")
 
     def bundle(self) -> list[x509.Certificate]:
@@ -53,16 +53,19 @@ class Release:
         return x509.load_pem_x509_certificates(base64.b64decode(text))
 
     def lose(self, kind: str) -> None:
-        """Delete the Secret of a CA."""
+        """Delete the Secret that stores the node CA or the webhook CA."""
         kubectl(self._api, "delete", "secret", "-n", NAMESPACE, f"leaderlease-{kind}-ca")
 
     def annotate(self, kind: str, name: str, value: str) -> None:
-        """Annotate the Secret of a CA."""
+        """Annotate the Secret that stores the node CA or the webhook CA."""
         what = (f"leaderlease-{kind}-ca", f"leaderlease.dev/{name}={value}")
         kubectl(self._api, "annotate", "secret", "-n", NAMESPACE, "--overwrite", *what)
 
     def forge(self, kind: str, name: str, value: str) -> None:
-        """Change an annotation of the chart as if Helm had written it. Helm 4 refuses a field that kubectl owns."""
+        """Change an annotation on a CA Secret while keeping Helm as its field manager.
+
+        Helm 4 would refuse to update a field that kubectl owns.
+        """
         secret = f"leaderlease-{kind}-ca"
         owners = self._api.request("GET", f"/api/v1/namespaces/{NAMESPACE}/secrets/{secret}")["metadata"]
         self.annotate(kind, name, value)

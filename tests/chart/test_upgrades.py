@@ -40,7 +40,7 @@ def release(helm: Helm, api: ApiServer) -> None:
 def test_upgrade_that_changes_immutable_value_is_rejected(
     helm: Helm, api: ApiServer, changes: Any, told: tuple[str, ...]
 ) -> None:
-    """Otherwise, the upgrade would fail halfway or withdraw the leases."""
+    """Applying such a change would make the upgrade fail halfway, or would withdraw the lease declarations."""
     where = ("--namespace", NAMESPACE, "--kubeconfig", str(api.kubeconfig))
     found = helm.run("upgrade", NAME, str(CHART), *where, values={**VALUES, **changes})
     assert found.returncode != 0
@@ -76,8 +76,11 @@ def test_upgrade_leaves_resizing_to_the_operator(helm: Helm, api: ApiServer) -> 
     assert yaml.safe_load(get("configmap", "operator")["data"]["quorum.yaml"])["spec"]["replicas"] == 1
 
 
-def test_release_name_may_start_with_digit_only_if_service_names_may(helm: Helm, api: ApiServer) -> None:
-    """Kubernetes accepts such Service names from 1.36. On older versions, the chart suggests fullnameOverride."""
+def test_release_name_with_leading_digit_is_accepted_only_if_valid_for_services(helm: Helm, api: ApiServer) -> None:
+    """Kubernetes 1.36 and later accept Service names that start with a digit.
+
+    On older versions, the chart fails and suggests fullnameOverride.
+    """
     kubectl(api, "create", "namespace", "digit")
     values = {**VALUES, "quorum": {"name": "digit"}, "operator": {"replicas": 0}}
     service = {"metadata": {"name": "1st"}, "spec": {"ports": [{"port": 80}]}}
@@ -98,7 +101,7 @@ def test_release_name_may_start_with_digit_only_if_service_names_may(helm: Helm,
 def test_upgrade_without_operator_is_rejected_only_if_it_risks_the_majority(
     helm: Helm, api: ApiServer, replicas: int, ready: int, is_last_ready: bool, is_accepted: bool
 ) -> None:
-    """Other upgrades must be allowed, because users need them to repair nodes that fail to start."""
+    """Upgrades that do not endanger the majority must be allowed, so that users can repair nodes that fail to start."""
     name = f"alone-{replicas}-{ready}-{int(is_last_ready)}"
     values = {**VALUES, "fullnameOverride": "alone", "quorum": {"name": name}, "tls": {"mode": "job"}}
     values |= {"node": {"replicas": replicas}, "operator": {"replicas": 0}}

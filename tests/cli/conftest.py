@@ -53,7 +53,7 @@ def ask(cli: Cli, endpoints: str, monkeypatch: pytest.MonkeyPatch) -> Cli:
 
 @pytest.fixture
 def run_inject(cli: Cli, tmp_path: Path) -> Cli:
-    """Run ``leaderlease inject`` on a text, or on bytes."""
+    """A function that runs ``leaderlease inject`` on a manifest given as a string or as bytes."""
 
     def inject(text: str | bytes, *options: str) -> Ran:
         file = tmp_path / "in.yaml"

@@ -20,11 +20,11 @@ from support.refusals import names, refused
 from support.waiting import until
 
 NOBODY = "127.0.0.1:9"
-"""Nothing listens at the discard port."""
+"""An address that refuses connections, because nothing listens on the discard port."""
 
 
 class Files(NamedTuple):
-    """The PEM files of a CA and of a certificate that it signed for 127.0.0.1."""
+    """Paths to a CA certificate, a certificate that it signed for 127.0.0.1, and that certificate's key."""
 
     ca: Path
     cert: Path
@@ -172,8 +172,13 @@ def test_client_connects_with_same_tls_flags_as_node(cli: Cli, secured: str, fil
     assert "1 node" in ran.out
 
 
-def test_status_without_a_certificate_shows_why_a_node_waits(cli: Cli, files: Files, tmp_path: Path) -> None:
-    """A waiting node cannot verify tokens, so a client without a certificate gets only the reason for the wait."""
+def test_status_without_client_certificate_shows_why_node_is_waiting_to_start(
+    cli: Cli, files: Files, tmp_path: Path
+) -> None:
+    """A node that is waiting to start cannot verify tokens.
+
+    A client without a certificate therefore receives only the reason why the node is waiting.
+    """
     quorum = LocalQuorum(tmp_path, 1, options=(*files.flags(), "--auth", "tokens", "--era", "1"))
     try:
         quorum.launch()

@@ -1,4 +1,4 @@
-"""``leaderlease declarations``: the backup of the declarations, against real nodes."""
+"""Backing up and restoring lease declarations with ``leaderlease declarations``, against real nodes."""
 
 import io
 import json
@@ -45,7 +45,7 @@ def test_applying_an_export_restores_every_field(ask: Cli, endpoints: str, tmp_p
         assert client.declaration(f"{prefix}later").spec is not None
 
 
-def test_export_is_read_from_standard_input_and_listed(ask: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_declarations_applied_from_stdin_appear_in_listing(ask: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
     text = b"items:\n- {name: piped/x, duration_ms: 2000, identities: [a, b]}\n"
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(text)))
     assert ask("declarations", "--apply", "-").out == "declarations applied: 1\n"
@@ -79,7 +79,7 @@ def test_file_with_an_invalid_item_is_rejected_without_applying_any_item(
 
 
 @pytest.mark.parametrize("text", [None, "", "NAME  DURATION\n", "items: {", "[]"])
-def test_file_that_is_not_an_export_is_refused(ask: Cli, tmp_path: Path, text: str | None) -> None:
+def test_apply_rejects_missing_or_malformed_file(ask: Cli, tmp_path: Path, text: str | None) -> None:
     file = tmp_path / "backup.yaml"
     if text is not None:
         file.write_text(text)

@@ -1,4 +1,4 @@
-"""What ``status`` and ``quorum recover`` conclude from the answers of several nodes (F2, F4)."""
+"""How ``status`` and ``quorum recover`` diagnose a quorum from the responses of several nodes (F2, F4)."""
 
 from typing import Any
 
@@ -23,7 +23,10 @@ SILENT = Seen("silent:7400", failure="connection refused")
 
 
 def founded(disks: str, era: int = 0, origin: str = ORIGIN) -> Configuration:
-    """Each letter is a disk. ``a`` and ``A`` are two disks of the node ``a``."""
+    """Return an initial membership configuration with one member for each letter in ``disks``.
+
+    Each letter identifies a disk. ``a`` and ``A`` are different disks that both belong to node ``a``.
+    """
     return first_configuration(cluster_of(origin, era), {one: (one.lower(), f"{one}:7401") for one in disks}, era)
 
 
@@ -137,7 +140,7 @@ def test_next_era_exceeds_highest_era_recorded_by_any_node(cluster: str, record:
     assert next_era(cluster, nodes) == 5
 
 
-def test_next_era_can_be_derived_from_node_of_earlier_release() -> None:
+def test_next_era_can_be_derived_from_node_running_an_older_version() -> None:
     old = replace(voter("a", founded("abc", 1), works=False), standing=None)
     assert next_era(cluster_of(ORIGIN, 1), [old]) == 2
 

@@ -32,7 +32,7 @@ def test_relative_links_are_rewritten_as_help_commands(cli) -> None:
     assert "(`leaderlease help disks`)" in cli("help", "MemberDown").out
 
 
-def test_runbook_includes_first_commands_section(cli) -> None:
+def test_runbook_page_includes_initial_troubleshooting_commands(cli) -> None:
     """The reader should not have to open a second page to start troubleshooting."""
     shown = cli("help", "LeaderLeaseQuorumLost").out
     assert "\n## First commands\n" in shown

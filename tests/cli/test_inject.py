@@ -75,7 +75,10 @@ def test_lease_option_adds_inject_label_to_unlabelled_workload(run_inject: Cli) 
 
 
 def test_tls_ca_is_embedded_only_if_valid_and_free_of_private_keys(run_inject: Cli, tmp_path: Path) -> None:
-    """The file is decoded as clients decode it. Private keys are rejected because the annotation is public."""
+    """The CA file may use any encoding that clients accept.
+
+    Private keys are rejected, because the contents are stored in a publicly readable pod annotation.
+    """
     pem = trustme.CA().cert_pem.bytes().decode()
     text = yaml.safe_dump(workload("Deployment"))
     indented = "".join(f"    {line}\r\n" for line in pem.splitlines())

@@ -80,7 +80,7 @@ EXTRAS = {
 
 
 @pytest.mark.parametrize("extra", EXTRAS.values(), ids=EXTRAS)
-def test_unusual_yaml_is_kept_in_a_pod_and_in_other_objects(run_inject: Cli, extra: str) -> None:
+def test_unusual_yaml_syntax_is_preserved_in_pods_and_other_objects(run_inject: Cli, extra: str) -> None:
     other = f"{OTHER}data:\n{extra}\n---\n"
     out = injected(run_inject(f"{other}{POD}{extra}\n"))
     assert out.startswith(other)
@@ -98,12 +98,12 @@ STREAMS = {
 
 
 @pytest.mark.parametrize("text", STREAMS.values(), ids=STREAMS)
-def test_yaml_streams_keep_every_line(run_inject: Cli, text: str) -> None:
+def test_inject_preserves_every_line_of_multi_document_yaml(run_inject: Cli, text: str) -> None:
     assert keeps_lines(text, injected(run_inject(text), 2))
 
 
 @pytest.mark.parametrize("between", ["", " ", "\n", "\n\n\t", "\nnull\n", "\n---\n", "\n--- # next\n"])
-def test_consecutive_json_objects_stay_json(run_inject: Cli, between: str) -> None:
+def test_concatenated_json_objects_are_injected_and_output_as_json(run_inject: Cli, between: str) -> None:
     single = injected(run_inject(JSON_POD)).strip()
     assert json.loads(single)["spec"]["initContainers"]
     assert injected(run_inject(JSON_POD + between + JSON_POD), 2) == f"{single}{between}{single}\n"
@@ -128,7 +128,7 @@ def test_last_duplicate_label_or_annotation_wins(run_inject: Cli) -> None:
 
 
 @pytest.mark.parametrize("field", ["hostNetwork: n", "terminationGracePeriodSeconds: 3e1"])
-def test_booleans_and_integers_are_accepted_in_all_spellings(run_inject: Cli, field: str) -> None:
+def test_alternative_yaml_notations_for_booleans_and_integers_are_accepted(run_inject: Cli, field: str) -> None:
     text = f"{POD}    ports: [{{containerPort: 80.0}}, {{containerPort: 0o17}}]\n  {field}\n"
     assert keeps_lines(text, injected(run_inject(text)))
 
@@ -217,7 +217,7 @@ def test_bytes_that_are_not_utf_8_are_replaced_with_a_warning(run_inject: Cli) -
     ("text", "line"),
     [(f"{OTHER}...\n{POD}", 5), (f"---\n{JSON_POD}\n{JSON_POD}\n", 3), ("{kind: A}\n{kind: B}\n", 2)],
 )
-def test_text_that_kubectl_ignores_gets_a_warning(run_inject: Cli, text: str, line: int) -> None:
+def test_inject_warns_about_input_that_kubectl_would_ignore(run_inject: Cli, text: str, line: int) -> None:
     ran = run_inject(text)
     assert ran.code == 0
     names(ran.err, f"line {line}:", "kubectl", "---")

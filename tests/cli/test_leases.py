@@ -25,7 +25,7 @@ LOCK = "shop/migration"
 
 @pytest.fixture(scope="module", autouse=True)
 def holder(endpoints: str) -> Iterator[blocking.Client]:
-    """Alice holds a lease and a lock, for all tests of this module."""
+    """A client that holds a lease and a permanent lock as "alice" during all tests in this module."""
     with (
         blocking.connect(endpoints) as client,
         client.acquire(NAME, "alice", duration="3s"),
@@ -86,7 +86,7 @@ def test_get_without_matches_succeeds_with_notice_on_stderr(ask: Cli) -> None:
     assert "nowhere/" in ran.err
 
 
-def test_get_of_an_unknown_lease_fails(ask: Cli) -> None:
+def test_get_fails_for_unknown_lease(ask: Cli) -> None:
     refused(ask("get", "shop/none"), 1, ("shop/none", said.NEVER_HELD))
 
 
@@ -183,7 +183,7 @@ def test_mode_option_is_case_insensitive(ask: Cli) -> None:
 
 
 def test_transfer_hands_lease_to_named_candidate(ask: Cli, endpoints: str) -> None:
-    """Bob gets the lease although Carol started first. The command returns once he holds it."""
+    """Bob gets the lease although Carol started campaigning first. The command returns once Bob is the holder."""
     with Candidate(endpoints, "ops/t", "alice") as alice:
         alice.wait()
         with Candidate(endpoints, "ops/t", "carol"), Candidate(endpoints, "ops/t", "bob"):
@@ -204,7 +204,7 @@ def test_transfer_reaches_candidate_connected_to_another_node(cli: Cli, quorum: 
             assert ran.out == "ops/far: alice -> bob, term 1 -> 2\n", ran.err
 
 
-def test_transfer_fails_if_the_holder_gets_the_lease_again(ask: Cli, endpoints: str) -> None:
+def test_transfer_fails_if_holder_reacquires_the_lease(ask: Cli, endpoints: str) -> None:
     with blocking.connect(endpoints) as client, ThreadPoolExecutor(1) as pool:
         first = client.acquire("ops/again", "alice")
 
@@ -218,7 +218,7 @@ def test_transfer_fails_if_the_holder_gets_the_lease_again(ask: Cli, endpoints: 
         second.result().release()
 
 
-def test_transfer_to_a_candidate_with_the_identity_of_the_holder_succeeds(ask: Cli, endpoints: str) -> None:
+def test_transfer_succeeds_when_candidate_has_same_identity_as_holder(ask: Cli, endpoints: str) -> None:
     with Candidate(endpoints, "ops/twins", "alice") as first:
         first.wait()
         with Candidate(endpoints, "ops/twins", "alice"):
@@ -248,7 +248,7 @@ def test_transfer_of_a_free_lease_fails(ask: Cli) -> None:
 
 
 def test_transfer_to_the_holder_is_refused(ask: Cli) -> None:
-    """Such a transfer would interrupt the holder without changing the leader."""
+    """A transfer to the current holder would interrupt its work without changing the leader."""
     refused(ask("transfer", NAME, "--to", "alice"), 2, ("alice", NAME))
 
 
@@ -280,7 +280,7 @@ def test_release_with_ended_flag_frees_lease_without_waiting_for_expiry(ask: Cli
 
 
 def test_revoke_succeeds_only_with_current_term(ask: Cli, holder: blocking.Client) -> None:
-    """This stops an administrator from revoking a grant other than the one they inspected."""
+    """Requiring the term prevents an administrator from revoking a different grant than the one they inspected."""
     holder.acquire("ops/lock", "alice", duration="never")
     refused(ask("release", "ops/lock", "--revoke", "--term", "4"), 77, ("ops/lock", "term 4", "1"))
     assert ask("release", "ops/lock", "--revoke").code == 2
@@ -352,6 +352,6 @@ def test_terminal_control_characters_are_escaped_in_output(capsys: pytest.Captur
 
 
 def test_transfer_to_unknown_candidate_fails_and_keeps_holder(ask: Cli) -> None:
-    """Otherwise, the holder would release the lease to a candidate that the user did not choose."""
+    """If the transfer went ahead, the lease would pass to a candidate that the user did not choose."""
     refused(ask("transfer", NAME, "--to", "nobody"), 1, ("--to", "nobody", NAME))
     assert json.loads(ask("get", NAME, "-o", "json").out)["holder"]["name"] == "alice"

@@ -1,4 +1,4 @@
-"""Real nodes move to other hosts and addresses, or begin a later era, while their clients keep running (F5, F11)."""
+"""Clients keep running while real nodes move to other hosts and addresses, or recover into a new era (F5, F11)."""
 
 import asyncio
 import contextlib
@@ -42,7 +42,7 @@ def start_sidecar(hosts: Hosts, home: Path, members: list[Host], duration: str =
 
 
 def start_wrapper(hosts: Hosts, home: Path, members: list[Host], *options: str) -> Program:
-    """Start a wrapper whose command prints its term, and then sleeps."""
+    """Start ``leaderlease run`` with a command that prints its term and then sleeps."""
     wrapper = Program("wrapper", home / "wrapper.log")
     hosts.programs.append(wrapper)
     lease = ("--lease", "shop/wrapper", "--endpoints", ",".join(hosts.endpoints(*members)), *hosts.tls_options)
@@ -161,7 +161,9 @@ def test_remove_succeeds_when_client_can_only_reach_the_removed_node(hosts: Host
 
 
 @pytest.mark.nightly
-def test_watchdog_releases_lease_of_killed_wrapper_after_quorum_moves(hosts: Hosts, tmp_path: Path) -> None:
+def test_watchdog_releases_lease_when_run_is_killed_after_quorum_moves_to_new_host(
+    hosts: Hosts, tmp_path: Path
+) -> None:
     members = hosts.found("a")
     wrapper = start_wrapper(hosts, tmp_path, members, "--duration", "10m", "--release-on-death")
     until("the command runs", lambda: "works under 1" in wrapper.output)
@@ -176,7 +178,7 @@ def test_watchdog_releases_lease_of_killed_wrapper_after_quorum_moves(hosts: Hos
 
 @pytest.mark.nightly
 async def test_two_learners_replace_the_only_member_in_one_change(hosts: Hosts) -> None:
-    """The learners are not in each other's ``--peers``. One listens on 0.0.0.0 with an ephemeral port."""
+    """The two joining nodes do not list each other in ``--peers``. Node b listens on 0.0.0.0 with an ephemeral port."""
     (first,) = hosts.found("a")
     learners = [hosts.join("b", [first], "--listen-client", "0.0.0.0:0"), hosts.join("c", [first])]
     until("both are learners", lambda: hosts.status(first, "learners") == 2)
@@ -205,8 +207,10 @@ async def test_node_specific_status_request_does_not_fail_over(hosts: Hosts) -> 
 
 
 @pytest.mark.nightly
-async def test_running_clients_move_to_later_era_and_reject_the_old_one(hosts: Hosts, tmp_path: Path) -> None:
-    """The old node restarts with its disk intact and has no knowledge of the later era."""
+async def test_running_clients_switch_to_recovered_quorum_and_reject_the_old_quorum(
+    hosts: Hosts, tmp_path: Path
+) -> None:
+    """The old node restarts with its disk intact, unaware that the quorum was recovered on another host."""
     (old,), new = hosts.found("a"), hosts.host("a")
     sidecar = start_sidecar(hosts, tmp_path, [old, new], "2s")
     sidecar.until_leader()

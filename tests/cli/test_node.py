@@ -27,7 +27,7 @@ from support.waiting import PATIENCE_S
 
 CLUSTER = "c0c0c0c0-0000-4000-8000-000000000001"
 NOBODY = "127.0.0.1:9"
-"""Nothing listens at the discard port."""
+"""An address that refuses connections, because nothing listens on the discard port."""
 _PR_CAPBSET_DROP, _CAP_DAC_OVERRIDE = 24, 1
 
 
@@ -54,7 +54,7 @@ def copy(disk: Path, tmp_path: Path) -> Path:
 
 @pytest.fixture
 def taken() -> Iterator[str]:
-    """An address where another program listens."""
+    """An address that is already in use by a listening socket."""
     with socket.create_server(("127.0.0.1", 0)) as server:
         yield f"127.0.0.1:{server.getsockname()[1]}"
 
@@ -217,7 +217,7 @@ def test_data_directory_of_another_member_is_rejected(cli: Cli, copy: Path) -> N
 
 
 def test_error_for_renamed_node_suggests_its_original_name(cli: Cli, copy: Path) -> None:
-    """The error must not suggest a new data directory, because that would permanently lose the member."""
+    """The error must not suggest a new data directory, because the quorum would then lose this member permanently."""
     refused(cli(*_node(copy, name="host-b", peers="host-b=127.0.0.1:0")), 78, "--name node-0")
 
 
@@ -317,7 +317,7 @@ def test_single_node_or_even_cluster_size_causes_warning(
 
 
 def test_duplicate_peer_address_causes_warning(cli: Cli, tmp_path: Path) -> None:
-    """This typo is hard to diagnose, because a node would connect to itself instead of its peer."""
+    """A duplicate address is hard to diagnose, because a node would connect to itself instead of its peer."""
     peers = f"node-0={NOBODY},node-1={NOBODY},node-2=127.0.0.1:0"
     ran = cli(*_node(tmp_path / "data", "--bootstrap-timeout", "0.1", peers=peers))
     names(ran.err, "node-0 and node-1", NOBODY)
@@ -326,7 +326,7 @@ def test_duplicate_peer_address_causes_warning(cli: Cli, tmp_path: Path) -> None
 # --- running node ---
 
 
-def test_log_of_a_bootstrap_has_no_warnings(quorum: LocalQuorum) -> None:
+def test_normal_bootstrap_logs_no_warnings(quorum: LocalQuorum) -> None:
     """It is normal for members to start at slightly different times."""
     for node in quorum.nodes:
         start, _, _ = node.log.read_text().partition(said.NODE_SERVES)

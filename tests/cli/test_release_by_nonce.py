@@ -40,7 +40,7 @@ def test_release_by_nonce_frees_permanent_lock_immediately(ask: Cli, endpoints: 
     assert ask("release", "nonce/lock", "--nonce", nonce).out == "nonce/lock released\n"
 
 
-def test_sdk_release_returns_false_and_warns_if_lease_must_still_expire(
+def test_sdk_release_returns_false_and_warns_if_lease_stays_held_until_expiry(
     endpoints: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     nonce = abandoned(endpoints, "nonce/sdk")

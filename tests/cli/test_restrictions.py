@@ -14,7 +14,7 @@ from support.commands import Cli
 from support.refusals import raises, refused
 
 NOTHING = ["", " ", "\t\n", "\u00a0", ",", " , ;", "[]", "[ ]", '[""]', '[" "]']
-"""Values that contain no items, such as scripts produce from unset variables."""
+"""List values that contain no items. Scripts produce such values from unset variables."""
 
 
 @pytest.fixture

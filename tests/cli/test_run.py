@@ -51,7 +51,7 @@ def test_invalid_option_exits_2_before_watchdog_is_forked(
 
 
 def test_large_modules_are_not_imported_before_watchdog_is_forked() -> None:
-    """The watchdog would keep these modules in memory for as long as the command runs."""
+    """The forked watchdog would keep every imported module in memory for as long as the command runs."""
     program = "import sys, leaderlease.cli.run, leaderlease.run.watchdog; print(*sys.modules)"
     loaded = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout.split()
     assert "leaderlease.run.watchdog" in loaded

@@ -50,7 +50,7 @@ def test_next_holder_waits_for_duration_and_lock_delay_after_let_expire(endpoint
         assert not lease.is_released
 
 
-def test_let_expire_refuses_a_permanent_lock_and_the_lease_of_another_client(endpoints: str) -> None:
+def test_let_expire_rejects_permanent_lock_and_lease_held_by_another_client(endpoints: str) -> None:
     with blocking.connect(endpoints) as client, blocking.connect(endpoints) as other:
         lock, lease = client.acquire("sdk/lock", "alice", duration="never"), other.acquire("sdk/other", "bob")
         with pytest.raises(ConfigError, match="permanent lock"):

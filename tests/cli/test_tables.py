@@ -69,7 +69,7 @@ def test_every_column_is_shown_and_no_line_wraps(draw: Draw, make: Callable[[], 
 
 
 @pytest.mark.parametrize("width", [80, 100, 120])
-def test_first_row_of_get_has_name_state_holder_and_term_in_full(draw: Draw, width: int) -> None:
+def test_get_does_not_truncate_typical_name_state_holder_or_term(draw: Draw, width: int) -> None:
     heading, row, *_ = draw(lease_table(), width)
     assert heading.split()[:4] == ["NAME", "STATE", "HOLDER", "TERM"]
     assert row.split()[:4] == ["production/billing", "held", PODS[0], str(TERM)]

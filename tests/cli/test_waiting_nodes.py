@@ -1,4 +1,4 @@
-"""``status`` for a waiting node, and the era and mark (highest known era) that ``node inspect`` shows."""
+"""``status`` output for a node that is waiting to start, and the recovery eras that ``node inspect`` shows."""
 
 import json
 import shutil
@@ -43,7 +43,7 @@ def test_inspect_shows_current_era_and_highest_known_era(cli: Cli, data: Path) -
     assert era_and_mark(cli, data) == (2, 5)
 
 
-def test_highest_known_era_falls_back_to_database_if_marks_file_is_missing(cli: Cli, data: Path) -> None:
+def test_highest_known_era_is_read_from_database_if_its_file_is_missing(cli: Cli, data: Path) -> None:
     (data / files.MARKS).unlink()
     assert era_and_mark(cli, data) == (2, 2)
     set_aside(data, f"{BEFORE_ERA}3")
@@ -58,13 +58,13 @@ def test_inspect_shows_highest_known_era_even_if_database_is_unreadable(cli: Cli
     assert ["mark", "5"] in [line.split() for line in ran.out.splitlines()]
 
 
-def test_inspect_reports_corrupt_marks_file_without_falling_back_to_database(cli: Cli, data: Path) -> None:
+def test_inspect_reports_corrupt_era_file_without_falling_back_to_database(cli: Cli, data: Path) -> None:
     (data / files.MARKS).write_text("{")
     refused(cli("node", "inspect", data), 74, files.MARKS)
     assert era_and_mark(cli, data) == (2, None)
 
 
-def test_status_shows_why_a_node_waits(cli: Cli, tmp_path: Path) -> None:
+def test_status_shows_why_node_is_waiting_to_start(cli: Cli, tmp_path: Path) -> None:
     quorum = LocalQuorum(tmp_path, 1, options=("--era", "1", "--longest-grant", "1h"))
     try:
         quorum.launch()

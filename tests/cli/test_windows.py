@@ -16,7 +16,10 @@ import asyncio.subprocess, concurrent.futures, multiprocessing, shutil, ssl, sub
 import click, cryptography.x509, h11, jwt, rich.console, yaml
 import support.windows
 """
-"""These libraries support Windows. They are imported first so that only LeaderLease sees the POSIX APIs removed."""
+"""A program prefix that imports the dependencies and then removes the POSIX-only APIs.
+
+The dependencies support Windows. They are imported first so that the removal affects only LeaderLease.
+"""
 COMMAND = f"{LIBRARIES}\nfrom leaderlease.cli import main\nsys.exit(main())"
 SDK = f"""{LIBRARIES}
 import leaderlease

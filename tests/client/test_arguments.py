@@ -90,7 +90,7 @@ ANYTHING = st.one_of(
 
 
 async def outcome(client: leaderlease.Client, call: str, arguments: dict[str, Any]) -> BaseException | None:
-    """Make one call, and return what it raised."""
+    """Call the client method named ``call``, and return the exception that it raised, or None."""
     [raised] = await asyncio.gather(use(client, call, arguments), return_exceptions=True)
     return raised
 
@@ -215,7 +215,7 @@ async def test_invalid_argument_is_named_in_error_and_no_request_is_sent(
 
 
 async def test_str_subclass_is_sent_as_plain_string(quorum: FakeQuorum) -> None:
-    """Frameworks such as Django use str subclasses to mark strings."""
+    """Frameworks use str subclasses, such as Django's SafeString."""
     node = await quorum.node()
     async with leaderlease.connect(node.endpoint) as client:
         lease = await client.acquire(Shop.BILLING, Safe("alice"))

@@ -58,7 +58,7 @@ async def test_rejected_release_returns_false_and_invalidates_lease_locally(quor
         assert (await lease.release(), lease.remaining()) == (False, 0)
 
 
-async def test_client_checks_step_down_term_if_node_is_too_old_to_check_it(quorum: FakeQuorum) -> None:
+async def test_client_validates_step_down_term_when_node_version_lacks_the_check(quorum: FakeQuorum) -> None:
     node = await quorum.node()
     node.hello = replace(node.hello, level=wire.STEP_DOWN_TERM_LEVEL - 1)
     async with leaderlease.connect(node.endpoint) as client:

@@ -1,4 +1,4 @@
-"""Declarations state the generation that they replace (S8).
+"""Each lease declaration specifies the generation that it replaces, so retries cannot undo newer changes (S8).
 
 These tests run the client core against complete nodes in virtual time.
 """

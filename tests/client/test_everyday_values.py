@@ -126,7 +126,10 @@ async def test_identity_is_normalized_the_same_way_in_every_call(
 async def test_declare_normalizes_loosely_typed_arguments(
     quorum: FakeQuorum, node: FakeNode, arguments: dict[str, Any], fields: dict[str, Any]
 ) -> None:
-    """An empty item is kept and matches no pod. Removing it could leave an empty list, which admits every pod."""
+    """Empty list items are preserved and match no pod.
+
+    Removing them could leave an empty list, which admits every pod.
+    """
     async with leaderlease.connect(node.endpoint) as client:
         await client.declare(NAME, **arguments)
     spec = (await quorum.received(wire.DeclareRequest)).spec

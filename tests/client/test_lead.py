@@ -22,7 +22,7 @@ NAME = "shop/billing"
     ],
     ids=["lost", "asked to step down"],
 )
-async def test_lead_body_does_not_run_if_lease_has_already_ended(
+async def test_lead_body_does_not_run_after_immediate_lease_loss_or_step_down_request(
     quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch, message: Callable[[str], object]
 ) -> None:
     """The loss or step-down request arrives together with the grant (R6, H23)."""
@@ -41,7 +41,7 @@ async def test_lead_body_does_not_run_if_lease_has_already_ended(
 
 
 async def test_exiting_lease_context_releases_the_lease(quorum: FakeQuorum) -> None:
-    """The release is safe because the work finishes with the block (H23)."""
+    """Releasing the lease is safe because the application's work has finished when the block exits (H23)."""
     node = await quorum.node()
     async with leaderlease.connect([node.endpoint]) as client:
         async with await client.acquire(NAME, "alice") as lease:

@@ -18,7 +18,7 @@ VALIDITY_MS = validity_ms(3_000, 500)
 
 
 class Held:
-    """A lease that was granted at time 0, and the releases that it has asked its client for."""
+    """A lease granted at time 0, with a fake clock and a fake client that records release calls."""
 
     def __init__(self, duration_ms: int | None = 3_000) -> None:
         self.now_ms = 0.0
@@ -67,7 +67,7 @@ def test_check_reports_whether_lease_was_released_or_revoked() -> None:
 
 
 def test_h23_disowned_lease_is_lost_but_not_released() -> None:
-    """Work under the lease may still be running (R6)."""
+    """The lease must not be released, because the work that it protects may still be running (R6)."""
     held = Held()
     lease = held.lease
     lease.disown("interrupted")
@@ -94,7 +94,7 @@ def test_h19_forked_child_neither_holds_nor_releases_the_lease(monkeypatch: pyte
 
 
 def test_denial_and_failed_verification_are_falsy() -> None:
-    """Applications test these results with ``if``."""
+    """Applications use ``Denied`` and ``Verification`` results directly in ``if`` conditions."""
     assert not Denied(NAME, None, 7, None)
     assert not Verification(False, 7)
     assert Verification(True, 7)

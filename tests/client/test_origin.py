@@ -67,7 +67,7 @@ async def test_forked_child_holds_no_lease_and_its_errors_name_the_parent(node: 
 
 
 def test_call_from_another_event_loop_is_rejected(quorum_in_thread: str) -> None:
-    """This happens when a module-level client is used in a second ``asyncio.run``."""
+    """The test simulates a module-level client that is used in a second ``asyncio.run`` call."""
     client = leaderlease.connect(quorum_in_thread)
 
     async def enter() -> None:
@@ -100,7 +100,7 @@ def test_client_context_can_be_reentered_after_exit(quorum_in_thread: str) -> No
 
 
 async def test_blocking_call_from_client_thread_is_rejected(node: FakeNode) -> None:
-    """The call would otherwise deadlock."""
+    """A blocking call from the client's own background thread would deadlock."""
     told: list[str] = []
 
     def program() -> None:

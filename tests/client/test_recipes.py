@@ -53,7 +53,7 @@ def environment(endpoints: str) -> dict[str, str]:
 
 
 def load(name: str, monkeypatch: pytest.MonkeyPatch) -> ModuleType:
-    """Import a recipe."""
+    """Import a fresh copy of the named module from examples/python."""
     monkeypatch.syspath_prepend(str(RECIPES))
     monkeypatch.delitem(sys.modules, name, raising=False)
     return __import__(name)
@@ -74,7 +74,7 @@ async def test_starlette_example_is_reelected_after_stepping_down(
 
 
 def ask_to_step_down(endpoints: str, name: str) -> None:
-    """Do what ``leaderlease transfer`` does."""
+    """Ask the lease's holder to step down, as ``leaderlease transfer`` does."""
     with blocking.connect(endpoints) as client:
         client.step_down(name)
 
@@ -97,7 +97,7 @@ def test_fenced_service_example_rejects_stale_terms(tmp_path: Path) -> None:
 
 
 def test_leader_only_server_closes_connections_after_losing_leadership(tmp_path: Path) -> None:
-    """The client must then reconnect, and the Service routes the new connection to the next leader."""
+    """Closing the connection forces the client to reconnect, so the Service can route it to the new leader."""
     file = tmp_path / "leader.json"
     file.write_text(json.dumps({"is_leader": True, "valid_until_boottime_ms": None}))
     server = Program("server", tmp_path / "log")
@@ -138,7 +138,7 @@ def test_another_gunicorn_worker_takes_over_when_leader_is_killed(environment: d
 
 
 def test_celery_example_runs_each_task_under_a_new_term(environment: dict[str, str], tmp_path: Path) -> None:
-    """Each process in the pool has its own client."""
+    """Each Celery worker process has its own client."""
     for name in ("queue", "control", "results"):
         (tmp_path / name).mkdir()
     settings = {
@@ -192,7 +192,7 @@ async def test_notebook_example_holds_lease_across_cells(
 
 
 def documented_programs(folder: Path) -> list[Path]:
-    """Write the manual's programs to this folder, and return their paths with those of the examples."""
+    """Write the manual's Python snippets to ``folder``. Return the paths of the snippets and example programs."""
     pages = [(ROOT / "docs" / name).read_text() for name in ("sdk.md", "fencing.md")]
     for number, text in enumerate(PROGRAM.findall("\n".join(pages))):
         (folder / f"program_{number}.py").write_text(text)
@@ -211,7 +211,7 @@ def test_documented_programs_pass_strict_mypy(tmp_path: Path) -> None:
 
 @pytest.mark.nightly
 def test_documented_programs_pass_pyright(tmp_path: Path) -> None:
-    """Editors show Pyright's diagnostics. It bundles Node.js, so it is installed only for this test."""
+    """Users see Pyright's diagnostics in their editors. Pyright bundles Node.js, so only this test installs it."""
     place, programs = tmp_path / "pyright", tmp_path / "programs"
     programs.mkdir()
     venv.create(place, with_pip=True)

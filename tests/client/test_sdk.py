@@ -285,7 +285,7 @@ async def test_queries_and_commands_return_expected_results(quorum: FakeQuorum) 
 async def test_status_all_returns_status_or_error_for_each_endpoint(
     quorum: FakeQuorum, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """The call logs nothing, because the operator makes it frequently."""
+    """``status_all`` must not log anything, because the operator calls it frequently."""
     caplog.set_level(logging.INFO)
     node, dead = await quorum.node(), await quorum.node()
     await dead.stop()
@@ -334,7 +334,7 @@ async def test_watch_reports_resync_when_terms_were_missed_during_failover(quoru
         await stream.aclose()
 
 
-async def test_elect_runs_the_work_again_after_a_loss(quorum: FakeQuorum) -> None:
+async def test_elect_calls_on_started_again_after_losing_and_regaining_lease(quorum: FakeQuorum) -> None:
     """``elect`` returns only when ``on_started`` finishes normally."""
     node = await quorum.node()
     calls: list[Any] = []
@@ -401,7 +401,7 @@ async def test_connection_error_explains_version_mismatch_or_rejected_token(quor
             pass
 
 
-async def test_closing_client_loses_timed_leases_and_fails_pending_calls(quorum: FakeQuorum) -> None:
+async def test_closing_client_marks_timed_leases_lost_and_fails_pending_calls(quorum: FakeQuorum) -> None:
     node = await quorum.node()
     quorum.take("shop/other", BOB)
     client = leaderlease.connect(node.endpoint)

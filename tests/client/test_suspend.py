@@ -53,7 +53,7 @@ PLATFORMS = {
 
 @pytest.mark.parametrize("platform", PLATFORMS)
 def test_clock_counts_suspended_time_on_every_platform(platform: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Otherwise a holder would treat an expired lease as valid after resuming (R6, H31)."""
+    """If suspended time were not counted, a holder would treat an expired lease as valid after resuming (R6, H31)."""
     machine = Machine(*PLATFORMS[platform])
     monkeypatch.setattr(clock, "time", machine.time)
     read, _ = system_clock()

@@ -1,4 +1,4 @@
-"""Client behaviour while the quorum withholds permanent locks until a confirmation (F8)."""
+"""Client behavior while a recovered quorum awaits an administrator's confirmation to grant permanent locks (F8)."""
 
 import pytest
 
@@ -8,7 +8,7 @@ from leaderlease.wire import session as wire
 from support.session import World, granted
 
 
-def test_wait_reason_is_reported_once_and_request_stays_pending() -> None:
+def test_reason_for_delayed_lock_is_reported_once_and_request_stays_pending() -> None:
     world = World()
     campaign, asked = world.ask(None)
     for _ in range(2):
@@ -19,7 +19,7 @@ def test_wait_reason_is_reported_once_and_request_stays_pending() -> None:
 
 
 @pytest.mark.parametrize("is_cut", [False, True], ids=["confirmed", "disconnected"])
-def test_wait_reason_is_cleared_on_confirmation_or_disconnect(is_cut: bool) -> None:
+def test_reason_for_delayed_lock_is_cleared_on_admin_confirmation_or_disconnect(is_cut: bool) -> None:
     world = World()
     campaign, asked = world.ask(None)
     world.hear(wire.Waits(asked.request, "confirm the era"))
@@ -30,7 +30,7 @@ def test_wait_reason_is_cleared_on_confirmation_or_disconnect(is_cut: bool) -> N
     assert (campaign.obstacle, len(world.told(Blocked))) == ("", 1)
 
 
-def test_lock_confirmation_is_not_sent_to_older_node() -> None:
+def test_confirm_locks_request_is_not_sent_to_node_of_older_version() -> None:
     request = wire.ConfirmLocksRequest(1, 1)
     assert "upgrade" in unsendable(request, wire.Hello("node", 1, 1, level=wire.LOCKS_LEVEL - 1))
     assert unsendable(request, wire.own_hello("node")) == ""

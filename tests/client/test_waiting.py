@@ -51,7 +51,10 @@ def held(remaining_ms: int | None, term: int = 7, duration_ms: int | None = HOUR
 def test_unresponsive_holder_is_detected_from_shrinking_remaining_time(
     before: wire.LeaseInfo | None, now: wire.LeaseInfo, is_silent: bool
 ) -> None:
-    """A live holder renews every 10 s. The holder of a permanent lock is reported on the first check."""
+    """A live holder renews every 10 s, so a larger drop in the remaining time means that it is unresponsive.
+
+    A waiting candidate reports the holder of a permanent lock on its first check.
+    """
     assert bool(silence(before, now)) == is_silent
 
 

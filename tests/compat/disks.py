@@ -15,9 +15,9 @@ from support.waiting import until
 
 PORTS_0_1_0 = (32_500, 32_510, 32_520)
 PORTS = (32_530, 32_533, 32_536)
-"""The client ports of the stored nodes, from release 0.1.1 on. Each node has the next two ports as well."""
+"""The client ports of the nodes recorded for release 0.1.1 and later. Each node also uses the next two ports."""
 MOMENTS = {"plain": (), "compacted": (), "era": ("--era", "1")}
-"""The disk snapshots of one quorum, each with the flags that its nodes had at the time."""
+"""Maps the name of each disk snapshot to the flags that the nodes were running with when it was taken."""
 TURN_S = 240.0
 """How long to wait for the ports while another test run on this machine uses them."""
 
@@ -34,9 +34,10 @@ def stored(release: Release) -> dict[str, Any]:
 
 @contextlib.contextmanager
 def reserved(client_ports: Sequence[int]) -> Iterator[None]:
-    """Reserve the ports of stored nodes. The disks hold the members' addresses, so free ports would not work.
+    """Reserve the fixed ports that recorded nodes use. Their disks store member addresses, so other ports would fail.
 
-    The lock is an abstract socket: like the ports, it is shared by all checkouts, and ends with the process.
+    The lock is an abstract Unix socket. Like the ports, it is shared by all checkouts and is released when the process
+    exits.
     """
     with socket.socket(socket.AF_UNIX) as lock:
 

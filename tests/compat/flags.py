@@ -1,4 +1,4 @@
-"""Describes the flags and arguments of a command, and compares two descriptions."""
+"""Records a CLI command's flags and arguments, and detects backward-incompatible changes to them."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -25,7 +25,7 @@ def walk(command: click.Command, words: tuple[str, ...] = ()) -> Iterator[tuple[
 
 
 def describe(command: click.Command) -> dict[str, Any]:
-    """Describe the options of a command under each of their names, and its arguments in order."""
+    """Return a description of a command's options, keyed by each flag name, and of its positional arguments."""
     options, arguments = {}, []
     for parameter in command.params:
         if isinstance(parameter, click.Argument):
@@ -67,7 +67,7 @@ def _accepts(parameter: click.Parameter, value: str) -> bool:
 
 
 def lost(old: dict[str, Any], new: dict[str, Any], where: str) -> Problems:
-    """Compare two descriptions of one command."""
+    """Yield the backward-incompatible changes between the old and new descriptions of a command."""
     for name, option in old["options"].items():
         if name in new["options"]:
             yield from _parameter_lost(option, new["options"][name], f"{where} {name}")

@@ -1,4 +1,4 @@
-"""Describes the metrics of a scrape, and compares two descriptions."""
+"""Records the metrics in a Prometheus scrape, and detects backward-incompatible changes to them."""
 
 import re
 from typing import Any
@@ -25,7 +25,7 @@ def describe(scrape: str) -> dict[str, Any]:
 
 
 def lost(old: dict[str, Any], new: dict[str, Any]) -> Problems:
-    """Yield the series that a dashboard or an alert would no longer find."""
+    """Yield each metric or label that was removed, and each metric whose type has changed."""
     for name, metric in old.items():
         if name not in new:
             yield name, "is gone"

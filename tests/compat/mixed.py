@@ -12,7 +12,7 @@ from support.waiting import until
 
 CLIENTS = Path(__file__).with_name("clients")
 PROGRAMS = {V0_1_0: CLIENTS / "since_0_1_0.py", V0_1_1: CLIENTS / "since_0_1_1.py"}
-"""Release -> a program that needs this release or a later one, both as its SDK and as its node."""
+"""Maps each release to a client program that requires at least that version of both the SDK and the node."""
 
 
 def programs_for(release: Release) -> list[Path]:
@@ -35,6 +35,6 @@ def versions(quorum: LocalQuorum) -> list[str]:
 
 
 def until_connected(quorum: LocalQuorum) -> None:
-    """Wait until each of the three members reaches the other two. A node is ready as soon as it reaches one."""
+    """Wait until each of the three members is connected to the other two. Readiness requires only one peer."""
     members = quorum.nodes[:3]
     until("all members are connected", lambda: all(get(node, "/v1/quorum")["members_healthy"] == 3 for node in members))

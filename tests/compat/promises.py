@@ -1,6 +1,7 @@
 """Compares the current version with the recorded interfaces of every release.
 
-An area is one JSON file in the folder of a release: ``sdk`` is ``frozen/0.1.0/sdk.json``.
+The recordings are grouped into areas, with one JSON file per area and release. For example, the ``sdk`` area of release
+0.1.0 is stored in ``frozen/0.1.0/sdk.json``.
 """
 
 import json
@@ -18,15 +19,15 @@ from support.sidecars import Reply
 FROZEN = Path(__file__).with_name("frozen")
 
 Problems = Iterator[tuple[str, str]]
-"""For each incompatibility, its name as ``may_go.txt`` would list it, and a description of the change."""
+"""Incompatibilities as (name, description) pairs. Each name is in the format that ``may_go.txt`` uses."""
 
 
 class Promises:
-    """The frozen data of some releases.
+    """The recorded interfaces of earlier releases, with which the current version must stay compatible.
 
     Attributes:
-        found: Area -> key -> what the tests have seen of the current version. ``record.py`` writes it.
-        is_recording: A test may compare a key that no release has frozen yet.
+        found: The values observed in the current version, by area and key. ``record.py`` saves them.
+        is_recording: If True, tests may check keys that no release has recorded yet.
     """
 
     def __init__(self, releases: Sequence[Release], folder: Path = FROZEN, version: str = __version__) -> None:
@@ -36,11 +37,11 @@ class Promises:
         self._may_go = {release: _read_may_go(folder / release.name / "may_go.txt") for release in releases}
 
     def known(self, area: str) -> dict[str, Any]:
-        """Return what any release has frozen in an area. The newest release wins where several have a key."""
+        """Merge the values that all releases recorded for ``area``. The newest release wins for duplicate keys."""
         return {key: value for areas in self._areas.values() for key, value in areas.get(area, {}).items()}
 
     def check(self, area: str, key: str, found: Any, compare: Callable[[Any, Any], Iterable[tuple[str, str]]]) -> None:
-        """Fail with all problems that ``compare(frozen, found)`` yields for any release."""
+        """Fail if ``compare`` reports an incompatibility between ``found`` and the value recorded for any release."""
         self.found[area][key] = found
         self._check(area, key, lambda frozen: compare(frozen, found))
 
@@ -50,7 +51,7 @@ class Promises:
         self._check("shapes", key, lambda frozen: differences(frozen, answer, key))
 
     def check_reply(self, server: str, path: str, reply: Reply, status: int) -> None:
-        """Fail if an HTTP reply has another status, or lacks the JSON that it had in any release."""
+        """Fail if an HTTP response has an unexpected status, or its JSON is incompatible with any earlier release."""
         assert reply.status == status, reply.body
         key = f"{server} {path.partition('?')[0]} {status}"
         is_json = "json" in reply.headers.get("content-type", "")
@@ -74,7 +75,7 @@ class Promises:
 
 
 def _read_areas(release: Release, folder: Path, version: str) -> dict[str, Any]:
-    """Read a release's frozen data, replacing its version (as in image tags) with the current one."""
+    """Read a release's recorded interfaces, replacing its version number (as in image tags) with ``version``."""
     own_version = re.compile(rf"(?<![\d.]){re.escape(release.reported_version)}(?!\.?\d)")
     files = (folder / release.name).glob("*.json")
     return {path.stem: json.loads(own_version.sub(version, path.read_text())) for path in files}
@@ -86,7 +87,7 @@ def _read_may_go(path: Path) -> set[str]:
 
 
 def changed(prefix: str) -> Callable[[dict[str, Any], dict[str, Any]], Problems]:
-    """Return a comparison of two tables: each old key must have its old value."""
+    """Return a function that compares two dicts and yields each old key that is missing or has a new value."""
 
     def compare(old: dict[str, Any], new: dict[str, Any]) -> Problems:
         for key, value in old.items():
@@ -99,14 +100,14 @@ def changed(prefix: str) -> Callable[[dict[str, Any], dict[str, Any]], Problems]
 
 
 def missing(old: Sequence[str], new: Sequence[str]) -> Problems:
-    """Compare two lists of names."""
+    """Yield a problem for each name in ``old`` that is missing from ``new``."""
     for name in old:
         if name not in new:
             yield name, "is gone"
 
 
 def flat(value: Any, path: str = "") -> dict[str, Any]:
-    """Return nested tables as one table, with dots in its keys."""
+    """Flatten nested dicts into a single dict with dot-separated keys."""
     if not isinstance(value, dict) or not value:
         return {path.removesuffix("."): value}
     leaves = {}

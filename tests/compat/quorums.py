@@ -1,4 +1,4 @@
-"""A quorum in which each node has its own version, and starts from a settings file as in docs/cli.md."""
+"""A quorum whose nodes can run different versions. Each node starts from a settings file, as in docs/cli.md."""
 
 import json
 import shutil
@@ -13,7 +13,7 @@ from support.sidecars import ask
 from support.waiting import PATIENCE_S, until
 
 CLUSTER = "638d2a80-0000-4000-8000-000000000001"
-"""The cluster of the stored disks from release 0.1.1 on."""
+"""The cluster UUID on the disks recorded for release 0.1.1 and later."""
 
 
 def get(node: LocalNode, path: str) -> Any:
@@ -27,9 +27,9 @@ class MixedQuorum(LocalQuorum):
     """Three members, and a spare node that runs only after :meth:`join`.
 
     Args:
-        versions: The code of each member.
-        ports: The client port of each member. Default: free ports.
-        settings_of: The settings files have only what this release accepts.
+        versions: The LeaderLease version that each member runs.
+        ports: The client port of each member. By default, free ports are chosen.
+        settings_of: The release that the generated settings files must be compatible with.
     """
 
     def __init__(
@@ -61,7 +61,7 @@ class MixedQuorum(LocalQuorum):
             self.start_node(node, "--bootstrap")
 
     def start_node(self, node: LocalNode, *options: str) -> None:
-        """Start one node with the code of its version."""
+        """Start a node, using the LeaderLease version assigned to it."""
         code = self._versions.get(node, CURRENT)
         program = Program(node.name, node.log)
         command = [*code.command, "node", "--config", str(self._write_settings(node)), *self.options, *options]

@@ -21,7 +21,7 @@ MAY_GO = "# What release {} offered and a later version may correct: one name pe
 
 
 def refusal(release: Release, folder: Path) -> str:
-    """Return why this release cannot be recorded into a folder; empty if it can."""
+    """Return the reason why ``release`` cannot be recorded in ``folder``, or an empty string if it can."""
     if any(folder.glob("*.json")):
         return f"release {release} is recorded already: add the new release to tests/support/releases.py"
     if subprocess.run(["git", "diff", "--quiet", release.commit, "--", *PRODUCT], cwd=ROOT).returncode != 0:

@@ -24,11 +24,11 @@ from support.waiting import PATIENCE_S
 
 DECLARATIONS = 40
 SETTLE_S = 3.0
-"""Time for the nodes to store the latest releases, and for short leases to expire. No request reports either."""
+"""The time to wait for nodes to persist lease releases and for short leases to expire. Neither can be polled."""
 
 
 def declaration(number: int) -> dict[str, Any]:
-    """Return the arguments of a declaration that differs from its neighbours."""
+    """Return keyword arguments for ``declare``. Consecutive numbers produce different declarations."""
     duration = ("3s", "750ms", "never", "1m30s", "1h")[number % 5]
     arguments: dict[str, Any] = {
         "duration": duration,
@@ -52,7 +52,7 @@ def declaration(number: int) -> dict[str, Any]:
 
 
 class History:
-    """The quorum, and what it has granted so far."""
+    """Runs lease operations on a quorum, and tracks the terms and holders that its disk snapshots should contain."""
 
     def __init__(self, quorum: MixedQuorum, shell: Shell, copies: Path) -> None:
         self.quorum = quorum
@@ -77,7 +77,7 @@ class History:
         self.terms[name] = info["term"]
 
     def fill(self) -> None:
-        """Declare, hold, release, revoke and withdraw."""
+        """Populate the quorum with declared, held, released, revoked and withdrawn leases."""
         with blocking.connect(self.quorum.endpoints) as client:
             for number in range(DECLARATIONS):
                 self.use(f"fleet/item-{number:03}", times=number % 4)
@@ -93,7 +93,7 @@ class History:
             client.revoke("locks/revoked", term)
 
     def replace_and_compact(self, node: LocalNode) -> None:
-        """Replace a member whose disk is lost, and compact."""
+        """Delete a member's disk, replace the member, and then compact the quorum."""
         self.quorum.join(node)
         with blocking.connect(self.quorum.nodes[0].endpoint) as client:
             client.quorum.replace(node.name)
@@ -103,7 +103,7 @@ class History:
             assert client.get("loose/busy") is None
 
     def begin_era(self) -> None:
-        """Lose two disks, and begin era 1."""
+        """Delete the disks of two nodes, and recover the quorum with ``--era 1``."""
         with blocking.connect(self.quorum.endpoints) as client:
             for name, (identity, nonce, _) in self.holders.items():
                 if name.startswith("leases/"):

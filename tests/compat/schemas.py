@@ -1,4 +1,4 @@
-"""Describes the schemas of the custom resources and of the chart's values, and compares two descriptions."""
+"""Records the CRD schemas and the chart's values schema, and detects backward-incompatible changes to them."""
 
 import math
 import re
@@ -13,9 +13,9 @@ LOWER_BOUNDS = {"minimum": -math.inf, "minLength": 0, "minItems": 0}
 """The default value of each lower-bound keyword."""
 UPPER_BOUNDS = ("maximum", "maxLength", "maxItems")
 RESTRICTIONS = ("pattern", "format", "uniqueItems")
-"""A later version may drop these, but not add or change them."""
+"""Schema keywords that a later version may remove, but must not add or change."""
 BEHAVIOUR = ("default", "x-kubernetes-list-type", "x-kubernetes-list-map-keys", "x-kubernetes-map-type")
-"""A later version may add these, but not drop or change them."""
+"""Schema keywords that a later version may add, but must not remove or change."""
 KEYWORDS = ("type", "enum", "required", "additionalProperties", *LOWER_BOUNDS, *UPPER_BOUNDS, *RESTRICTIONS, *BEHAVIOUR)
 JSON_TYPES = {
     dict: {"object"},
@@ -141,7 +141,7 @@ def _describe_version(version: dict[str, Any]) -> dict[str, Any]:
 
 
 def definition_lost(old: dict[str, Any], new: dict[str, Any]) -> Problems:
-    """Compare two descriptions of one CustomResourceDefinition."""
+    """Yield the backward-incompatible changes between the old and new descriptions of a CRD."""
     for key in ("name", "group", "scope"):
         if old[key] != new[key]:
             yield old["name"], f"{key} is {new[key]} now"

@@ -1,4 +1,4 @@
-"""Describes the names and objects of the SDK, and compares two descriptions."""
+"""Records the SDK's public API, and detects backward-incompatible changes to it."""
 
 import inspect
 import json
@@ -8,11 +8,11 @@ from typing import Any
 from compat.promises import Problems
 
 MADE_BY_THE_CLIENT = ("Lease", "quorum")
-"""Classes whose constructors are not for users."""
+"""Classes whose constructors are not part of the public API."""
 PUBLIC_SPECIAL_METHODS = ("__enter__", "__aenter__", "__bool__")
 POSITIONAL = ("POSITIONAL_ONLY", "POSITIONAL_OR_KEYWORD")
 CALLBACK = "a function"
-"""Stands for a default callback that does nothing. Any other default may replace it."""
+"""The placeholder recorded for a no-op default callback. A later version may change this default freely."""
 EVENTS = ("lost", "step_down_requested", "ending")
 """The attributes of a lease that are events."""
 PUBLIC_KEY = {
@@ -25,7 +25,7 @@ PUBLIC_KEY = {
     "y": "x_FEzRu9m36HLN_tue659LNpXW6pCyStikYjKIWI5a0",
 }
 KEYS = json.dumps({"keys": [PUBLIC_KEY]}).encode()
-"""An argument for ``set_keys``."""
+"""A sample JSON Web Key Set to pass to ``set_keys``."""
 
 
 def fields(value: Any) -> Any:
@@ -38,7 +38,7 @@ def fields(value: Any) -> Any:
 
 
 def lease_fields(lease: Any) -> dict[str, Any]:
-    """Return the public attributes of a lease, with the name of its type for each event."""
+    """Return the public attributes of a lease. Each event attribute is represented by its type name."""
     attributes = _attributes(lease)
     return {name: type(value).__name__ if name in EVENTS else fields(value) for name, value in attributes.items()}
 
@@ -49,7 +49,7 @@ def _attributes(value: Any) -> dict[str, Any]:
 
 
 def describe(name: str, value: Any) -> dict[str, Any]:
-    """Describe the module, function or class that the SDK offers under a name."""
+    """Return a description of the module, function or class that the SDK exports as ``name``."""
     if inspect.ismodule(value):
         return {"kind": "module"}
     if not inspect.isclass(value):
@@ -89,7 +89,7 @@ def _arguments(function: Callable[..., Any]) -> list[list[str]]:
 
 
 def lost(old: dict[str, Any], new: dict[str, Any], where: str) -> Problems:
-    """Compare two descriptions of one name."""
+    """Yield the backward-incompatible changes between the old and new descriptions of an SDK export."""
     if old["kind"] != new["kind"]:
         yield where, f"is a {new['kind']} now, not a {old['kind']}"
         return
@@ -111,7 +111,7 @@ def lost(old: dict[str, Any], new: dict[str, Any], where: str) -> Problems:
 
 
 def _arguments_lost(old: list[list[str]], new: list[list[str]], where: str) -> Problems:
-    """Yield the reasons why a call that worked would fail now, or do something else."""
+    """Yield the signature changes that would break an existing call or change its behavior."""
     old_names = [name for name, *_ in old]
     new_names = [name for name, *_ in new]
     takes_any_keyword = any(kind == "VAR_KEYWORD" for _, kind, *_ in new)

@@ -22,7 +22,7 @@ DOCUMENTED = {
 
 
 def shape(value: Any) -> Any:
-    """Return the shape of a value."""
+    """Return a description of a value's structure, consisting of its keys and types."""
     if isinstance(value, dict):
         return {"keys": {key: shape(inner) for key, inner in value.items()}}
     if isinstance(value, list | tuple):
@@ -34,7 +34,7 @@ def shape(value: Any) -> Any:
 
 
 def merge(one: Any, other: Any) -> Any:
-    """Return the shape that covers both shapes."""
+    """Return a shape that matches every value that either of the given shapes matches."""
     if one == other or other is None:
         return one
     if one is None:
@@ -52,7 +52,7 @@ def merge(one: Any, other: Any) -> Any:
 
 
 def with_documented_types(seen: Any) -> Any:
-    """Add the types of ``DOCUMENTED`` to a shape."""
+    """Return the observed shape, extended with the types that ``DOCUMENTED`` allows for its keys."""
     if isinstance(seen, list):
         return [with_documented_types(alternative) for alternative in seen]
     if not isinstance(seen, dict):
@@ -67,7 +67,7 @@ def with_documented_types(seen: Any) -> Any:
 
 
 def differences(frozen: Any, value: Any, where: str) -> Iterator[tuple[str, str]]:
-    """Yield each key and type of a frozen shape that a value does not have."""
+    """Yield a problem for each key or type in which ``value`` deviates from the recorded shape ``frozen``."""
     if frozen is None:
         return
     allowed = {_kind(alternative): alternative for alternative in _alternatives(frozen)}
@@ -97,7 +97,7 @@ def _one_of(alternatives: list[Any]) -> Any:
 
 
 def _kind(alternative: Any) -> str:
-    """Return the name of the type, or "keys", or "items"."""
+    """Return the type name for a scalar shape, "keys" for a dict shape, or "items" for a list shape."""
     return alternative if isinstance(alternative, str) else next(iter(alternative))
 
 

@@ -16,29 +16,29 @@ from support.waiting import PATIENCE_S, until
 
 
 def until_printed(program: Program, text: str) -> None:
-    """Wait until a program has printed a text. Fail at once if it exits without it."""
+    """Wait until a program prints ``text``. Fail immediately if the program exits first."""
     until(f"{program.name} prints {text!r}", lambda: text in program.output or not program.is_running)
     assert text in program.output, program.tail()
 
 
 def json_lines(program: Program) -> list[Any]:
-    """Return the JSON objects of the lines that a program has completed."""
+    """Parse the JSON objects in a program's output, one per line, ignoring an incomplete last line."""
     return [json.loads(line) for line in program.output.split("\n")[:-1] if line.startswith("{")]
 
 
 def is_listening(port: int) -> bool:
-    """Return whether a port of 127.0.0.1 accepts connections."""
+    """Return whether a port on 127.0.0.1 accepts connections."""
     with socket.socket() as probe:
         return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
 def boottime_ms() -> float:
-    """Return the time on the clock of ``LEASE_DEADLINE`` and of the leader file."""
+    """Return CLOCK_BOOTTIME in milliseconds. ``LEASE_DEADLINE`` and the leader file both use this clock."""
     return time.clock_gettime(time.CLOCK_BOOTTIME) * 1000
 
 
 class Holder(Program):
-    """A ``leaderlease run`` with a status file."""
+    """A ``leaderlease run`` process that writes a status file."""
 
     @property
     def status_file(self) -> Path:
@@ -71,7 +71,7 @@ class _SidecarOfVersion(Sidecar):
 
 
 class Shell:
-    """A home directory, and the endpoints of a quorum. Its programs are killed at the end of the ``with`` block."""
+    """Runs commands in a home directory against a quorum. Started programs are killed when the ``with`` block exits."""
 
     def __init__(self, home: Path, endpoints: Sequence[str] = ()) -> None:
         self.home = home
@@ -101,11 +101,11 @@ class Shell:
         return json.loads(ran.out)
 
     def python(self, program: Path, *words: str, code: Code = CURRENT) -> Ran:
-        """Run a Python program with the SDK of a version."""
+        """Run a Python program with the SDK version that ``code`` selects."""
         return self._run([*code.python, program, *words], self.environment(code))
 
     def start(self, *words: str | Path, **variables: str) -> Program:
-        """Start ``leaderlease``, and do not wait."""
+        """Start ``leaderlease`` in the background."""
         program = Program(str(words[0]), self._next_log())
         self._programs.append(program)
         program.launch([*CURRENT.command, *map(str, words)], self.environment(**variables), self.home)
@@ -114,7 +114,7 @@ class Shell:
     def campaign(
         self, lease: str, *flags: str, command: Sequence[str] = ("sleep", "600"), code: Code = CURRENT
     ) -> Holder:
-        """Start ``leaderlease run``, and do not wait."""
+        """Start ``leaderlease run`` without waiting for it to be elected."""
         holder = Holder(f"run {lease}", self._next_log())
         self._programs.append(holder)
         words = ["run", "--lease", lease, "--status-file", str(holder.status_file), *flags, "--", *command]
@@ -126,7 +126,7 @@ class Shell:
         return self.campaign(lease, *flags, code=code).until_elected()
 
     def sidecar(self, identity: str, *flags: str, code: Code = CURRENT, state: Path | None = None) -> Sidecar:
-        """Start a sidecar, and wait until its API answers."""
+        """Start a sidecar, and wait until its API responds."""
         sidecar = _SidecarOfVersion(self.home, identity, ["--endpoints", self.endpoints, *flags])
         sidecar.code = code
         sidecar.state = state or sidecar.state

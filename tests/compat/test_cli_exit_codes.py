@@ -61,14 +61,14 @@ def test_transfer_exits_with_75_when_the_holder_does_not_stop_in_time(shell: She
     assert shell.run("transfer", "code/slow", "--wait", "200ms").code == 75
 
 
-def test_run_exits_with_143_on_sigterm_during_its_campaign(shell: Shell) -> None:
+def test_run_exits_with_143_on_sigterm_while_waiting_for_lease(shell: Shell) -> None:
     with blocking.connect(shell.endpoints) as client, client.lead("code/campaign", "alice"):
         candidate = shell.campaign("code/campaign")
         until("it waits", lambda: client.get("code/campaign").candidates)
         assert candidate.stop() == 143
 
 
-def test_run_with_once_exits_with_76_when_its_lease_is_transferred(shell: Shell) -> None:
+def test_run_with_once_flag_exits_76_when_lease_is_transferred(shell: Shell) -> None:
     holder = shell.hold("code/once", "--once")
     shell.run("transfer", "code/once", "--wait", "0")
     assert holder.exit_code() == 76

@@ -18,7 +18,7 @@ FROZEN = PROMISES.known("cli")
 
 
 def sample(option: dict[str, Any], file: Path) -> list[str]:
-    """Return the words that must follow an option."""
+    """Return sample command-line arguments for an option's value, or an empty list if it takes no value."""
     if option["is_flag"]:
         return []
     if option["type"] in ("path", "file"):

@@ -20,7 +20,7 @@ pytestmark = pytest.mark.compat
 
 
 def make_transitions(endpoints: str, name: str) -> None:
-    """Acquire, transfer and release a lease, and then revoke it as a permanent lock."""
+    """Acquire, transfer and release a lease. Then acquire it as a permanent lock and revoke it."""
     with blocking.connect(endpoints) as client, ThreadPoolExecutor() as pool:
         lease = client.acquire(name, "alice")
         waiting = pool.submit(client.acquire, name, "bob", timeout=PATIENCE_S)
@@ -138,7 +138,7 @@ def test_completion_prints_a_script_for_each_shell(shell: Shell, name: str) -> N
     assert "leaderlease" in shell.run("completion", name).out
 
 
-def test_completion_offers_the_names_of_leases(shell: Shell) -> None:
+def test_shell_completion_suggests_lease_names(shell: Shell) -> None:
     with blocking.connect(shell.endpoints) as client, client.lead("completed/lease", "alice"):
         ran = shell.run(_LEADERLEASE_COMPLETE="bash_complete", COMP_WORDS="leaderlease get completed/", COMP_CWORD="2")
     assert "completed/lease" in ran.out

@@ -56,7 +56,7 @@ def test_node_inspect_lists_all_registers_and_reports_no_problems(opened: Opened
         assert_includes(terms_of(inspected), registers)
 
 
-def test_each_node_restores_cluster_era_epoch_members_and_term_floor(opened: Opened) -> None:
+def test_cluster_identity_membership_and_minimum_term_survive_upgrade(opened: Opened) -> None:
     for endpoint in opened.quorum.endpoints:
         with blocking.connect(endpoint) as client:
             assert_includes(membership(client), opened.stored["membership"])

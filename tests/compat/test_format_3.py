@@ -32,7 +32,7 @@ def _files(folder: Path) -> dict[str, bytes]:
 
 
 @pytest.mark.parametrize("moment", FORMATS)
-def test_recorded_format_3_disk_opens_intact_and_requires_startup_wait(tmp_path: Path, moment: str) -> None:
+def test_recorded_format_3_disk_opens_intact_and_requires_startup_delay(tmp_path: Path, moment: str) -> None:
     extract(SAMPLES.read_bytes(), tmp_path)
     inspected = Shell(tmp_path).json("node", "inspect", tmp_path / moment)
     assert (inspected["format"], inspected["disk_timeout_s"], inspected["problems"]) == (3, 7, [])
@@ -42,7 +42,7 @@ def test_recorded_format_3_disk_opens_intact_and_requires_startup_wait(tmp_path:
 
 
 @pytest.mark.parametrize("moment", FORMATS)
-def test_crashed_older_disk_requires_startup_wait_and_keeps_format_after_close(tmp_path: Path, moment: str) -> None:
+def test_older_format_disk_requires_startup_delay_after_crash_and_keeps_its_format(tmp_path: Path, moment: str) -> None:
     unpack_disks(V0_1_1, tmp_path)
     data, owner = tmp_path / moment / "node-0", Owner()
     before = inspect(data)

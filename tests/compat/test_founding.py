@@ -1,4 +1,4 @@
-"""Bootstrapping a cluster and starting an era with a mix of older and current nodes."""
+"""Bootstrapping a cluster and recovering it from disk loss with a mix of older and current node versions."""
 
 from pathlib import Path
 
@@ -13,10 +13,10 @@ pytestmark = pytest.mark.compat
 
 
 @pytest.mark.parametrize("earlier", [0, pytest.param(1, marks=pytest.mark.nightly)], ids=["survivor", "blank"])
-def test_mixed_version_nodes_agree_on_members_when_starting_new_era(tmp_path: Path, earlier: int) -> None:
-    """The older node must wait until the current nodes are ready.
+def test_mixed_version_nodes_agree_on_membership_during_disk_loss_recovery(tmp_path: Path, earlier: int) -> None:
+    """The node that runs the older release must wait until the nodes that run the current version are ready.
 
-    Otherwise it would treat a node that still has its data as blank, and bootstrap with that node's old identity.
+    Otherwise it would treat a peer that still has its data as empty, and bootstrap with that peer's old identity.
     """
     versions = [unpack(V0_1_1) if number == earlier else CURRENT for number in range(3)]
     with MixedQuorum(tmp_path, versions, options=("--auto-declare",)) as quorum:

@@ -32,7 +32,7 @@ ROUTES = [
 
 @pytest.fixture(scope="module")
 def port(quorum: LocalQuorum) -> Iterator[int]:
-    """The HTTP port of a node that has granted a vacant lease, a held one and a permanent lock."""
+    """The HTTP port of a node that has one released lease, one held lease and one permanent lock."""
     node = quorum.nodes[0]
     with blocking.connect(node.endpoint) as client:
         client.acquire("http/vacant", "alice").release()

@@ -8,7 +8,7 @@ def _test(name: str) -> tuple[str, ...]:
 
 
 BALLOTS = _test("new_ballots_do_not_wait_for_a_hung_member")
-LEAVES = _test("holder_leaves_hung_node_early_if_its_leases_need_new_ballots")
+LEAVES = _test("holder_fails_over_early_from_hung_node_if_leases_need_new_ballots")
 LACKS = _test("holder_keeps_lease_that_is_missing_on_its_new_node")
 
 BEHIND: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
@@ -18,7 +18,7 @@ BEHIND: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      _test("slightly_slow_member_does_not_trigger_new_ballots")),
     ("a divided round stops listening", "S12", "Renewals._turn_to_ballots",
      " if not ask.session.tenures and not ask.session.waits", "",
-     _test("slow_member_completes_renewal_majority_while_new_ballots_fail")),
+     _test("renewal_succeeds_through_slow_member_when_new_ballots_fail")),
     ("a divided resume waits for a hung member", "S12", "Renewals._turn_to_ballots",
      "not ask.session.tenures and not ask.session.waits", "False", LEAVES),
     ("a preempted holder waits for a hung member", "S12", "Driver._after_step",
@@ -30,7 +30,7 @@ BEHIND: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     ("a holder trusts a node that resumes some leases", "S12", "SessionCore.has_gaps",
      " or self._resumes.failed > 0", "", LACKS),
     ("a holder trusts a node that renews some leases", "S12", "SessionCore.has_gaps", "self.trust.has_gaps or ", "",
-     _test("holder_keeps_lease_for_which_its_own_node_has_no_majority")),
+     _test("holder_keeps_lease_when_its_node_cannot_reach_a_majority_to_renew_it")),
     ("a stalled node starts no ballot for a holder", "S12", "start_attempt",
      "context.is_stalled and not candidate.held_term", "context.is_stalled",
      _test("node_with_stalled_disk_completes_new_ballot_through_other_members")),

@@ -12,7 +12,7 @@ BLOCKING: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     ("the queue of the log has no bound", NO_RULE, "Backlog.put", "self._weight >= LINES_MAX or ", "",
      (f"{RELAY}records_beyond_backlog_limit_are_dropped_and_counted",)),
     ("each line waits for a log that hangs", NO_RULE, "Worker.wait_briefly", " or self._is_behind", "",
-     (f"{WORKER}waiting_for_hung_worker_happens_once_and_exhausts_shared_budget",)),
+     (f"{WORKER}wait_briefly_blocks_only_once_for_hung_worker_and_uses_up_time_budget",)),
     ("a name can inject a line into the log", NO_RULE, "_LogFormat.formatMessage", "printable_line(", "(",
      (f"{STREAMS}control_characters_in_message_or_exception_cannot_forge_log_line",)),
     ("a name can inject a line into the application's log", NO_RULE, "_divert", "printable_line(text)", "text",

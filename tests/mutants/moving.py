@@ -17,7 +17,7 @@ def _node(name: str) -> tuple[str, ...]:
     return (f"node/engine/grants/test_resume.py::test_{name}",)
 
 
-PAUSE = _links("holder_keeps_its_node_and_leases_when_all_nodes_pause")
+PAUSE = _links("holder_stays_on_same_node_and_keeps_leases_when_all_nodes_pause")
 ONE_REQUEST = _links("one_resume_request_renews_all_leases_while_old_connection_stays_open")
 IN_PARTS = _links("leases_move_to_new_node_in_batches_while_the_rest_stay_renewed")
 SENT_AWAY = _links("holder_stays_connected_after_goaway_while_other_nodes_are_down")

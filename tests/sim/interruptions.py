@@ -1,4 +1,4 @@
-"""Crashes and partitions aimed at the steps of a change of members, which are too short for random faults to hit."""
+"""Crashes and partitions that target the steps of a membership change, which random faults rarely hit."""
 
 import random
 from typing import TYPE_CHECKING, Any

@@ -1,4 +1,4 @@
-"""Checks of the messages between members against their disks and earlier messages. See also ``referee.py``."""
+"""Checks each peer message against the sender's disk and against earlier messages. See also ``referee.py``."""
 
 from collections import Counter
 from typing import TYPE_CHECKING, Any
@@ -183,7 +183,10 @@ class MemberJudge:
             self.counts["two proposers took each other's promises away"] += len(duel) == 4
 
     def must_promise(self, node: "Node", message: Prepare) -> bool | None:
-        """Return whether the node's guard must allow this Prepare (R1), or None if no guard applies."""
+        """Return whether the node must promise this ballot while its timer for the current holder is running (R1).
+
+        Return None if the timer does not determine the response.
+        """
         acceptor = node.driver.acceptor
         register = acceptor.registers.get(message.key)
         if message.epoch != acceptor.epoch or acceptor.next is not None:
@@ -198,7 +201,7 @@ class MemberJudge:
         return any(accepted < pair.ballot < message.ballot and pair.nonce != value.nonce for pair in message.seen)
 
     def answered(self, node: "Node", message: Prepare, *, must: bool) -> None:
-        """Check that the member promised or rejected a ballot as its guard required."""
+        """Check that the member promised the ballot if ``must`` is true, and rejected the ballot otherwise (R1)."""
         register = node.driver.acceptor.registers[message.key]
         pending = register.pending
         has_promised = register.promised == message.ballot or (pending is not None and pending[1] is message)
@@ -339,7 +342,7 @@ class MemberJudge:
             self._runs.pop((node.member, message.key), None)
 
     def began(self, node: "Node", *, is_opening: bool = False) -> None:
-        """After a restart or epoch change, check that a member keeps its promises and guards possible holders (R5)."""
+        """After a restart or epoch change, check that a member keeps its promises and runs its lease timers (R5)."""
         acceptor, now_ms = node.driver.acceptor, node.ports.now_ms()
         # K9: a compaction may leave vacant leases as they are, also with a promise that was made for their holder.
         vacant = acceptor.registers.keys() - acceptor.spared if acceptor.spared is not None else set()
@@ -393,7 +396,7 @@ class MemberJudge:
                 self._arm(item.key, register.value.nonce, node.member)
 
     def _arm(self, key: str, nonce: str, member: str) -> None:
-        """Record that a member now guards this nonce for a full duration."""
+        """Record that a member has started a full-duration lease timer for the holder with this nonce."""
         self._armed.setdefault((key, nonce), {})[member] = self.world.engine.now
 
     def _is_guarded(self, actor: "Actor", campaign: Campaign) -> None:
@@ -543,7 +546,7 @@ class MemberJudge:
     # --- disks ---------------------------------------------------------------------------------------------------
 
     def check_boots(self) -> None:
-        """Check that members have stored each connected peer's boot, which is needed to detect a rollback (H24)."""
+        """Check that members have stored each connected peer's restart counter, which reveals disk rollbacks (H24)."""
         for node, peer in unknown_boots(self.world):
             self.violated(f"durability: {node} talks to {peer} without having stored its incarnation (R8)")
 

@@ -107,7 +107,7 @@ class Link(PeerLink):
             self.dial()
 
     def on_closed(self, connection: Connection, reason: str) -> None:
-        """Dial again, after a pause."""
+        """Reconnect after a backoff delay if the link's current connection has closed."""
         if connection is not self.connection:
             return
         if "silent" in reason:
@@ -153,7 +153,7 @@ class Ports:
         return int(self._clock.raw_ms(self._engine.now))
 
     def now_us(self) -> int:
-        """Return the same clock in microseconds."""
+        """Return this machine's CLOCK_MONOTONIC_RAW in microseconds."""
         return int(self._clock.raw_ms(self._engine.now) * 1000)
 
     def wall_ms(self) -> int:
@@ -244,7 +244,7 @@ class Node:
         self.referee.installed(self, record, is_whole=record.promised == record.accepted)
 
     def _judge_copies(self) -> None:
-        """Add hooks that check the node's timers on sealing and opening, and the values that it stores after a read."""
+        """Add hooks that check the node's lease timers during an epoch change, and the values stored after a read."""
         driver = self.driver
         on_sealed, on_open, learn = driver.hooks.on_sealed, driver.hooks.on_open, driver.learn
 
@@ -268,7 +268,7 @@ class Node:
             self.world.timers.note(self)
 
     def start(self) -> None:
-        """Listen and dial."""
+        """Start listening for connections and connect to the peers."""
         listening = self.network.listening
         listening[f"{self.name}/peer"] = (self.process, self._accept_peer)
         if self.is_serving:

@@ -130,7 +130,7 @@ class Network:
         """Called when a message is lost or damaged, or a connection is reset."""
 
     def latency_ms(self, source: str, target: str) -> float:
-        """Draw the delay of one write."""
+        """Return a random delay for one write from ``source`` to ``target``."""
         chance, weather = self.engine.random.random, self.weather
         delay = weather.latency_ms * (0.5 + 2.5 * chance() ** 3)
         if weather.spike and chance() < weather.spike:
@@ -233,7 +233,7 @@ class Network:
         self.engine.at(at, other.gone, other.process)
 
     def block(self, source: str, target: str) -> None:
-        """Cut one direction; cuts are counted, and each is undone by one ``unblock``."""
+        """Block traffic from ``source`` to ``target``. Each call must be undone by one call to ``unblock``."""
         self.blocked[source, target] += 1
         self.on_blocked(source, target, True)
 

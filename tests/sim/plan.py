@@ -54,7 +54,7 @@ STORMS = (
 )
 """Combined faults; ``storms.py`` has a method for each. A run has either these or ``FAULTS``."""
 STORM_DIGIT = 5
-"""The seeds that end with this digit have storms."""
+"""Seeds that end in this digit use the combined faults in ``STORMS``."""
 DEEDS = (
     "release_for_another",
     "ask_elsewhere",
@@ -153,18 +153,18 @@ class Plan:
     spare: int = 0
     """How many of the ``nodes`` machines have no member at first."""
     interruptions: float = 0.0
-    """Share of the steps of a change in which a node crashes or is cut off."""
+    """The base probability that a node crashes or is partitioned at each step of a membership change."""
     replace_after_ms: int = 0
     has_storms: bool = False
 
     @property
     def node_names(self) -> list[str]:
-        """Nodes are called n0, n1, …"""
+        """The node names: n0, n1 and so on."""
         return [f"n{number}" for number in range(self.nodes)]
 
     @property
     def client_names(self) -> list[str]:
-        """Clients are called c0, c1, …"""
+        """The client names: c0, c1 and so on."""
         return [f"c{number}" for number in range(self.clients)]
 
     def describe(self) -> str:

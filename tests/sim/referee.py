@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 
 class Referee(MemberJudge):
-    """Extends the member checks with checks of the clients' replies and beliefs."""
+    """Extends ``MemberJudge`` to check responses to clients, and which leases the clients believe they hold."""
 
     # --- replies to clients ---
 

@@ -46,7 +46,7 @@ class Roster:
         return self.configurations[-1]
 
     def chosen(self, configuration: Configuration) -> None:
-        """Record that a node knows a configuration; there is one for each epoch (K1)."""
+        """Record a chosen configuration, and check that its epoch has no other configuration (K1)."""
         if configuration.epoch == self.latest.epoch + 1:
             self.configurations.append(configuration)
             self._world.chronicle.chosen(configuration)

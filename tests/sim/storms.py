@@ -26,7 +26,7 @@ READY_LOOK_MS = 20.0
 
 
 class Storms(Faults):
-    """Injects a random sequence of storms."""
+    """Injects a random sequence of the combined faults in ``plan.STORMS``."""
 
     def __init__(self, world: "World") -> None:
         super().__init__(world)
@@ -42,7 +42,7 @@ class Storms(Faults):
         self.engine.later(delay_ms, lambda: None if self.is_over else act())
 
     def _soon(self, act: Callable[[], None]) -> None:
-        """Act at once, or while the holders still recover from the first part of this storm."""
+        """Call ``act`` immediately, or while the holders are still recovering from the preceding fault."""
         self._after(self.chance.choice([0.0, 0.1, 0.5]) * self._duration_ms * self.chance.random(), act)
 
     def _members(self) -> list[str]:
@@ -152,7 +152,7 @@ class Storms(Faults):
         self._after(self._duration_ms / 2, partial(self._fail_minority, spared=names))
 
     def _some_members(self) -> list[str]:
-        """Return a minority."""
+        """Return the names of a random minority of the members."""
         names = self._members()
         most = (len(names) - 1) // 2
         return self.chance.sample(names, self.chance.choice([most, min(1, most)]))

@@ -184,7 +184,7 @@ def _broadcasts(lines: list[str]) -> list[str]:
 
 
 class Tally:
-    """Sums over many runs."""
+    """Statistics aggregated over many simulator runs."""
 
     def __init__(self) -> None:
         self.counts: Counter[str] = Counter()

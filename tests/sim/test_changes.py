@@ -58,7 +58,7 @@ def test_membership_change_survives_crash_or_partition_at_every_step() -> None:
     _reaches(_runs("compact", "compact", "move", interruptions=0.2), wanted)
 
 
-def test_checker_detects_renewal_by_sealed_member(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_checker_detects_renewal_by_member_that_stopped_voting_in_old_epoch(monkeypatch: pytest.MonkeyPatch) -> None:
     renew = Acceptor.renew
 
     def renew_although_sealed(acceptor: Acceptor, msg: Renew, now_ms: int) -> Renewed:
@@ -91,7 +91,7 @@ def test_checker_detects_timer_shortened_in_new_epoch(monkeypatch: pytest.Monkey
 
 
 @pytest.mark.parametrize("kind", ["recover", "compact"])
-def test_checker_detects_term_below_floor(kind: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_checker_detects_proposal_below_minimum_term(kind: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """The violation is reported when the term is proposed, before any client receives it."""
     decide = proposer.decide
     monkeypatch.setattr(proposer, "decide", lambda intent, seen, floor=0: decide(intent, seen))

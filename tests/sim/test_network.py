@@ -17,11 +17,11 @@ class _Sink:
         self.data = b""
 
     def connection_made(self, end: End) -> None:
-        """Keep this side's end."""
+        """Store the local end of the connection."""
         self.end = end
 
     def data_received(self, data: bytes) -> None:
-        """Keep the bytes."""
+        """Append the received bytes to ``self.data``."""
         self.data += data
 
 

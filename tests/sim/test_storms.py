@@ -25,7 +25,7 @@ def _seeds(count: int) -> range:
 
 
 def _runs(storm: str) -> Iterator[Result]:
-    """Yield short runs with only this kind of storm."""
+    """Yield the results of short runs that inject only the given fault combination."""
     for seed in _seeds(SEEDS_MAX):
         plan = make_plan(seed, Cut(without=DEEDS, active_ms=30_000.0))
         plan.faults = plan.drawn = (storm,)

@@ -56,7 +56,10 @@ def test_first_few_seeds_violate_no_invariant() -> None:
 @pytest.mark.thorough
 @pytest.mark.longer
 def test_fixed_seeds_violate_no_invariant(fixed: Tally) -> None:
-    """The checkers are belief, tokens, agreement, promise, durability, honesty, progress and linearizability."""
+    """The invariants cover mutual exclusion, fencing tokens, agreement, Paxos promises and durability.
+
+    They also cover the accuracy of responses, progress and linearizability.
+    """
     assert not fixed.failed, _explained(fixed)
 
 
@@ -74,7 +77,7 @@ def test_new_random_seeds_violate_no_invariant() -> None:
 @WITHOUT_LIMIT
 @pytest.mark.thorough
 @pytest.mark.longer
-def test_every_interesting_state_is_reached(fixed: Tally) -> None:
+def test_fixed_seeds_trigger_every_expected_event(fixed: Tally) -> None:
     """If no seed reaches a state, the simulator does not test it."""
     assert len(EVENTS) >= 40
     assert set(EVENTS) >= RARE

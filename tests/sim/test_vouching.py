@@ -7,7 +7,10 @@ from sim.swarm import run_seed
 
 
 def test_checker_detects_keepalive_reply_that_omits_failed_renewals(monkeypatch: pytest.MonkeyPatch) -> None:
-    """S1: the client would keep a lease that no majority guards. The checker detects this without a second holder."""
+    """S1: the client would keep a lease that a majority has not renewed.
+
+    The checker must detect this bug even if no second holder is elected.
+    """
     finish_round = PendingKeepAlive.finish_round
 
     def finish_as_if_all_went_well(ask: PendingKeepAlive) -> None:

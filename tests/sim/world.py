@@ -326,7 +326,7 @@ class World:
         return [self.images.get(name, disk) for name, disk in self.disks.items()]
 
     def would_be_recognised(self, name: str, disk: Rows) -> bool:
-        """Return whether every member with an intact disk has stored a boot that conflicts with this disk's next boot.
+        """Return whether every other member with an intact disk would detect that ``disk`` was rolled back.
 
         A member that never saw the lost incarnation mistakes a rollback for a normal restart. The protocol does not
         guarantee detection in that case.

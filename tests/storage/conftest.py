@@ -30,7 +30,7 @@ def storage(owner: Owner, directory: Path) -> Iterator[SqliteStorage]:
 
 @pytest.fixture
 def filled(owner: Owner, directory: Path) -> Path:
-    """A closed directory of one cluster with 40 registers, a ceiling and a peer."""
+    """A closed data directory that contains a configuration, 40 registers, a ballot ceiling and one known peer."""
     storage = owner.open(directory)
     done: list[int] = []
     storage.configure(configuration(), lambda: done.append(1))

@@ -27,7 +27,7 @@ def storage(owner: Owner, directory: Path) -> Iterator[SqliteStorage]:
 
 
 def _crashed(directory: Path, name: str = "crashed") -> Path:
-    """Return the directory as a power loss would leave it now."""
+    """Copy the data directory as a power loss would leave it, and return the path of the copy."""
     return Path(shutil.copytree(directory, directory.with_name(name)))
 
 
@@ -159,7 +159,7 @@ def test_startup_waits_only_if_volume_moved_to_another_machine_after_crash(
 
 
 def test_new_process_waits_until_previous_disk_ownership_proof_expires() -> None:
-    """R9: this holds regardless of when the volume was detached and how late the last write was confirmed."""
+    """R9: the wait must be long enough regardless of when the volume was detached or the last write was confirmed."""
     steps = [0.0, 0.4, 1.0, PROOF_S - 0.01, PROOF_S, PROOF_S + 0.01, 60.0]
     for write_s, report_s, pause_s in itertools.product(steps, repeat=3):
         at = [0.0]
@@ -232,7 +232,7 @@ def test_removing_data_directory_or_its_files_reports_disk_failure(
 
 
 def test_replaced_lock_file_is_detected(directory: Path, owner: Owner, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A second process could lock the new file and use the directory at the same time."""
+    """Otherwise a second process could lock the new file and use the directory at the same time."""
     monkeypatch.setattr(writer, "HEARTBEAT_S", 0.01)
     storage = owner.open(directory)
     (directory / LOCK).rename(directory / "old")
@@ -245,7 +245,7 @@ def test_replaced_lock_file_is_detected(directory: Path, owner: Owner, monkeypat
 # --- what a disk needs -----------------------------------------------------------------------------------------
 
 
-def test_old_sqlite_is_rejected_with_found_and_required_versions(
+def test_unsupported_sqlite_error_includes_installed_and_required_versions(
     directory: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Enterprise distributions ship SQLite versions that lack features the storage needs."""

@@ -186,7 +186,7 @@ def test_unencodable_record_is_reported_as_storage_failure(storage: SqliteStorag
     owner.until(lambda: owner.failures)
 
 
-def test_close_works_and_keeps_records_after_event_loop_has_closed(directory: Path) -> None:
+def test_close_persists_pending_records_after_event_loop_has_closed(directory: Path) -> None:
     """A closed event loop raises an error when the writer thread schedules a callback."""
 
     def _refuse(_: object) -> None:

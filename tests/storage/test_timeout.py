@@ -81,7 +81,7 @@ def test_default_timeout_tolerates_20_s_stall_at_any_point_in_write(idle_s: floa
     proof.take(began)
 
 
-def test_wait_for_longest_timeout_covers_drift_of_both_clocks() -> None:
+def test_startup_delay_allows_for_clock_drift_at_maximum_disk_timeout() -> None:
     error = RHO_PPM_DEFAULT / 1e6
     assert heir_wait_s(PROOF_MAX_S) / (1 + error) > 2 * PROOF_MAX_S / (1 - error)
 
@@ -104,7 +104,7 @@ def test_new_disk_owner_waits_based_on_stored_timeout_then_stores_its_own(
 
 
 @pytest.mark.parametrize("is_clean", [True, False])
-def test_stored_timeout_is_kept_if_new_disk_owner_exits_while_waiting(volume: Volume, is_clean: bool) -> None:
+def test_stored_timeout_is_preserved_if_process_exits_during_startup_delay(volume: Volume, is_clean: bool) -> None:
     volume.open("a", 60)
     volume.detach()
     heir = volume.open("b", 20)

@@ -41,7 +41,7 @@ def release(acceptor: Acceptor, key: str, ballot: Ballot = BALLOT) -> None:
 
 
 def renews(acceptor: Acceptor, key: str, now_ms: int) -> bool:
-    """Renew ``VALUE`` under ``BALLOT``; return whether the acceptor acknowledges that."""
+    """Renew ``VALUE`` under ``BALLOT``, and return whether the acceptor acknowledged the renewal."""
     items = (RenewItem(key, BALLOT.counter, digest(VALUE)),)
     return acceptor.renew(Renew(acceptor.epoch, 7, BALLOT.member, BALLOT.incarnation, items), now_ms) == Renewed(7)
 

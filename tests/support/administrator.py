@@ -1,4 +1,4 @@
-"""Real nodes whose settings and disks an administrator changes, with the commands of the manual."""
+"""Helpers that reconfigure real nodes and their disks as an administrator would, using the documented commands."""
 
 import json
 import shlex
@@ -63,7 +63,7 @@ class Site(Quorum):
         return last
 
     def status(self, nodes: Sequence[Node]) -> Any:
-        """Return the JSON of ``leaderlease status``; an empty list of nodes if none answers."""
+        """Return the parsed output of ``leaderlease status``. The node list is empty if no node responds."""
         return json.loads(self.type_in("leaderlease status -o json", nodes).out or '{"nodes": []}')
 
     def wait_for_state(self, state: str, nodes: Sequence[Node]) -> None:

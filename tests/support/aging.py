@@ -11,7 +11,7 @@ from cryptography import x509
 from leaderlease.controller.pki.issue import Pair, new_certificate
 
 LEAVES = {"node": "node", "operator": "node", "webhook": "webhook"}
-"""Certificate -> its CA."""
+"""Maps each leaf certificate to the CA that signs it."""
 SECRETS = ("node-ca", "webhook-ca", "node-tls", "operator-tls", "webhook-tls")
 OVERLAP_S = 168 * 3600
 YEAR_DAYS = 365

@@ -46,7 +46,7 @@ class ApiError(Exception):
 
 
 class ApiServer:
-    """One control plane below ``home``: certificates, etcd, API server, audit log."""
+    """A control plane (etcd and kube-apiserver) that stores its data, certificates and audit log in ``home``."""
 
     def __init__(self, home: Path, services: str = "10.96.0.0/16") -> None:
         self.home = home
@@ -226,7 +226,7 @@ class ApiServer:
         self.write_kubeconfig(self.kubeconfig, "admin", "system:masters")
 
     def write_kubeconfig(self, path: Path, user: str, group: str = "") -> Path:
-        """Write a kubeconfig with a client certificate of ``user``, and ``USER.pem`` beside it."""
+        """Write a kubeconfig for ``user``, and save the client certificate next to it as ``USER.pem``."""
         certificate = self._authority.issue_cert(
             f"{user}@example.com", common_name=user, organization_name=group or None
         )

@@ -1,4 +1,4 @@
-"""An application beside a sidecar: a process that listens on a port, and may hold the lock file."""
+"""A stand-in application for sidecar tests, which listens on a port and can hold the lock file."""
 
 import socket
 import subprocess

@@ -14,7 +14,7 @@ def write(path: Path, content: bytes) -> Path:
 
 
 def issue_files(authority: trustme.CA, folder: Path, *names: str, **options: Any) -> tuple[Path, Path, Path]:
-    """Issue a certificate for these names, or for 127.0.0.1. Return the files: certificate, key, CA."""
+    """Issue a certificate for ``names`` (default: 127.0.0.1), and return the certificate, key and CA file paths."""
     folder.mkdir(exist_ok=True)
     leaf = authority.issue_cert(*(names or ["127.0.0.1"]), **options)
     return (

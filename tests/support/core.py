@@ -87,7 +87,7 @@ class Disk:
 
 @dataclass
 class Round:
-    """One Renew, its answers by member, and the true time before it was sent."""
+    """A Renew request, the simulated time at which it was sent, and each member's response."""
 
     renew: Renew
     sent_ms: int

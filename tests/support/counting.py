@@ -7,7 +7,7 @@ from typing import Any
 
 
 def steps_of(work: Callable[[], object]) -> int:
-    """Return how many lines of Python the work runs."""
+    """Call ``work`` and return the number of trace events, which approximates the lines of Python executed."""
     steps, before = 0, sys.gettrace()
 
     def count(frame: Any, event: str, arg: Any) -> Any:

@@ -42,7 +42,7 @@ def client_at(cluster: Cluster, member: int, level: int = wire.LEVEL) -> Client:
 
 
 def confirm(cluster: Cluster, member: int = 1, era: int = 1, run_ms: int = 100) -> list[Any]:
-    """Ask a node to confirm an era, and return its answers."""
+    """Ask a node to confirm the permanent locks of a recovery era, and return the node's responses."""
     client = client_at(cluster, member)
     client.tell(wire.ConfirmLocksRequest(1, era))
     cluster.run(run_ms)

@@ -23,7 +23,7 @@ HELLO = wire.Hello(
 
 
 class Tenures:
-    """The leases that a node renews for one session, with their ordinal and mark. A test may change ``nonces``."""
+    """The leases that a fake node renews for one session, with a change counter. Tests may modify ``nonces``."""
 
     def __init__(self) -> None:
         self.ordinal = 0
@@ -45,7 +45,7 @@ class Tenures:
         return self.ordinal
 
     def kept(self, keepalive: wire.KeepAlive, *failed: str) -> wire.KeptAlive:
-        """Return the answer to a keepalive whose round begins now."""
+        """Return the response to a keepalive, based on the session's current leases."""
         marks = [wire.lease_mark(nonce) for nonce in self.nonces]
         listed = b"".join(mark.to_bytes(8) for mark in marks) if keepalive.wants_list else None
         return wire.KeptAlive(keepalive.seq, self.ordinal, failed, reduce(xor, marks, 0), listed)

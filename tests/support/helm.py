@@ -163,7 +163,7 @@ class Helm:
         return found.stdout
 
     def objects(self, title: str) -> list[dict[str, Any]]:
-        """Return the objects of one of ``VALUES``, rendered once."""
+        """Return the chart's objects as rendered with ``VALUES[title]``. The result is cached."""
         if title not in self._rendered:
             self._rendered[title] = read(self.text(VALUES[title]))
         return self._rendered[title]

@@ -99,7 +99,7 @@ class Hosts:
         return subprocess.run(command, env=ENVIRONMENT, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
 
     def status(self, host: Host, field: str) -> Any:
-        """Return one field of a node's status; None if it does not answer."""
+        """Return one field of a node's status, or None if the node does not respond."""
         assert host.is_running, host.tail()
         try:
             with blocking.connect(self.endpoints(host), tls=self.tls) as client:

@@ -46,7 +46,7 @@ class Volume:
         self._content: dict[str, bytes] = {}
 
     def write(self, content: Mapping[str, bytes]) -> bool:
-        """Bring the files up to date; return whether anything was different."""
+        """Write ``content`` to the volume, and return whether the content changed."""
         if self._content == dict(content):
             return False
         self._content = dict(content)

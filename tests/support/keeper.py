@@ -32,8 +32,8 @@ class Plan(msgspec.Struct):
 
     Attributes:
         sessions: The endpoints of each session.
-        leases: How many each session holds.
-        ca: The file with the CA of the nodes; empty for no TLS.
+        leases: The number of leases that each session holds.
+        ca: The path of the CA certificate file. If empty, TLS is disabled.
     """
 
     sessions: list[str]
@@ -64,7 +64,7 @@ class Report(msgspec.Struct):
 
 
 class Keeper:
-    """Carries out a plan."""
+    """Opens the sessions listed in a ``Plan`` and holds their leases."""
 
     def __init__(self, path: Path) -> None:
         self._path = path

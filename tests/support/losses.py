@@ -1,4 +1,7 @@
-"""Applies the promise (``support.promise``) to runs of real processes, which record many thousands of short pauses."""
+"""Checks lease losses in real processes against the availability guarantee in ``support.promise``.
+
+Such runs record many thousands of short pauses.
+"""
 
 import bisect
 import random
@@ -42,13 +45,13 @@ class Losses:
         return figures if self.covered else f"THE PROMISE WAS NOT TESTED: {figures}"
 
     def check(self) -> None:
-        """Raise ``Violation`` if a holder lost a lease that the promise covered."""
+        """Raise ``Violation`` if a holder lost a lease while the availability guarantee applied."""
         if self.broken:
             raise Violation("\n".join([str(self), *map(str, self.broken[:10])]))
 
 
 def weigh(holdings: Sequence[Holding], around: Surroundings) -> Losses:
-    """Classify every loss, and estimate how much of the held time the promise covered."""
+    """Classify every lease loss, and estimate the fraction of holding time that the availability guarantee covered."""
     cover = Cover(around)
     verdicts = [(one, cover.includes(one, one.until_ms)) for one in holdings if one.is_lost]
     lasting = [one for one in holdings if one.until_ms > one.since_ms]

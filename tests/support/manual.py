@@ -8,12 +8,12 @@ DOCS = ROOT / "docs"
 
 
 def blocks(page: str, language: str, word: str = "") -> list[str]:
-    """Return the code blocks of a language that contain a word."""
+    """Return the code blocks on ``page`` that are written in ``language`` and contain ``word``."""
     found = re.findall(rf"^```{language}\n(.*?)^```", (DOCS / page).read_text(), re.MULTILINE | re.DOTALL)
     return [text for text in found if word in text]
 
 
 def block(page: str, language: str, word: str = "") -> str:
-    """Return the one block of a language that contains a word."""
+    """Return the only code block on ``page`` that is written in ``language`` and contains ``word``."""
     (found,) = blocks(page, language, word)
     return found

@@ -139,7 +139,7 @@ class MemoryStorage:
         return any(body == removal(key) for _, body, _, _ in self._queue)
 
     def configure(self, configuration: Configuration, on_durable: Durable, dropped: Sequence[str] = ()) -> None:
-        """Make the configuration, and with it the cluster, durable; the same transaction removes ``dropped``."""
+        """Store the configuration and its cluster ID, and delete the ``dropped`` records in the same transaction."""
         mine = self.identity
         invariant(
             mine.cluster in ("", configuration.cluster),
@@ -155,7 +155,7 @@ class MemoryStorage:
         self._enqueue("", configuration, _durable)
 
     def remember_peer(self, member: str, life: Boot, on_durable: Durable) -> None:
-        """Store a peer's latest boot."""
+        """Store a peer's latest restart counter and boot nonce."""
 
         def _durable() -> None:
             self._peers[member] = life
@@ -164,7 +164,7 @@ class MemoryStorage:
         self._enqueue(member, life, _durable)
 
     def peers(self) -> dict[str, Boot]:
-        """Return the latest stored boot of each peer, by member UUID."""
+        """Return the stored restart counter and boot nonce of each peer, keyed by member UUID."""
         return dict(self._peers)
 
     def fsync_seconds(self) -> list[float]:
@@ -172,7 +172,7 @@ class MemoryStorage:
         return []
 
     def oldest_pending_ms(self) -> float:
-        """Return how long the oldest entry has been waiting for a flush; 0.0 when none does."""
+        """Return how long the oldest queued entry has waited for a flush, or 0.0 if the queue is empty."""
         return self._now_ms() - self._queue[0][3] if self._queue else 0.0
 
     def flush(self) -> None:

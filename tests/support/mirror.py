@@ -38,7 +38,7 @@ class World:
         return dict(self.api.apply(body, f"{GROUP}/namespaces/{self.namespace}/leaderleases"))
 
     def lease(self, name: str = "billing") -> dict[str, Any]:
-        """Return a LeaderLease; empty if there is none."""
+        """Return the named LeaderLease, or an empty dict if it does not exist."""
         return dict(self.api.get(f"{GROUP}/namespaces/{self.namespace}/leaderleases/{name}") or {})
 
     def status(self, name: str = "billing") -> dict[str, Any]:

@@ -108,7 +108,7 @@ class Mover:
         return sum(campaign.phase is not Phase.HELD for campaign in self.held)
 
     def connected(self) -> list[str]:
-        """Return the nodes of all connections and attempts."""
+        """Return the node name for each open or pending connection."""
         return [cable.node for cable in self.cables if cable.is_open]
 
     def sent(self, kind: type[Any], node: str) -> list[Any]:

@@ -45,7 +45,7 @@ class NameServer(socketserver.UDPServer):
 
 @contextmanager
 def name_server(place: Place, addresses: Mapping[str, str]) -> Iterator[NameServer]:
-    """Run a name server at a place."""
+    """Run a DNS server in the network namespace of ``place``."""
     with place.call(lambda: NameServer(place.host, addresses)) as server:
         threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
         try:

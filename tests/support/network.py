@@ -84,7 +84,7 @@ class Network:
         self.cut_one_way(others, some)
 
     def cut_one_way(self, sources: Sequence[int], targets: Sequence[int], share: float = 1.0) -> None:
-        """Drop packets from some machines to others, all of them or a random share; the other direction stays open."""
+        """Drop the fraction ``share`` of the packets from ``sources`` to ``targets``, in that direction only."""
         self._change(dict.fromkeys(_pairs(sources, targets), share))
 
     def mend(self, some: Sequence[int], others: Sequence[int]) -> None:
@@ -96,7 +96,7 @@ class Network:
         self._change(dict.fromkeys(self._cuts, 0.0))
 
     def count(self) -> None:
-        """Bring ``dropped`` up to date."""
+        """Add the current iptables drop counters to ``self.dropped``."""
         self._change(self._cuts)
 
     def _change(self, shares: dict[tuple[int, int], float]) -> None:

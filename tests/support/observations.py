@@ -21,7 +21,10 @@ SERVICE_SPEC = {"name": "billing-leader", "ports": [{"name": "http", "port": 80,
 
 
 def plan(seen: Observed) -> list[Action]:
-    """Return the planned writes, then the status, as the reconciler does. A declaration or new Service comes alone."""
+    """Return the planned writes followed by the status actions, in the reconciler's order.
+
+    The status actions are omitted if the lease must first be declared or its Service must first be created.
+    """
     writes = plan_writes(seen)
     is_new = seen.service is None and [getattr(one, "kind", None) for one in writes] == [SERVICE] and not seen.failures
     return writes if seen.must_declare or is_new else [*writes, *plan_status(seen)]

@@ -61,6 +61,6 @@ class Replica(Program):
 
 
 def condition(body: dict[str, Any] | None, kind: str) -> tuple[str, str]:
-    """Return (status, reason) of a condition; empty without one."""
+    """Return the status and reason of a condition, or two empty strings if the condition is absent."""
     conditions = ((body or {}).get("status") or {}).get("conditions") or ()
     return next(((c["status"], c["reason"]) for c in conditions if c["type"] == kind), ("", ""))

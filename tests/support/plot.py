@@ -236,7 +236,7 @@ def beliefs(history: Iterable[Event]) -> list[Interval]:
 
 
 def overlaps(held: Iterable[Interval]) -> list[tuple[float, float]]:
-    """Return when two nonces believe that they hold one lease."""
+    """Return the time ranges in which two clients both considered themselves the holder of a lease."""
     found = []
     until_ms = float("-inf")
     for one in sorted(held, key=lambda one: one.since_ms):

@@ -256,7 +256,7 @@ class Quorum:
         return ",".join(self.nodes[i].endpoint for i in order)
 
     def command(self, node: Node, *options: str) -> list[str]:
-        """Return the command of one node."""
+        """Return the command line that starts ``node``."""
         peers = ",".join(f"{other.name}={other.peer_address}" for other in self.nodes)
         return [
             *node.wrapper,

@@ -58,7 +58,7 @@ class Program:
         return self.log.read_text(errors="replace") if self.log.exists() else ""
 
     def tail(self, lines: int = 15) -> str:
-        """Return the end of its output."""
+        """Return the last ``lines`` lines of the program's output."""
         return "\n".join(self.output.splitlines()[-lines:])
 
     def signal(self, number: int) -> None:

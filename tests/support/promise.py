@@ -182,7 +182,7 @@ class Verdict:
 
 
 def judge(holdings: Iterable[Holding], around: Surroundings) -> Verdict:
-    """Return which losses the promise rules out, and how much of the held time it covered."""
+    """Classify each lease loss, and measure how much of the holding time the availability guarantee covered."""
     broken: list[Holding] = []
     excused: list[Holding] = []
     revoked = [trouble for trouble in around.troubles if isinstance(trouble, Revoked)]

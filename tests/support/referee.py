@@ -18,7 +18,7 @@ class Violation(AssertionError):
 
 
 class Belief(NamedTuple):
-    """Until when, in true time, a nonce believes that it holds a register."""
+    """A client's term, and the simulated time until which the client considers itself the holder."""
 
     nonce: str
     term: int
@@ -26,7 +26,7 @@ class Belief(NamedTuple):
 
 
 class Referee:
-    """Checks agreement, promises, durability, belief and tokens for all registers.
+    """Checks agreement, Paxos promises, durability, mutual exclusion and term order for all registers.
 
     Args:
         quorum: The voting members. The referee counts majorities itself instead of relying on ``Quorum``.
@@ -78,7 +78,7 @@ class Referee:
                 raise Violation(f"durability: {member} accepted {reply.ballot} without a record")
 
     def is_really_chosen(self, key: str, ballot: Ballot, value: Value) -> None:
-        """Check honesty when a proposer reports a value as chosen: a majority must have accepted that exact value."""
+        """Check that a majority has accepted the value that a proposer reports as chosen."""
         members = self.accepted_by.get((key, ballot), set())
         if not self.is_majority(members) or self.values[key, ballot] != digest(value):
             raise Violation(f"honesty: {ballot} was reported as chosen, but {sorted(members)} accepted it")

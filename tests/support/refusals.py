@@ -16,7 +16,7 @@ from support.commands import Ran, is_one_sentence
 
 
 class Reply(Protocol):
-    """An HTTP answer with a JSON body."""
+    """An HTTP response with a JSON body."""
 
     status: int
 

@@ -1,4 +1,4 @@
-"""The earlier releases, and how to run them: each from its commit, with the dependencies that are installed now."""
+"""Unpacks earlier releases from their commits and runs them with the currently installed dependencies."""
 
 import io
 import os
@@ -39,7 +39,7 @@ class Release:
 V0_1_0 = Release("0.1.0", commit="7d34f028eacb0a2d7195026ea463a9a86f8ffdf9", reported_version="0.1.0")
 V0_1_1 = Release("0.1.1", commit="638d2a80370d5fdc5ae4fb3c55dd83d799f64139", reported_version="0.1.0")
 RELEASES = (V0_1_0, V0_1_1)
-"""Oldest first."""
+"""All earlier releases, oldest first."""
 
 
 @dataclass(frozen=True)
@@ -68,7 +68,7 @@ class Code:
         return [*self.python, "-m", "leaderlease"]
 
     def environment(self, **variables: str) -> dict[str, str]:
-        """Return the variables of a process that runs this version, without the settings of this machine."""
+        """Return the environment for running this version, without inherited variables that match ``SETTINGS``."""
         inherited = {name: value for name, value in os.environ.items() if not name.startswith(SETTINGS)}
         # Python searches PYTHONPATH before the installed packages, and so before the editable install.
         return {**inherited, "PYTHONPATH": str(self.package.parent), **variables}
@@ -97,7 +97,7 @@ def _has_commit(release: Release) -> bool:
 
 
 def _extract(release: Release, tree: Path) -> None:
-    """Unpack beside the target and rename, so that no other process sees a part of the tree."""
+    """Unpack a release into a temporary directory, then rename it so that other processes never see a partial tree."""
     archive = subprocess.run(["git", "archive", release.commit], cwd=ROOT, stdout=subprocess.PIPE, check=True).stdout
     tree.parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=tree.parent) as scratch:

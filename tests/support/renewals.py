@@ -1,6 +1,6 @@
-"""What a client believes after each renewal, told as it changes.
+"""A hook that reports the new end of a lease's validity after each renewal.
 
-``e2e/harness/many.py`` copies this file into pods, so it imports nothing of the tests.
+``e2e/harness/many.py`` copies this file into pods, so it must not import other test modules.
 """
 
 from collections.abc import Callable

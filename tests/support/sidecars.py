@@ -77,7 +77,7 @@ class Sidecar(Program):
         return self
 
     def ask(self, method: str, path: str, body: str | bytes | None = None, **headers: str) -> Reply:
-        """Send one request to its API."""
+        """Send an HTTP request to the sidecar's API."""
         return ask(self.port, method, path, body, **headers)
 
     def document(self, lease: str = "") -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""One step of a lease's state machine: a state and an event go in, the effects and the changed fields come out."""
+"""Helpers that apply one event to the lease state machine and return the effects and the changed fields."""
 
 from functools import reduce
 from typing import Any
@@ -53,7 +53,7 @@ def tenure(value: Value = HELD, ballot: Ballot = BALLOT, who: Candidate = ALICE,
 
 
 def lease(*queue: Candidate, **fields: Any) -> Lease:
-    """Return a state with these candidates."""
+    """Return a lease state with the given candidates in its queue."""
     return Lease(KEY, queue=reduce(Candidates.joined, queue, EMPTY_QUEUE), **fields)
 
 
@@ -63,7 +63,7 @@ def reading(*queue: Candidate, **fields: Any) -> Lease:
 
 
 def stepped(before: Lease, event: Event, **context: Any) -> tuple[Lease, list[Effect]]:
-    """Take one step at ``NOW``."""
+    """Apply ``event`` to the lease state at time ``NOW``, and return the new state and the effects."""
     return handle_checked(before, event, StepContext(NOW, WALL, yield_ms=YIELD_MS, **context))
 
 

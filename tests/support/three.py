@@ -51,7 +51,7 @@ class Three:
                 await self.ended(number)
 
     async def waits(self, number: int, words: str) -> None:
-        """Wait until a node gives this reason for not serving."""
+        """Wait until the node's reason for not serving clients contains ``words``."""
         await until_async(lambda: words in self.nodes[number].standing().reason)
 
     async def joined(self) -> None:

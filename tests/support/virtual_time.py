@@ -41,7 +41,7 @@ async def settle() -> None:
 
 
 class VirtualTime:
-    """Takes over the running loop until it is closed.
+    """Replaces the running event loop's clock with virtual time until the loop is closed.
 
     Attributes:
         now_s: The time. Add to it to imitate a pause of the process.

@@ -1,4 +1,4 @@
-"""The client core harness, with a fake node whose keepalive replies use marks to report the renewed leases.
+"""A client core harness whose fake node reports the renewed leases, as hashes, in its keepalive responses.
 
 The node computes ordinals and marks as the protocol specifies. A test can make it drop leases or add unknown ones.
 """

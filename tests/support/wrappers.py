@@ -60,7 +60,7 @@ class Runs:
         self.program: tuple[str, ...] = ("-m", "leaderlease")
 
     def start(self, *command: object, options: tuple[str, ...] = (), **attributes: Any) -> subprocess.Popen[str]:
-        """Start a wrapper."""
+        """Start ``leaderlease run`` with the given command, and return the process."""
         process = subprocess.Popen(
             [sys.executable, *self.program, "run", "--lease", self.lease, *options, "--", *map(str, command)],
             env={**os.environ, "LEADERLEASE_ENDPOINTS": ",".join(self.quorum.endpoints)},
@@ -75,7 +75,7 @@ class Runs:
         return self.start(sys.executable, "-S", WORKER, path, *words, options=options)
 
     def ask(self, work: Callable[[leaderlease.Client], Any]) -> Any:
-        """Call the SDK once."""
+        """Run ``work`` with a new SDK client, and return the result."""
 
         async def asked() -> Any:
             async with leaderlease.connect(self.quorum.endpoints) as client:

@@ -79,7 +79,7 @@ def anything(kind: Any) -> st.SearchStrategy[Any]:
 
 
 def pings(count: int) -> list[PeerMessage]:
-    """Return this many small messages, all different."""
+    """Return ``count`` distinct Ping messages."""
     return [peer.Ping(number, 0) for number in range(count)]
 
 

@@ -142,7 +142,7 @@ def test_bit_flip_never_produces_corrupt_message(bit: int) -> None:
         pytest.param(framed(with_extra_field(b"\x81\x01" * 500_000 + b"\x01")), "msgpack", id="deep maps"),
     ],
 )
-def test_malformed_frame_fails_decoder_permanently(data: bytes, what: str) -> None:
+def test_decoder_rejects_malformed_frame_and_all_later_input(data: bytes, what: str) -> None:
     """Each kind of corruption has its own error message. Afterwards, the decoder rejects even valid frames."""
     assert_refused(data, what)
 

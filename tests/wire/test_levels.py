@@ -34,11 +34,11 @@ def test_message_schema_matches_snapshot_of_current_protocol_level() -> None:
 
 
 @pytest.mark.parametrize("level", range(LEVEL))
-def test_messages_and_fields_of_lower_levels_keep_their_tags_and_positions(level: int) -> None:
+def test_message_schema_is_backward_compatible_with_earlier_protocol_levels(level: int) -> None:
     assert set(recorded(level)) - set(describe()) == set()
 
 
-def test_hello_of_an_earlier_release_has_level_0() -> None:
+def test_hello_without_protocol_level_defaults_to_level_0() -> None:
     fields = msgspec.msgpack.decode(msgspec.msgpack.encode(own_hello("client")))
     *earlier, level = fields[: Hello.__struct_fields__.index("level") + 2]  # the tag comes first
     assert level == LEVEL

@@ -70,7 +70,7 @@ async def test_prefetched_address_is_used_while_lookups_hang(resolver: Resolver,
 
 
 @pytest.mark.parametrize("error", [socket.EAI_AGAIN, socket.EAI_NONAME])
-async def test_failed_lookup_keeps_cached_address(resolver: Resolver, port: int, error: int) -> None:
+async def test_cached_address_is_still_used_after_failed_lookup(resolver: Resolver, port: int, error: int) -> None:
     known = Names()
     await reached(known, port)
     resolver.answers[NAME] = error

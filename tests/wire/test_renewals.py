@@ -170,7 +170,7 @@ def test_renewed_certificate_may_use_different_key_type(node: Member, authority:
     assert node.shown_to(node) == renewed
 
 
-def test_members_accept_each_other_at_every_step_of_a_ca_replacement(tmp_path: Path, authority: trustme.CA) -> None:
+def test_members_can_connect_to_each_other_throughout_ca_rotation(tmp_path: Path, authority: trustme.CA) -> None:
     new, members = trustme.CA(), [Member(tmp_path / name, authority) for name in "ab"]
     for trusted, signer in (((authority, new), None), ((new, authority), new), ((new,), None)):
         for one in members:

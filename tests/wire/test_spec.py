@@ -42,7 +42,10 @@ def crd_schema(path: list[str]) -> dict[str, Any]:
 
 
 def crd_bounds(schema: dict[str, Any]) -> dict[str, str]:
-    """Return the bounds in the rules of a time by operator, and check that each rule's message names them."""
+    """Return the CRD bounds of a duration field, keyed by comparison operator.
+
+    Also assert that each validation message mentions its bound.
+    """
     bounds = {}
     for validation in schema["x-kubernetes-validations"]:
         for operator, bound in re.findall(r"duration\(self\) ([<>]=?) duration\('(.+?)'\)", validation["rule"]):
@@ -51,14 +54,14 @@ def crd_bounds(schema: dict[str, Any]) -> dict[str, str]:
     return bounds
 
 
-def test_crd_has_the_bounds_and_default_of_the_duration() -> None:
+def test_crd_lease_duration_bounds_and_default_match_python_constants() -> None:
     schema = crd_schema(["leaseDuration"])
     assert crd_bounds(schema) == {">=": format_duration(DURATION_MIN_MS), "<=": format_duration(DURATION_MAX_MS)}
     assert schema["default"] == format_duration(DURATION_DEFAULT_MS)
 
 
 @pytest.mark.parametrize("field", TIMES)
-def test_crd_has_the_bounds_and_default_of_each_time(field: TimeField) -> None:
+def test_crd_time_field_bounds_and_defaults_match_field_definitions(field: TimeField) -> None:
     schema = crd_schema(crd_path(field))
     implied = {">=": "1ms"}
     if field in SHORTER_THAN_DURATION:
@@ -68,7 +71,7 @@ def test_crd_has_the_bounds_and_default_of_each_time(field: TimeField) -> None:
 
 
 @pytest.mark.parametrize("field", CHOICES)
-def test_crd_has_the_values_and_default_of_each_choice(field: ChoiceField) -> None:
+def test_crd_enum_values_and_defaults_match_field_definitions(field: ChoiceField) -> None:
     schema = crd_schema(crd_path(field))
     assert tuple(schema["enum"]) == field.allowed
     assert schema["default"] == field.default
@@ -90,7 +93,7 @@ def test_declare_has_an_argument_for_each_field_of_spec(client: type) -> None:
 
 
 @pytest.mark.parametrize("field", TIMES)
-def test_time_is_accepted_up_to_its_bounds_and_rejected_beyond_them(field: TimeField) -> None:
+def test_time_field_accepts_boundary_values_and_rejects_out_of_range_values(field: TimeField) -> None:
     for value_ms in (0, field.least_ms, field.most_ms):
         field.check(value_ms)
     for value_ms in {-1, field.least_ms - 1, field.most_ms + 1} - {0}:
@@ -106,6 +109,6 @@ def test_short_lock_delay_is_accepted_by_nodes_but_rejected_by_clients() -> None
         normalize_spec(spec)
 
 
-def test_client_removes_line_ends_from_the_names_in_a_spec() -> None:
+def test_client_strips_trailing_newlines_from_names_in_spec() -> None:
     spec = Spec(3_000, identities=("alice\n",), service_accounts=("billing\n",), pods=("uid\n",))
     assert normalize_spec(spec) == Spec(3_000, identities=("alice",), service_accounts=("billing",), pods=("uid",))

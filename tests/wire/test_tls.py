@@ -229,7 +229,7 @@ async def test_tls_server_disconnects_plaintext_client(authority: Authority, ser
 
 
 def test_plaintext_node_detects_tls_handshake(authority: Authority) -> None:
-    """This lets a node without TLS report why it drops the connection."""
+    """Detecting the handshake lets a node without TLS report why it drops the connection."""
     incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
     context = tls.client_context(None, None, authority.ca)
     side = context.wrap_bio(incoming, outgoing, server_hostname=DNS_NAME)

@@ -132,7 +132,7 @@ def test_failed_connect_does_not_leak_a_thread() -> None:
     [(leaderlease.Client, blocking.Client), (leaderlease.Lease, blocking.Lease), (Quorum, blocking.Quorum)],
     ids=["client", "lease", "quorum"],
 )
-def test_blocking_classes_have_every_public_name_of_the_async_ones(asynchronous: type, twin: type) -> None:
+def test_blocking_classes_expose_all_public_attributes_of_async_classes(asynchronous: type, twin: type) -> None:
     called_by_the_client = {"announce", "disown"}
     public = {name for name in dir(asynchronous) if not name.startswith("_")} - called_by_the_client
     assert public - set(dir(twin)) == set()

@@ -21,7 +21,10 @@ from support.program import Program
 NAME = "jobs/nightly"
 CODE = "/leaderlease/client/"
 LOCKS = ("/threading.py", "/concurrent/futures/", "/asyncio/")
-"""Modules in which a blocking call can wait. An exception there must not leak a lock that the client's thread needs."""
+"""The modules in which a blocking call can wait.
+
+An exception raised in these modules must not leak a lock that the client's background thread needs.
+"""
 QUESTIONS_MAX = 100
 STANDBY = f"""
 import signal, sys, threading
@@ -37,7 +40,7 @@ threading.Thread(target=take_sigterm, daemon=True).start()
 with blocking.connect(sys.argv[1]) as client:
     client.acquire("{NAME}", "standby")
 """
-"""Waits for the lease. After SIGUSR1, a thread other than the main one receives SIGTERM."""
+"""A program that waits for the lease. On SIGUSR1, it delivers SIGTERM to a thread other than the main thread."""
 
 
 class SoftTimeLimit(Exception):
@@ -48,7 +51,7 @@ class Interrupts:
     """Raises one exception when the thread reaches the nth traced line or function return.
 
     Attributes:
-        where: The line, once it was reached.
+        where: The function and line at which the exception was raised, or "" if it has not been raised.
     """
 
     def __init__(self, point: int) -> None:
@@ -75,7 +78,7 @@ class Interrupts:
 
 
 def lead(client: blocking.Client, interrupts: Interrupts) -> None:
-    """Do a job under a lease."""
+    """Enter and exit a ``client.lead`` block with interrupts enabled."""
     with interrupts, client.lead(NAME, "worker"):
         pass
 

@@ -9,7 +9,7 @@ NEVER = float("inf")
 
 
 def test_r6_h31_alarm_fires_when_either_clock_reaches_the_deadline() -> None:
-    """One clock stops during suspend, and the other can be slewed."""
+    """Two clocks are needed because the raw clock stops during a suspend and the boot-time clock can be slewed."""
     for now in (Instant(1_100.0, 505.0), Instant(1_005.0, 600.0)):
         alarms: Alarms[str] = Alarms()
         alarms.set("a", Instant(1_000.0, 500.0), 100.0)

@@ -41,7 +41,10 @@ def test_keepalive_state_is_reset_for_new_connection() -> None:
 
 
 def test_keepalive_reply_acknowledges_earlier_keepalives_but_not_later_ones() -> None:
-    """The timeout runs from the oldest unanswered keepalive, so the client leaves a node that falls behind (R6)."""
+    """The reply timeout is measured from the oldest unanswered keepalive.
+
+    The client therefore switches away from a node whose replies fall behind (R6).
+    """
     keepalives = KeepAlives()
     for at_ms in (0.0, 10.0, 20.0):
         last = keepalives.message(Instant(at_ms, at_ms))
@@ -77,7 +80,7 @@ def test_h31_fallback_clocks_with_wider_drift_bound_are_used_without_raw_clock(
 
 
 def test_declared_renew_deadline_shortens_renewal_period() -> None:
-    """Otherwise a healthy holder would give up its lease before the first renewal."""
+    """Without a shorter period, a healthy holder would reach the renew deadline before its first renewal."""
     campaign = Campaign("shop/billing", Holder("alice", "", "a" * 32), 3_000, True, RHO_PPM_DEFAULT)
     assert campaign.pace == pace_of(3_000) == Pace(1_000, 1_000)
     campaign.renew_deadline_ms = 900

@@ -21,11 +21,11 @@ def world() -> World:
 
 
 def released(messages: list[Any]) -> list[str]:
-    """Return the nonces that are released."""
+    """Return the nonces of all release requests in ``messages``."""
     return [message.nonce for message in of(messages, wire.ReleaseRequest)]
 
 
-def test_r6_h23_lost_lease_is_dropped_and_never_released(world: World) -> None:
+def test_r6_h23_lost_lease_is_left_to_expire_instead_of_released(world: World) -> None:
     """The process stalls and loses the lease. The lease must expire at the nodes, so that the lock delay applies.
 
     No release is sent when the work finishes or when the validity ends.
@@ -51,8 +51,11 @@ def test_r6_keepalive_omits_lease_that_node_reported_lost(world: World) -> None:
     assert world.keepalive(10_000).dropped == ()
 
 
-def test_r6_h23_lease_lost_during_node_switch_is_cancelled_and_dropped(world: World) -> None:
-    """If the new node still grants the lease, the client drops it again, because the work may still be stopping."""
+def test_r6_h23_lease_lost_during_failover_is_cancelled_and_left_to_expire(world: World) -> None:
+    """If the new node grants the lease anyway, the client again asks it to stop renewing.
+
+    The client must not release the lease, because the application's work may still be running.
+    """
     campaign = world.win("a")
     world.core.close("cut", world.now)
     asked = of(world.connect(), wire.AcquireRequest)[0]
@@ -78,7 +81,7 @@ def test_r6_h18_cancelled_nonce_cannot_be_reused(world: World) -> None:
 
 
 def test_r6_h35_cancel_after_reconnect_also_sends_release(world: World) -> None:
-    """The first node may have granted the lease without the client receiving the reply."""
+    """The node that the client was previously connected to may have granted the lease, and the reply may be lost."""
     campaign, _ = world.want("a")
     world.core.close("cut", world.now)
     world.connect()
@@ -100,7 +103,10 @@ def test_r6_h35_cancel_while_disconnected_sends_release_on_reconnect(world: Worl
 
 
 def test_r6_h35_denial_after_reconnect_triggers_release(world: World) -> None:
-    """The first node may still grant the lease. The nonce stays in use until the release is answered."""
+    """The node that the client was previously connected to may still grant the lease.
+
+    The nonce cannot be reused until a node responds to the release.
+    """
     campaign, _ = world.want("a")
     world.core.close("cut", world.now)
     asked = of(world.connect(), wire.AcquireRequest)[0]
@@ -125,7 +131,7 @@ def test_r6_h35_unconfirmed_cancel_is_followed_by_release_on_reconnect(world: Wo
 
 
 def test_r6_h35_release_is_sent_without_waiting_for_node_hello(world: World) -> None:
-    """A slow node can then still read the release after the client process has exited."""
+    """Sending the release immediately lets a slow node read it even after the client process has exited."""
     campaign = world.win("a")
     world.core.close("cut", world.now)
     world.core.release(campaign, "", world.now)
@@ -137,8 +143,11 @@ def test_r6_h35_release_is_sent_without_waiting_for_node_hello(world: World) -> 
     assert released(world.connect()) == [A]
 
 
-def test_session_acts_as_holder_of_nonce_until_validity_ends(world: World) -> None:
-    """This includes a lost lease that is still valid. Only the holder's release stops the nodes' timers."""
+def test_session_owns_nonce_until_lease_validity_expires(world: World) -> None:
+    """The session still owns the nonce of a lost lease until its validity expires.
+
+    Ownership matters because only a release by the holder stops the nodes' expiry timers.
+    """
     campaign = world.win("a")
     assert world.core.owns_nonce(A, world.now)
     assert not world.core.owns_nonce("b" * 32, world.now)
@@ -166,8 +175,8 @@ def test_denial_of_first_request_triggers_no_release(world: World) -> None:
     assert campaign.phase is Phase.ENDED
 
 
-def test_r6_h23_late_grant_of_lost_lease_is_dropped(world: World) -> None:
-    """The grant continues the lost term. It must expire at the nodes, so that the lock delay applies."""
+def test_r6_h23_late_grant_of_lost_lease_is_left_to_expire(world: World) -> None:
+    """The grant is for the term that was already lost. That term must expire so that the lock delay applies."""
     campaign = world.win("a")
     world.cut()
     asked = of(world.connect(), wire.AcquireRequest)[0]
@@ -178,7 +187,7 @@ def test_r6_h23_late_grant_of_lost_lease_is_dropped(world: World) -> None:
     assert world.keepalive(0).dropped == (A,)
 
 
-def test_closing_client_loses_timed_leases_but_keeps_permanent_locks(world: World) -> None:
+def test_closing_client_marks_timed_leases_lost_but_keeps_permanent_locks(world: World) -> None:
     timed, lock = world.win("b"), world.hold(None)
     world.core.give_up("the client was closed", world.now)
     world.sent()
@@ -202,7 +211,7 @@ def test_abandoned_release_by_non_holder_is_not_resent(world: World) -> None:
     assert released(world.connect()) == []
 
 
-def test_only_unready_campaign_is_marked_unready_before_and_after_reconnect(world: World) -> None:
+def test_acquire_requests_include_candidate_readiness_before_and_after_reconnect(world: World) -> None:
     for nonce, is_ready in ((A, False), ("b" * 32, True)):
         world.core.campaign("shop/billing", Holder("alice", "", nonce), 3_000, True, world.now, is_ready=is_ready)
     first = world.sent(wire.AcquireRequest)

@@ -1,4 +1,4 @@
-"""A client follows its cluster into later eras, and never returns to an earlier one (F5)."""
+"""A client follows its cluster into each new era (recovery generation), and never returns to an earlier era (F5)."""
 
 import pytest
 from msgspec.structs import replace
@@ -18,7 +18,10 @@ def era(number: int, origin: str = ORIGIN) -> Hello:
 
 
 def without_cluster_flag(number: int, *, stated_era: int) -> Hello:
-    """Return the hello of a node that reports its cluster ID as the origin. Earlier releases also report era 0."""
+    """Return the Hello of a node started without ``--cluster``, which reports its cluster ID as the original ID.
+
+    Nodes of earlier releases also report era 0.
+    """
     return replace(era(number), origin=cluster_of(ORIGIN, number), era=stated_era)
 
 

@@ -1,4 +1,4 @@
-"""S14: a new holder has the whole margin for its first renewal."""
+"""A new holder has as much time to complete its first renewal as any later renewal (S14)."""
 
 import pytest
 
@@ -12,7 +12,7 @@ TERM = 7
 
 
 def _declared(asked: wire.AcquireRequest, term: int = TERM) -> wire.Granted:
-    """Return the grant of a LeaderLease of 1 s: renewed every 167 ms, and given up after 667 ms."""
+    """Return a grant for a 1 s lease with a retry period of 167 ms and a renew deadline of 667 ms."""
     return wire.Granted(asked.request, NAME, ALICE.nonce, term, 1_000, asked.seq, 1, 667, 167)
 
 
@@ -101,7 +101,7 @@ def test_step_down_request_for_unconfirmed_term_does_not_apply_to_next_term() ->
     assert (campaign.term, campaign.successor, world.told(StepDown)) == (TERM + 2, "", [])
 
 
-def test_keepalive_during_ballot_does_not_postpone_first_renewal() -> None:
+def test_keepalive_sent_while_awaiting_grant_does_not_postpone_first_renewal() -> None:
     world = World()
     world.ask(holder=BOB)
     world.after(400)

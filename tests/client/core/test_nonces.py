@@ -101,7 +101,7 @@ def test_abandon_after_grant_and_release_before_grant_have_no_effect(world: Worl
 
 
 def test_waiting_candidate_ignores_lost_and_step_down_messages(world: World) -> None:
-    """Such messages refer to an earlier use of the nonce, and must not stop the campaign (R6)."""
+    """Lost and step-down messages refer to an earlier use of the nonce, so they must not stop the campaign (R6)."""
     campaign, _ = world.ask(is_waiting=True)
     world.hear(wire.Lost(NAME, ALICE.nonce, "another holder has it"))
     world.hear(wire.StepDownRequested(NAME, ALICE.nonce, "bob"))
@@ -259,7 +259,10 @@ def test_h31_platform_without_boottime_clock_uses_wider_drift_bound(monkeypatch:
     [(None, 0.0), (10_000, 2_000.0), (1_000, 200.0), (240, 50.0), (100, validity_ms(100) / 4)],
 )
 def test_soft_deadline_leaves_time_to_stop_work(duration_ms: int | None, give_up_ms: float) -> None:
-    """The margin is a fifth of the duration and at least 50 ms, but is capped to leave time for a renewal (H23)."""
+    """The time to stop work is a fifth of the lease duration and at least 50 ms.
+
+    For very short leases it is reduced, to leave time for a renewal (H23).
+    """
     assert Campaign(NAME, ALICE, duration_ms, False, 500).give_up_ms == give_up_ms
 
 
@@ -267,7 +270,10 @@ def test_soft_deadline_leaves_time_to_stop_work(duration_ms: int | None, give_up
 
 
 def test_h18_holder_sends_its_current_term_to_new_node_after_failover(world: World) -> None:
-    """The holder's request is sent before those of candidates, and waits at the node for that term only (R6)."""
+    """Requests for held leases are sent before requests for new leases.
+
+    A holder's request asks the node to grant only the holder's current term (R6).
+    """
     other = world.core.campaign("shop/other", BOB, 3_000, False, world.now)
     world.sent()
     campaign, asked = world.ask(is_waiting=False)
@@ -298,8 +304,8 @@ def test_h28_session_rejects_node_of_another_cluster(world: World) -> None:
     assert campaign.phase is Phase.HELD
 
 
-def test_h28_session_accepts_later_era_and_then_rejects_earlier_one(world: World) -> None:
-    """A session can outlive the loss of the quorum's disks, although its leases from the old era are lost."""
+def test_h28_session_accepts_recovered_quorum_and_then_rejects_its_predecessor(world: World) -> None:
+    """A session survives the quorum's recovery from disk loss, but the leases that it held before are lost."""
     world.cut()
     eras = [
         msgspec.structs.replace(HELLO, cluster=name, origin="c", era=era)
@@ -326,8 +332,11 @@ def test_request_is_sent_once_per_connection_and_answered_once(world: World) -> 
 
 
 @pytest.mark.parametrize("grant", ["never", "before", "after"])
-def test_h23_inherited_nonce_is_dropped_instead_of_released(world: World, grant: str) -> None:
-    """The previous process's work may still be running (S7). Older nodes get a release once the validity expires."""
+def test_h23_lease_inherited_from_previous_process_is_not_released_before_expiry(world: World, grant: str) -> None:
+    """The previous process's work may still be running (S7).
+
+    The client sends a release to nodes of older versions only after the lease's validity has expired.
+    """
     world.core.rho_ppm = rho_ppm = RHO_PPM_WITHOUT_RAW_CLOCK
     campaign, _ = world.ask()
     campaign.is_inherited = True
@@ -344,8 +353,8 @@ def test_h23_inherited_nonce_is_dropped_instead_of_released(world: World, grant:
     assert len(of(world.after(1), wire.ReleaseRequest)) == (grant != "never")
 
 
-def test_h23_inherited_nonce_is_not_released_after_refusal(world: World) -> None:
-    """A newly generated nonce would be released here, because the first node may have granted it (S7)."""
+def test_h23_nonce_inherited_from_previous_process_is_not_released_after_refusal(world: World) -> None:
+    """For a newly generated nonce, the client would send a release in case the previous node granted the lease (S7)."""
     campaign, _ = world.ask()
     campaign.is_inherited = True
     world.cut()

@@ -40,7 +40,7 @@ def test_unrenewed_lease_is_given_up_at_soft_deadline(world: World) -> None:
 
 
 def test_keepalive_reply_renews_only_the_leases_it_covers(world: World) -> None:
-    """A reply does not cover leases that were granted after its ordinal, or that it lists in ``failed``."""
+    """A keepalive reply covers the grants numbered up to its ``ordinal``, except the leases listed in ``failed``."""
     first = world.hold()
     campaign, asked = world.ask(holder=BOB)
     world.hear(granted(asked, ordinal=2))
@@ -63,7 +63,7 @@ def test_reply_with_unknown_sequence_number_does_not_extend_lease(world: World) 
 
 
 def test_stale_grant_is_ignored_and_requested_again(world: World) -> None:
-    """Validity counts from the request, so the client asks for a fresh round with the same nonce (H17)."""
+    """Validity is measured from when the request was sent, so the client repeats it with the same nonce (H17)."""
     campaign, asked = world.ask(0)
     world.pause(VALIDITY_MS - 600)
     world.hear(granted(asked, duration_ms=3_000))
@@ -149,7 +149,7 @@ def test_release_is_retried_until_a_majority_confirms_it(world: World) -> None:
 
 
 def test_stale_grant_is_released_when_campaign_is_abandoned(world: World) -> None:
-    """Otherwise, the session's keepalives would keep renewing the unused grant at the node (simulator seed 404)."""
+    """Without a release, keepalives would keep renewing the unused grant at the node (simulator seed 404)."""
     campaign, asked = world.ask(is_waiting=True)
     world.pause(3_000)
     world.hear(granted(asked))
@@ -183,7 +183,10 @@ def test_lost_message_invalidates_lease_only_if_nonce_matches(world: World) -> N
 
 
 def test_keepalive_period_is_a_third_of_the_shortest_duration(world: World) -> None:
-    """Pending requests count, because a grant is timed from the last message sent. Permanent locks do not count."""
+    """Pending requests also affect the period, because a grant's validity starts at the last message sent.
+
+    Permanent locks do not affect the period.
+    """
     assert world.core.due_ms(world.now) == IDLE_PERIOD_MS
     forever = world.hold(None)
     assert world.core.due_ms(world.now) == IDLE_PERIOD_MS
@@ -242,7 +245,7 @@ def test_connection_loss_retries_reads_and_fails_commands_with_outcome_unknown(w
 
 
 def test_recorded_send_times_are_bounded_and_never_later_than_actual() -> None:
-    """Old clock readings are discarded. Messages that share a reading use the earlier time."""
+    """Old send times are discarded. When several messages share one recorded time, it is the earliest of them."""
     readings = Readings()
     for seq in range(1, 3 * READINGS_MAX):
         readings.note(seq, Instant(seq * 0.7, seq * 0.7))
@@ -278,7 +281,10 @@ def test_watch_buffer_overflow_is_reported_as_resync(world: World) -> None:
     ],
 )
 def test_renewal_period_and_reply_timeout_stay_within_bounds(declared: tuple[int | None, int, int], pace: Pace) -> None:
-    """The period is at most a third of the duration. The timeout lets the client leave a hung node in time."""
+    """The renewal period is at most a third of the lease duration.
+
+    The reply timeout is short enough for the client to switch away from a hung node before losing the lease.
+    """
     assert tuple(pace_of(*declared)) == pytest.approx(tuple(pace))
 
 

@@ -118,7 +118,7 @@ def test_h23_lost_lease_is_released_exactly_when_validity_expires() -> None:
 
 
 @pytest.mark.parametrize("is_denied_first", [False, True])
-def test_cancelled_request_ignores_denial_and_releases_late_grant(is_denied_first: bool) -> None:
+def test_client_ignores_denial_and_releases_late_grant_after_cancelling_request(is_denied_first: bool) -> None:
     world = World()
     campaign, asked = world.ask()
     world.core.abandon(campaign, world.now)
@@ -189,7 +189,7 @@ def test_concurrent_releases_of_same_nonce_both_get_a_reply() -> None:
     assert [replied.request for replied in world.told(Replied)] == requests
 
 
-def test_s9_refused_connection_fails_pending_requests_but_retries_releases() -> None:
+def test_s9_client_fails_pending_requests_but_retries_releases_after_refusal() -> None:
     world = World()
     world.core.release(world.hold(), "", world.now)
     request = world.core.ask(GET, is_repeatable=True)

@@ -26,10 +26,10 @@ def test_r6_keepalive_reply_extends_only_leases_acknowledged_by_majority(world: 
 
 
 def test_r6_lease_unknown_to_node_is_requested_again_instead_of_extended(world: World) -> None:
-    """The reply's mark does not match the client's lease set, so the client requests the node's full list.
+    """The keepalive reply shows that the node's lease set differs, so the client requests the node's full list.
 
-    It extends nothing until the list arrives. It then extends the listed leases and requests the missing one again with
-    its term.
+    The client extends no lease until the list arrives. It then extends the listed leases, and requests the missing
+    lease again with its current term.
     """
     kept, forgotten = world.win("a"), world.win("b")
     world.node.nonces.remove("b" * 32)
@@ -71,7 +71,7 @@ def test_r6_unconfirmed_release_causes_no_lease_set_mismatch(world: World) -> No
 
 
 def test_r6_out_of_order_keepalive_reply_is_ignored(world: World) -> None:
-    """The client no longer knows which leases the older reply covers. It does not request the list either."""
+    """The client no longer knows which leases the older reply covers, and does not request the node's lease list."""
     first = world.win("a")
     earlier = world.node.kept(world.keepalive(1_000))
     world.pause(100)
@@ -83,7 +83,7 @@ def test_r6_out_of_order_keepalive_reply_is_ignored(world: World) -> None:
 
 
 def test_r6_keepalive_reply_without_renewals_extends_no_lease(world: World) -> None:
-    """Ordinal 0 means that more renewals failed than one reply can list."""
+    """A node sets the reply's ``ordinal`` field to 0 when more renewals failed than one reply can list."""
     campaign = world.win("a")
     keepalive = world.keepalive(1_000)
     assert world.hear(wire.KeptAlive(keepalive.seq, 0, (), 0)) == []
@@ -100,7 +100,7 @@ def test_r6_complete_lease_list_extends_all_leases_after_mismatch(world: World) 
 
 
 def test_r6_client_disconnects_when_node_renews_an_unknown_lease(world: World) -> None:
-    """Otherwise the node would renew the orphaned lease for as long as the session lasts."""
+    """If the client stayed connected, the node would renew the orphaned lease for as long as the session lasts."""
     campaign = world.win("a")
     world.node.nonces.append("f" * 32)
     (again,) = world.hear(world.node.kept(world.keepalive(1_000)))
@@ -111,7 +111,7 @@ def test_r6_client_disconnects_when_node_renews_an_unknown_lease(world: World) -
 
 
 def test_r6_only_one_lease_list_request_is_pending_at_a_time(world: World) -> None:
-    """Replies to earlier keepalives show the same mismatch and must not trigger further requests."""
+    """Replies to earlier keepalives show the same lease set mismatch, and must not trigger more list requests."""
     world.win("a")
     keepalives = [world.keepalive(1_000), world.core._keepalives.message(world.now)]
     world.node.nonces.clear()
@@ -136,7 +136,7 @@ def test_client_answers_liveness_probe_with_immediate_keepalive(world: World) ->
 
 
 def test_r6_keepalive_reply_from_older_node_extends_the_lease(world: World) -> None:
-    """Older nodes send only an ordinal, without a mark that identifies the lease set."""
+    """Replies from older nodes lack the ``mark`` field, which identifies the set of leases that the node renews."""
     campaign = world.win("a")
     world.core.close("cut", world.now)
     asked = of(world.connect(), wire.AcquireRequest)[0]
@@ -147,7 +147,7 @@ def test_r6_keepalive_reply_from_older_node_extends_the_lease(world: World) -> N
 
 
 def test_number_of_dropped_leases_per_keepalive_is_limited() -> None:
-    """The remaining leases go into the next keepalive, which is due immediately."""
+    """Leases beyond the limit are listed in the next keepalive, which is due immediately."""
     keepalives, now = KeepAlives(), Instant(0.0, 0.0)
     for number in range(DROPPED_MAX + 1):
         keepalives.drop(f"{number:032x}")

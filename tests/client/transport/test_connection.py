@@ -1,4 +1,4 @@
-"""The sockets of a session (``client/transport/connection.py``)."""
+"""Socket handling in a client session (``client/transport/connection.py``)."""
 
 import leaderlease
 from leaderlease.wire import session as wire

@@ -31,7 +31,7 @@ def test_healthy_holder_uses_one_connection_and_sends_no_resume_request() -> Non
 
 
 @pytest.mark.parametrize("level", [3, 4])
-def test_holder_keeps_its_node_and_leases_when_all_nodes_pause(level: int) -> None:
+def test_holder_stays_on_same_node_and_keeps_leases_when_all_nodes_pause(level: int) -> None:
     mover = Mover(Cluster())
     mover.level = level
     mover.hold(3).hung = {"1", "2", "3"}
@@ -139,8 +139,8 @@ def test_load_balancer_is_redialed_while_earlier_connections_hang() -> None:
     assert (mover.lost, mover.node) == (0, "2")
 
 
-def test_node_startup_wait_after_power_loss_exceeds_holder_redial_delay() -> None:
-    """The simulator relies on this when it tolerates the loss of a new connection."""
+def test_node_startup_delay_after_power_loss_exceeds_client_reconnect_delay() -> None:
+    """The simulator assumes that the startup delay is the longer one when it tolerates losing a new connection."""
     assert heir_wait_s(PROOF_MIN_S) * 1_000 > STABLE_MS
 
 

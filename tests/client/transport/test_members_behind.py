@@ -19,7 +19,7 @@ def _hang(mover: Mover, node: str) -> None:
 
 
 def _one_of_three_has_restarted(duration_ms: int) -> Mover:
-    """Return a holder at node 1, just before the first keepalive that node 3 refuses."""
+    """Return a holder connected to node 1, just before the restarted node 3 first rejects a renewal."""
     mover = Mover(Cluster()).hold(3, duration_ms)
     mover.cluster.restart(3)
     return mover
@@ -41,7 +41,7 @@ def test_new_ballots_do_not_wait_for_a_hung_member(duration_ms: int) -> None:
 
 
 @DURATIONS
-def test_holder_leaves_hung_node_early_if_its_leases_need_new_ballots(duration_ms: int) -> None:
+def test_holder_fails_over_early_from_hung_node_if_leases_need_new_ballots(duration_ms: int) -> None:
     mover = _one_of_three_has_restarted(duration_ms)
     _hang(mover, "1")
     assert _is_renewed_within(mover, duration_ms * (1 / 6 + 1 / 10) + 25)
@@ -49,7 +49,7 @@ def test_holder_leaves_hung_node_early_if_its_leases_need_new_ballots(duration_m
     assert not mover.lost
 
 
-def test_slow_member_completes_renewal_majority_while_new_ballots_fail() -> None:
+def test_renewal_succeeds_through_slow_member_when_new_ballots_fail() -> None:
     mover = _one_of_three_has_restarted(3_000)
     mover.cluster.loses, mover.cluster.holds = of_kind(Prepare), of_kind(Renewed, source="2")
     assert not _is_renewed_within(mover, 400)
@@ -90,7 +90,7 @@ def test_node_with_stalled_disk_completes_new_ballot_through_other_members() -> 
     assert (mover.lost, mover.node) == (0, "2")
 
 
-def test_holder_keeps_lease_for_which_its_own_node_has_no_majority() -> None:
+def test_holder_keeps_lease_when_its_node_cannot_reach_a_majority_to_renew_it() -> None:
     cluster = Cluster()
     mover = Mover(cluster).hold(2)
     del cluster[3].driver.acceptor.registers["l/shop/l1"]

@@ -56,7 +56,7 @@ def test_reserve_connection_is_closed_after_last_lease_is_released() -> None:
     assert (mover.connected(), _dialed(mover)) == (["1"], ["1", "2"])
 
 
-def test_reserve_connections_of_one_process_are_staggered() -> None:
+def test_reserve_connection_attempts_within_a_process_are_staggered() -> None:
     turns = DialSchedule()
     assert [turns.take(Instant(0, 0)) for _ in range(3)] == [0, TURN_MS, 2 * TURN_MS]
     assert turns.take(Instant(1_000, 1_000)) == 0

@@ -65,7 +65,7 @@ def test_program_exits_with_connection_error_while_dns_lookup_hangs(program: str
 
 
 @pytest.mark.usefixtures("silence")
-def test_run_exits_with_its_command_while_dns_lookup_hangs(tmp_path: Path) -> None:
+def test_run_exits_when_command_finishes_even_if_dns_lookup_hangs(tmp_path: Path) -> None:
     """The lookup of the first endpoint hangs, but the second endpoint is reachable."""
     with LocalQuorum(tmp_path / "quorum", 1) as quorum:
         endpoints = ",".join([SILENT, *quorum.endpoints])

@@ -1,4 +1,4 @@
-"""Belief: no two nonces believe that they hold the same lease at the same instant."""
+"""Checks that no two clients consider themselves the holder of the same lease at the same time."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass

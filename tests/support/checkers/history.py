@@ -74,14 +74,14 @@ def _whole_lines(path: Path) -> list[str]:
 
 
 def parse_event(line: str | bytes) -> Event:
-    """Return the event of one line of JSON."""
+    """Parse one JSON line into an event."""
     fields = json.loads(line)
     names = {name: sys.intern(fields[name]) for name in ("lease", "nonce") if name in fields}  # repeated in many lines
     return Event(**{**fields, **names, "kind": Kind(fields["kind"])})
 
 
 def by_lease(history: Iterable[Event], *kinds: Kind) -> dict[str, list[Event]]:
-    """Return the events of some kinds in order of time, for each lease."""
+    """Return the events of the given kinds, grouped by lease and sorted by time."""
     found: dict[str, list[Event]] = {}
     for event in sorted(history, key=lambda event: event.at_ms):
         if event.kind in kinds:

@@ -1,4 +1,4 @@
-"""Agreement and honesty: the nodes' reports and the replies to candidates never contradict each other."""
+"""Checks that the chosen values reported by nodes agree with each other and with the responses to candidates."""
 
 from collections.abc import Iterable
 
