@@ -303,6 +303,15 @@ async def test_wrapper_stops_campaigning_after_sigterm_but_not_after_sighup(run:
     assert run.task.done() == (number == signal.SIGTERM)
 
 
+async def test_signal_between_election_and_start_skips_command_and_sets_exit_code(
+    run: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The signal arrives when the wrapper prints that it is elected."""
+    monkeypatch.setattr(wrapper, "print_error", lambda _: run.handlers[signal.SIGINT]())
+    await run.start()
+    assert (await run.task, run.orders, run.releases()) == (130, [], [""])
+
+
 @pytest.mark.parametrize("turns", [None, *range(4)])
 async def test_signal_during_campaign_cancels_request_or_releases_lease(run: Run, turns: int | None) -> None:
     """The grant either never arrives or is sent a few event loop iterations before the signal."""
