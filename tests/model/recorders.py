@@ -49,8 +49,8 @@ class RecordingReferee(Referee):
         start, send, broadcast = driver.start, driver.send, driver.broadcast
         on_renew = driver.handlers[Renew]
 
-        def watched_start(key: str, nonce: str, *args: Any) -> Any:
-            attempt = start(key, nonce, *args)
+        def watched_start(key: str, nonce: str, *args: Any, **options: Any) -> Any:
+            attempt = start(key, nonce, *args, **options)
             watcher.begins(key, attempt.ballot, nonce)
             return attempt
 
