@@ -58,7 +58,7 @@ def test_declarations_applied_from_stdin_appear_in_listing(ask: Cli, monkeypatch
     ("item", "why"),
     [
         (GOOD, "listed twice"),
-        ("refused/x", "must have a name"),
+        ("refused/x", "must have the fields 'name'"),
         ({"name": "refused/x"}, "duration_ms"),
         ({"name": "Bad Name", "duration_ms": 1_000}, "Bad Name"),
         ({"name": "refused/x", "duration_ms": "3s"}, "duration_ms: Expected `int | null`"),

@@ -55,7 +55,7 @@ def test_let_expire_rejects_permanent_lock_and_lease_held_by_another_client(endp
         lock, lease = client.acquire("sdk/lock", "alice", duration="never"), other.acquire("sdk/other", "bob")
         with pytest.raises(ConfigError, match="permanent lock"):
             client.let_expire(lock)
-        with pytest.raises(ConfigError, match="of this client"):
+        with pytest.raises(ConfigError, match="acquired by this client"):
             client.let_expire(lease)
         assert lock.remaining() > 0
         assert lease.remaining() > 0

@@ -137,7 +137,7 @@ def test_port_in_use_exits_2_and_names_port_and_option(command: Start, first_por
         dev = command("dev", "--port", str(first_port))
         assert dev.process.wait(20) == 2
     assert dev.output.count("\n") == 1
-    assert f"port {first_port + 11}" in dev.output
+    assert f"127.0.0.1:{first_port + 11}" in dev.output
     assert "--port" in dev.output
     dev.leaves_nothing()
 

@@ -75,7 +75,7 @@ def test_integer_is_accepted_only_within_inclusive_range(number: int, blank: str
 @pytest.mark.parametrize("text", ["", "-", "1.5", "1e3", "1_0", "٣", "²", "0x1", "1 2", "9" * 5_000])
 def test_malformed_integer_is_rejected(text: str) -> None:
     """The cases include non-ASCII digits and a number that is too long to convert."""
-    with raises(ConfigError, "--port: ", "a whole number from 1 to 65535"):
+    with raises(ConfigError, "--port: ", "an integer from 1 to 65535"):
         parse_digits(text, "--port", 65_535, 1)
 
 

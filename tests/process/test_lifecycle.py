@@ -225,7 +225,7 @@ def test_recovered_nodes_restart_without_era_flag_and_can_be_recovered_again(sit
     site.wait_for_state("waiting", nodes[:2])
     waiting = site.wait_for("era 1 begins", nodes)
     assert waiting.code == 69
-    assert "is a node running there?" not in waiting.err
+    assert "make sure that the node is running" not in waiting.err
     site.boot(nodes[2:], nodes, *settings)
     wait_for_era(site, 1)
 

@@ -84,7 +84,7 @@ def test_k1_one_of_two_concurrent_membership_changes_is_rejected() -> None:
     members = {cluster[node].membership.known.epoch: cluster[node].driver.quorum.members for node in "12"}
     assert members in ({2: frozenset("124")}, {2: frozenset("125")})
     loser, request = (2, two) if "4" in members[2] else (1, one)
-    with pytest.raises(LeaseRefused, match="epoch 2 has 1, 2, "):
+    with pytest.raises(LeaseRefused, match="epoch 2 are 1, 2, "):
         cluster[loser].changes.answer(request)
 
 

@@ -189,7 +189,7 @@ def test_out_of_range_term_is_rejected() -> None:
 def test_h20_accept_with_out_of_range_value_is_rejected_and_not_stored(value: Value) -> None:
     """Term, duration and lock delay are all part of the agreed value, so the acceptor validates each (R7, H20)."""
     acceptor = Acceptor(1, [], 0, 0)
-    with pytest.raises(RemoteProtocolError, match=f"accept {KEY} under"):
+    with pytest.raises(RemoteProtocolError, match=f"accept request for {KEY} with ballot"):
         acceptor.handle("3", Accept(1, KEY, ballot_of(13), value), 0)
     assert acceptor.registers == {}
 

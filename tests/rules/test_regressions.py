@@ -197,7 +197,7 @@ def test_refused_message_on_incoming_peer_connection_is_not_protocol_error() -> 
         )
         connection = peers.accept()
         connection.member = "2"
-        peers.on_message(connection, Refused("protocol", "a frame of 90 bytes does not match its checksum"))
+        peers.on_message(connection, Refused("protocol", "checksum mismatch in a frame of 90 bytes"))
         return taken
 
     assert asyncio.run(refuse()) == []

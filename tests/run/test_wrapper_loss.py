@@ -55,7 +55,7 @@ def test_command_is_killed_before_lease_expires(runs: Runs, paused: Callable[[],
     code, _, err = end(process)
     assert deadline_ms - 1000 < worked(path)[-1][1] < deadline_ms
     assert code == 76
-    assert "term 1 is lost: " in err
+    assert "term 1 was lost: " in err
 
 
 def test_command_gets_sigterm_on_lease_loss_and_restarts_after_reelection(

@@ -29,7 +29,7 @@ REFUSED: Final = "connection refused"
 CLOSED: Final = "closed by the other side"
 NO_HELLO: Final = "did not start with a hello message"
 UNKNOWN_HOST: Final = "unknown host"
-WRONG_PORT: Final = "clients use the client port"
+WRONG_PORT: Final = "clients must use the client port"
 NO_TLS: Final = "TLS: the server does not use it"
 MAY_WANT_TLS: Final = "may require TLS"
 MAY_WANT_CERTIFICATE: Final = "may require a client certificate"
@@ -51,7 +51,7 @@ STATE_IN_USE: Final = "in use by another sidecar"
 CAMPAIGNS_END: Final = "no more campaigns"
 LEFT_TO_EXPIRE: Final = "not released but expires"
 STILL_GUARDED: Final = "a majority still guards it"
-NO_HTTP: Final = "the answer is not valid HTTP"
+NO_HTTP: Final = "the response is not valid HTTP"
 
 # Why a node rejects a client or a peer.
 NO_KEYS: Final = "has not received the keys"
@@ -84,25 +84,27 @@ API_SILENT: Final = "does not answer"
 
 # Complete messages: the errors that users see first, and those that a command reports before it contacts a node.
 OF_COMMANDS: Final = {
-    "get": "could not connect to {endpoint}: connection refused; is a node running there?",
+    "get": "could not connect to {endpoint}: connection refused; check the address and make sure that the node "
+    "is running",
     "get billing": "lease name 'billing': must be namespace/name, where each part has at most 63 lower-case letters, "
     "digits and '-', beginning and ending with a letter or digit (for example shop/billing)",
     "get --endpoints somewhere:http": "endpoint: 'somewhere:http' must be host:port, for example 127.0.0.1:7400",
-    "get --tls-cert a.pem": "--tls-ca is missing: specify the file that contains the CA of the nodes' certificates",
-    "get --tls-ca /nonexistent.pem": "--tls-ca /nonexistent.pem cannot be read: No such file or directory",
+    "get --tls-cert a.pem": "--tls-ca is required; specify the CA certificate file used to verify the nodes",
+    "get --tls-ca /nonexistent.pem": "could not read --tls-ca /nonexistent.pem: No such file or directory",
     "get --timeout soon": "--timeout: 'soon' must be a time such as 500ms, 3s, 1m30s or 1h (a number alone is seconds)",
     "get --timeout 2h": "--timeout: '2h' must be from 100ms to 1h",
     "release shop/billing": "specify --nonce HEX for a holder that has exited, or --revoke --term N for a "
     "permanent lock; to ask a running holder to step down, use `leaderlease transfer shop/billing` (see "
     "leaderlease release --help)",
     "obtain": "No such command 'obtain' (see leaderlease --help)",
-    "node": "--name is missing (see leaderlease node --help)",
+    "node": "--name is required (see leaderlease node --help)",
     "node --name a --data /d --peers a=host": "--peers a: 'host' must be host:port, for example 127.0.0.1:7400",
-    "node --name a --data /d --peers a=h:1 --bootstrap": "--bootstrap needs --cluster, the same UUID on all "
-    "members; this command prints a new one: cat /proc/sys/kernel/random/uuid",
+    "node --name a --data /d --peers a=h:1 --bootstrap": "--bootstrap requires --cluster, which must be the "
+    "same UUID on all members; this command prints a new one: cat /proc/sys/kernel/random/uuid",
     "node inspect /nonexistent": "/nonexistent contains no LeaderLease data: specify the data directory of a node",
     "sidecar": "--lease: specify at least one lease, for example --lease billing --namespace shop",
-    "sidecar --lease a --drain health": "--drain: 'health' waits until the health check fails, so --health must be set",
+    "sidecar --lease a --drain health": "--drain: 'health' requires --health, because draining waits until the "
+    "health check fails",
     "run --lease shop/billing -- no-such-command": "'no-such-command': command not found in PATH",
 }
 """The expected error message for each ``leaderlease`` command line. Nothing listens at ``{endpoint}``."""

@@ -193,7 +193,7 @@ def test_encode_many_uses_single_frame_when_messages_fit() -> None:
 
 def test_encode_many_rejects_single_oversized_message() -> None:
     """A single message cannot be split across frames."""
-    with pytest.raises(LocalProtocolError, match="one Vacant takes 1048584 bytes"):
+    with pytest.raises(LocalProtocolError, match="Vacant message of 1048584 bytes"):
         PEER.encode_many([peer.Ping(1, 1), peer.Vacant("k" * (FRAME_BYTES_MAX - 2), 1)])
 
 

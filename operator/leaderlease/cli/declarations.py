@@ -134,7 +134,7 @@ def _read_export(file: Path) -> dict[str, Spec]:
         text = read_text(file, "--apply:", FILE_BYTES_MAX)
     content = load(text, what)
     if not isinstance(content, dict) or not isinstance(content.get("items"), list):
-        raise ConfigError(f"{what} must have a list named items, like the output of `{EXPORT}`")
+        raise ConfigError(f"{what} must contain an 'items' list, as in the output of `{EXPORT}`")
     wanted: dict[str, Spec] = {}
     for number, item in enumerate(content["items"], 1):
         try:
@@ -151,7 +151,7 @@ def _read_item(item: object) -> tuple[str, Spec]:
     from leaderlease.client.queries import normalize_spec
 
     if not isinstance(item, dict) or not {"name", "duration_ms"} <= item.keys():
-        raise ConfigError(f"it must have a name and a duration_ms, like the items of `{EXPORT}`")
+        raise ConfigError(f"each item must have the fields 'name' and 'duration_ms', as in the output of `{EXPORT}`")
     types = {field.name: field.type for field in msgspec.structs.fields(Spec)}
     fields: dict[str, Any] = {}
     for key, value in item.items():
@@ -161,7 +161,7 @@ def _read_item(item: object) -> tuple[str, Spec]:
             except msgspec.ValidationError as error:
                 raise ConfigError(f"{key}: {error}") from None
         elif key not in ("name", "is_carried"):
-            raise ConfigError(f"the field {key!r} is unknown; use {', '.join(types)}")
+            raise ConfigError(f"unknown field {key!r}; valid fields are {', '.join(types)}")
     spec = Spec(**fields)
     check_spec(spec)
     normalize_spec(spec)

@@ -115,15 +115,16 @@ def next_era(cluster: str, nodes: Sequence[Seen]) -> int:
     latest = max(map(_mark, relatives), default=NO_ERA)
     strangers = [node for node in nodes if node not in relatives and (node.status is not None or latest == NO_ERA)]
     if others := sorted({uuid for node in strangers for uuid in _uuids(node)}):
-        raise ConfigError(f"--give-up: {cluster} is not the cluster of these nodes, which is {', '.join(others)}")
+        raise ConfigError(f"--give-up: {cluster} does not match the cluster ID of these nodes, {', '.join(others)}")
     if latest == NO_ERA:
         why = "; ".join(f"{node.endpoint}: {'it reports no era' if node.standing else node.failure}" for node in nodes)
         raise ConnectionFailed(
-            f"could not reach any node that knows the era of cluster {cluster} ({why}). Start a node that has its "
-            "disk, and repeat this command. Or find the last era yourself: it is the highest mark that `leaderlease "
-            "node inspect DIR` shows on any disk, or the highest term that any resource has seen, divided by "
-            f"{1 << ERA_BITS} and rounded down. Then start all nodes with --bootstrap and a higher --era. Too high an "
-            "era is safe; too low an era repeats terms (see `leaderlease help disks`)"
+            f"could not reach any node that knows the era of cluster {cluster} ({why}). Start a node that still has "
+            "its data and retry. Alternatively, determine the last era yourself: it is the highest mark that "
+            "`leaderlease node inspect DIR` shows on any disk, or the highest term that any resource has seen, "
+            f"divided by {1 << ERA_BITS} and rounded down. Then start all nodes with --bootstrap and a higher --era. "
+            "An era that is too high is safe, but one that is too low causes terms to be reused (see `leaderlease "
+            "help disks`)"
         )
     return latest + 1
 

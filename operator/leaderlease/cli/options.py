@@ -74,10 +74,10 @@ def tls_paths(cert: Path | None, key: Path | None, ca: Path | None) -> Tls | Non
     """
     if ca is None:
         if cert is not None or key is not None:
-            raise ConfigError("--tls-ca is missing: specify the file that contains the CA of the nodes' certificates")
+            raise ConfigError("--tls-ca is required; specify the CA certificate file used to verify the nodes")
         return None
     if key is not None and cert is None:
-        raise ConfigError(f"--tls-cert is missing: --tls-key {shown_path(key, '--tls-key')} needs its certificate")
+        raise ConfigError(f"--tls-key {shown_path(key, '--tls-key')} requires --tls-cert")
     return (str(cert) if cert is not None else None, str(key) if key is not None else None, str(ca))
 
 

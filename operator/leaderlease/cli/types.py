@@ -97,7 +97,7 @@ def _term(value: Any, field: str) -> int:
     with contextlib.suppress(ValueError):
         if 1 <= (term := int(value)) <= WIRE_INTEGER_MAX:
             return term
-    refuse(field, value, f"a whole number from 1 to {WIRE_INTEGER_MAX}")
+    refuse(field, value, f"an integer from 1 to {WIRE_INTEGER_MAX}")
 
 
 def restriction(item: str) -> Parsed:

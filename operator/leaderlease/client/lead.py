@@ -91,7 +91,7 @@ class _Block:
         await lease.release(lease.successor)
         if is_ours or kind is None:
             if is_lost:
-                raise LeaseLost(f"{lease.name}: term {lease.term} is lost: {lease.reason}") from error
+                raise LeaseLost(f"{lease.name}: term {lease.term} was lost: {lease.reason}") from error
             if is_asked and is_ours:
                 favour = f" in favour of {lease.successor}" if lease.successor else ""
                 raise LeaseLost(f"{lease.name}: asked to step down{favour}") from error

@@ -36,5 +36,5 @@ class Origin:
             raise ConnectionFailed(text)
         if asyncio.get_running_loop() is not self._loop:
             raise ConnectionFailed(
-                f"this client belongs to another event loop: {HINT}, or share a leaderlease.blocking client"
+                f"this client belongs to another event loop; {HINT}, or share a leaderlease.blocking client"
             )

@@ -94,7 +94,7 @@ async def run(manager: Manager, servers: contextlib.AsyncExitStack, stop: asynci
             standalone=True, clusterwide=not namespaces, namespaces=namespaces, memo=memo, stop_flag=stop
         )
     except Exception as error:
-        raise LeaderLeaseError(f"kopf stopped: {error!r}") from error
+        raise LeaderLeaseError(f"the kopf framework stopped unexpectedly: {error!r}") from error
     if memo.running is not None and not memo.running.cancelled():
         memo.running.result()
 

@@ -160,7 +160,7 @@ class Reconciler:
                 await self._reconcile_gone(key)
                 return None
             if entry.spec is None:
-                problem = f"spec cannot be read; does the CRD match the version of the operator? {entry.error}"
+                problem = f"could not parse the spec ({entry.error}); check that the CRD matches the operator version"
                 raise LeaderLeaseError(problem)
             actions = self._plan_withdrawals(key, entry.spec.quorum)
             if is_of_another(self._cache.get(LEADER_QUORUM, "", entry.spec.quorum), self._namespace):

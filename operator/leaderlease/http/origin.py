@@ -32,7 +32,7 @@ def check_origin(request: Request, listens_at: str) -> None:
         return
     host = _host("//" + request.headers.get("host", ""))
     if request.headers.get("sec-fetch-site", "") == "cross-site":
-        raise HttpError(403, "Sec-Fetch-Site: a web page of another site cannot make this request")
+        raise HttpError(403, "Sec-Fetch-Site: cross-site requests are not allowed")
     if origin is not None and origin != host:
         raise HttpError(403, f"Origin: {origin[:QUOTED_CHARS_MAX] or 'null'!r} is not allowed to make this request")
     # A name without a dot resolves on this machine or its network, never through an attacker's DNS.

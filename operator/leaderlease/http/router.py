@@ -76,6 +76,6 @@ class Router(Generic[Result]):
             allowed = allowed or ", ".join(route.methods)
         path = request.path[:QUOTED_CHARS_MAX]
         if not allowed:
-            raise HttpError(404, f"{path!r} does not exist; the paths are {', '.join(self.patterns)}")
+            raise HttpError(404, f"path {path!r} does not exist; valid paths are {', '.join(self.patterns)}")
         text = f"{request.method[:QUOTED_CHARS_MAX]} is not allowed for {path!r}; use {allowed}"
         raise HttpError(405, text, [(b"allow", allowed.encode())])

@@ -162,7 +162,7 @@ class _Connection(asyncio.BufferedProtocol):
         self._transport = cast(asyncio.Transport, transport)
         self._transport.set_write_buffer_limits(0)
         if len(self._server.connections) >= CONNECTIONS_MAX:
-            self._refuse(HttpError(503, f"{CONNECTIONS_MAX} connections are already open"))
+            self._refuse(HttpError(503, f"too many open connections (limit {CONNECTIONS_MAX})"))
             return
         self._server.connections.add(self)
 
@@ -219,7 +219,7 @@ class _Connection(asyncio.BufferedProtocol):
         elif self._is_idle:
             self.close()
         else:
-            self._refuse(HttpError(408, f"the request was not complete within {REQUEST_TIMEOUT_S:g} s"))
+            self._refuse(HttpError(408, f"timed out after {REQUEST_TIMEOUT_S:g} s waiting for the complete request"))
 
     def close(self) -> None:
         """Close the connection once the buffered data is sent."""
@@ -275,7 +275,7 @@ class _Connection(asyncio.BufferedProtocol):
         event = self._http.next_event()
         if event is h11.NEED_DATA:
             if self._http.trailing_data[0].count(b"\n") > HEADER_LINES_MAX:
-                self._refuse(HttpError(431, f"the headers have more than {HEADER_LINES_MAX} lines"))
+                self._refuse(HttpError(431, f"the request has more than {HEADER_LINES_MAX} header lines"))
                 return False
             if self._http.they_are_waiting_for_100_continue:
                 self._send(h11.InformationalResponse(status_code=100, headers=[]))
@@ -284,14 +284,14 @@ class _Connection(asyncio.BufferedProtocol):
         if isinstance(event, h11.Request):
             # h11 enforces its size limit only on headers that arrive in pieces.
             if size - len(self._http.trailing_data[0]) > HEADER_BYTES_MAX:
-                self._refuse(HttpError(431, f"request line and headers are larger than {HEADER_BYTES_MAX} bytes"))
+                self._refuse(HttpError(431, f"the request line and headers exceed {HEADER_BYTES_MAX} bytes"))
                 return False
             self._head = event
             self._body.clear()
         elif isinstance(event, h11.Data):
             self._body += event.data
             if len(self._body) > BODY_BYTES_MAX:
-                self._refuse(HttpError(413, f"the body is larger than {BODY_BYTES_MAX} bytes"))
+                self._refuse(HttpError(413, f"the request body exceeds {BODY_BYTES_MAX} bytes"))
                 return False
         elif isinstance(event, h11.EndOfMessage):
             self._answer()
@@ -429,11 +429,11 @@ def _request(head: h11.Request, body: bytes) -> Request:
     try:
         fields = parse_qsl(query, keep_blank_values=True, max_num_fields=QUERY_FIELDS_MAX)
     except ValueError:
-        raise HttpError(400, f"the query must have at most {QUERY_FIELDS_MAX} fields") from None
+        raise HttpError(400, f"the query string must have at most {QUERY_FIELDS_MAX} parameters") from None
     names = [name for name, _ in fields]
     for name in names:
         if names.count(name) > 1:
-            raise HttpError(400, f"the query contains the field {name[:QUOTED_CHARS_MAX]!r} more than once")
+            raise HttpError(400, f"query parameter {name[:QUOTED_CHARS_MAX]!r} was specified more than once")
     headers = {name.decode("ascii"): value.decode("latin-1") for name, value in head.headers}
     return Request(
         method=head.method.decode("ascii"), path=unquote(path), query=dict(fields), headers=headers, body=body

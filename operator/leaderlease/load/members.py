@@ -126,7 +126,7 @@ def _caught_up(bench: Bench) -> LocalNode:
         while not any(0 < node.registers <= node.copied for node in client.quorum.members().nodes):
             learner.check_started()
             if time.monotonic() > deadline:
-                raise QuorumUnavailable(f"bench: {learner.name} has not caught up after {WAIT_S:g} s")
+                raise QuorumUnavailable(f"bench: {learner.name} did not catch up within {WAIT_S:g} s")
             time.sleep(LOOK_S)
     return learner
 

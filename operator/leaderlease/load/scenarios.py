@@ -167,7 +167,7 @@ class Load:
         self._errors.seek(0)
         why = (self._errors.read().strip().splitlines() or [f"it exited with code {code}"])[-1]
         self._close()
-        return QuorumUnavailable(f"bench: the load {self._kind!r} failed: {why}")
+        return QuorumUnavailable(f"bench: workload {self._kind!r} failed: {why}")
 
     def _close(self) -> None:
         for stream in (self.process.stdin, self.process.stdout, self._errors):

@@ -47,7 +47,7 @@ def free_ports() -> int:
                 return first
         _claim_next_block()
     raise ConfigError(
-        f"cannot find three consecutive free ports between {FREE_PORT_MIN} and {FREE_PORT_MAX} of 127.0.0.1"
+        f"could not find three consecutive free ports between {FREE_PORT_MIN} and {FREE_PORT_MAX} on 127.0.0.1"
     )
 
 

@@ -132,7 +132,7 @@ def _peers(parts: list[str]) -> tuple[tuple[str, str], ...]:
         parse_address(address, f"--peers {name}")
         peers.append((name, address))
     if not 1 <= len(peers) <= MEMBERS_MAX or len(dict(peers)) != len(peers):
-        raise ConfigError(f"--peers: must list 1 to {MEMBERS_MAX} distinct nodes, including this one")
+        raise ConfigError(f"--peers: must list 1 to {MEMBERS_MAX} distinct nodes, including this node")
     return tuple(peers)
 
 
@@ -146,16 +146,16 @@ def check_config(config: NodeConfig) -> list[str]:
     """
     if config.name not in dict(config.peers):
         names = ", ".join(name for name, _ in config.peers)
-        raise ConfigError(f"--name: {config.name!r} must be one of --peers ({names})")
+        raise ConfigError(f"--name: {config.name!r} must be one of the names in --peers ({names})")
     if config.cluster:
         parse_uuid(config.cluster, "--cluster")
     parse_timeout(config.bootstrap_timeout_s, "--bootstrap-timeout")
     if config.bootstrap and not config.cluster:
-        raise ConfigError(f"--bootstrap needs --cluster, the same UUID on all members; {UUID_HINT}")
+        raise ConfigError(f"--bootstrap requires --cluster, which must be the same UUID on all members; {UUID_HINT}")
     if not 0 <= config.era <= ERA_MAX:
         raise ConfigError(f"--era: {config.era} must be from 0 to {ERA_MAX}")
     if config.era and not config.cluster:
-        raise ConfigError("--era needs --cluster, the same UUID as before")
+        raise ConfigError("--era requires --cluster, which must be the UUID of the existing cluster")
     parse_seconds(config.longest_grant_s, "--longest-grant", 0.0, LONGEST_GRANT_MAX_S)
     parse_seconds(config.disk_timeout_s, "--disk-timeout", PROOF_MIN_S, PROOF_MAX_S)
     for field in ("listen_client", "listen_peer", "listen_http"):
@@ -165,20 +165,22 @@ def check_config(config: NodeConfig) -> list[str]:
     if given and len(given) != 3:
         raise ConfigError("--tls-cert, --tls-key and --tls-ca must be set together")
     if config.tls_client_auth and not config.has_tls:
-        raise ConfigError("--tls-client-auth needs TLS: set --tls-cert, --tls-key and --tls-ca")
+        raise ConfigError("--tls-client-auth requires TLS; set --tls-cert, --tls-key and --tls-ca")
     if config.replace_damaged and not config.join:
-        raise ConfigError("--replace-damaged needs --join, because the node continues with an empty disk")
+        raise ConfigError(
+            "--replace-damaged requires --join, because the node must rejoin the quorum with an empty disk"
+        )
     parse_seconds(config.replace_after_s, "--replace-after", REPLACE_AFTER_MIN_S, REPLACE_AFTER_MAX_S)
     if config.auto_replace and not config.has_tls and not all(map(is_loopback, dict(config.peers).values())):
         raise ConfigError(
-            "--auto-replace needs TLS, because otherwise any host could claim the name of a lost member and get its "
-            "vote: set --tls-cert, --tls-key and --tls-ca"
+            "--auto-replace requires TLS, because otherwise any host could claim the name of a lost member and take "
+            "over its vote; set --tls-cert, --tls-key and --tls-ca"
         )
     if config.auth not in AUTH_MODES:
         raise ConfigError(f"--auth: {config.auth!r} must be one of {', '.join(AUTH_MODES)}")
     if config.auth == "tokens" and not config.has_tls:
         raise ConfigError(
-            "--auth tokens needs TLS, because tokens must not be sent in cleartext: set --tls-cert, --tls-key and "
+            "--auth tokens requires TLS, because tokens must not be sent in cleartext; set --tls-cert, --tls-key and "
             "--tls-ca"
         )
     return [*_shared_addresses(config.peers), *size_warnings(len(config.peers))]

@@ -216,7 +216,7 @@ def load(text: str, what: str) -> Any:
     """
     found = [one for one in read_documents(text, what) if one.value is not None or one.is_ignored]
     if len(found) > 1:
-        raise ConfigError(f"{what}, line {found[1].line_of()}: a second document starts here, but only one is allowed")
+        raise ConfigError(f"{what}, line {found[1].line_of()}: found a second document, but only one is allowed")
     return found[0].value if found else None
 
 
@@ -245,7 +245,7 @@ def rewrite(text: str, before: Json, after: Json) -> tuple[str, bool]:
             return head + written, False
     except Unreadable as error:
         raise ConfigError(str(error)) from error
-    raise ConfigError("this document cannot be written as YAML with the same meaning: convert it to JSON")
+    raise ConfigError("this document cannot be written as YAML without changing its meaning; convert it to JSON")
 
 
 def _parses_to(text: str, value: Json) -> bool:

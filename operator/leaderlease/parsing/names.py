@@ -100,9 +100,14 @@ def _identities(text: str, field: str) -> list[str]:
     if names is None:
         names = [text.strip()] if "=" in text else split_phrases(text)
         if "=" in text and "\n" in names[0]:
-            refuse(field, text, "one line, because a value with = is one identity; repeat the option for more")
+            refuse(
+                field,
+                text,
+                "a single line, because a value containing '=' is treated as one identity; specify the option once "
+                "per identity",
+            )
     if not names or not all(name.strip() for name in names):
-        refuse(field, text, "one or more identities, none of them empty; omit the option to admit all candidates")
+        refuse(field, text, "one or more non-empty identities; omit the option to admit all candidates")
     return names
 
 

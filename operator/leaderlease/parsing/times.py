@@ -37,7 +37,7 @@ def parse_duration(value: object, field: str = "duration") -> int | None:
         return None
     milliseconds = _whole(value, field, f", or {NEVER}")
     if not DURATION_MIN_MS <= milliseconds <= DURATION_MAX_MS:
-        refuse(field, value, f"{_bounds(DURATION_MIN_MS, DURATION_MAX_MS)}, or {NEVER} for a permanent lock")
+        refuse(field, value, f"{_bounds(DURATION_MIN_MS, DURATION_MAX_MS)}, or '{NEVER}' for a permanent lock")
     return round(milliseconds)
 
 
@@ -66,7 +66,7 @@ def parse_timeout(value: object, field: str) -> float:
     """Parse a timeout into seconds, and check that it is positive. A value of ``inf`` means no timeout."""
     seconds = _milliseconds(value, field) / 1_000
     if seconds <= 0:
-        refuse(field, value, "longer than 0s")
+        refuse(field, value, "greater than 0s")
     return seconds
 
 

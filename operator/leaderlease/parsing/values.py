@@ -94,7 +94,7 @@ def refuse(field: str, value: object, allowed: str) -> NoReturn:
 def refuse_secret(field: str, value: object, allowed: str) -> NoReturn:
     """Raise ``ConfigError`` for an invalid value that may be secret. The message shows only the value's type."""
     raise ConfigError(
-        f"{field}: must be {allowed}; it is {kind_of(value)}, which is not shown because it may be a secret"
+        f"{field}: must be {allowed}, got {kind_of(value)} (the value is hidden because it may be a secret)"
     )
 
 
@@ -182,7 +182,7 @@ def parse_restriction(text: str, field: str, item: str) -> list[str]:
     """
     items = split_list(text)
     if not items:
-        refuse(field, text, f"at least one {item}; leave the setting out to allow all")
+        refuse(field, text, f"at least one {item}; omit the setting to allow all")
     return items
 
 
@@ -193,7 +193,7 @@ def parse_integer(value: object, field: str, most: int, least: int = 0) -> int:
     except TypeError:
         number = None
     if number is None or not least <= number <= most:
-        refuse(field, value, f"a whole number from {least} to {most}")
+        refuse(field, value, f"an integer from {least} to {most}")
     return number
 
 
@@ -207,7 +207,7 @@ def parse_digits(text: str, field: str, most: int, least: int = 0, also: str = "
     unsigned = digits[1:] if digits[:1] in ("-", "+") else digits
     is_number = unsigned.isascii() and unsigned.isdigit() and len(unsigned) <= DIGITS_MAX
     if not is_number or not least <= int(digits) <= most:
-        refuse(field, text, f"a whole number from {least} to {most}{also}")
+        refuse(field, text, f"an integer from {least} to {most}{also}")
     return int(digits)
 
 

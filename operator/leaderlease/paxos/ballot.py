@@ -91,5 +91,5 @@ def check_ballot(ballot: Ballot, highest_seen: int, epoch: int = 1) -> None:
     if not ballot.member or not first < ballot.counter <= last or ballot.counter > seen + COUNTER_JUMP_MAX:
         raise RemoteProtocolError(
             f"ballot {ballot}: the counter must be in [{shown_counter(first + 1)}, {shown_counter(seen)} + 2^32] and "
-            "a member must be named"
+            "the member ID must not be empty"
         )

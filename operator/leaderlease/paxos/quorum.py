@@ -80,5 +80,5 @@ def quorum_of(members: Collection[str]) -> Quorum:
         ConfigError: ``members`` is empty.
     """
     if not members:
-        raise ConfigError("members: a quorum needs at least one member")
+        raise ConfigError("members: a quorum requires at least one member")
     return Quorum(frozenset(members))

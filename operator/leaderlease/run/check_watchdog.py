@@ -110,7 +110,7 @@ class CheckWatchdog:
                     data = b""
                 if not data:
                     self._hang_up()
-                    raise ChildProcessError("the process that runs the checks has ended, or cannot be started")
+                    raise ChildProcessError("the health check process exited or could not be started")
                 fields = data.decode().split("\0")
                 if fields != ["late"]:
                     self._is_busy = False

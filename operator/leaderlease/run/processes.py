@@ -35,8 +35,8 @@ def check_proc() -> None:
     """
     if not has_proc():
         raise ConfigError(
-            f"run: requires {PROC} to be mounted for its own PID namespace, so that it can stop all processes of CMD "
-            "before the lease expires"
+            f"`leaderlease run` requires {PROC} to be mounted for its own PID namespace, so that it can stop all "
+            "processes of CMD before the lease expires"
         )
 
 

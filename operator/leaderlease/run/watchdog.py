@@ -176,7 +176,9 @@ def fork_watchdog(argv: Sequence[str], on_death: OnDeath | None = None) -> Watch
         ConfigError: The platform is not Linux, or ``/proc`` is unavailable.
     """
     if sys.platform != "linux":
-        raise ConfigError("run: needs Linux, so that the kernel can terminate CMD when this process is killed")
+        raise ConfigError(
+            "`leaderlease run` requires Linux, so that the kernel can terminate CMD when this process is killed"
+        )
     check_proc()
     # If the watchdog is killed, this process inherits CMD's descendants.
     ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)

@@ -172,7 +172,7 @@ class StateDir:
             self._place = f"{status.st_dev}:{status.st_ino}"
         except BlockingIOError:
             raise ConfigError(
-                f"--state-dir {path}: in use by another sidecar; give each sidecar its own directory"
+                f"--state-dir {path} is in use by another sidecar; give each sidecar its own directory"
             ) from None
         except OSError as error:
             raise ConfigError(f"--state-dir {path}: {error.strerror}") from error

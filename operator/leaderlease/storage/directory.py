@@ -90,7 +90,7 @@ class DirectoryLock:
         if missing:
             raise DiskFailed(
                 f"{self.directory}: {', '.join(missing)} was removed or replaced while this node was running. The "
-                "node shuts down; do not replace it with an old copy (see `leaderlease help disks`)"
+                "node is shutting down; do not replace it with an old copy (see `leaderlease help disks`)"
             )
 
     def release(self) -> None:
@@ -135,7 +135,7 @@ def explain(directory: Path, error: Exception) -> StorageError:
         if isinstance(error, NotADirectoryError | FileExistsError):
             advice = "Specify a directory, or a path where one can be created"
         return StorageError(f"{directory}: cannot be used: {reason}. {advice}")
-    return DiskFailed(f"{directory}: a write failed: {error!r}. The node shuts down; restart it")
+    return DiskFailed(f"{directory}: a write failed: {error!r}. The node is shutting down; restart it")
 
 
 def locked(directory: Path) -> WrongDirectory:
@@ -172,8 +172,8 @@ def check_sqlite() -> None:
     """
     if sqlite3.sqlite_version_info < SQLITE_MIN or not hasattr(sqlite3.Connection, "deserialize"):
         raise StorageError(
-            f"SQLite {sqlite3.sqlite_version} is too old, or built without deserialize: a node needs "
-            f"{'.'.join(map(str, SQLITE_MIN))} or newer. Use a Python with a newer SQLite"
+            f"SQLite {sqlite3.sqlite_version} is too old or was built without deserialize support; a node requires "
+            f"{'.'.join(map(str, SQLITE_MIN))} or newer. Use a Python build with a newer SQLite"
         )
 
 

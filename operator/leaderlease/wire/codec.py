@@ -67,12 +67,12 @@ class Codec(Generic[Sends, Receives]):
         """
         if len(messages) > MESSAGES_PER_FRAME_MAX:
             raise LocalProtocolError(
-                f"a frame must contain at most {MESSAGES_PER_FRAME_MAX} messages, got {len(messages)}: use encode_many"
+                f"a frame must contain at most {MESSAGES_PER_FRAME_MAX} messages, got {len(messages)}; use encode_many"
             )
         body = self._body(messages)
         if len(body) > BODY_BYTES_MAX:
             raise LocalProtocolError(
-                f"a frame body must be at most {BODY_BYTES_MAX} bytes, got {len(body)}: use encode_many"
+                f"a frame body must be at most {BODY_BYTES_MAX} bytes, got {len(body)}; use encode_many"
             )
         return _pack(len(body), FRAME_VERSION, _crc32c(body)) + body
 
@@ -97,11 +97,11 @@ class Codec(Generic[Sends, Receives]):
         kinds = self._kinds
         for message in messages:
             if type(message) not in kinds:
-                raise LocalProtocolError(f"{type(message).__name__} cannot be sent by this side")
+                raise LocalProtocolError(f"{type(message).__name__} cannot be sent from this side of the connection")
         try:
             return _encode(messages)
         except (TypeError, ValueError, OverflowError, RecursionError) as error:
-            raise LocalProtocolError(f"a message cannot be encoded: {error}") from error
+            raise LocalProtocolError(f"could not encode a message: {error}") from error
 
     def _split(self, messages: Sequence[Sends], frames: list[bytes]) -> None:
         body = self._body(messages)
@@ -109,8 +109,8 @@ class Codec(Generic[Sends, Receives]):
             frames.append(_pack(len(body), FRAME_VERSION, _crc32c(body)) + body)
         elif len(messages) == 1:
             raise LocalProtocolError(
-                f"one {type(messages[0]).__name__} takes {len(body)} bytes, but the limit for a frame is "
-                f"{BODY_BYTES_MAX}"
+                f"{type(messages[0]).__name__} message of {len(body)} bytes exceeds the frame size limit of "
+                f"{BODY_BYTES_MAX} bytes"
             )
         else:
             middle = len(messages) // 2
@@ -184,7 +184,7 @@ class Decoder(Generic[Receives]):
                 return messages
             body = data[body_start:end]
             if _crc32c(body) != checksum:
-                raise RemoteProtocolError(f"a frame of {length} bytes does not match its checksum")
+                raise RemoteProtocolError(f"checksum mismatch in a frame of {length} bytes")
             decoded = self._messages(body)
             if end == size and not start:
                 return decoded
@@ -206,9 +206,9 @@ class Decoder(Generic[Receives]):
             # msgspec allocates memory for the elements that exist, not for those that a length field announces.
             decoded: list[Receives] = self._decode(body)
         except msgspec.ValidationError as error:
-            raise RemoteProtocolError(f"a frame contains a message that this side does not accept: {error}") from error
+            raise RemoteProtocolError(f"received a frame with an invalid or unsupported message: {error}") from error
         except (msgspec.DecodeError, ValueError, OverflowError, RecursionError) as error:
-            raise RemoteProtocolError(f"the body of a frame is not valid msgpack: {error}") from error
+            raise RemoteProtocolError(f"the frame body is not valid msgpack: {error}") from error
         return decoded
 
 

@@ -52,5 +52,7 @@ def reason_of(error: BaseException) -> str:
 def cannot_listen(flag: str, address: object, error: OSError) -> ConfigError:
     """Return the error for an address on which a server cannot listen."""
     if error.errno == errno.EADDRINUSE:
-        return ConfigError(f"{flag}: {address} is in use: stop the process that uses it, or choose another port")
-    return ConfigError(f"{flag}: cannot listen on {address}: {reason_of(error)}")
+        return ConfigError(
+            f"{flag}: {address} is already in use; stop the process that is using it, or choose another port"
+        )
+    return ConfigError(f"{flag}: could not listen on {address}: {reason_of(error)}")

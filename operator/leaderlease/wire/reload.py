@@ -78,7 +78,7 @@ class Reloader:
             return await self.errand.result(STUCK_S)
         except OSError as error:
             paths = ", ".join(str(path) for path in self._files if path is not None)
-            self._refuse(self._seen, f"{paths} cannot be read: {error.strerror or f'no answer in {STUCK_S:g} s'}")
+            self._refuse(self._seen, f"could not read {paths}: {error.strerror or f'timed out after {STUCK_S:g} s'}")
             return False
 
     def poll(self) -> bool:
@@ -143,7 +143,7 @@ class Reloader:
 
     def _refuse(self, stamp: tls.Stamp, why: str) -> None:
         if self._told != (stamp, why):
-            logger.error("the renewed certificates are invalid, so the old ones stay in use: %s", why)
+            logger.error("the renewed certificates are invalid, so the previous certificates remain in use: %s", why)
         self._told = (stamp, why)
         self.is_refused = True
 

@@ -117,7 +117,9 @@ def check_spec(spec: Spec) -> None:
     for field in EXTRA_FIELDS:
         field.check(getattr(spec, field.attribute))
     if spec.no_failback_ms and spec.preference == PREFERENCE.default:
-        raise ConfigError(f"no_failback: {spec.no_failback_ms} ms has no effect with preference {PREFERENCE.default}")
+        raise ConfigError(
+            f"no_failback: {spec.no_failback_ms} ms has no effect when preference is '{PREFERENCE.default}'"
+        )
 
 
 def can_retry(*, period_ms: int, deadline_ms: int) -> bool:
@@ -134,8 +136,8 @@ def _check_renewal(spec: Spec) -> None:
     duration, deadline, period = map(format_duration, (duration_ms, deadline_ms, period_ms))
     if duration_ms is None:
         raise ConfigError(
-            f"renew_deadline, retry_period: {deadline} and {period} must be 0s with duration never, because a "
-            "permanent lock has no deadline"
+            f"renew_deadline, retry_period: {deadline} and {period} must both be 0s when the duration is 'never', "
+            "because a permanent lock has no deadline"
         )
     if deadline_ms and not RENEW_DEADLINE.least_ms <= deadline_ms < duration_ms:
         raise ConfigError(

@@ -58,7 +58,7 @@ def server_context(cert: Path, key: Path, ca: Path | None, *, require_client: bo
     from leaderlease.wire.tls_context import RenewableContext
 
     if require_client and ca is None:
-        raise ConfigError(f"{CA_FLAG} is not set: it is required to verify client certificates")
+        raise ConfigError(f"{CA_FLAG} is required to verify client certificates")
     context = RenewableContext(ssl.PROTOCOL_TLS_SERVER, read((cert, key, ca)))
     if ca is not None:
         context.verify_mode = ssl.CERT_REQUIRED if require_client else ssl.CERT_OPTIONAL
@@ -89,9 +89,9 @@ def client_context(cert: Path | None, key: Path | None, ca: Path) -> "RenewableC
     context = RenewableContext(ssl.PROTOCOL_TLS_CLIENT, read((cert, key, ca)))
     _load(context, context.pems)
     if cert is not None and key is None:
-        raise ConfigError(f"{KEY_FLAG} is not set, but {CERT_FLAG} {cert} needs its key")
+        raise ConfigError(f"{CERT_FLAG} {cert} requires {KEY_FLAG}")
     if cert is None and key is not None:
-        raise ConfigError(f"{CERT_FLAG} is not set, but {KEY_FLAG} {key} needs its certificate")
+        raise ConfigError(f"{KEY_FLAG} {key} requires {CERT_FLAG}")
     return context
 
 
@@ -131,11 +131,11 @@ def read(files: Files, *, waits: bool = True) -> Pems:
     for flag, path, content in ((CERT_FLAG, cert, chain), (KEY_FLAG, key, secret)):
         if not _BEGIN.search(content):
             raise ConfigError(
-                f"{flag} {path} must start with -----BEGIN, without a byte-order mark or spaces: save it as plain "
-                "ASCII text"
+                f"{flag} {path} must start with '-----BEGIN', with no leading byte-order mark or spaces; save the "
+                "file as plain ASCII text"
             )
     if "ENCRYPTED" in text:
-        raise ConfigError(f"{KEY_FLAG} {key} is encrypted: use a key without a password")
+        raise ConfigError(f"{KEY_FLAG} {key} is encrypted; use a key without a password")
     return Pems(files=files, cert=chain, key=secret, ca=bundle)
 
 
@@ -196,7 +196,7 @@ def load_pair(context: "ssl.SSLContext", pems: Pems) -> None:
             sentence = f"{CERT_FLAG} {cert} contains a damaged certificate: {_reason(error)}"
         raise ConfigError(sentence) from error
     except OSError as error:
-        raise ConfigError(f"{CERT_FLAG} {cert} cannot be loaded: {_reason(error)}") from error
+        raise ConfigError(f"could not load {CERT_FLAG} {cert}: {_reason(error)}") from error
 
 
 def _load(context: "ssl.SSLContext", pems: Pems) -> None:
@@ -210,7 +210,9 @@ def _load(context: "ssl.SSLContext", pems: Pems) -> None:
         try:
             context.load_verify_locations(cadata=pems.ca)
         except (ssl.SSLError, OSError) as error:
-            raise ConfigError(f"{CA_FLAG} {pems.files[2]} contains a damaged certificate: {_reason(error)}") from error
+            raise ConfigError(
+                f"{CA_FLAG} {pems.files[2]} contains a malformed certificate: {_reason(error)}"
+            ) from error
     if pems.cert:
         load_pair(context, pems)
 

@@ -228,7 +228,7 @@ def test_session_rejects_leases_and_requests_beyond_its_limits(world: World, mon
     with pytest.raises(ConfigError, match="at most 1 leases"):
         world.core.campaign("shop/other", BOB, 3_000, True, world.now)
     world.core.ask(wire.StatusRequest(0), is_repeatable=True)
-    with pytest.raises(ConnectionFailed, match="1 requests are"):
+    with pytest.raises(ConnectionFailed, match=r"pending requests \(limit 1\)"):
         world.core.ask(wire.StatusRequest(0), is_repeatable=True)
 
 

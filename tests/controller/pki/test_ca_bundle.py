@@ -123,4 +123,4 @@ def test_invalid_ca_file_is_ignored_and_logged_once(
     file.write_text(content)
     assert (trust.poll(), trust.poll()) == (False, False)
     assert trust.pem == OLD
-    assert len([record for record in caplog.records if "pods keep" in record.message]) == 1
+    assert len([record for record in caplog.records if "pods will keep" in record.message]) == 1

@@ -97,7 +97,7 @@ def test_stored_recovery_record_is_not_mistaken_for_a_managed_quorum() -> None:
 def test_corrupt_recovery_record_raises_error(text: str) -> None:
     body = stored(Record())
     body["metadata"]["annotations"][ANNOTATION_RECORD] = text
-    with pytest.raises(LeaderLeaseError, match="Restore it"):
+    with pytest.raises(LeaderLeaseError, match="Restore the annotation"):
         read_record(body)
 
 

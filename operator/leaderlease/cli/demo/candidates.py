@@ -89,7 +89,9 @@ class Cast:
                 while True:
                     sender, event = await self._events.get()
                     if event.kind in ("lost", "failed", "ended") and not sender.is_expected_to_end:
-                        raise DemoFailed(f"{sender.identity} {event.kind}: {event.text or 'no reason given'}")
+                        raise DemoFailed(
+                            f"{sender.identity} reported {event.kind!r}: {event.text or 'no reason given'}"
+                        )
                     if event.kind == kind and candidate in (None, sender):
                         return sender, event
                     self._passed_over.append((sender, event))

@@ -64,7 +64,7 @@ class Client:
         if self._loop is not None:
             self._check_caller()
             raise ConfigError(
-                "client: already in use; leave its `with` block first, or create another client with connect()"
+                "the client is already in use; exit its `with` block first, or create another client with connect()"
             )
         self._process = os.getpid()
         try:
@@ -392,7 +392,7 @@ class Client:
 
     def _check_caller(self) -> asyncio.AbstractEventLoop:
         if self._loop is None:
-            raise ConnectionFailed("the client is not connected: use it inside its `with` block")
+            raise ConnectionFailed("the client is not connected; use it inside its `with` block")
         if text := elsewhere(self._process):
             raise ConnectionFailed(text)
         token = self._inner._token

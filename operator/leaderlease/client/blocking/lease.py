@@ -184,7 +184,9 @@ class Lead(ContextDecorator):
         lease.release(lease.successor)
         self._held.remove(entry)
         if is_lost and kind is None:
-            raise LeaseLost(f"{lease.name}: term {lease.term} is lost: {lease.reason or 'it was not renewed in time'}")
+            raise LeaseLost(
+                f"{lease.name}: term {lease.term} was lost: {lease.reason or 'the lease was not renewed in time'}"
+            )
 
     def __del__(self) -> None:
         # An exception interrupted ``__enter__`` or ``__exit__``, so nothing else will release these leases.

@@ -50,7 +50,7 @@ class Exchange:
             ConnectionFailed: ``REQUESTS_MAX`` requests are already pending.
         """
         if len(self._requests) >= REQUESTS_MAX:
-            raise ConnectionFailed(f"{REQUESTS_MAX} requests are already waiting for an answer; send fewer at a time")
+            raise ConnectionFailed(f"too many pending requests (limit {REQUESTS_MAX}); send fewer concurrent requests")
         request = Request(msgspec.structs.replace(message, request=self._next_request()), is_repeatable)
         self._requests[request.id] = request
         if isinstance(message, wire.ReleaseRequest) and message.is_holder:

@@ -76,7 +76,10 @@ def unsendable(message: object, hello: Hello | None) -> str:
             "work. Connect to a newer node; or, if the holder and all its work have ended, use --ended or release_for()"
         )
     if isinstance(message, MembersRequest) and message.above and hello is not None and hello.level < 3:
-        return "the connected node runs a version that cannot raise terms: upgrade it first"
+        return "the connected node runs a version that does not support raising terms; upgrade it first"
     if isinstance(message, ConfirmLocksRequest) and hello is not None and hello.level < LOCKS_LEVEL:
-        return "the connected node runs a version that cannot confirm locks: connect to a newer node, or upgrade it"
+        return (
+            "the connected node runs a version that does not support confirming locks; connect to a newer node, or "
+            "upgrade it"
+        )
     return ""

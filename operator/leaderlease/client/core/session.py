@@ -190,7 +190,7 @@ class SessionCore(Exchange):
         for number, request in list(self._requests.items()):
             if request.is_sent and not request.is_repeatable:
                 del self._requests[number]
-                error = OutcomeUnknown(f"the connection was lost before the answer arrived ({reason})")
+                error = OutcomeUnknown(f"the connection was lost before a response was received ({reason})")
                 self.events.append(Failure(request, error))
             request.is_sent = False
         for _, name, nonce in self._cancels:
@@ -415,12 +415,12 @@ class SessionCore(Exchange):
         """
         nonce = holder.nonce
         if nonce in self._campaigns or nonce in self._releases:
-            raise ConfigError(f"nonce {nonce!r} is already in use in this session: use a new nonce for each campaign")
+            raise ConfigError(f"nonce {nonce!r} is already in use in this session; use a new nonce for each campaign")
         if nonce in self._cancelled:
-            raise ConfigError(f"nonce {nonce!r} was cancelled and cannot be granted any more: use a new nonce")
+            raise ConfigError(f"nonce {nonce!r} was cancelled and cannot be reused; use a new nonce")
         if len(self._campaigns) >= LEASES_MAX:
             raise ConfigError(
-                f"a session can hold and wait for at most {LEASES_MAX} leases; use another client for more"
+                f"a session can hold and wait for at most {LEASES_MAX} leases; use another client for additional leases"
             )
         campaign = Campaign(name, holder, duration_ms, is_waiting, self.rho_ppm)
         campaign.is_unready = not is_ready

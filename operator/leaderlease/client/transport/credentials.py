@@ -47,7 +47,7 @@ class TokenFunction:
     def __init__(self, function: Callable[[], str | None]) -> None:
         self._function = function
         self._numbers = itertools.count(1)
-        self._latest: str | Exception | None = OSError(0, "the token function has not returned")
+        self._latest: str | Exception | None = OSError(0, "the token function has not returned a token yet")
         self._good = ""
         self._failures = 0
         self._thread = threading.local()
@@ -155,9 +155,9 @@ def _interpret(tls: object) -> "tuple[ssl.SSLContext | None, ClientTls | None]":
 
     cert, key, ca = map(_path, tls)
     if ca is None:
-        raise ConfigError("tls: the path of the CA is missing")
+        raise ConfigError("tls: a CA certificate path is required")
     if cert is None and key is not None:
-        raise ConfigError("tls: the path of the certificate is missing, but a key is given")
+        raise ConfigError("tls: a certificate path is required when a key is specified")
     files = ClientTls(cert, key, ca)
     return files.context, files
 

@@ -64,7 +64,7 @@ def _items(values: object) -> list[object]:
     found = list(islice(values, LIST_ITEMS_MAX + 1))
     if len(found) > LIST_ITEMS_MAX:
         raise ConfigError(
-            f"endpoints: the list has over {LIST_ITEMS_MAX} entries, but at most {ENDPOINTS_MAX} are allowed"
+            f"endpoints: the list has more than {LIST_ITEMS_MAX} entries, but at most {ENDPOINTS_MAX} are allowed"
         )
     return found
 
@@ -79,5 +79,5 @@ def _split(text: str) -> list[str]:
         words = phrase.split()
         if len(words) > 1 and not all(":" in word for word in words):
             # Is "a 7400" a list of two hosts, or a host and its port?
-            refuse("endpoint", phrase, f"{FORM}; in a space-separated list, each entry needs a port")
+            refuse("endpoint", phrase, f"{FORM}; in a space-separated list, each entry must include a port")
     return split_list(text)

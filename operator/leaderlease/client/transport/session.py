@@ -195,7 +195,9 @@ class Session:
             why += "".join(f"; the member at {endpoint}: {reason}" for endpoint, reason in learned.items())
         if any("refuses" in reason or "versions" in reason for reason in reasons.values()):
             return ConnectionFailed(f"this client was rejected by {names}: {why}", reasons)
-        return ConnectionFailed(f"could not connect to {names}: {why}; is a node running there?", reasons)
+        return ConnectionFailed(
+            f"could not connect to {names}: {why}; check the address and make sure that the node is running", reasons
+        )
 
     def pause_behind(self, campaign: Campaign) -> Pause | None:
         """Return the process pause that caused the lease to be lost, or None if no pause explains the loss."""
@@ -246,7 +248,7 @@ class Session:
     def opened(self, connection: Connection) -> None:
         """Reload the token and send the hello message on a newly established connection."""
         if self._token is not None and (problem := self._renew_token(self._token)):
-            connection.drop(f"the token cannot be read: {problem}")
+            connection.drop(f"could not read the token: {problem}")
             return
         link = connection.link
         self._links.opened(link, self._now(), sends_token=link.route.may_get_token(has_tls=connection.has_tls))

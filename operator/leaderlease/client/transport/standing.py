@@ -74,7 +74,7 @@ async def ask_standing(
         )
     if answer.code in ("disks_lost", "waiting"):
         return Standing(name="", address="", member="", state=WAITING, is_inferred=True, reason=answer.text)
-    raise ConnectionFailed(f"{endpoint} refuses this client: {answer.text}", {endpoint: answer.text})
+    raise ConnectionFailed(f"{endpoint} rejected this client: {answer.text}", {endpoint: answer.text})
 
 
 async def _exchange(connected: socket.socket, hello: Hello, options: DialOptions) -> Hello | Refused:

@@ -166,9 +166,9 @@ def _nearest(
         request = min(request, limit)
     if not bounds.accepts(request, limit) or (limit is not None and limit < lowest):
         raise ConfigError(
-            f"annotations {GROUP}/{keys[0]} and {keys[1]}: the sidecar's {name} does not fit "
-            f"({', '.join(_allowed(name, bounds))}); it needs a limit of at least {_text(name, LIMITS_MIN[name])} or "
-            "none: set both annotations to values that fit, or relax these constraints"
+            f"annotations {GROUP}/{keys[0]} and {keys[1]}: the sidecar's {name} resources do not satisfy the "
+            f"constraints ({', '.join(_allowed(name, bounds))}). The limit must be unset or at least "
+            f"{_text(name, LIMITS_MIN[name])}; set both annotations to allowed values, or relax the constraints"
         )
     return request, limit
 

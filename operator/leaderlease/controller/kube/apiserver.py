@@ -108,7 +108,7 @@ async def load_configuration(kubeconfig: str = "", context: str = "") -> client.
         tls_context(found)
     except (config.ConfigException, yaml.YAMLError, OSError, *_MALFORMED) as error:
         where = "the pod's credentials" if is_in_pod else path
-        raise ConfigError(f"--kubeconfig: {where} cannot be used: {_problem(error)}") from error
+        raise ConfigError(f"--kubeconfig: could not load {where}: {_problem(error)}") from error
     _choose_proxy(found)
     if loader is not None:
         found.refresh_api_key_hook = _Renewal(loader)  # type: ignore[assignment]
@@ -125,7 +125,8 @@ def _choose_proxy(configuration: client.Configuration) -> None:
     configuration.client_session_kwargs = {"trust_env": False}
     if str(configuration.proxy).lower().startswith("socks"):
         raise ConfigError(
-            "the API server cannot be reached through a SOCKS proxy: use an HTTP proxy, or add the server to NO_PROXY"
+            "connecting to the API server through a SOCKS proxy is not supported; use an HTTP proxy, or add the "
+            "server to NO_PROXY"
         )
 
 
@@ -134,14 +135,15 @@ def _check_exists(path: str) -> None:
     if not os.path.exists(path):  # noqa: PTH110
         shown = shown_path(Path(path), "--kubeconfig")
         raise ConfigError(
-            f"--kubeconfig: {shown} does not exist: specify the kubeconfig of your cluster, or run this in a pod"
+            f"--kubeconfig: {shown} does not exist; specify the kubeconfig of your cluster, or run this command in a "
+            "pod"
         )
 
 
 def _problem(error: Exception) -> str:
     """Translate an exception from the kubeconfig loader into a user-friendly message."""
     if isinstance(error, UnicodeDecodeError):
-        return "it is not valid UTF-8: save it as UTF-8, which kubectl needs, too"
+        return "the file is not valid UTF-8; save it as UTF-8, which kubectl also requires"
     if isinstance(error, TypeError | KeyError | AttributeError | RecursionError):
         return "it is empty, or not a kubeconfig; `kubectl config view` shows a valid one"
     if isinstance(error, yaml.MarkedYAMLError) and error.problem_mark is not None:
@@ -359,7 +361,7 @@ class Api:
             code = 200
             return _decode(raw)
         except (ValueError, RecursionError) as error:
-            raise ApiError(BAD_GATEWAY, f"{method} {path}: the answer cannot be read: {error}") from None
+            raise ApiError(BAD_GATEWAY, f"{method} {path}: could not parse the response: {error}") from None
         except ApiError as error:
             code = error.status
             raise
@@ -390,7 +392,7 @@ class Api:
                 raw: bytes = await answer.read()  # type: ignore[no-untyped-call]
         except (TimeoutError, aiohttp.ClientError, OSError) as error:
             # Suppress the cause, because a traceback would print its message, including any credentials in the URL.
-            raise ApiError(0, f"{method} {path}: no answer: {connection_problem(error)}") from None
+            raise ApiError(0, f"{method} {path}: request failed: {connection_problem(error)}") from None
         if not 200 <= answer.status < 300:
             text = f"{method} {path}: {answer.status}: {message_of(raw)}"
             # A Retry-After from a disruption budget or a tenant's webhook applies only to one object.

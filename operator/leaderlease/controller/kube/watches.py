@@ -205,7 +205,7 @@ class Watches:
         except (msgspec.DecodeError, KeyError, TypeError):
             raise aiohttp.ClientConnectionError(f"{answer.status}: {message_of(raw)}") from None
         if missing := ({GROUP} if is_groups else OUR_PLURALS) - names:
-            raise aiohttp.ClientConnectionError(f"the API server does not know {', '.join(sorted(missing))} yet")
+            raise aiohttp.ClientConnectionError(f"the API server does not serve {', '.join(sorted(missing))} yet")
         self._are_kinds_found |= is_kinds
         return answer
 
@@ -217,7 +217,7 @@ class Watches:
             self._unknown.discard(watch)
             self._failures.pop(watch, None)
             self._withdraw_report(watch)
-            raise aiohttp.ClientPayloadError(f"namespace {watch[1]} cannot be listed") from None
+            raise aiohttp.ClientPayloadError(f"could not list resources in namespace {watch[1]}") from None
 
     async def _take_list(self, watch: Watch, raw: bytes) -> None:
         kind, namespace = watch
@@ -226,7 +226,7 @@ class Watches:
             bodies = items_of(kind, page)
             version = int(page["metadata"]["resourceVersion"])
         except (ValueError, KeyError, TypeError, RecursionError) as error:
-            await self._refuse(watch, f"the list cannot be read: {error}")
+            await self._refuse(watch, f"could not parse the list response: {error}")
         self._on_list(kind, bodies, version, namespace)
         if watch in self._listed:
             self._on_gap()
@@ -288,7 +288,7 @@ def _error_of(line: bytes) -> Json | None:
         found: Json = event if event.get("kind") == "Status" else event["object"]
         return found if event.get("type", "ERROR") == "ERROR" else None
     except (ValueError, KeyError, AttributeError, RecursionError) as error:
-        return {"message": f"an event cannot be read: {error}"}
+        return {"message": f"could not parse a watch event: {error}"}
 
 
 class _Body:

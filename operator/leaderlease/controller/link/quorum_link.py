@@ -224,14 +224,12 @@ class QuorumLink:
             self.declared.pop(name, None)
             if found.spec is not None:
                 self.declared[name] = found.spec
-            raise LeaseRefused(
-                f"{name}: another declaration was written at the same time (generation {found.generation})"
-            )
+            raise LeaseRefused(f"{name}: the declaration was modified concurrently (generation {found.generation})")
         return found.generation
 
     def _require_client(self) -> Client:
         if self.client is None:
-            raise LeaderLeaseError(f"quorum {self.name!r}: not connected: {self.view.error}")
+            raise LeaderLeaseError(f"not connected to quorum {self.name!r}: {self.view.error}")
         return self.client
 
     # --- internals -------------------------------------------------------------------------------------------
@@ -273,7 +271,7 @@ class QuorumLink:
                 self._record_members(await client.status())
                 self.declared = await client.declared()
             except LeaderLeaseError as error:
-                logger.warning("quorum %s: the declarations cannot be read: %s", self.name, error)
+                logger.warning("quorum %s: could not read the declarations: %s", self.name, error)
                 await asyncio.sleep(RETRY_S)
             else:
                 return
@@ -284,7 +282,7 @@ class QuorumLink:
             try:
                 await (self._read_all(client) if self._outdated.is_set() else self._histories.compare(client))
             except LeaderLeaseError as error:
-                logger.debug("quorum %s: the leases cannot be read: %s", self.name, error)
+                logger.debug("quorum %s: could not read the leases: %s", self.name, error)
                 await asyncio.sleep(RETRY_S)
                 if not self.is_history_known:
                     self._mark_outdated()
@@ -309,7 +307,7 @@ class QuorumLink:
         status = await client.status()
         self._record_members(status)
         if not status.is_quorum_available:
-            raise LeaderLeaseError("too few nodes answer")
+            raise LeaderLeaseError("too few nodes are reachable to form a quorum")
         self._outdated.clear()
         self.declared = await client.declared()
         await self._histories.confirm(client, list(self.declared))
@@ -369,7 +367,7 @@ class QuorumLink:
         try:
             report = await client.quorum.members()
         except LeaseRefused as error:
-            logger.info("quorum %s: the members cannot be read: %s", self.name, error)
+            logger.info("quorum %s: could not read the members: %s", self.name, error)
             return view
         self._floor_of = (status.cluster, status.epoch)
         return msgspec.structs.replace(view, learners=learners_of(report), floor=report.floor or 0)

@@ -39,7 +39,7 @@ def read_ca_bundle(path: Path) -> str:
         text = tls.read_ca_bundle(path, waits=False)
         tls.check_ca_bundle(path, text)
     except ConfigError as error:
-        raise ValueError(f"{path}: the CA of the nodes' certificates cannot be read: {error}") from error
+        raise ValueError(f"{path}: could not read the nodes' CA certificate: {error}") from error
     if not certificates_digest(text) or len(text) > PEM_BYTES_MAX:
         raise ValueError(f"{path}: must contain certificates in PEM format and be at most {PEM_BYTES_MAX} bytes")
     return text
@@ -101,7 +101,7 @@ class CaBundle:
         try:
             pem = read_ca_bundle(self._ca)
         except ValueError as error:
-            logger.error("pods keep their CA certificates: %s", error)
+            logger.error("could not reload the CA bundle, so pods will keep their current CA certificates: %s", error)
             return False
         before, self.pem = self.pem, pem
         return certificates_digest(before) != certificates_digest(pem)

@@ -347,8 +347,7 @@ def _pair_of(name: str, secret: Json | None, certificate: str = "tls.crt", key: 
         serialization.load_pem_private_key(pair.key, None)
     except (ValueError, binascii.Error) as error:
         raise ConfigError(
-            f"Secret {name}: must contain a certificate and its key ({error}): delete the Secret, so that it is "
-            "issued again"
+            f"Secret {name} must contain a certificate and its key ({error}); delete the Secret to have it reissued"
         ) from error
     return pair
 

@@ -47,7 +47,7 @@ class Certificate:
         self.ends_at_s = self.files.ends_s().get("leaf", 0.0)
         """The Unix time at which the certificate in use expires."""
         if not self.ends_at_s:
-            raise ConfigError(f"{CERT_FLAG} {cert} contains a damaged certificate")
+            raise ConfigError(f"{CERT_FLAG} {cert} contains a malformed certificate")
 
     async def run(self) -> None:
         """Check the certificate files for changes periodically and on each SIGHUP, until cancelled."""

@@ -51,7 +51,9 @@ def read_own_quorum(path: Path) -> Json:
         and isinstance(found.get("spec"), dict)
     )
     if not is_quorum:
-        raise ConfigError(f"--own-quorum {path}: must contain a LeaderQuorum of {API_VERSION} with a name and a spec")
+        raise ConfigError(
+            f"--own-quorum {path}: must contain a LeaderQuorum with apiVersion {API_VERSION}, a name and a spec"
+        )
     body: Json = found
     return body
 
@@ -145,7 +147,7 @@ async def find_owner_uid(api: Api, wanted: Json, *, is_required: bool) -> str:
     try:
         found = await api.get(CLUSTER_ROLE, "", name)
         if found is None:
-            raise LeaderLeaseError(f"ClusterRole {name!r}, which must own the LeaderQuorum, does not exist")
+            raise LeaderLeaseError(f"could not set the owner of the LeaderQuorum: ClusterRole {name!r} does not exist")
     except LeaderLeaseError as error:
         if is_required:
             raise

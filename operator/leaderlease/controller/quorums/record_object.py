@@ -47,8 +47,8 @@ def read_record(body: Json | None) -> Record | None:
         return msgspec.json.decode(text, type=Record)
     except msgspec.MsgspecError as error:
         raise LeaderLeaseError(
-            f"the annotation {ANNOTATION_RECORD} of LeaderQuorum {body['metadata']['name']} cannot be read: {error}. "
-            "Restore it, or delete that object while the quorum works"
+            f"could not parse annotation {ANNOTATION_RECORD} of LeaderQuorum {body['metadata']['name']}: {error}. "
+            "Restore the annotation, or delete the LeaderQuorum while the quorum is healthy"
         ) from error
 
 

@@ -60,7 +60,7 @@ def record_eras(path: Path | None, origin: str, configuration: Configuration) ->
             os.close(fd)
     except OSError as error:
         if error.errno not in _READ_ONLY:
-            raise ConfigError(f"--known-clusters {path}: cannot be written: {error.strerror}") from error
+            raise ConfigError(f"--known-clusters {path}: could not write the file: {error.strerror}") from error
 
 
 def _read(path: Path) -> set[str]:
@@ -71,7 +71,7 @@ def _read(path: Path) -> set[str]:
             raise
     if not path.parent.is_dir():
         raise ConfigError(
-            f"--known-clusters {path}: the directory {path.parent} does not exist, so nothing could be recorded. "
+            f"--known-clusters {path}: the directory {path.parent} does not exist, so cluster IDs cannot be recorded. "
             "Create the directory, or specify a different path"
         )
     return set()

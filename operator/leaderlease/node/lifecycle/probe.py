@@ -69,20 +69,20 @@ async def fetch_carried(
         asking = msgspec.structs.replace(hello, inquiry=Inquiry(carried_from=len(data)))
         answer = await _exchange(address, asking, dialer, PART_TIMEOUT_S)
         if not is_founder(answer.member):
-            raise ConnectionError("it has another disk now")
+            raise ConnectionError("the peer's disk was replaced during the transfer")
         if answer.standing is None:
             return ()
         if (part := answer.carried) is None or not part.data or part.size > CARRIED_BYTES_MAX:
-            raise ConnectionError("it sends no copy")
+            raise ConnectionError("the peer did not send the recovered data")
         data += part.data
         if len(data) < part.size:
             continue
         if google_crc32c.value(data) != part.checksum:
-            raise ConnectionError("its copy has changed meanwhile")
+            raise ConnectionError("the peer's recovered data changed during the transfer")
         try:
             return _decode_carried(data)
         except msgspec.MsgspecError as error:
-            raise ConnectionError(f"its copy cannot be read: {error}") from error
+            raise ConnectionError(f"could not parse the peer's recovered data: {error}") from error
 
 
 def part_of(carried: tuple[Carried, ...], start: int) -> CarriedPart:

@@ -28,7 +28,7 @@ class PeerReception(_OneAnswer):
     def on_hello(self, connection: Connection, hello: Hello | Refused) -> None:
         """Respond to a peer's hello, or reject a client that used the peer port, and close the connection."""
         if isinstance(hello, Hello) and hello.role == "client":
-            connection.refuse("refused", "this port is for members of the quorum; clients use the client port")
+            connection.refuse("refused", "this port is reserved for quorum members; clients must use the client port")
         elif isinstance(hello, Hello):
             connection.push(self._greet(hello))
         connection.close("answered")

@@ -175,7 +175,9 @@ class Lifecycle:
             if isinstance(decision, Stop) or not decision.is_timed:
                 untimed_s = now_s()
             elif now_s() - untimed_s >= self._config.bootstrap_timeout_s:
-                raise QuorumUnavailable(f"no quorum after {self._config.bootstrap_timeout_s:g} s: {self.reason}")
+                raise QuorumUnavailable(
+                    f"could not form a quorum within {self._config.bootstrap_timeout_s:g} s: {self.reason}"
+                )
             if needs_person or self._config.await_permit or waited_s > self._config.listen_s + LONG_PAUSE_S:
                 await on_waiting()
             with contextlib.suppress(TimeoutError):

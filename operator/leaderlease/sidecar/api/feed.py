@@ -99,7 +99,9 @@ def parse_event_id(text: str, leases: Iterable[str]) -> dict[str, int]:
         try:
             found[names[short]] = parse_term(number, "term", 0)
         except (KeyError, ConfigError):
-            refuse("Last-Event-ID", text, "an id of this stream; leave it out to start with the current state")
+            refuse(
+                "Last-Event-ID", text, "an event ID from this stream; omit the header to start from the current state"
+            )
     return found
 
 

@@ -127,7 +127,8 @@ class Api:
         if candidate is None:
             known = ", ".join(self._parts.candidates)
             raise HttpError(
-                404, f"lease {name[:QUOTED_CHARS_MAX]!r} does not belong to this sidecar; its leases are {known}"
+                404,
+                f"lease {name[:QUOTED_CHARS_MAX]!r} is not managed by this sidecar; the configured leases are {known}",
             )
         return candidate
 
@@ -227,7 +228,10 @@ class Api:
     def _check_sender(self, request: Request, action: str) -> None:
         """Reject a state-changing request that is cross-origin or sent to the read-only address (rules 3 and 4)."""
         if not self._is_local:
-            raise HttpError(403, f"{action} is available only on the local address")
+            raise HttpError(
+                403,
+                f"{action} is not allowed on this read-only port; send the request to the sidecar's --listen address",
+            )
         check_origin(request, self._host)
 
     async def _step_down(self, candidate: Candidate, successor: str) -> Answer:
@@ -249,7 +253,7 @@ class Api:
         name = candidate.view.name
         released = await candidate.release(successor)
         if released is None:
-            raise HttpError(409, f"this sidecar does not hold {name}, so it cannot release it")
+            raise HttpError(409, f"cannot release {name} because this sidecar does not hold it")
         problem = await candidate.releases.confirm(released)
         content = {"lease": name, "released": not problem, "term": released.term}
         if not problem:
@@ -274,7 +278,7 @@ async def _ask(question: Awaitable[Result]) -> Result:
         async with asyncio.timeout(QUORUM_TIMEOUT_S):
             return await question
     except TimeoutError:
-        raise HttpError(503, f"the quorum did not answer within {QUORUM_TIMEOUT_S:g} s") from None
+        raise HttpError(503, f"the quorum did not respond within {QUORUM_TIMEOUT_S:g} s") from None
     except NotHolder as error:
         raise HttpError(409, str(error)) from None
     except LeaderLeaseError as error:
@@ -285,7 +289,7 @@ def _term(request: Request) -> int:
     try:
         return parse_term(request.query.get("term", ""))
     except ConfigError as error:
-        raise HttpError(400, f"{error}, as in ?term=7") from None
+        raise HttpError(400, f"{error} (for example, ?term=7)") from None
 
 
 def _successor_if_valid(request: Request) -> str:
@@ -306,12 +310,14 @@ def _successor(request: Request, *, is_needed: bool) -> str:
         try:
             named = msgspec.json.decode(request.body, type=Successor).successor
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-            raise HttpError(400, f'the body must be JSON such as {{"successor": "pod-b"}}: {error}') from None
+            raise HttpError(
+                400, f'invalid request body ({error}); expected JSON such as {{"successor": "pod-b"}}'
+            ) from None
         successor = named if named.strip() else successor
     # A name that a script read from a file or a command may still have its line end.
     successor = successor.rstrip("\r\n")
     if is_needed and not successor.strip():
-        raise HttpError(400, 'successor: is missing; specify an identity, as in {"successor": "pod-b"}')
+        raise HttpError(400, 'successor is required; specify an identity, for example {"successor": "pod-b"}')
     try:
         return parse_identity(successor, "successor") if successor else ""
     except ConfigError as error:

@@ -57,7 +57,7 @@ def test_membership_change_is_aborted_if_new_majority_is_lost_while_copying_data
     for learner in request.add:
         cluster.crash(learner)
     cluster.run(1_000)
-    with raises(QuorumUnavailable, "after this change"):
+    with raises(QuorumUnavailable, "would leave the quorum unavailable"):
         cluster[1].changes.answer(request)
     holding(cluster)
 

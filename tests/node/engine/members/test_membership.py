@@ -48,7 +48,7 @@ def test_membership_change_is_rejected_while_a_member_runs_an_older_version() ->
     cluster[1].ping()
     cluster.run()
     cluster[1].driver.epochs["2"] = 0
-    with raises(LeaseRefused, "2 runs a version that cannot change members"):
+    with raises(LeaseRefused, "2 runs a version that does not support membership changes"):
         cluster[1].changes.answer(MembersRequest(1, ("4",), ("3",)))
 
 
@@ -72,7 +72,7 @@ def test_membership_change_is_rejected_if_it_would_leave_no_reachable_majority()
     """Node 3 is down, so removing node 2 would leave only one of two members reachable."""
     cluster = Cluster()
     cluster.crash(3)
-    with raises(QuorumUnavailable, "after this change 1 of 2 nodes answers"):
+    with raises(QuorumUnavailable, "quorum unavailable: 1 of 2 nodes answers"):
         cluster[1].changes.answer(MembersRequest(1, (), ("2",)))
     cluster.crash(2)
     with raises(QuorumUnavailable, "1 of 3 nodes answers"):
@@ -171,7 +171,7 @@ def test_invalid_compaction_is_rejected() -> None:
     with raises(LeaseRefused, "another change, to 1, 2, is in progress"):
         answer(MembersRequest(1, compact=1))
     cluster.run(2_000)
-    with raises(LeaseRefused, "epoch 2 has 1, 2"):
+    with raises(LeaseRefused, "epoch 2 are 1, 2"):
         answer(MembersRequest(1, compact=1))
 
 
@@ -204,7 +204,7 @@ def test_lagging_or_crashed_learner_does_not_become_member() -> None:
         cluster[2].changes.answer(MembersRequest(1, ("4",), is_dry_run=True))
     cluster.crash(4)
     cluster.run(1_000)
-    with raises(QuorumUnavailable, "the learner 4 does not answer"):
+    with raises(QuorumUnavailable, "the learner 4 is not responding"):
         cluster[1].changes.answer(MembersRequest(1, ("4",)))
     assert cluster[1].membership.known.epoch == 1
 
@@ -216,7 +216,7 @@ def test_member_with_older_version_blocks_compaction_even_while_down() -> None:
     cluster.run(1_000)
     cluster.crash(3)
     cluster.run(2_000)
-    with raises(LeaseRefused, "3 runs a version that cannot change members"):
+    with raises(LeaseRefused, "3 runs a version that does not support membership changes"):
         cluster.compact()
     assert cluster.change(1, remove="33").epoch == 2
 

@@ -62,7 +62,7 @@ def test_repeated_term_increase_succeeds_only_if_minimum_term_is_already_high_en
     first = in_era(0)
     compacted = first.next(first.members, 50)
     assert next_compaction(compacted, Wanted(compact=1, above=50), 0) == compacted
-    with raises(LeaseRefused, "try again"):
+    with raises(LeaseRefused, "retry"):
         next_compaction(compacted, Wanted(compact=1, above=51), 0)
 
 

@@ -272,5 +272,10 @@ def _decode_spec(name: str, body: bytes) -> Spec:
     try:
         return _decoder.decode(body)
     except msgspec.DecodeError as error:
-        logger.error("the declaration of %s has another version (%s): this node admits no new holder", name, error)
+        logger.error(
+            "could not decode the declaration of %s, which was written by a different version (%s); this node will "
+            "not grant the lease to a new holder",
+            name,
+            error,
+        )
         return UNREADABLE

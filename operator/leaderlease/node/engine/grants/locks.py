@@ -227,7 +227,7 @@ class Locks:
             advice = f"Make sure that the holders from before era {present} have stopped, and confirm era {present}"
             raise ConfigError(
                 f"era: the quorum is in era {present}, not {era}, so nothing was confirmed. "
-                + (advice if present else "It has never been recovered, and needs no confirmation")
+                + (advice if present else "The quorum has never been recovered, so no confirmation is required")
             )
         if not present:
             on_end(0, "", "")

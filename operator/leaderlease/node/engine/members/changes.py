@@ -95,18 +95,18 @@ def next_members(known: Configuration, learners: dict[str, Member], wanted: Want
         if not waiting:
             who = ", ".join(one.name for one in learners.values()) or "none"
             raise ConfigError(
-                f"{name} is not a learner (current learners: {who}): start it with --join and an empty --data. If it "
-                "is already running, check that the members can reach its address in --peers, and that it has no "
-                "later --era; `leaderlease status` with its endpoint shows the reason"
+                f"{name} is not a learner (current learners: {who}); start it with --join and an empty --data "
+                "directory. If it is already running, check that the members can reach its address in --peers, and "
+                "that it was not started with a later --era; run `leaderlease status` against its endpoint for details"
             )
         members[waiting[-1].uuid] = waiting[-1]
     if members.keys() == {member.uuid for member in known.members}:
         return None
     if not members:
-        raise ConfigError(f"cannot remove {names}: without its last member, the quorum loses all leases")
+        raise ConfigError(f"cannot remove {names}: removing the last member would destroy all leases in the quorum")
     doubled = [one.name for one in members.values() if sum(one.name == it.name for it in members.values()) > 1]
     if doubled:
-        raise ConfigError(f"{doubled[0]} is already a member: use `quorum replace` to replace it with the new node")
+        raise ConfigError(f"{doubled[0]} is already a member; use `quorum replace` to replace it with the new node")
     return known.next(members.values())
 
 
@@ -118,7 +118,9 @@ def next_compaction(known: Configuration, wanted: Wanted, term_max: int) -> Conf
         LeaseRefused: A different change has already superseded the requested epoch.
     """
     if wanted.add or wanted.remove:
-        raise ConfigError("compact: a compaction cannot change the members; add or remove them in a separate request")
+        raise ConfigError(
+            "compact: a compaction cannot change the membership; add or remove members in a separate request"
+        )
     if not 0 < wanted.compact <= known.epoch:
         raise ConfigError(f"compact: {wanted.compact} must be the current epoch, {known.epoch}")
     check_raise(wanted.above, known.era)
@@ -157,7 +159,10 @@ def why_divided(target: Configuration, alive: Collection[str], reaches: Mapping[
 def _overtaken(known: Configuration) -> LeaseRefused:
     names = ", ".join(member.name for member in known.members)
     what = "compacted the quorum" if known.is_compaction else "changed the members"
-    return LeaseRefused(f"another request has {what}: epoch {known.epoch} has {names}; check them, and try again")
+    return LeaseRefused(
+        f"another request {what} concurrently (the members in epoch {known.epoch} are {names}); check the membership "
+        "and retry"
+    )
 
 
 def _is_uuid(name: str) -> bool:
@@ -304,7 +309,7 @@ class MemberChanges:
         if self._change is not None and self._change.wanted != wanted:
             now = ", ".join(member.name for member in self._change.target.members)
             other = "a compaction" if self._change.wanted.compact else f"another change, to {now},"
-            raise LeaseRefused(f"{other} is in progress: wait for it to finish")
+            raise LeaseRefused(f"{other} is in progress; wait for it to finish")
         if target is None or target == known:
             return target
         if not driver.is_quorum_connected() or driver.acceptor.next is not None:
@@ -320,14 +325,16 @@ class MemberChanges:
             # An old member that is down can be removed. If it stayed, it could not vote when it returns.
             was_old = member.uuid in self._old and member in target.members
             if driver.epochs.get(member.uuid, 0 if was_old else None) == 0:
-                raise LeaseRefused(f"{member.name} runs a version that cannot change members: upgrade it first")
+                raise LeaseRefused(
+                    f"{member.name} runs a version that does not support membership changes; upgrade that node first"
+                )
         after = target.quorum()
         alive = driver.reachable | {driver.member}
         if not after.is_met(alive):
-            raise QuorumUnavailable(f"after this change {after.missing(alive)}")
+            raise QuorumUnavailable(f"this change would leave the quorum unavailable: {after.missing(alive)}")
         for member in target.members:
             if member not in known.members and member.uuid not in alive:
-                raise QuorumUnavailable(f"the learner {member.name} does not answer; nothing was changed")
+                raise QuorumUnavailable(f"the learner {member.name} is not responding; nothing was changed")
 
     def _check_caught_up(self, target: Configuration) -> None:
         """Fail a dry run if a learner that would be added has not caught up yet."""
@@ -335,8 +342,8 @@ class MemberChanges:
             state = self.learners[member.uuid].state if member.uuid in self.learners else None
             if state is not None and not state.is_close and member not in target.before:
                 raise LeaseRefused(
-                    f"{member.name} has copied {state.copied} of {state.registers} registers: the change would wait "
-                    "until it has caught up"
+                    f"{member.name} has copied {state.copied} of {state.registers} registers; the membership change "
+                    "would be delayed until this learner catches up"
                 )
 
     def _check_connected(self, target: Configuration) -> None:
@@ -431,10 +438,16 @@ class MemberChanges:
                 late.append(member)
             elif change.wanted.compact and state.to_check is None:
                 name = next(one.name for one in change.target.members if one.uuid == member)
-                self._end(LeaseRefused(f"{name} runs a version that cannot compact: upgrade it first"))
+                self._end(
+                    LeaseRefused(f"{name} runs a version that does not support compaction; upgrade that node first")
+                )
                 return
             elif change.target.member(member) and state.epoch and self._membership.known.member(member) is None:
-                self._end(LeaseRefused(f"{member} is a former member: to add it again, start it with an empty --data"))
+                self._end(
+                    LeaseRefused(
+                        f"{member} is a former member; to add it again, start it with an empty --data directory"
+                    )
+                )
                 return
         if late:
             states = [change.states[member] for member in late if member in change.states]
@@ -496,7 +509,7 @@ class MemberChanges:
             self._wait_until_dropped(change)
         elif now_ms - change.since_ms > OPEN_MAX_MS:
             missing = change.target.quorum().missing(is_open)
-            self._end(QuorumUnavailable(f"the members were changed, but no lease is granted yet: {missing}"))
+            self._end(QuorumUnavailable(f"the membership was changed, but leases cannot be granted yet: {missing}"))
 
     def _wait_until_dropped(self, change: _Change) -> None:
         """Complete the change once all reachable members have finished deleting compacted registers."""

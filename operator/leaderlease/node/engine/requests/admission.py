@@ -65,10 +65,10 @@ class Admission:
         parse_name(message.name)
         holder = message.holder
         if len(holder.nonce) != NONCE_HEX or not 0 < len(holder.name) <= 253 or len(holder.pod_uid) > 64:
-            raise ConfigError(f"identity {holder.name!r}: must have a name of 1 to 253 characters and a nonce")
+            raise ConfigError(f"identity {holder.name!r} must have a name of 1 to 253 characters and a nonce")
         if holder.nonce == CARRIED_NONCE:
             raise ConfigError(
-                f"nonce: {holder.nonce} is reserved for the locks of an earlier era, which cannot be resumed"
+                f"nonce: {holder.nonce} is reserved for locks from an earlier era, which cannot be resumed"
             )
         if not (holder.name.isprintable() and holder.pod_uid.isprintable()):
             message = msgspec.structs.replace(message, holder=plain_holder(holder))
