@@ -63,7 +63,7 @@ def test_declarations_applied_from_stdin_appear_in_listing(ask: Cli, monkeypatch
         ({"name": "Bad Name", "duration_ms": 1_000}, "Bad Name"),
         ({"name": "refused/x", "duration_ms": "3s"}, "duration_ms: Expected `int | null`"),
         ({"name": "refused/x", "duration_ms": 1}, "duration"),
-        ({"name": "refused/x", "duration_ms": 1_000, "identity": ["a"]}, "'identity' is unknown"),
+        ({"name": "refused/x", "duration_ms": 1_000, "identity": ["a"]}, "unknown field 'identity'"),
         ({"name": "refused/x", "duration_ms": 1_000, "renew_deadline_ms": 2_000}, "renew_deadline"),
         ({"name": "refused/x", "duration_ms": 1_000, "lock_delay_ms": 5}, "lock_delay"),
     ],

@@ -20,7 +20,7 @@ def test_operator_exits_cleanly_on_signal_before_reaching_api_server(
     operator = Program("operator", tmp_path / "operator.log")
     operator.launch([sys.executable, "-m", "leaderlease", "operator", "--kubeconfig", path, "--listen-http", ""])
     try:
-        until("a list has failed", lambda: "cannot be listed" in operator.output)
+        until("a list has failed", lambda: "could not list the objects" in operator.output)
         for number in signals:
             operator.signal(number)
         assert operator.exit_code() == 0, operator.output

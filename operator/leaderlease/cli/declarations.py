@@ -105,7 +105,7 @@ async def _apply(client: "Client", wanted: dict[str, Spec]) -> None:
     try:
         await _for_each(list(wanted), lambda name: declare_spec(client, name, wanted[name]))
     except LeaderLeaseError as error:
-        raise type(error)(f"{error}. Part of the file may have been applied; you can repeat the command") from error
+        raise type(error)(f"{error}. Part of the file may have been applied; you can retry the command") from error
 
 
 async def _for_each(names: Sequence[str], request: Callable[[str], Awaitable[T]]) -> list[T]:

@@ -143,7 +143,7 @@ class KeyCourier:
         try:
             failed = await hand_over_keys(self._api, links, self._audience, self._handed)
         except ApiError as error:
-            logger.warning("the token signing keys of the API server cannot be read: %s", error)
+            logger.warning("could not read the API server's token signing keys: %s", error)
             return False
         self._failures = {name: self._failures.get(name, 0) + 1 for name in failed}
         before, self._problems = self._problems, {}

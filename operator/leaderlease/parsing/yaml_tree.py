@@ -261,5 +261,5 @@ def _merged(node: Node) -> list[dict[str, Any]]:
     """Return the list of mappings to merge, given the value node of a ``<<`` merge key."""
     found = node.value if isinstance(node.value, list) else [node.value]
     if not all(isinstance(one, dict) for one in found):
-        raise Unreadable(node.start, "not valid YAML: the merge key << needs a mapping, or a list of mappings")
+        raise Unreadable(node.start, "not valid YAML: the merge key '<<' requires a mapping or a list of mappings")
     return found

@@ -100,7 +100,7 @@ class ReleaseOnDeath:
             signal.alarm(EXIT_LIMIT_S)
             asyncio.run(self._release(name, nonce))
         except (LeaderLeaseError, OSError) as error:
-            why = str(error) or f"no answer within {RELEASE_LIMIT_S:g} s"
+            why = str(error) or f"timed out after {RELEASE_LIMIT_S:g} s"
             self._complain(f"{name}: --release-on-death failed, so the lease may have to expire: {why}")
 
     async def _release(self, name: str, nonce: str) -> None:

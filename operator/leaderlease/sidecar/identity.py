@@ -203,7 +203,7 @@ class StateDir:
         except FileNotFoundError:
             return None
         except (OSError, msgspec.DecodeError, UnicodeDecodeError) as error:
-            log.warning("%s: the record of the previous process cannot be read: %s", lease, error)
+            log.warning("%s: could not read the record of the previous process: %s", lease, error)
             self.erase(lease)
             return None
         is_sound = len(record.nonce) == NONCE_HEX and set(record.nonce) <= set("0123456789abcdef")

@@ -42,8 +42,8 @@ def told(body: Json) -> list[str]:
     ("body", "why"),
     [
         (dropped(), "another webhook removed the sidecar"),
-        (make("billing", {"nodeSelector": {"kubernetes.io/os": "windows"}}), "needs Linux"),
-        (make("billing", {"os": {"name": "windows"}}), "needs Linux"),
+        (make("billing", {"nodeSelector": {"kubernetes.io/os": "windows"}}), "requires Linux"),
+        (make("billing", {"os": {"name": "windows"}}), "requires Linux"),
     ],
     ids=["dropped", "windows by selector", "windows by field"],
 )

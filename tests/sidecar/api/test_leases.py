@@ -234,7 +234,7 @@ def test_connections_beyond_limit_are_rejected_until_others_close(leader: Sideca
     raws = [Raw(leader.port) for _ in range(server.CONNECTIONS_MAX)]
     try:
         with Raw(leader.port) as raw:
-            assert b"128 connections are already open" in raw.read_all()
+            assert b"too many open connections (limit 128)" in raw.read_all()
     finally:
         for raw in raws:
             raw.socket.close()

@@ -301,4 +301,4 @@ async def _limit(otherwise: str) -> AsyncIterator[None]:
         async with asyncio.timeout(STEP_TIMEOUT_S):
             yield
     except TimeoutError:
-        raise DemoFailed(f"{otherwise} after {STEP_TIMEOUT_S:g} s") from None
+        raise DemoFailed(f"{otherwise} within {STEP_TIMEOUT_S:g} s") from None

@@ -97,7 +97,7 @@ class Evictions:
             try:
                 workloads = await self._workloads()
             except LeaderLeaseError as error:
-                logger.warning("pods without a sidecar cannot be read: %s", error)
+                logger.warning("could not list pods without a sidecar: %s", error)
                 await asyncio.sleep(READ_RETRY_S)
                 continue
             await asyncio.gather(*(self._advance(uid, workloads[uid]) for uid in {*workloads, *self._progress}))

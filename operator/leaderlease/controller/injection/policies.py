@@ -28,7 +28,7 @@ async def read_policies(api: Api, namespace: str) -> Policies:
             ranges, _ = await api.list(LIMIT_RANGE, namespace)
             quotas, _ = await api.list(RESOURCE_QUOTA, namespace)
     except (ApiError, TimeoutError) as error:
-        why = str(error) or f"no answer within {TIMEOUT_S:g} s"
+        why = str(error) or f"timed out after {TIMEOUT_S:g} s"
         logger.warning("%s: the sidecar's resources are not fitted to LimitRanges and quotas: %s", namespace, why)
         return Policies()
     return Policies(tuple(ranges), tuple(quotas))

@@ -40,7 +40,7 @@ def plan_pod(pod: Pod, existing: Collection[str], *, is_injecting: bool, own_nam
         if pod.sidecar == "host network":
             why = f"it uses the host network; set the annotation {PREFIX}host-network: 'true' to inject it anyway"
         elif pod.sidecar == "windows":
-            why = "the sidecar needs Linux"
+            why = "the sidecar requires Linux"
         elif pod.namespace in (*NAMESPACES_NEVER, own_namespace):
             why = f"the webhook excludes namespace {pod.namespace}"
         else:

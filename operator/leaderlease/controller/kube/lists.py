@@ -249,13 +249,13 @@ class Lists:
         """Record a failed list request (rule 3), and return the retry delay in seconds."""
         if error.status in (NOT_FOUND, TOO_MANY) or scope is self._quorums or not await self._is_api_working():
             # Log one warning per outage instead of one per namespace.
-            logger.log(logging.DEBUG if scope.namespace else logging.WARNING, "the objects cannot be listed: %s", error)
+            logger.log(logging.DEBUG if scope.namespace else logging.WARNING, "could not list the objects: %s", error)
             return RETRY_S
         scope.failures += 1
         if scope.namespace:
             self._set_unreadable(scope, str(error))
         else:
-            logger.warning("the objects cannot be listed: %s", error)
+            logger.warning("could not list the objects: %s", error)
         return backoff_s(scope.failures, FORBIDDEN_RETRY_MAX_S if error.status == FORBIDDEN else FAILED_RETRY_MAX_S)
 
     def _set_unreadable(self, scope: _Scope, why: str) -> None:

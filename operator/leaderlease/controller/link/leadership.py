@@ -151,7 +151,7 @@ class Leadership:
             try:
                 found = await link.client.declaration(self.name)
             except LeaderLeaseError as error:
-                logger.debug("%s: its declaration cannot be read: %s", self.name, error)
+                logger.debug("%s: could not read the declaration: %s", self.name, error)
                 continue
             if found.spec is None:
                 await self._declare_lease(link)

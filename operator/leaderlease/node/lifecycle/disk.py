@@ -96,7 +96,9 @@ def _check_owner(config: NodeConfig, member: str, configuration: Configuration) 
     if found.name != config.name:
         whose = f"{config.data}: this disk belongs to {found.name}, but this node is {config.name}"
         if config.name in names:
-            raise OtherMember(f"{whose}; each node needs its own directory: were two of them swapped?")
+            raise OtherMember(
+                f"{whose}; each node requires its own directory, so check whether two directories were swapped"
+            )
         raise WrongDirectory(
             f"{whose}; start it with --name {found.name}: a member can change its address, but not its name"
         )

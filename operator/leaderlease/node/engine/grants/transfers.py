@@ -96,7 +96,7 @@ class Transfers:
                 self._deliver(request._replace(term=term))
             else:
                 text = (
-                    f"{successor} does not answer, so the holder was not asked to step down; choose another successor"
+                    f"{successor} is not responding, so the holder was not asked to step down; choose another successor"
                 )
                 request.on_end(0, "refused", f"{request.name}: {text}")
 
@@ -117,7 +117,9 @@ class Transfers:
             elif reading.is_vacant or value is None:
                 on_end(0, "not_holder", f"{name}: the lease is not held")
             elif term not in (0, value.term):
-                on_end(0, "not_holder", f"{name}: the lease is not held in term {term}; its term is {value.term}")
+                on_end(
+                    0, "not_holder", f"{name}: the lease is not held in term {term}; the latest term is {value.term}"
+                )
             elif reading.served_by or reading.is_unsaid:
                 step_down = StepDown(key, successor, value.term)
                 for member in reading.served_by or driver.quorum.members - {driver.member}:

@@ -489,7 +489,7 @@ class MemberChanges:
             if driver.ports.now_ms() < until_ms:
                 driver.ports.call_later(STEP_MS * (1 + driver.ports.random()), lambda: self._propose(change, until_ms))
             else:
-                text = "no majority has confirmed the change in time; check the members, and try again"
+                text = "timed out waiting for a majority to confirm the change; check the membership and try again"
                 self._end(OutcomeUnknown(text))
 
         if self._change is change and self._membership.known.epoch < change.target.epoch:

@@ -128,7 +128,7 @@ class Authenticator:
         if not hello.token:
             return "this quorum requires a ServiceAccount token or a client certificate signed by its CA"
         if self._keys is None:
-            return "this node has not received the keys to verify tokens yet: is the operator running?"
+            return "this node has not received the keys to verify tokens yet; check that the operator is running"
         return self._verify_token(hello.token, self._keys)
 
     def _verify_token(self, token: str, keys: Keys) -> Principal | str:
