@@ -360,4 +360,4 @@ def test_peer_port_does_not_respond_without_client_certificate(secured: Secured)
 
     assert answer() == b""
     context.load_cert_chain(secured.cert, secured.key)
-    assert b"for members of the quorum" in answer()
+    assert b"reserved for quorum members" in answer()
